@@ -8,10 +8,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from builds import builds
 from lib import ROOT
 from lib.processes import free_port, running
 from lib.waiting import LIMIT_S, wait_until
+from spring.builds import builds
 
 
 class Database(contextlib.ExitStack):

@@ -9,10 +9,11 @@ import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from builds import SHOP, builds, java
+from lib import evidence
 from lib.nodes import Cluster
 from lib.processes import free_port, running
 from lib.waiting import wait_for, wait_until
+from spring.builds import SHOP, builds, java
 
 CALLERS, ARTICLES, STOCK = 64, (1, 2), 5000
 PATIENCE_S = 300
@@ -27,6 +28,7 @@ class Instance:
         self.process = stack.enter_context(running(
             [*command, f"--server.port={self.port}"], env={**os.environ, **environment},
             stdout=stack.enter_context(log.open("w")), stderr=subprocess.STDOUT))
+        evidence.keep_log(log.stem, log)
 
     def request(self, method, path):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as connection:

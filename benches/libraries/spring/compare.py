@@ -6,9 +6,9 @@ import re
 import subprocess
 from pathlib import Path
 
-from builds import builds
-from databases import PostgreSQL
 from lib.nodes import Cluster
+from spring.builds import builds
+from spring.databases import PostgreSQL
 
 parser = argparse.ArgumentParser(prog="run")
 parser.add_argument("--rounds", default="9", help="measurements of each cell")

@@ -5,14 +5,14 @@ import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 
-/** {@code Tap CLASS ...}: runs tests of the starter, and prints their results in the Test Anything Protocol. */
+/** {@code Tap PACKAGE CLASS ...}: runs JUnit tests, and prints their results in the Test Anything Protocol. */
 final class Tap implements TestExecutionListener {
     private int count;
 
-    public static void main(String[] classes) {
+    public static void main(String[] words) {
         LauncherDiscoveryRequestBuilder request = LauncherDiscoveryRequestBuilder.request();
-        for (String name : classes) {
-            request.selectors(DiscoverySelectors.selectClass("holdfast.spring." + name));
+        for (int at = 1; at < words.length; at++) {
+            request.selectors(DiscoverySelectors.selectClass(words[0] + "." + words[at]));
         }
         Tap tap = new Tap();
         LauncherFactory.create().execute(request.build(), tap);
@@ -23,7 +23,7 @@ final class Tap implements TestExecutionListener {
     @Override
     public void executionFinished(TestIdentifier test, TestExecutionResult result) {
         if (test.isTest() || result.getThrowable().isPresent()) {
-            String name = test.getUniqueId().replaceAll(".*holdfast\\.spring\\.|]|#", "").replaceAll("/\\[.*?:", " ");
+            String name = test.getUniqueId().replaceAll(".*class:holdfast\\.\\w+\\.|]|#", "").replaceAll("/\\[.*?:", " ");
             if (test.getUniqueId().contains("[dynamic-test:")) {
                 name = name.replaceAll("\\(.*", ": ") + test.getDisplayName();
             }
