@@ -10,7 +10,7 @@ from typing import NamedTuple
 from lib import ROOT
 from lib.processes import free_port
 from lib.server import Server
-from stage import Stage, fields
+from libraries.stage import Stage, fields
 
 PASSWORD = "hunter2"
 

@@ -2,12 +2,12 @@
 
 import time
 
-import earlier
-from clusters import started
 from lib import releases
 from lib.server import Server
 from lib.waiting import wait_until
-from stage import Stage, urls
+from libraries import earlier
+from libraries.clusters import started
+from libraries.stage import Stage, urls
 
 SEPARATE = "not nodes of the same cluster"
 

@@ -1,14 +1,11 @@
-"""Starts the nodes and the agent of a group."""
+"""Starts the nodes of a test."""
 
 import contextlib
 from pathlib import Path
-from types import SimpleNamespace
 
-from lib import BINARY
 from lib.nodes import Cluster, Node
-from lib.processes import free_port, listens, running
+from lib.processes import free_port
 from lib.waiting import wait_until
-from stage import urls
 
 
 class FiveNodes(Cluster):
@@ -24,13 +21,3 @@ def started(*options, kind=Cluster, binaries=()):
         wait_until("QUEUE works", lambda: cluster.leader().ask(*request))
         cluster.wait_for_followers()
         yield cluster
-
-
-@contextlib.contextmanager
-def agent_of(nodes):
-    port = free_port()
-    agent = SimpleNamespace(address=f"127.0.0.1:{port}")
-    with (nodes[0].directory.parent / "agent.log").open("w") as log, running(
-            [BINARY, "agent", "--listen", agent.address, "--url", urls(nodes)], stdout=log, stderr=log):
-        wait_until("the agent listens", lambda: listens(port))
-        yield agent

@@ -6,7 +6,7 @@ import signal
 import time
 
 from lib.waiting import LIMIT_S, wait_until
-from stage import fields
+from libraries.stage import fields
 
 # For scenarios that wait for a renewal, or for the end of a lease.
 TTL_S = 6

@@ -4,10 +4,10 @@ import queue
 import time
 from typing import NamedTuple
 
-import contract
-from clusters import FiveNodes
 from lib.nodes import Cluster
-from stage import urls
+from libraries import contract
+from libraries.clusters import FiveNodes
+from libraries.stage import urls
 
 TTL_S = 18
 # The shortest lease that outlasts the loss of any minority.

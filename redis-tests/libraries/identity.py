@@ -8,12 +8,12 @@ import subprocess
 import threading
 from pathlib import Path
 
-from clusters import started
 from lib import BINARY
 from lib.nodes import Node
 from lib.processes import free_port
 from lib.waiting import LIMIT_S, wait_until
-from stage import urls
+from libraries.clusters import started
+from libraries.stage import urls
 
 
 def reinstall(node):

@@ -4,13 +4,12 @@ import subprocess
 import tempfile
 import time
 
-import contract
-import earlier
 from lib import ROOT
 from lib.processes import free_port
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
-from stage import Stage, fields, urls
+from libraries import contract, earlier
+from libraries.stage import Stage, fields, urls
 
 
 def logs_in_with_tls_and_selects_the_database(library):

@@ -3,8 +3,8 @@
 import contextlib
 import itertools
 
-from driver import Driver
 from lib.waiting import wait_until
+from libraries.driver import Driver
 
 numbers = itertools.count(100_000)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from lib import ROOT
 from lib.packages import packages
 from lib.server import Server
-from stage import urls
+from libraries.stage import urls
 
 
 def programs():

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-import excerpts
 from lib.packages import SOURCES, copy_source, packages
+from libraries import excerpts
 
 DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "go"
 # Those of the other suites, so that go-redis is compiled once.

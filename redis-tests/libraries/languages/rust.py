@@ -2,9 +2,9 @@
 
 import shutil
 
-import excerpts
 from lib import ROOT
 from lib.packages import SOURCES, copy_source, packages
+from libraries import excerpts
 
 # A cluster client of redis-rs reveals neither its addresses nor its login, and opens no connection for messages.
 HOWS = ("urls", "client", "sentinel")
