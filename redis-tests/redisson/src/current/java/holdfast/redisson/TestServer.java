@@ -6,7 +6,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.TimeUnit;
 
-/** Another server that a test can start and kill. The script `run` has chosen its port. */
+/** Another server that a test can start and kill. test_redisson.py has chosen its port. */
 final class TestServer {
     private final String port;
     private final Path dir;
@@ -36,9 +36,6 @@ final class TestServer {
         File log = dir.resolve("log").toFile();
         process = new ProcessBuilder(System.getProperty("server.binary"), "--port", port, "--dir", dir.toString(),
                 "--save", "").redirectErrorStream(true).redirectOutput(log).start();
-        // The script uses this file to stop the server if the JVM was killed.
-        Path notes = Files.createDirectories(Path.of(System.getProperty("server.dir"), "pids"));
-        Files.writeString(notes.resolve(Long.toString(process.pid())), "");
         Time.until("the server on port " + port + " answers", 10_000, () -> {
             if (!process.isAlive()) {
                 throw new AssertionError("the server ended: " + Files.readString(log.toPath()));

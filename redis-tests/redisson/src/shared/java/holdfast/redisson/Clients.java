@@ -63,14 +63,4 @@ final class Clients {
     static RedissonClient withWatchdog(long timeoutMs) {
         return open(config -> config.setLockWatchdogTimeout(timeoutMs));
     }
-
-    static synchronized void closeAll() {
-        for (RedissonClient client : new RedissonClient[] {first, second}) {
-            if (client != null) {
-                client.shutdown();
-            }
-        }
-        first = null;
-        second = null;
-    }
 }

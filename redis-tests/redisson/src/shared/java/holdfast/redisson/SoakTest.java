@@ -6,14 +6,12 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.BiFunction;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
-import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 
 /** Load test of mutual exclusion: 8 clients with 16 threads each, within 3 minutes. */
-@Tag("soak")
 @Timeout(value = 200, unit = TimeUnit.SECONDS)
 class SoakTest {
     private static final int CLIENTS = 8;
