@@ -9,7 +9,7 @@ import urllib.request
 from pathlib import Path
 from typing import NamedTuple
 
-from lib import ROOT
+from lib import ROOT, evidence
 from lib.packages import packages
 from lib.processes import dialogue, end_group, free_port, listens, running
 from lib.server import Server
@@ -48,7 +48,7 @@ def install(client):
 
 
 class Deployment(contextlib.ExitStack):
-    """The programs of one scenario. They end with the `with` block, which shows their output after a failure."""
+    """The programs of one scenario. They end with the `with` block."""
 
     def __init__(self, folder, scripts, cluster):
         super().__init__()
@@ -58,16 +58,12 @@ class Deployment(contextlib.ExitStack):
                             "HOLDFAST_URL": ",".join(f"redis://{node.address}" for node in cluster.nodes)}
         (folder / "journal").write_text("")
 
-    def __exit__(self, error, *rest):
-        super().__exit__(error, *rest)
-        for name in self.processes if error else ():
-            print(f"{name}:\n{self.output(name)[-3000:]}")
-
     def start(self, name, command, **variables):
         with (self.folder / f"{name}.log").open("w") as log:
             self.processes[name] = self.enter_context(running(
                 command.split(), cwd=self.folder, env={**self.environment, "PROGRAM": name, **variables},
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True))
+        evidence.keep_log(name, log.name)
         self.callback(end_group, self.processes[name])
         return self.processes[name]
 

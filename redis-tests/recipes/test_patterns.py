@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from deployment import KEY
 from lib.waiting import LIMIT_S, wait_until
+from recipes.deployment import KEY
 
 
 def start(shop, recipe, count, names=("first", "second")):
@@ -20,7 +20,7 @@ def results(shop):
     return lines(shop)
 
 
-def work_runs_once_and_all_callers_get_its_result(shop):
+def test_work_runs_once_and_all_callers_get_its_result(shop):
     with shop.pause():
         start(shop, "once", 25)
         shop.wait_for_waiters(49)
@@ -29,7 +29,7 @@ def work_runs_once_and_all_callers_get_its_result(shop):
     assert results(shop) == 51 * shop.sales()
 
 
-def caller_that_has_lost_its_lock_stores_no_result(shop):
+def test_caller_that_has_lost_its_lock_stores_no_result(shop):
     with shop.pause():
         start(shop, "once", 1, ["first"])
         wait_until("the work begins", shop.journal)
@@ -38,7 +38,7 @@ def caller_that_has_lost_its_lock_stores_no_result(shop):
     assert shop.cluster.leader().ask("EXISTS", f"{KEY}:result") == 0
 
 
-def full_queue_refuses_further_callers(shop):
+def test_full_queue_refuses_further_callers(shop):
     with shop.pause():
         start(shop, "queue", 20)
         wait_until("35 callers are refused", lambda: len(lines(shop)) == 35)
@@ -46,7 +46,7 @@ def full_queue_refuses_further_callers(shop):
     assert (Counter(results(shop)), len(shop.sales())) == ({"sold": 5, "try again later": 35}, 5)
 
 
-def each_resource_of_a_pool_has_one_user(shop):
+def test_each_resource_of_a_pool_has_one_user(shop):
     with shop.pause():
         start(shop, "pool", 10)
         shop.wait_for_waiters(17, "printers")
@@ -58,14 +58,9 @@ def each_resource_of_a_pool_has_one_user(shop):
         assert steps == count * ["begin", "end"], f"{printer}: {steps}"
 
 
-def rate_limit_admits_five_calls_in_any_second(shop):
+def test_rate_limit_admits_five_calls_in_any_second(shop):
     start(shop, "rate", 8)
     # A token is the time of its grant in microseconds. The server counts whole milliseconds.
     grants = sorted(int(token) for token in results(shop))
     gaps = [later - earlier for earlier, later in zip(grants, grants[5:], strict=False)]
     assert len(grants) == 16 and min(gaps) > 990_000, gaps
-
-
-SCENARIOS = [work_runs_once_and_all_callers_get_its_result, caller_that_has_lost_its_lock_stores_no_result,
-             full_queue_refuses_further_callers, each_resource_of_a_pool_has_one_user,
-             rate_limit_admits_five_calls_in_any_second]

@@ -1,21 +1,16 @@
-"""The scenarios. See `run`."""
+"""The recipes of docs/guides/libraries/python.md and node.md, in their frameworks."""
 
-import sys
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-import patterns
-import revocation
-from deployment import WEB_SERVERS, Deployment, install
-from lib import harness
-from lib.nodes import Cluster
 from lib.waiting import LIMIT_S, wait_until
+from recipes.deployment import WEB_SERVERS
 
 FAULTS = 3 * ("kill", "freeze")
 
 
-def fastapi_serves_60_requests_at_once_for_one_key(shop):
+def test_fastapi_serves_60_requests_at_once_for_one_key(shop):
     order = shop.serve("fastapi")
     with ThreadPoolExecutor(60) as pool:
         with shop.pause():
@@ -24,7 +19,7 @@ def fastapi_serves_60_requests_at_once_for_one_key(shop):
         assert len([each.result() for each in orders]) == len(shop.sales())
 
 
-def soft_time_limit_of_celery_releases_the_lock(shop):
+def test_soft_time_limit_of_celery_releases_the_lock(shop):
     order = shop.celery()
     with shop.pause():
         order(soft_time_limit=3, expected="SoftTimeLimitExceeded")
@@ -33,7 +28,7 @@ def soft_time_limit_of_celery_releases_the_lock(shop):
     order()
 
 
-def scheduled_job_runs_once(shop):
+def test_scheduled_job_runs_once(shop):
     for first, later in (("python report.py", "node report.mjs"), ("node report.mjs", "python report.py")):
         before = len(shop.journal())
         for command in (first, later):
@@ -43,7 +38,7 @@ def scheduled_job_runs_once(shop):
         assert shop.cluster.leader().ask("DEL", "report") == 1
 
 
-def shutdown_of_a_worker_finishes_its_sale(shop):
+def test_shutdown_of_a_worker_finishes_its_sale(shop):
     with shop.pause():
         worker = shop.start("worker", "python worker.py")
         shop.wait_for_waiters(3)
@@ -53,7 +48,7 @@ def shutdown_of_a_worker_finishes_its_sale(shop):
     assert (worker.wait(LIMIT_S), shop.sales(), shop.output("worker")) == (0, ["worker"], "")
 
 
-def shutdown_of_a_web_server_finishes_its_sale(shop):
+def test_shutdown_of_a_web_server_finishes_its_sale(shop):
     names = ["express", "fastapi", "django-threads"]
     with ThreadPoolExecutor() as pool:
         for name in names:
@@ -69,16 +64,16 @@ def shutdown_of_a_web_server_finishes_its_sale(shop):
     assert (shop.sales(), shop.processes["express"].returncode) == (names, 0)
 
 
-def listener_gets_the_events(shop):
+def test_listener_gets_the_events(shop):
     assert shop.start("metrics", "python metrics.py").wait(LIMIT_S) == 0
     assert [line.split()[0] for line in shop.output("metrics").splitlines()] == ["granted", "released"]
 
 
-def pytest_gets_a_server(shop):
+def test_pytest_gets_a_server(shop):
     assert shop.start("pytest", "pytest test_shop.py").wait(LIMIT_S) == 0
 
 
-def all_share_one_key_through_faults_of_the_leader(shop):
+def test_all_share_one_key_through_faults_of_the_leader(shop):
     customers = [*3 * [(name, shop.serve(name)) for name in WEB_SERVERS], ("celery", shop.celery())]
     worker, confirmed, is_over = shop.start("worker", "python worker.py"), [], threading.Event()
 
@@ -125,24 +120,3 @@ def strike(cluster, fault, meanwhile):
         meanwhile()
         leader.resume()
     cluster.wait_for_followers()
-
-
-SCENARIOS = [fastapi_serves_60_requests_at_once_for_one_key, soft_time_limit_of_celery_releases_the_lock,
-             scheduled_job_runs_once, shutdown_of_a_worker_finishes_its_sale,
-             shutdown_of_a_web_server_finishes_its_sale, listener_gets_the_events, pytest_gets_a_server,
-             all_share_one_key_through_faults_of_the_leader, *patterns.SCENARIOS, *revocation.SCENARIOS]
-
-
-def body(client):
-    installed = install(client)
-    for scenario in SCENARIOS:
-        if all(word in scenario.__name__ for word in sys.argv[1:]):
-            with (client.check(scenario.__name__.replace("_", " ")), Cluster() as cluster,
-                  Deployment(*installed, cluster) as shop):
-                cluster.wait_for_shared_locks()
-                cluster.wait_for_followers()
-                scenario(shop)
-                shop.assert_no_lock()
-
-
-harness.run("recipes", "The recipes of the libraries", body)

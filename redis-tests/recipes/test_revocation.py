@@ -1,12 +1,12 @@
 """The way to break a lock in docs/operating/stuck-locks.md."""
 
-from deployment import KEY
 from lib import BINARY
 from lib.releases import LEVEL
 from lib.waiting import LIMIT_S, wait_until
+from recipes.deployment import KEY
 
 
-def revoked_holder_stops_before_the_next_begins_through_a_failover(shop):
+def test_revoked_holder_stops_before_the_next_begins_through_a_failover(shop):
     shop.cluster.wait_for_level(LEVEL)
     holder = shop.start("holder", "python hanging.py")
     wait_until("the holder hangs", shop.journal)
@@ -18,6 +18,3 @@ def revoked_holder_stops_before_the_next_begins_through_a_failover(shop):
     leader.start(shop.cluster.nodes)
     assert (holder.wait(LIMIT_S), waiter.wait(LIMIT_S)) == (1, 0) and "LockLost" in shop.output("holder")
     assert shop.sales() == ["holder", "waiter"]
-
-
-SCENARIOS = [revoked_holder_stops_before_the_next_begins_through_a_failover]
