@@ -1,27 +1,30 @@
-"""Tests the page with the locks in a headless Chromium: what a person sees there, and can do."""
+"""Tests the page with the locks in a headless Chromium: what a person sees there, and can do.
+
+PAGE_SCREENSHOTS names a directory that gets a picture of each test.
+"""
 
 import os
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 import uuid
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from types import SimpleNamespace
 
-import incident
-from lib import BINARY, ROOT, harness
+import pytest
+import redis
+from lib import ROOT
+from lib.downloads import Downloads, install
 from lib.nodes import Cluster
-from lib.processes import free_port, running, stop
+from lib.processes import free_port, running
 from lib.resp import Connection, encode
 from lib.server import Server
+from page import incident
 
 HERE = Path(__file__).resolve().parent
-PACKAGES = ("playwright==1.66.1", "redis==8.1.0")
-REDISSON = "org.redisson:redisson-all:4.7.0"
+DOWNLOADS = Downloads("page")
 # Long, because the machine may be busy. Playwright goes on as soon as a condition is met.
 LIMIT_MS = 15_000
 LEASE_MS = 3_600_000
@@ -60,14 +63,25 @@ MEASURE_STALLS = """() => {
 }"""
 # In one step, because each refresh replaces the bars.
 BAR_STARTS = "[...document.querySelectorAll('.track i:not(.wait)')].map(bar => bar.offsetLeft)"
-TESTS = []
-# The paths of downloaded files.
-FILES = {}
 
 
-def test(function):
-    TESTS.append(function)
-    return function
+@pytest.fixture(scope="module")
+def browser():
+    install("chromium")
+    DOWNLOADS.make_importable("playwright==1.66.1")
+    sys.path.append(str(ROOT / "clients/python/src"))
+    from playwright.sync_api import sync_playwright
+    with sync_playwright() as playwright:
+        # Chromium's sandbox does not work as root.
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-quic"],
+                                             chromium_sandbox=os.geteuid() != 0)
+        yield browser
+        browser.close()
+
+
+@pytest.fixture
+def redisson():
+    return DOWNLOADS.jar("org.redisson:redisson-all:4.7.0")
 
 
 class Window:
@@ -159,8 +173,7 @@ def open_page(browser, *options, tab="#age", environment=None, **context):
             window.close()
 
 
-@test
-def locks_and_their_waiters_appear_without_a_reload(browser):
+def test_locks_and_their_waiters_appear_without_a_reload(browser):
     with open_page(browser) as window:
         window.sees("No lock is held.")
         window.lock("orders:42", "worker-1")
@@ -196,9 +209,7 @@ def waiting_threads(lock, count):
             thread.join()
 
 
-@test
-def the_example_of_the_manual_is_found_and_is_listed_while_others_wait(browser):
-    import redis
+def test_the_example_of_the_manual_is_found_and_is_listed_while_others_wait(browser):
     with open_page(browser) as window:
         client = redis.Redis(port=window.server.port)
         client.set("blocklist:10.0.0.9", 1, ex=900)
@@ -217,9 +228,7 @@ def the_example_of_the_manual_is_found_and_is_listed_while_others_wait(browser):
         window.row("orders:42").filter(has_text="released").wait_for()
 
 
-@test
-def the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
-    import redis
+def test_the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
     with open_page(browser, "--appendonly", "yes") as window:
         assert redis.Redis(port=window.server.port).lock("lock:no-timeout").acquire()
         window.server.kill()
@@ -233,10 +242,9 @@ def the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
         window.row("lock:no-timeout").filter(has_text="forced").filter(has_text="default (http-release, ").wait_for()
 
 
-@test
-def a_deadlock_of_redisson_is_named_and_all_its_waits_are_shown(browser):
+def test_a_deadlock_of_redisson_is_named_and_all_its_waits_are_shown(browser, redisson):
     with open_page(browser) as window:
-        java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", FILES["redisson"], HERE / "Stuck.java"]
+        java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", redisson, HERE / "Stuck.java"]
         with subprocess.Popen([*java, str(window.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as jvm:
             assert b"started\n" in jvm.stdout
             window.sees("Probable deadlock")
@@ -278,8 +286,7 @@ def fill_with_locks(window):
     window.wait_for_lock("account:1", "transfer-b")
 
 
-@test
-def a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
+def test_a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
     for name, context in (("light", {}), ("dark", {"color_scheme": "dark"}), ("phone", PHONE)):
         with open_page(browser, **context) as window:
             fill_with_locks(window)
@@ -298,8 +305,7 @@ def a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
             window.assert_readable(f"history {name}")
 
 
-@test
-def one_holder_of_a_shared_lock_is_released(browser):
+def test_one_holder_of_a_shared_lock_is_released(browser):
     with open_page(browser) as window:
         for owner in ("report-1", "report-2"):
             window.client("reports").ask("LOCK", "prices", owner, "PX", LEASE_MS, "SHARED")
@@ -313,39 +319,32 @@ def one_holder_of_a_shared_lock_is_released(browser):
         assert window.ask("HEXISTS", "prices", "report-1") and not window.ask("HEXISTS", "prices", "report-2")
 
 
-@test
-def each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
-    with ExitStack() as stack:
-        ports = [[free_port() for _ in ("client", "cluster", "http")] for _ in range(3)]
-        nodes = ",".join(f"127.0.0.1:{port}@{cluster}" for port, cluster, _ in ports)
-        sentinels = [free_port() for _ in ports]
-        for (port, cluster, http), sentinel in zip(ports, sentinels, strict=True):
-            options = ["--dir", stack.enter_context(tempfile.TemporaryDirectory()), "--cluster-nodes", nodes,
-                       "--port", port, "--cluster-port", cluster, "--http-port", http, "--sentinel-port", sentinel,
-                       "--logfile", "log"]
-            stack.callback(stop, subprocess.Popen([BINARY, *map(str, options)]))
-        page = stack.enter_context(browser.new_context()).new_page()
+def test_each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
+    cluster, ports = Cluster(), [free_port() for _ in range(3)]
+    for node, http in zip(cluster.nodes, ports, strict=True):
+        node.options += ["--http-port", http]
+    with cluster, browser.new_context() as context:
+        page = context.new_page()
         page.set_default_timeout(LIMIT_MS)
-        for _, _, http in ports:
+        for http in ports:
             subprocess.run(["curl", "-sf", "-o/dev/null", "--retry", "30", "--retry-delay", "1", "--retry-all-errors",
                             f"http://127.0.0.1:{http}/readyz"], check=True)
-        window = Window(page, SimpleNamespace(port=ports[0][0]))
+        window = Window(page, cluster.nodes[0])
         window.ask("SET", "lock:job", "worker-1", "NX")
         window.lock("orders:42", "worker-1")
         window.wait_for_lock("orders:42", "worker-2")
-        for _, _, http in ports:
+        for http in ports:
             page.goto(f"http://127.0.0.1:{http}/#age")
             window.sees("2 locks held, 1 owner waiting")
         window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
-        Connection(sentinels[0]).ask("FAILOVER")
+        cluster.nodes[0].manage("FAILOVER")
         page.reload()
         window.row("lock:job").filter(has_text="127.0.0.1:").filter(has_text="never expires").wait_for()
         window.row("orders:42").filter(has_text="billing").wait_for()
         window.sees("2 locks held, 1 owner waiting")
 
 
-@test
-def a_search_finds_keys(browser):
+def test_a_search_finds_keys(browser):
     with open_page(browser) as window:
         for key in ("orders:1", "orders:2", "invoices:1"):
             window.show_lock(key, "worker-1")
@@ -357,8 +356,7 @@ def a_search_finds_keys(browser):
         window.sees("No key matches “none”.")
 
 
-@test
-def a_search_finds_owners_and_clients(browser):
+def test_a_search_finds_owners_and_clients(browser):
     with open_page(browser) as window:
         window.lock("orders:1", "worker-1")
         window.lock("orders:2", "worker-2", client="shipping")
@@ -371,8 +369,7 @@ def a_search_finds_owners_and_clients(browser):
             window.shows_rows(1)
 
 
-@test
-def locks_in_other_formats_are_shown_and_released_with_a_password_in_the_url(browser):
+def test_locks_in_other_formats_are_shown_and_released_with_a_password_in_the_url(browser):
     with open_page(browser) as window:
         client = window.client("shop")
         symfony = ("ZADD", "invoice", 1, "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=", 1, "__write__")
@@ -392,8 +389,7 @@ def locks_in_other_formats_are_shown_and_released_with_a_password_in_the_url(bro
         window.row("invoice").filter(has_text="q83vEjRW").filter(has_text="forced").wait_for()
 
 
-@test
-def the_page_names_the_redis_that_the_server_follows(browser):
+def test_the_page_names_the_redis_that_the_server_follows(browser):
     with open_page(browser) as window:
         port = free_port()
         window.ask("REPLICAOF", "127.0.0.1", port)
@@ -401,8 +397,7 @@ def the_page_names_the_redis_that_the_server_follows(browser):
         window.assert_readable("following")
 
 
-@test
-def a_lock_is_released_after_a_question(browser):
+def test_a_lock_is_released_after_a_question(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
         window.ask_to_release("orders:42")
@@ -415,8 +410,7 @@ def a_lock_is_released_after_a_question(browser):
         assert not window.ask("EXISTS", "orders:42")
 
 
-@test
-def a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(browser):
+def test_a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(browser):
     import holdfast_lock
     with open_page(browser) as window, holdfast_lock.connect(f"redis://{window.server.address}") as locks:
         held = locks.lock("orders:42", ttl=9, name="restock").acquire()
@@ -431,8 +425,7 @@ def a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(browser
         window.row("restock").filter(has_text="revoked").filter(has_text="by the user default").wait_for()
 
 
-@test
-def the_question_offers_no_revocation_where_it_cannot_help(browser):
+def test_the_question_offers_no_revocation_where_it_cannot_help(browser):
     with open_page(browser) as window:
         window.client("cron").ask("SET", "lock:backup", "host-3", "NX", "PX", LEASE_MS)
         window.client("cron").ask("LOCK", "report", "host-4", "SESSION")
@@ -447,8 +440,7 @@ def the_question_offers_no_revocation_where_it_cannot_help(browser):
             window.answer("Cancel")
 
 
-@test
-def a_user_without_the_statistics_gets_the_locks(browser):
+def test_a_user_without_the_statistics_gets_the_locks(browser):
     with open_page(browser) as window:
         window.lock("orders:42", "worker-1")
         window.ask("ACL", "SETUSER", "default", "-locks|stats")
@@ -479,21 +471,17 @@ def replay_incident(browser, name, shop):
         window.row("stock:7").filter(has_text="released").first.wait_for()
 
 
-@test
-def the_first_screen_explains_an_incident_with_the_library(browser):
+def test_the_first_screen_explains_an_incident_with_the_library(browser):
     replay_incident(browser, "the library", incident.python_shop)
 
 
-@test
-def the_first_screen_explains_an_incident_with_redisson(browser):
-    replay_incident(browser, "Redisson", lambda server: incident.redisson_shop(server, FILES["redisson"]))
+def test_the_first_screen_explains_an_incident_with_redisson(browser, redisson):
+    replay_incident(browser, "Redisson", lambda server: incident.redisson_shop(server, redisson))
 
 
-@test
-def the_first_screen_begins_with_what_is_wrong(browser):
-    import redis
+def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
     with open_page(browser, "--lock-log-slower-than", "4000", tab="") as window:
-        leak = ["java", "-XX:TieredStopAtLevel=1", "-cp", FILES["redisson"], HERE / "Leak.java", window.server.port]
+        leak = ["java", "-XX:TieredStopAtLevel=1", "-cp", redisson, HERE / "Leak.java", window.server.port]
         with running(leak, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
             assert java.stdout.readline() == b"leaked\n"
             slow, second, cron, shop = (redis.Redis(port=window.server.port, client_name=name)
@@ -524,8 +512,7 @@ def the_first_screen_begins_with_what_is_wrong(browser):
             window.row("billing-1").filter(has_text="overlap").filter(has_text="returned after").wait_for()
 
 
-@test
-def a_lock_that_has_changed_hands_stays(browser):
+def test_a_lock_that_has_changed_hands_stays(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
         window.ask_to_release("orders:42")
@@ -536,8 +523,7 @@ def a_lock_that_has_changed_hands_stays(browser):
         assert window.ask("HEXISTS", "orders:42", "worker-2")
 
 
-@test
-def a_user_needs_the_right_to_release(browser):
+def test_a_user_needs_the_right_to_release(browser):
     with open_page(browser, http_credentials={"username": "viewer", "password": "secret"}) as window:
         window.show_lock("orders:42", "worker-1")
         administrator = window.client("administrator")
@@ -552,8 +538,7 @@ def a_user_needs_the_right_to_release(browser):
         assert administrator.ask("EXISTS", "orders:42")
 
 
-@test
-def a_phone_shows_everything(browser):
+def test_a_phone_shows_everything(browser):
     with open_page(browser, "--lock-log-slower-than", "1", **PHONE) as window:
         window.show_lock("a-service-with-a-long-name:customers:20261223-0042:invoices", f"{uuid.uuid4()}:1")
         for tab in ("By name", "Slow", "Most waiters", "Held longest"):
@@ -567,8 +552,7 @@ def a_phone_shows_everything(browser):
         window.sees("Released a-service")
 
 
-@test
-def all_texts_can_be_read_in_the_dark_and_in_the_light(browser):
+def test_all_texts_can_be_read_in_the_dark_and_in_the_light(browser):
     for scheme in ("light", "dark"):
         with open_page(browser, "--lock-log-slower-than", "1", color_scheme=scheme) as window:
             window.show_lock("orders:42", "worker-1")
@@ -580,8 +564,8 @@ def all_texts_can_be_read_in_the_dark_and_in_the_light(browser):
             assert not (pale := window.page.evaluate(PALE_TEXTS)), pale
 
 
-@test
-def a_hundred_thousand_locks_do_not_slow_the_page_down(browser):
+@pytest.mark.idle
+def test_a_hundred_thousand_locks_do_not_slow_the_page_down(browser):
     with open_page(browser) as window:
         window.page.evaluate(MEASURE_STALLS)
         window.ask("EVAL", "for i = 1, 1e5 do redis.call('SET', 'lock:' .. i, 'worker-' .. i, 'PX', 1e8) end", 0)
@@ -594,8 +578,7 @@ def a_hundred_thousand_locks_do_not_slow_the_page_down(browser):
         assert stall < 1000, f"the page did not react for {stall:.0f} ms"
 
 
-@test
-def hostile_names_are_only_text(browser):
+def test_hostile_names_are_only_text(browser):
     names = {
         b"lock:<img src=x onerror=alert(1)>": "lock:<img src=x onerror=alert(1)>",
         b"lock:'\"`&amp;%00${1}\\": "lock:'\"`&amp;%00${1}\\",
@@ -622,8 +605,7 @@ def hostile_names_are_only_text(browser):
             assert window.ask("HEXISTS", key, key + b"2"), shown
 
 
-@test
-def the_page_goes_on_after_a_restart(browser):
+def test_the_page_goes_on_after_a_restart(browser):
     with open_page(browser, "--appendonly", "yes") as window:
         window.lock("orders:42", "worker-1")
         window.sees("orders:42")
@@ -637,8 +619,7 @@ def the_page_goes_on_after_a_restart(browser):
         window.sees("orders:43")
 
 
-@test
-def the_page_shows_the_nodes_also_without_a_majority(browser):
+def test_the_page_shows_the_nodes_also_without_a_majority(browser):
     cluster, port = Cluster(), free_port()
     last, *others = cluster.nodes
     last.options += ["--http-port", str(port)]
@@ -665,21 +646,3 @@ def the_page_shows_the_nodes_also_without_a_majority(browser):
         window.assert_readable("no majority on a phone")
         others[1].start(cluster.nodes)
         window.sees("orders:42")
-
-
-def body(client):
-    client.make_importable(*PACKAGES)
-    sys.path.append(str(ROOT / "clients/python/src"))
-    FILES["redisson"] = client.jar(REDISSON)
-    from playwright.sync_api import sync_playwright
-    with sync_playwright() as playwright:
-        # Chromium's sandbox does not work as root.
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-quic"],
-                                             chromium_sandbox=os.geteuid() != 0)
-        for function in (one for one in TESTS if os.environ.get("ONLY", "") in one.__name__):
-            with client.check(function.__name__.replace("_", " ")):
-                function(browser)
-        browser.close()
-
-
-harness.run("page", "The page with the locks", body)
