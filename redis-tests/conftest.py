@@ -1,8 +1,6 @@
 """The fixtures of all suites."""
 
 
-import subprocess
-
 import pytest
 from lib import ROOT, releases
 from lib.agent import PATIENT, Agent
@@ -43,16 +41,3 @@ def client(request):
     client = Client(request.path.parent.name)
     with client.scratch:
         yield client
-
-
-class Script(pytest.File):
-    def collect(self):
-        def run():
-            subprocess.run([self.path], cwd=ROOT, check=True)
-
-        yield pytest.Function.from_parent(self, name=self.path.parent.name, callobj=run)
-
-
-def pytest_collect_file(file_path, parent):
-    is_suite = file_path.name == "run" and file_path.parents[1] == ROOT / "redis-tests"
-    return Script.from_parent(parent, path=file_path) if is_suite else None

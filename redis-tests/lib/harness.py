@@ -6,7 +6,6 @@ import re
 import subprocess
 import tempfile
 import threading
-import time
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -24,9 +23,8 @@ CARGO_TARGET = CACHE / "cargo"
 class Client(Downloads):
     """A client or library under test: its packages, its servers, and the test results."""
 
-    def __init__(self, name, title=None):
+    def __init__(self, name):
         super().__init__(name)
-        self.note, self.started, self.long = print, time.monotonic(), False
         self.results, self.skips = {}, Counter()
         self.running, self.recording = set(), threading.Lock()
 
@@ -196,9 +194,3 @@ class Client(Downloads):
             print(f"{counts['passed']} checks passed", flush=True)
         if failures:
             raise AssertionError("\n\n".join(f"FAILED: {test}\n{why}" for test, why in failures.items()))
-
-
-def run(name, title, body):
-    """For a suite with a script `run` of its own."""
-    with Client(name, title) as client:
-        body(client)
