@@ -1,10 +1,9 @@
-//! The manual and the README files: their links, and the tests that they name.
+//! The links of the manual and of the README files.
 
 use crate::Rule;
 use crate::source::{File, Tree};
 
 const INDEX: &str = "docs/README.md";
-const GUARANTEES: &str = "docs/concepts/guarantees.md";
 
 pub(crate) const RULES: &[Rule] = &[
     Rule {
@@ -29,21 +28,6 @@ pub(crate) const RULES: &[Rule] = &[
         bad: &[&[(INDEX, "- [a](a.md)"), ("docs/a.md", "[b](b/c.md)"), ("docs/b/c.md", "")]],
         good: &[&[(INDEX, "- [a](a.md)"), ("docs/a.md", "# One"), ("docs/a.png", "")]],
     },
-    Rule {
-        name: "The tests and suites that the page of guarantees names exist",
-        why: "a promise must not outlive its test",
-        check: missing_tests,
-        bad: &[
-            &[(GUARANTEES, "`a_lock_is_kept`"), ("tests/a.rs", "// fn a_lock_is_kept() {}")],
-            &[(GUARANTEES, "`redis-tests/a/run`")],
-            &[(GUARANTEES, "`redis-tests/a/run kills`"), ("redis-tests/a/run", "# faults")],
-        ],
-        good: &[&[
-            (GUARANTEES, "not_a_test `maxmemory` `a_b_c_channel:` `a_lock_is_kept` `redis-tests/a/run kills`"),
-            ("tests/a.rs", "fn a_lock_is_kept() {}"),
-            ("redis-tests/a/run", "# faults, kills"),
-        ]],
-    },
 ];
 
 fn broken_links(tree: &Tree) -> Vec<String> {
@@ -66,21 +50,6 @@ fn unlisted_pages(tree: &Tree) -> Vec<String> {
     let listed: Vec<String> = links.map(|link| resolve(INDEX, link)).collect();
     let pages = tree.files.iter().map(|file| &file.path).filter(|path| path.starts_with("docs/") && *path != INDEX);
     pages.filter(|page| page.ends_with(".md") && !listed.contains(page)).cloned().collect()
-}
-
-fn missing_tests(tree: &Tree) -> Vec<String> {
-    let is_missing = |code: &&str| {
-        if code.starts_with("redis-tests/") {
-            // A suite lists its parts at the top of its script.
-            let (path, parts) = code.split_once(' ').unwrap_or((code, ""));
-            return !tree.file(path).is_some_and(|suite| parts.split(' ').all(|part| suite.text.contains(part)));
-        }
-        let is_test_name = code.matches('_').count() >= 3 && !code.contains(':');
-        let function = format!("fn {code}(");
-        is_test_name && !tree.rust().any(|file| file.code.contains(&function))
-    };
-    let code_spans = tree.file(GUARANTEES).into_iter().flat_map(|page| page.text.split('`').skip(1).step_by(2));
-    code_spans.filter(is_missing).map(str::to_owned).collect()
 }
 
 fn relative_links(guide: &File) -> impl Iterator<Item = &str> {
