@@ -62,9 +62,9 @@ def use_redis_py():
     repeat("redis-py on the agent", cycle)
 
 
-def use_library(name, url):
+def use_library(name, url, held_lease_s=LEASE_S):
     locks = holdfast_lock.connect(url, password=PASSWORD)
-    held = locks.lock(f"{POD}:{name}", ttl=LEASE_S).acquire()
+    held = locks.lock(f"{POD}:{name}", ttl=held_lease_s).acquire()
 
     def cycle():
         held.check()
@@ -75,7 +75,8 @@ def use_library(name, url):
 
 
 use_library("agent", "redis://127.0.0.1")
-use_library("Service", "redis://holdfast")
+# After a power-off, the Service sends a third of the new connections to the lost pod, and each of these times out.
+use_library("Service", "redis://holdfast", held_lease_s=60)
 use_library("names", "redis://" + ",".join(f"holdfast-{number}.holdfast-nodes" for number in range(3)))
 use_redis_py()
 while True:
