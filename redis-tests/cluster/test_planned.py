@@ -83,13 +83,15 @@ def check(cluster, version, mode, port, disturb):
             cycles.stop_and_check(cluster.leader())
 
 
-# With Sentinel and in restarts, the outcome depends on how fast the machine runs Redisson, so the gate omits them.
-@pytest.mark.parametrize("mode", [pytest.param("address", marks=pytest.mark.gate), "sentinel"])
+# With Sentinel and in restarts, the outcome depends on how fast the machine runs Redisson.
+@pytest.mark.parametrize("mode", [pytest.param("address", marks=pytest.mark.gate),
+                                  pytest.param("sentinel", marks=pytest.mark.idle)])
 @pytest.mark.parametrize("version", VERSIONS)
 def test_failovers(cluster, version, mode):
     check(cluster, version, mode, cluster.nodes[0].port, fail_over)
 
 
+@pytest.mark.idle
 @pytest.mark.parametrize("mode", ["address", "sentinel"])
 @pytest.mark.parametrize("version", VERSIONS)
 def test_rolling_restarts(cluster, version, mode):

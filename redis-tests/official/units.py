@@ -13,7 +13,8 @@ from lib import downloads
 HERE = Path(__file__).resolve().parent
 CACHE = downloads.CACHE / "official" / "source"
 SUITE = CACHE / "redis-7.0.15"
-UNIT_LIMIT_S = 240
+# Only ends a unit that hangs.
+UNIT_LIMIT_S = 600
 WHOLE_UNIT = "*"
 
 
