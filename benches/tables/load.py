@@ -13,7 +13,7 @@ from lib.processes import dialogue
 from lib.resp import Connection
 from setup import Setup
 
-GENERATOR = ROOT / "target" / "load" / "release" / "load"
+GENERATOR = ROOT / "target" / "load" / "release" / "examples" / "load"
 SCRIPTS = [(ROOT / path).read_bytes() for path in ("benches/acquire.lua", "benches/release.lua",
                                                    "lua/compare_and_delete.lua")]
 ACQUIRE, RELEASE, DELETE = (sha1(script).hexdigest() for script in SCRIPTS)

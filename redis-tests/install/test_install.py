@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from lib import ROOT
+from lib import ROOT, releases
 from lib.downloads import install
 
 WAYS = Path(__file__).with_name("ways.sh")
@@ -23,6 +23,15 @@ def packages():
     if os.environ.get("PACKAGED") != "yes":
         profile = os.environ.get("PROFILE", "packaged")
         subprocess.run(["make", "--silent", "release", f"PROFILE={profile}"], cwd=ROOT, check=True)
+
+
+@pytest.mark.gate
+def test_only_one_package_has_a_binary():
+    """Otherwise `cargo install --git URL` fails."""
+    manifests = [ROOT / name for name in releases.git("ls-files", "*Cargo.toml").split()]
+    with_binary = [file for file in manifests if "[[bin]]" in file.read_text()
+                   or any((file.parent / path).exists() for path in ("src/main.rs", "src/bin"))]
+    assert with_binary == [ROOT / "Cargo.toml"]
 
 
 @pytest.mark.parametrize("way", ["git", "crate"])
