@@ -108,8 +108,11 @@ def test_locks_that_guard_a_process_stay_and_get_a_warning(locks, admin, caplog)
 
 def test_grant_that_ended_before_its_task_ran_is_taken_again(locks, admin):
     async def main():
+        # With a free lock, the task could finish in its first step.
+        admin.execute_command("LOCK", "job", "first", "PX", 600_000)
         task = asyncio.ensure_future(locks.lock("job", hold_at_most=3).acquire_async())
         await asyncio.sleep(0)
+        admin.execute_command("UNLOCK", "job", "first")
         wait_until(lambda: admin.exists("job"))
         wait_until(lambda: not admin.exists("job"))
         token = admin.execute_command("LOCK", "job", "other", "PX", 1)
