@@ -5,12 +5,12 @@ import time
 
 import pytest
 from agent import counting, faults
-from agent.helpers import error_of, make_certificate
 from lib import BINARY, releases
-from lib.agent import PATIENT, ActivatedAgent, Agent
+from lib.agent import PATIENT, ActivatedAgent, Agent, error_of
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.proxy import Proxy
+from lib.secure import make_certificate
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 from agent import faults
-from agent.helpers import make_certificate
 from lib import releases
 from lib.agent import PATIENT, Agent
 from lib.nodes import Cluster
 from lib.processes import free_port
+from lib.secure import make_certificate
 from lib.waiting import LIMIT_S, wait_until
 
 

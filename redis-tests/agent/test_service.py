@@ -6,12 +6,12 @@ import subprocess
 
 import pytest
 from agent import faults
-from agent.helpers import error_of, make_certificate
 from lib import BINARY, releases
-from lib.agent import PATIENT, Agent
+from lib.agent import PATIENT, Agent, error_of
 from lib.nodes import Cluster, SeparateCluster
 from lib.processes import free_port, listens
 from lib.resp import Connection, encode
+from lib.secure import make_certificate
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 

@@ -2,9 +2,11 @@
 
 import re
 import socket
+import urllib.error
 import urllib.request
 
 from lib.processes import free_port, listens
+from lib.resp import ErrorReply
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
@@ -56,3 +58,12 @@ class ActivatedAgent(Agent):
     def __exit__(self, *error):
         super().__exit__(*error)
         self.listener.close()
+
+
+def error_of(call, *arguments):
+    """The text of the error reply, the closed connection or the HTTP error that the call must end with."""
+    try:
+        reply = call(*arguments)
+    except (ErrorReply, ConnectionError, urllib.error.HTTPError) as error:
+        return str(error)
+    raise AssertionError(f"{arguments} returned {reply}")

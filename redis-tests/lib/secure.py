@@ -52,3 +52,9 @@ class SecureCluster(Cluster):
     def make_nodes(self):
         self.certificates = Certificates(self.folder)
         return [SecureNode(Path(self.folder, str(number)), self.certificates) for number in (1, 2, 3)]
+
+
+def make_certificate(cert, key, names="DNS:localhost"):
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", cert,
+                    "-keyout", key, "-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"],
+                   check=True, capture_output=True)

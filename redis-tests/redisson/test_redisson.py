@@ -42,6 +42,7 @@ def test_one_server(client, protocol):
         run_classes(client, server, LOCKS if IS_SHORT else ALL, protocol)
 
 
+@pytest.mark.idle
 @pytest.mark.parametrize("pattern", [ALL, "Soak"], ids=["locks", "soak"])
 def test_old_version_with_a_password(client, pattern):
     with client.server("--requirepass", PASSWORD) as server:
@@ -71,6 +72,7 @@ def test_cluster_mode_on_three_nodes(client):
         assert all(node.runs() for node in cluster.nodes)
 
 
+@pytest.mark.idle
 @pytest.mark.parametrize("protocol", ["RESP2", "RESP3"])
 def test_soak(client, protocol):
     with client.server() as server:
