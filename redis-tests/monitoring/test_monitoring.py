@@ -5,27 +5,17 @@ import base64
 import json
 import re
 import subprocess
-import urllib.parse
 import urllib.request
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
-from lib import BINARY, ROOT, releases
+from lib import BINARY, releases
 from lib.nodes import Cluster
-from lib.processes import free_port, stop
+from lib.processes import free_port
+from lib.prometheus import RULES, dashboard_queries, start_prometheus
 from lib.waiting import wait_for
 
 HERE = Path(__file__).resolve().parent
-FILES = ROOT / "docs/deploy/chart/monitoring"
-RULES = FILES / "prometheus-alerts.yml"
-CONFIG = """
-global: {{ scrape_interval: 1s, evaluation_interval: 1s }}
-rule_files: [rules.yml]
-scrape_configs:
-  - job_name: holdfast
-    basic_auth: {{ username: prometheus, password: password }}
-    static_configs: [{{ targets: {targets} }}]
-"""
 
 
 class WatchedCluster(Cluster):
@@ -44,40 +34,11 @@ def fetch(address, path, **headers):
         return page.headers["Content-Type"], page.read().decode()
 
 
-class Prometheus:
-    def __init__(self, port):
-        self.address = f"127.0.0.1:{port}"
-
-    def ask(self, path, **parameters):
-        return json.loads(fetch(self.address, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")[1])["data"]
-
-    def values(self, query):
-        return [float(series["value"][1]) for series in self.ask("query", query=query)["result"]]
-
-    def firing(self):
-        """Each alert that fires, with the node that it is about. A busy machine can cause elections and slow syncs."""
-        labels = [alert["labels"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"]
-        return {(one["alertname"], one.get("peer", one.get("instance"))) for one in labels
-                if one["alertname"] not in ("HoldfastLeaderChangesOften", "HoldfastSlowDisk")}
-
-    def texts(self):
-        return " ".join(text for alert in self.ask("alerts")["alerts"] for text in alert["annotations"].values())
-
-
-@contextmanager
-def start_prometheus(client, cluster):
-    folder, port = client.folder("prometheus"), free_port()
-    (folder / "prometheus.yml").write_text(CONFIG.format(targets=json.dumps([node.http for node in cluster.nodes])))
-    # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
-    (folder / "rules.yml").write_text(re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE))
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen(
-            [client.debian("prometheus"), f"--config.file={folder}/prometheus.yml",
-             f"--storage.tsdb.path={folder}/data", f"--web.listen-address=127.0.0.1:{port}"], stdout=log, stderr=log)
-    try:
-        yield Prometheus(port)
-    finally:
-        stop(process)
+def firing(prometheus):
+    """Each alert that fires, with the node that it is about. A busy machine can cause elections and slow syncs."""
+    labels = [alert["labels"] for alert in prometheus.alerts() if alert["state"] == "firing"]
+    return {(one["alertname"], one.get("peer", one.get("instance"))) for one in labels
+            if one["alertname"] not in ("HoldfastLeaderChangesOften", "HoldfastSlowDisk")}
 
 
 def promtool(client, *arguments, text=None):
@@ -104,12 +65,10 @@ def check_metrics(client, cluster, prometheus):
         for query, count in ("holdfast_node_sync_seconds", 3), ("holdfast_peer_round_trip_seconds", 6):
             wait_for([count], prometheus.values, f"count({query} > 0 < 2)")
     # The suite `third-party` has the queries that need busy locks, and the schema of Grafana.
-    for panel in json.loads((FILES / "grafana-dashboard.json").read_text())["panels"]:
-        for query in (target["expr"] for target in panel["targets"]):
-            if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):
-                query = query.replace("$instance", ".*").replace("$__rate_interval", "10s")
-                with client.check(f"dashboard: {panel['title']}: {query}"):
-                    wait_for(True, lambda text: bool(prometheus.values(text)), query)
+    for title, query in dashboard_queries():
+        if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):
+            with client.check(f"dashboard: {title}: {query}"):
+                wait_for(True, lambda text: bool(prometheus.values(text)), query)
 
 
 def check_lost_nodes(client, cluster, prometheus):
@@ -119,23 +78,24 @@ def check_lost_nodes(client, cluster, prometheus):
         assert first.connect().ask("LOCK", "orders:42", "worker", "PX", 3_600_000)
         first.kill()
         one_lost = {("HoldfastDown", first.http), ("HoldfastNodeUnreachable", first.address)}
-        wait_for(one_lost, prometheus.firing)
+        wait_for(one_lost, firing, prometheus)
         wait_for((1, "degraded: 2 of 3 nodes reachable"), lambda: status(*everywhere))
     last, second = cluster.leader(), next(node for node in cluster.followers() if node is not first)
     with client.check("two nodes are killed"):
         second.kill()
         wait_for(one_lost | {("HoldfastDown", second.http), ("HoldfastNodeUnreachable", second.address),
-                             ("HoldfastNoLeader", last.http), ("HoldfastNoMajority", last.http)}, prometheus.firing)
-        assert f"{last.http} reaches no majority: only 1 of the voters" in prometheus.texts(), prometheus.texts()
+                             ("HoldfastNoLeader", last.http), ("HoldfastNoMajority", last.http)}, firing, prometheus)
+        text = prometheus.alert_texts()["HoldfastNoMajority"]
+        assert f"{last.http} reaches no majority: only 1 of the voters" in text
         assert status(*everywhere) == (2, "no leader: 1 of 3 nodes reachable")
     with client.check("the log of the last node says what has happened"):
         wait_for(True, lambda: "no leader: 1 of 3 nodes reachable" in last.log())
         assert "No acknowledged change is lost" in last.log() and "{" not in last.log(), last.log()
     with client.check("the alerts end when the nodes return"):
         second.start(cluster.nodes)
-        wait_for(one_lost, prometheus.firing)
+        wait_for(one_lost, firing, prometheus)
         first.start(cluster.nodes)
-        wait_for(set(), prometheus.firing)
+        wait_for(set(), firing, prometheus)
         wait_for((0, "healthy: 3 of 3 nodes reachable"), lambda: status(*everywhere))
         assert cluster.leader().connect().ask("LOCK", "orders:42", "other", "PX", 1000) is None
 
@@ -144,9 +104,9 @@ def check_resources(client, cluster, prometheus):
     with client.check("memory is short"):
         cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 1)
         alerts = {("HoldfastQuotaReached", cluster.leader().http), ("HoldfastMemoryNearlyFull", cluster.leader().http)}
-        wait_for(alerts, lambda: prometheus.firing() & alerts)
+        wait_for(alerts, lambda: firing(prometheus) & alerts)
         cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 0)
-        wait_for(set(), prometheus.firing)
+        wait_for(set(), firing, prometheus)
     with client.check("clients reach maxclients"), ExitStack() as stack:
         leader = cluster.leader()
         connections = [leader.connect() for _ in range(30)]
@@ -154,19 +114,19 @@ def check_resources(client, cluster, prometheus):
             stack.callback(connection.close)
             connection.ask("PING")
         connections[0].ask("CONFIG", "SET", "maxclients", 32)
-        wait_for({("HoldfastClientsNearLimit", leader.http)}, prometheus.firing)
+        wait_for({("HoldfastClientsNearLimit", leader.http)}, firing, prometheus)
         connections[0].ask("CONFIG", "SET", "maxclients", 1000)
-        wait_for(set(), prometheus.firing)
+        wait_for(set(), firing, prometheus)
     with client.check("the leader changes often"):
         for _ in range(7):
             cluster.wait_for_followers()
             cluster.nodes[0].connect_to_sentinel().ask("FAILOVER")
-        wait_for(True, lambda: "changes of the leader in 15 minutes" in prometheus.texts())
+        wait_for(True, lambda: "changes of the leader in 15 minutes" in " ".join(prometheus.alert_texts().values()))
     with client.check("all nodes are killed"):
         for node in cluster.nodes:
             node.kill()
         wait_for({("HoldfastAllDown", None), *(("HoldfastDown", node.http) for node in cluster.nodes)},
-                 prometheus.firing)
+                 firing, prometheus)
         assert status(*(node.address for node in cluster.nodes)) == (69, "")
 
 
@@ -207,7 +167,11 @@ def test_promtool_accepts_the_rules(client):
 
 
 def test_alerts_fire_and_end(client):
-    with WatchedCluster() as cluster, start_prometheus(client, cluster) as prometheus:
+    # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
+    rules = re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE)
+    login = {"username": "prometheus", "password": "password"}
+    with (WatchedCluster() as cluster,
+          start_prometheus(client, [node.http for node in cluster.nodes], rules, basic_auth=login) as prometheus):
         cluster.leader().connect().ask("ACL", "SETUSER", "prometheus", "on", ">password", "+locks|slow")
         with client.check("a healthy cluster raises no alert"):
             wait_for([3, 3, 3], lambda: prometheus.values("holdfast_voters_reachable"))
