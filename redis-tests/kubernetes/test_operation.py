@@ -253,7 +253,7 @@ def test_manifest(step, namespace):
         # With a line end, as `openssl rand -hex 32 > FILE` writes it.
         keys = [f"--from-literal={key}={secrets.token_hex(32)}\n" for key in ("password", "cluster-secret")]
         namespace.kubectl("create", "secret", "generic", "holdfast", *keys)
-        old = releases.git("show", f"{releases.COMMITS['0.3.0']}:docs/deploy/kubernetes.yaml")
+        old = releases.git("show", f"{releases.commit_of('0.3.0')}:docs/deploy/kubernetes.yaml")
         namespace.kubectl("apply", "-f", "-", input=old.replace("holdfast:local", "holdfast:0.3.0"))
         kube.wait("three pods are ready", lambda: len(release.ready()) == 3)
         lock, clients = LongLock(release), Clients(namespace)

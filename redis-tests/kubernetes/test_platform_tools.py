@@ -166,7 +166,7 @@ def test_argo(step, namespace):
 def test_upgrade(step, namespace):
     folder = RUN / namespace.name
     releases.git("archive", "--prefix=holdfast/", f"--output={folder}.tgz",
-                 f"{releases.COMMITS['0.4.0']}:docs/deploy/chart")
+                 f"{releases.commit_of('0.4.0')}:docs/deploy/chart")
     release = Release(namespace)
     with step("a release of chart 0.4.0"):
         Release(namespace, chart=f"{folder}.tgz").install("image.tag=0.4.0")

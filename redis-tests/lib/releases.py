@@ -19,13 +19,18 @@ def git(*words):
     return subprocess.run(["git", "-C", ROOT, *words], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def commit_of(release):
+    """Also fetches the history if the clone is shallow, so that git knows this commit."""
+    if git("rev-parse", "--is-shallow-repository") == "true":
+        git("fetch", "--quiet", "--unshallow")
+    return COMMITS[release]
+
+
 def program(release=LAST):
     """Builds a release the first time. Only holdfast itself is compiled, if this version was built for tests before."""
-    commit = COMMITS[release]
-    source, binary = FOLDER / "source", FOLDER / f"holdfast-{commit}"
+    source, binary = FOLDER / "source", FOLDER / f"holdfast-{COMMITS[release]}"
     if not binary.exists():
-        if git("rev-parse", "--is-shallow-repository") == "true":
-            git("fetch", "--quiet", "--unshallow")
+        commit = commit_of(release)
         shutil.rmtree(source, ignore_errors=True)
         source.mkdir(parents=True)
         # With new times, so that cargo compiles changed files.

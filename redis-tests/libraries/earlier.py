@@ -24,9 +24,7 @@ def sources(home):
     """A directory with clients/ and redis-tests/ of the release."""
     folder = home / f"release-{RELEASE}"
     if not folder.exists():
-        if releases.git("rev-parse", "--is-shallow-repository") == "true":
-            releases.git("fetch", "--quiet", "--unshallow")
-        archive = subprocess.check_output(["git", "archive", f"--prefix={folder.name}/", releases.COMMITS[RELEASE],
+        archive = subprocess.check_output(["git", "archive", f"--prefix={folder.name}/", releases.commit_of(RELEASE),
                                            "clients", "redis-tests"], cwd=ROOT)
         subprocess.run(["tar", "--extract"], input=archive, cwd=home, check=True)
     return folder

@@ -52,7 +52,5 @@ def test_public_interface(client):
     0.2 to 0.3 would permit any change."""
     run(client, "cargo install --quiet --locked --debug --root target/semver-tool cargo-semver-checks@0.51.0",
         CARGO_PROFILE_DEV_DEBUG="false")
-    if releases.git("rev-parse", "--is-shallow-repository") == "true":
-        releases.git("fetch", "--quiet", "--unshallow")
     run(client, "target/semver-tool/bin/cargo-semver-checks semver-checks --package holdfast --default-features "
-                f"--release-type minor --baseline-rev {releases.COMMITS[releases.LAST]}")
+                f"--release-type minor --baseline-rev {releases.commit_of(releases.LAST)}")
