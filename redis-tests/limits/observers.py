@@ -30,7 +30,6 @@ class Child:
 
     def enter(self, pipe, *args):
         gc.disable()
-        measured.keep_off_server_core()
         try:
             self.work(pipe, *args)
         except Exception as error:  # The parent process raises it again.
