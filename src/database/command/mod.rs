@@ -43,9 +43,7 @@ pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_wi
 
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
-use crate::database::keyspace::{
-    DbHandle, Garbage, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State,
-};
+use crate::database::keyspace::{DbHandle, Garbage, LibraryChange, Recorder, ScriptChange, SettingChange, State};
 use crate::protocol::reply::{Sink, Tree};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Entry;
@@ -130,9 +128,22 @@ pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, ou
 /// Describes the effect that failed: an unknown command, or one that returned an error. The State must then be
 /// discarded.
 pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
-    let mut recorder = Recorder::new(false);
-    recorder.mode = RecorderMode::Applying;
-    apply_effects(state, &mut recorder, entry.effects.borrowed(), entry.at, limits, drop)
+    apply_with(state, &mut Recorder::applying(), entry, limits)
+}
+
+/// Like [`apply`], with a recorder from [`Recorder::applying`]. Use one recorder for many entries, because a new one
+/// is expensive compared with a small entry.
+pub(crate) fn apply_with(
+    state: &mut State,
+    recorder: &mut Recorder,
+    entry: &Entry,
+    limits: &EncodingLimits,
+) -> Result<(), String> {
+    apply_effects(state, recorder, entry.effects.borrowed(), entry.at, limits, drop)?;
+    // The recorder must not grow with the number of entries.
+    recorder.garbage.clear();
+    recorder.locks.events.clear();
+    Ok(())
 }
 
 /// Like [`apply`], for the effects of an entry with the time `at`. `recorder` must be in the mode for that. `discard`

@@ -29,7 +29,7 @@ use crate::base::limits::RESTORED_TOKEN_MAX;
 use crate::base::time::{ClockAnchor, Deadline, Millis};
 use crate::data_types::rdb::{ImageError, Item, read_any_image};
 use crate::data_types::value::{EncodingLimits, Value};
-use crate::database::keyspace::{LibraryChange, NewDeadline, Origin, Recorder, RecorderMode, State, Token};
+use crate::database::keyspace::{LibraryChange, NewDeadline, Origin, Recorder, State, Token};
 use progress::Progress;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -227,8 +227,7 @@ impl<'a> Import<'a> {
             return Ok(());
         }
         self.count.loaded += 1;
-        let mut recorder = Recorder::new(false);
-        recorder.mode = RecorderMode::Applying;
+        let mut recorder = Recorder::applying();
         let mut keys = self.state.db_handle(&mut recorder, db, self.now);
         if !self.replaces && keys.exists(&name) {
             return Err(format!("duplicate key '{}'", name.escape_ascii()));

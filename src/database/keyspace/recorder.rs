@@ -284,6 +284,11 @@ impl Recorder {
         }
     }
 
+    /// A recorder for entries that are applied, and for keys that are loaded from a file.
+    pub(crate) fn applying() -> Self {
+        Self { mode: RecorderMode::Applying, ..Self::new(false) }
+    }
+
     /// The highest level of the effects that no client has asked for.
     pub(crate) fn usable_level(&self, state: &State) -> FeatureLevel {
         if self.settings.is_replicated { state.feature_level } else { self.settings.level_max }

@@ -12,7 +12,7 @@
 
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
-use crate::database::command::{KeyFormat, Packer, apply, fits_level};
+use crate::database::command::{KeyFormat, Packer, apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, State};
 use crate::storage::journal::Entry;
 use crate::storage::replication::mistake::{Mistake, is_made};
@@ -225,10 +225,10 @@ impl Replica {
         let databases = self.state.databases();
         // A follower does not know the time of the leader before the first entry.
         let mut fresh = self.leads().then(|| self.empty_state());
-        let mut last = Millis::default();
+        let (mut last, mut recorder) = (Millis::default(), Recorder::applying());
         source(&mut |entry| {
             last = entry.at;
-            apply(fresh.get_or_insert_with(|| State::new(databases, last)), &entry, &self.limits)
+            apply_with(fresh.get_or_insert_with(|| State::new(databases, last)), &mut recorder, &entry, &self.limits)
         })?;
         let mut fresh = fresh.unwrap_or_else(|| State::new(databases, last));
         if self.leads() {
