@@ -309,13 +309,15 @@ fn play(client: &mut Connection, requests: &[(&str, &str)], what: &str) {
 
 #[test]
 fn each_library_renews_and_releases_its_locks_at_each_limit() {
+    // The code for macOS does not count the blocks that ext4 reserves for root as free space.
+    let mkfs = if cfg!(feature = "portable") { "mkfs.ext4 -q -m 0" } else { "mkfs.ext4 -q" };
     for limit in [Limit::Maxmemory, Limit::FarAboveMaxmemory, Limit::FullExt4, Limit::DataLimitOfExt4] {
         let megabytes = match limit {
             Limit::Maxmemory | Limit::FarAboveMaxmemory => None,
             Limit::FullExt4 => Some(96),
             Limit::DataLimitOfExt4 => Some(80),
         };
-        let disk = match megabytes.map(|megabytes| SmallDisk::in_file("mkfs.ext4 -q", megabytes)) {
+        let disk = match megabytes.map(|megabytes| SmallDisk::in_file(mkfs, megabytes)) {
             Some(None) => continue,
             disk => disk.flatten(),
         };
