@@ -6,7 +6,7 @@ use crate::lock::invariants::Holds;
 use crate::testing::transcript::Stage;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// A check visits all holds or places, so it is omitted while there are more.
+/// A check visits all databases, holds or places, so it is omitted while there are more.
 const VISITS_MAX: usize = 64;
 
 /// The holds at the last check, and the term of this leader then.
@@ -22,7 +22,7 @@ impl Engine {
         let (state, term) = (&self.replica.state, self.replica.term());
         let earlier = self.local.waiters.checked_holds.0.take().filter(|(checked, _)| *checked == term);
         // A follower of a leader or of a Redis applies commands that ran elsewhere.
-        if !self.leads() || state.has_source() || state.token_count() > VISITS_MAX {
+        if !self.leads() || state.has_source() || state.databases() > VISITS_MAX || state.token_count() > VISITS_MAX {
             return;
         }
         state.assert_session_holds();
