@@ -37,18 +37,19 @@ def keep_off_server_core():
     os.sched_setaffinity(0, measured.CORES)
 
 
-def report(name, value, limit, unit, good, note=""):
+def show(name, value, limit, unit, note=""):
     shown = f"{value:,.2f}".rstrip("0").rstrip(".") if isinstance(value, float) else f"{value:,}"
     print(f"{name}: {shown} {unit} (limit {limit} {unit}{note})", flush=True)
-    assert good, name
 
 
-def at_most(name, value, limit, unit, note=""):
-    report(name, value, f"{limit:,}", unit, value <= limit, note)
+def at_most(name, value, limit, unit):
+    show(name, value, f"{limit:,}", unit)
+    assert value <= limit, name
 
 
 def all_of(name, value, expected, unit):
-    report(name, value, f"all {expected:,}", unit, value == expected)
+    show(name, value, f"all {expected:,}", unit)
+    assert value == expected, name
 
 
 class Attempts:
@@ -66,15 +67,19 @@ class Attempts:
         for values, figure in zip(self.values.values(), figures):
             values.append(figure)
 
+    def missed(self):
+        """The names of the values that have not kept their limit in any attempt."""
+        return [name for name, values in self.values.items() if min(values, default=1e9) > self.limits[name][0]]
+
     def over(self):
-        kept = all(min(values, default=1e9) <= self.limits[name][0] for name, values in self.values.items())
-        return kept or self.count >= self.most
+        return not self.missed() or self.count >= self.most
 
     def report(self):
         for name, values in self.values.items():
             note = "; attempts " + ", ".join(f"{value:.2f}" for value in values) if len(values) > 1 else ""
             limit, unit = self.limits[name]
-            at_most(name, min(values), limit, unit, note)
+            show(name, min(values), f"{limit:,}", unit, note)
+        assert not self.missed(), self.missed()
 
 
 def test_connections():
