@@ -31,12 +31,10 @@ class Prometheus:
         """The alerts that are pending or firing."""
         return self.ask("alerts")["alerts"]
 
-    def alert_texts(self):
-        """The annotations of these alerts as one text, by the name of the alert."""
-        texts = {}
-        for alert in self.alerts():
-            texts.setdefault(alert["labels"]["alertname"], []).extend(alert["annotations"].values())
-        return {name: " ".join(parts) for name, parts in texts.items()}
+    def alert_texts(self, name):
+        """The annotations of each alert with this name, as one text for each."""
+        return [" ".join(alert["annotations"].values()) for alert in self.alerts()
+                if alert["labels"]["alertname"] == name]
 
 
 @contextmanager

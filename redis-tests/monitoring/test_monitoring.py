@@ -85,7 +85,7 @@ def check_lost_nodes(client, cluster, prometheus):
         second.kill()
         wait_for(one_lost | {("HoldfastDown", second.http), ("HoldfastNodeUnreachable", second.address),
                              ("HoldfastNoLeader", last.http), ("HoldfastNoMajority", last.http)}, firing, prometheus)
-        text = prometheus.alert_texts()["HoldfastNoMajority"]
+        text = " ".join(prometheus.alert_texts("HoldfastNoMajority"))
         assert f"{last.http} reaches no majority: only 1 of the voters" in text
         assert status(*everywhere) == (2, "no leader: 1 of 3 nodes reachable")
     with client.check("the log of the last node says what has happened"):
@@ -121,7 +121,8 @@ def check_resources(client, cluster, prometheus):
         for _ in range(7):
             cluster.wait_for_followers()
             cluster.nodes[0].connect_to_sentinel().ask("FAILOVER")
-        wait_for(True, lambda: "changes of the leader in 15 minutes" in " ".join(prometheus.alert_texts().values()))
+        wait_for(True, lambda: any("changes of the leader in 15 minutes" in text
+                                   for text in prometheus.alert_texts("HoldfastLeaderChangesOften")))
     with client.check("all nodes are killed"):
         for node in cluster.nodes:
             node.kill()
