@@ -30,7 +30,8 @@ def test_only_one_package_has_a_binary():
     """Otherwise `cargo install --git URL` fails."""
     manifests = [ROOT / name for name in releases.git("ls-files", "*Cargo.toml").split()]
     with_binary = [file for file in manifests if "[[bin]]" in file.read_text()
-                   or ((file.parent / "src/main.rs").exists() and "autobins = false" not in file.read_text())]
+                   or ("autobins = false" not in file.read_text()
+                       and any((file.parent / path).exists() for path in ("src/main.rs", "src/bin")))]
     assert with_binary == [ROOT / "Cargo.toml"]
 
 
