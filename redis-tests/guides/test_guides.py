@@ -17,6 +17,7 @@ from lib import ROOT, THIRD_PARTY, evidence
 from lib.harness import Client
 from lib.network import isolate
 from lib.packages import SOURCES, packages
+from lib.prometheus import RULES
 
 HERE = Path(__file__).resolve().parent
 GUIDES = ["README.md", *sorted(
@@ -149,7 +150,7 @@ class Reader:
     def yaml(self, text):
         """A configuration of Prometheus, with the alert rules next to it."""
         (self.folder / "prometheus.yml").write_text(text)
-        shutil.copy(ROOT / "docs/deploy/chart/monitoring/prometheus-alerts.yml", self.folder)
+        shutil.copy(RULES, self.folder)
         self.run(self.promtool, "check", "config", "prometheus.yml")
 
     def java(self, text):

@@ -6,10 +6,10 @@ Each scenario also returns its times, which `-s` shows beside those of etcd. `-k
 import itertools
 import signal
 import statistics
-import subprocess
 import time
 
 import pytest
+from lib.secure import make_certificate
 from lib.waiting import wait_until
 from network.clusters import PORT, Etcd, Holdfast, Load
 from network.lab import CLIENT, NODES, Lab, address
@@ -66,10 +66,7 @@ def slow_disks(lab, kind):
 def tls_options(folder):
     """One certificate for all nodes, which is its own authority."""
     key, certificate = folder / "key", folder / "certificate"
-    subprocess.run(["openssl", "req", "-x509", "-nodes", "-newkey", "ed25519", "-subj", "/CN=nodes", "-keyout", key,
-                    "-out", certificate, "-addext", "basicConstraints=CA:FALSE",
-                    "-addext", "subjectAltName=" + ",".join(f"IP:{address(node)}" for node in NODES)],
-                   check=True, capture_output=True)
+    make_certificate(certificate, key, ",".join(f"IP:{address(node)}" for node in NODES))
     return ["--tls-cluster", "yes", "--tls-key-file", key, "--tls-cert-file", certificate,
             "--tls-ca-cert-file", certificate]
 
