@@ -165,7 +165,7 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
     wait_for_reply(port, "INFO replication", &why);
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
-        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:6");
+        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:7");
         wait_for_reply(port, NEW_SETTING, "+OK");
     }
 }

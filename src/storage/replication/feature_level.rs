@@ -19,10 +19,10 @@ impl FeatureLevel {
     pub(crate) const FOUR: Self = Self(4);
     /// Adds the effects and messages of version 0.4.0.
     pub(crate) const FIVE: Self = Self(5);
-    /// Adds the effects and messages of version 0.5.0.
-    pub(crate) const SIX: Self = Self(6);
+    /// Adds the effects and messages of version 0.6.0.
+    pub(crate) const SEVEN: Self = Self(7);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::SIX;
+    pub(crate) const SUPPORTED: Self = Self::SEVEN;
 }
 
 impl Display for FeatureLevel {
