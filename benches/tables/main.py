@@ -22,8 +22,9 @@ import ten_million
 import three_nodes
 import zones
 from lib import BINARY, ROOT
+from lib.jvm import REDISSON
 from lib.processes import forks
-from setup import REDISSON, Setup, version
+from setup import Setup, version
 
 PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
 # The page has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.

@@ -8,10 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from lib import BINARY, ROOT
-from lib.downloads import Downloads
+from lib.jvm import redisson_class_path
 from network.clusters import Etcd
 
-REDISSON = "4.7.0"
 SERVER_CORE, CLIENT_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 # The name of a server in the output of `--version`, and in the tables.
 NAMES = {"holdfast_version=": "holdfast", "Redis server v=": "Redis", "Valkey server v=": "Valkey",
@@ -42,7 +41,7 @@ class Setup:
         peers = Path("redis-server"), self.new_redis, from_conda("valkey")
         self.peers = {short_version(peer): peer for peer in peers}
         self.servers = {"holdfast": BINARY, **self.peers}
-        self.redisson = Downloads("benches").jar(f"org.redisson:redisson-all:{REDISSON}")
+        self.redisson = redisson_class_path()
 
     def rounds(self, count: int) -> range:
         return range(1 if self.is_short else count)

@@ -13,13 +13,14 @@ from agent import faults
 from lib import IS_SHORT, THIRD_PARTY
 from lib.agent import PATIENT, ActivatedAgent
 from lib.cycles import Cycles
+from lib.jvm import REDISSON
 from lib.processes import dialogue, running
 from lib.waiting import LIMIT_S, wait_until
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 
 
-@pytest.mark.parametrize("version", ["3.20.0", pytest.param("4.7.0", marks=pytest.mark.gate)])
+@pytest.mark.parametrize("version", ["3.20.0", pytest.param(REDISSON, marks=pytest.mark.gate)])
 def test_redisson_through_faults(version):
     count, pauses = 2 if IS_SHORT else 40, {}
     with faults.cluster_with_agent() as (nodes, agent), Cycles(version, [agent.port]) as cycles:
@@ -35,7 +36,7 @@ def test_redisson_through_faults(version):
             print(f"  Redisson {version}, {name}: a median pause of {statistics.median(times):.0f} ms", flush=True)
 
 
-@pytest.mark.parametrize("version", ["3.20.0", "4.7.0"])
+@pytest.mark.parametrize("version", ["3.20.0", REDISSON])
 def test_redisson_through_restarts_of_the_agent(version):
     with faults.cluster_with_agent(make_agent=ActivatedAgent) as (_, agent), Cycles(version, [agent.port]) as cycles:
         for _ in range(20):

@@ -9,6 +9,7 @@ from lib import BINARY, releases
 from lib.agent import PATIENT
 from lib.cycles import Cycles
 from lib.fleet import Fleet
+from lib.jvm import REDISSON
 from lib.secure import PASSWORD, SecureCluster
 from lib.waiting import wait_until
 
@@ -38,7 +39,7 @@ def test_fleet_loses_nothing(agents, options):
         cluster.wait_for_level(releases.LEVEL)
         fleet.connect(POOL_SIZE)
         assert cluster.leader().ask("CLIENT", "LIST").count(b" fd=-1 ") >= POOL_SIZE * agents, "some use sockets"
-        redisson = fleet.enter_context(Cycles("4.7.0", [fleet.agents[0].port], PASSWORD))
+        redisson = fleet.enter_context(Cycles(REDISSON, [fleet.agents[0].port], PASSWORD))
         rolling_restart = [(faults.restart, node) for node in cluster.nodes]
         for fault, node in [(faults.failover, None), (faults.kill, None), (faults.freeze, None), *rolling_restart]:
             redisson.start()

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 from lib.agent import Agent
-from lib.jvm import with_redisson
+from lib.jvm import REDISSON, with_redisson
 from lib.processes import dialogue
 
 PROGRAM = Path(__file__).with_name("programs") / "Outage.java"
 RETRIES = {"default": 0, "patient": 100}
 
 
-@pytest.mark.parametrize("version", ["3.20.0", "3.52.0", "4.7.0"])
+@pytest.mark.parametrize("version", ["3.20.0", "3.52.0", REDISSON])
 def test_outage_repeats_no_batch_and_stops_no_watchdog(cluster, version):
     with Agent(cluster.nodes) as agent:
         clients = [f"{name},{agent.port},{retries}" for name, retries in RETRIES.items()]

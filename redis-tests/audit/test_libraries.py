@@ -8,13 +8,15 @@ import pytest
 from audit.auditing import findings, start_server, watching
 from lib import ROOT, THIRD_PARTY
 from lib.downloads import Downloads
+from lib.jvm import REDISSON, redisson_class_path
 from lib.packages import packages
 
 PROGRAMS = Path(__file__).parent / "programs"
 REDISSON_NAMES = {"watchdog:*", "fair:*", "catalog:*", "fenced:*", "spin:*"}
 
 
-@pytest.fixture(scope="module", params=["redisson-3.20.0", "redisson-4.7.0", "redis-py", "node-redlock", "redsync"])
+@pytest.fixture(scope="module",
+                params=["redisson-3.20.0", f"redisson-{REDISSON}", "redis-py", "node-redlock", "redsync"])
 def program(request):
     """The command of a program in programs/, and the names of its locks."""
     downloads = Downloads(f"audit-{request.param}")
@@ -27,8 +29,8 @@ def program(request):
         downloads.fetch(["go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-N", "-o", downloads.home,
                          "./traffic"], cwd=THIRD_PARTY / "programs" / "go")
         return [downloads.home / "traffic"], {"stock:*"}
-    jar = downloads.jar(request.param.replace("redisson-", "org.redisson:redisson-all:"))
-    return ["java", "-XX:TieredStopAtLevel=1", "-cp", jar, PROGRAMS / "Traffic.java"], REDISSON_NAMES
+    jars = redisson_class_path(request.param.removeprefix("redisson-"))
+    return ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, PROGRAMS / "Traffic.java"], REDISSON_NAMES
 
 
 def audit_program(kind, command, *arguments):

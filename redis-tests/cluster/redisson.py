@@ -4,12 +4,12 @@ import select
 import subprocess
 from pathlib import Path
 
-from lib.jvm import with_redisson
+from lib.jvm import REDISSON, with_redisson
 from lib.processes import bound
 
 HERE = Path(__file__).resolve().parent
 START_S = 90
-VERSIONS = ("3.20.0", "4.7.0")
+VERSIONS = ("3.20.0", REDISSON)
 
 
 def java(version=VERSIONS[-1]):

@@ -10,6 +10,7 @@ from cluster.redisson import Steps
 from cluster.sentinel import HERE, LATE_REPLY_S, Program
 from lib import THIRD_PARTY
 from lib.harness import Client
+from lib.jvm import REDISSON
 from lib.nodes import Cluster
 from lib.server import Server
 from lib.waiting import wait_until
@@ -98,7 +99,7 @@ def test_watchdog():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         direct, patient = {"address": cluster.leader().address}, {"retryAttempts": 100}
         holders = {"lost": ("3.20.0", {}), "old": ("3.20.0", patient), "old-direct": ("3.20.0", patient | direct),
-                   "later": ("3.37.0", patient), "new": ("4.7.0", {})}
+                   "later": ("3.37.0", patient), "new": (REDISSON, {})}
         for lock, (version, properties) in holders.items():
             stack.enter_context(Steps(version, cluster.nodes, **properties)).run(f"hold {lock}")
         followers = cluster.followers()

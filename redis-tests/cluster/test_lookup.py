@@ -36,7 +36,7 @@ def set_password(cluster):
 
 def test_open_lookup():
     commands, environment = commands_of_clients()
-    commands["Redisson"] = [*with_redisson("4.7.0"), HERE / "programs" / "Locks.java"]
+    commands["Redisson"] = [*with_redisson(), HERE / "programs" / "Locks.java"]
     options = ["--sentinel-open-lookup", "yes"]
     with Cluster(options=[*options, "--cluster-always-master", "yes"]) as cluster:
         set_password(cluster)

@@ -4,19 +4,26 @@
 from lib import ROOT, THIRD_PARTY
 from lib.downloads import Downloads
 
+# The newest version that the suites test. redisson/pom.xml names it too.
+REDISSON = "4.8.0"
 # Runs JUnit classes for `Client.tap`.
 TAP = ROOT / "redis-tests/lib/Tap.java"
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
 
 
-def with_redisson(version):
-    """The command that runs a program with Redisson, which Maven downloads."""
+def redisson_class_path(version=REDISSON):
+    """Redisson and its dependencies, which Maven downloads."""
     pom, downloads = ROOT / "redis-tests/redisson/pom.xml", Downloads("redisson")
     file = downloads.home / version / "classpath"
     downloads._once(file.parent, pom.read_text(), lambda: downloads.fetch(
         ["mvn", "-B", "-q", "-f", pom, "dependency:build-classpath", f"-Dredisson.version={version}",
          f"-Dmdep.outputFile={file}"]))
-    return ["java", "-Xmx256m", "-cp", file.read_text().strip()]
+    return file.read_text().strip()
+
+
+def with_redisson(version=REDISSON):
+    """The command that runs a program with Redisson."""
+    return ["java", "-Xmx256m", "-cp", redisson_class_path(version)]
 
 
 class Programs:

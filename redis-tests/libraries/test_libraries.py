@@ -113,8 +113,8 @@ def test_old_server(suite):
 
 
 def test_together(suite):
-    jar = suite.client.jar("org.redisson:redisson-all:4.7.0")
-    redisson = Library("Redisson", ["java", *jvm.OPTIONS, "-cp", jar, HERE / "drivers/redisson/Driver.java"])
+    jars = jvm.redisson_class_path()
+    redisson = Library("Redisson", ["java", *jvm.OPTIONS, "-cp", jars, HERE / "drivers/redisson/Driver.java"])
     redisson.hows = ("client",)
     suite.share_one_key("all libraries and Redisson", [*suite.libraries, redisson])
 

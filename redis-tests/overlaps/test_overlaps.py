@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from lib import BINARY
 from lib.downloads import Downloads
-from lib.jvm import OPTIONS
+from lib.jvm import OPTIONS, REDISSON, redisson_class_path
 from lib.processes import free_port, running
 from lib.server import Server
 from lib.waiting import wait_until
@@ -38,7 +38,7 @@ class Holders:
         return [(key, int(entered), int(left)) for key, entered, left in lines]
 
 
-@pytest.fixture(params=["redisson-3.20.0", "redisson-4.7.0", "redis-py", "node-redlock"])
+@pytest.fixture(params=["redisson-3.20.0", f"redisson-{REDISSON}", "redis-py", "node-redlock"])
 def holders(request, agent, tmp_path):
     downloads, environment = Downloads(f"overlaps-{request.param}"), dict(os.environ)
     if request.param == "redis-py":
@@ -47,8 +47,8 @@ def holders(request, agent, tmp_path):
         environment["NODE_PATH"] = str(downloads.npm(ioredis="6.2.0", redlock="5.0.0-beta.2") / "node_modules")
         command = ["node", PROGRAMS / "holders.cjs"]
     else:
-        jar = downloads.jar(request.param.replace("redisson-", "org.redisson:redisson-all:"))
-        command = ["java", *OPTIONS, "-cp", jar, PROGRAMS / "Holders.java"]
+        jars = redisson_class_path(request.param.removeprefix("redisson-"))
+        command = ["java", *OPTIONS, "-cp", jars, PROGRAMS / "Holders.java"]
     path = tmp_path / "holds"
     with path.open("w") as output, running([*command, agent.port], stdin=subprocess.PIPE, stdout=output, text=True,
                                            env=environment) as process:

@@ -82,8 +82,8 @@ def python_shop(server):
 
 
 @contextmanager
-def redisson_shop(server, jar):
-    java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jar, HERE / "Shop.java", str(server.port)]
+def redisson_shop(server, jars):
+    java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars, HERE / "Shop.java", str(server.port)]
     with subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as jvm:
         assert "started\n" in jvm.stdout
 

@@ -17,6 +17,7 @@ import pytest
 import redis
 from lib import ROOT
 from lib.downloads import Downloads, install
+from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
 from lib.resp import Connection, encode
@@ -81,7 +82,7 @@ def browser():
 
 @pytest.fixture
 def redisson():
-    return DOWNLOADS.jar("org.redisson:redisson-all:4.7.0")
+    return redisson_class_path()
 
 
 class Window:

@@ -10,7 +10,7 @@
 
   <properties>
     <flavour>current</flavour>
-    <redisson.version>4.7.0</redisson.version>
+    <redisson.version>4.8.0</redisson.version>
     <junit.version>5.12.2</junit.version>
     <launcher.version>1.12.2</launcher.version>
     <slf4j.version>2.0.17</slf4j.version>

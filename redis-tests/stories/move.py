@@ -7,6 +7,7 @@ from signal import SIGTERM
 
 import redis
 from lib import BINARY
+from lib.jvm import redisson_class_path
 from lib.processes import bound, free_port
 from lib.server import ConfiguredServer
 from lib.waiting import LIMIT_S, wait_until
@@ -78,8 +79,8 @@ class Servers(contextlib.ExitStack):
 @contextlib.contextmanager
 def holders(story, port, lease_ms, password=""):
     """Runs the Java clients. The result ends them, and returns (released, refused, taken)."""
-    jar = story.client.jar("org.redisson:redisson-all:4.7.0")
-    command = bound("java", "-XX:TieredStopAtLevel=1", "-cp", jar, HERE / "Holders.java")
+    jars = redisson_class_path()
+    command = bound("java", "-XX:TieredStopAtLevel=1", "-cp", jars, HERE / "Holders.java")
     with subprocess.Popen([*command, str(port), str(LOCKS), str(lease_ms), password], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
         try:

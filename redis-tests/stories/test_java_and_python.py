@@ -8,6 +8,7 @@ import contextlib
 import subprocess
 import time
 
+from lib.jvm import redisson_class_path
 from lib.processes import bound
 from lib.waiting import LIMIT_S
 from stories.story import HERE, command_lock, connect
@@ -23,10 +24,10 @@ def deposit(client, locked):
             client.set("account", balance + 1)
 
 
-def balance(client, jar, port, locked):
+def balance(client, jars, port, locked):
     """Both services deposit at the same time. Returns the balance at the end."""
     client.set("account", 0)
-    command = bound("java", "-cp", jar, HERE / "Deposits.java", str(port), str(DEPOSITS))
+    command = bound("java", "-cp", jars, HERE / "Deposits.java", str(port), str(DEPOSITS))
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
         assert java.stdout.readline() == b"ready\n", "the Java service does not start"
         java.stdin.close()
@@ -36,10 +37,10 @@ def balance(client, jar, port, locked):
 
 
 def test_java_and_python(story):
-    jar = story.client.jar("org.redisson:redisson-all:4.7.0")
+    jars = redisson_class_path()
     with story.server() as server:
         client = connect(server.port)
-        found = balance(client, jar, server.port, locked=True)
+        found = balance(client, jars, server.port, locked=True)
         story.check("each deposit counts", found == 2 * DEPOSITS, f"{found} of {2 * DEPOSITS}")
-        found = balance(client, jar, server.port, locked=False)
+        found = balance(client, jars, server.port, locked=False)
         story.check("if Python ignores the lock, deposits are lost", found < 2 * DEPOSITS, f"{found} of {2 * DEPOSITS}")

@@ -8,6 +8,7 @@ import contextlib
 import subprocess
 import time
 
+from lib.jvm import redisson_class_path
 from lib.processes import bound
 from lib.waiting import LIMIT_S
 from stories.story import HERE, command_lock, connect
@@ -24,10 +25,10 @@ def change_prices(client, locked):
         time.sleep(0.02)
 
 
-def read_during_changes(client, jar, port, locked):
+def read_during_changes(client, jars, port, locked):
     """Returns the number of reads, the number of wrong ones, and the most readers at the same time."""
     client.hset("prices", mapping={"net": 0, "gross": 0})
-    command = bound("java", "-cp", jar, HERE / "Prices.java", str(port))
+    command = bound("java", "-cp", jars, HERE / "Prices.java", str(port))
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
         assert java.stdout.readline() == b"ready\n", "the Java service does not start"
         change_prices(client, locked)
@@ -36,11 +37,11 @@ def read_during_changes(client, jar, port, locked):
 
 
 def test_writer_among_readers(story):
-    jar = story.client.jar("org.redisson:redisson-all:4.7.0")
+    jars = redisson_class_path()
     with story.server() as server:
         client = connect(server.port)
-        reads, wrong, most = read_during_changes(client, jar, server.port, locked=True)
+        reads, wrong, most = read_during_changes(client, jars, server.port, locked=True)
         story.check("no reader sees half of a change", wrong == 0 and reads > CHANGES, f"{wrong} of {reads} reads")
         story.check("readers share the lock", most > 1, f"{most} at the same time")
-        reads, wrong, _ = read_during_changes(client, jar, server.port, locked=False)
+        reads, wrong, _ = read_during_changes(client, jars, server.port, locked=False)
         story.check("if Python ignores the lock, readers see half of a change", wrong > 0, f"{wrong} of {reads} reads")

@@ -4,7 +4,7 @@
 //! forget the error, and so runs the batch at each further attempt. `redis-tests/agent/test_outage.py` checks the
 //! choice from this table:
 //!
-//! | reply | Redisson 3.20 | Redisson 3.52 and 4.7 |
+//! | reply | Redisson 3.20 | Redisson 3.52 and 4.8 |
 //! |---|---|---|
 //! | `READONLY` | The watchdog stops. | Batches run several times. |
 //! | `LOADING` | Batches and lock scripts run several times. | Each request runs once. |
