@@ -4,6 +4,7 @@
 use super::libraries::key_names::is_library_lock;
 use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
+use super::view::stats::naming::name_of;
 use crate::base::glob;
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 
@@ -51,11 +52,38 @@ enum NamePattern {
     Glob(Vec<u8>),
 }
 
-/// Whether `key` matches `*lock*`. The server checks most new strings, so this is much faster than a glob.
-pub(crate) fn has_default_name(key: &[u8]) -> bool {
+/// Whether these four bytes are `lock`, in any case. The server checks most new strings, and this is much faster than
+/// a glob.
+#[inline(always)]
+fn spells_lock(part: &[u8]) -> bool {
     const LOWER_CASE: u32 = 0x2020_2020;
-    let is_word = |part: [u8; 4]| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock");
-    key.windows(4).any(|part| part.try_into().is_ok_and(is_word))
+    part.try_into().is_ok_and(|part| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock"))
+}
+
+/// Whether `key` contains the letters `lock`, whatever they mean.
+pub(crate) fn has_default_name(key: &[u8]) -> bool {
+    key.windows(4).any(spells_lock)
+}
+
+/// Whether `key` contains `lock` as in `redlock` and `lockfile`, but not as in `clock`, `block` and `unlock`.
+#[inline]
+fn mentions_lock(key: &[u8]) -> bool {
+    let begins_word = |at: usize| at == 0 || !key[at - 1].is_ascii_alphabetic();
+    key.windows(4).enumerate().any(|(at, part)| spells_lock(part) && (begins_word(at) || is_compound(&key[..at], part)))
+}
+
+/// Whether the letters `lock` still mean a lock when they follow the letters `before`.
+#[inline(never)]
+fn is_compound(before: &[u8], lock: &[u8]) -> bool {
+    let follows = |end: &str| before[before.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end.as_bytes());
+    let is_other_word = ["b", "c", "un"].into_iter().any(follows);
+    !is_other_word || lock == b"Lock" || ["job", "sync", "run"].into_iter().any(follows)
+}
+
+/// Whether a programmer has put `lock` into this key. About one random token in 30,000 contains it by chance.
+fn mentions_lock_outside_ids(key: &[u8]) -> bool {
+    let mut words = key.split(|byte| !byte.is_ascii_alphanumeric());
+    words.any(|word| mentions_lock(word) && word.iter().all(u8::is_ascii_alphabetic)) || mentions_lock(&name_of(key))
 }
 
 /// Whether `lock` is a word of `key`, as in `a:lock`, `lock_1` and `OrderLock`, but not in `blocklist`.
@@ -71,10 +99,17 @@ pub(crate) fn has_word_lock(key: &[u8]) -> bool {
 }
 
 impl LockNames {
+    /// The default of `lock-names`.
+    pub(crate) const DEFAULT: &str = "*lock*";
+
     /// Parses patterns with spaces between them.
     pub fn new(patterns: &[u8]) -> Self {
         let parse = |word: &[u8]| {
-            if word.eq_ignore_ascii_case(b"*lock*") { NamePattern::Default } else { NamePattern::Glob(word.into()) }
+            if word.eq_ignore_ascii_case(Self::DEFAULT.as_bytes()) {
+                NamePattern::Default
+            } else {
+                NamePattern::Glob(word.into())
+            }
         };
         Self { patterns: words(patterns).map(parse).collect(), excluded: Vec::new() }
     }
@@ -87,6 +122,11 @@ impl LockNames {
     #[inline]
     pub(crate) fn excludes(&self, key: &[u8]) -> bool {
         self.excluded.iter().any(|pattern| glob::matches_nocase(pattern, key))
+    }
+
+    /// Whether its name makes `key` certainly a lock, if it is created like one.
+    pub(crate) fn declares(&self, key: &[u8]) -> bool {
+        self.matches(key, || mentions_lock(key) && mentions_lock_outside_ids(key) || is_library_lock(key))
     }
 
     /// Whether `*lock*` is among the patterns and matches `key`.
@@ -126,4 +166,20 @@ fn words(setting: &[u8]) -> impl Iterator<Item = &[u8]> {
 #[inline]
 pub(crate) fn is_auxiliary_string(key: &[u8]) -> bool {
     key.starts_with(UNLOCK_LATCH_PREFIX) || is_nth_hold_key(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_covers_compounds_of_lock_but_no_other_words() {
+        let declares = |key: &str| LockNames::new(LockNames::DEFAULT.as_bytes()).declares(key.as_bytes());
+        for key in "redlock:1 shedlock:a LOCKS:1 lock4j:a orderLock42 DBLock joblock clock:lock a_1_lock_2".split(' ') {
+            assert!(declares(key), "{key}");
+        }
+        for key in "wall-clock wallclock Blocking:1 ADBLOCK unlock-code:7 userUnlock:1 reset:x7Lock9qTz".split(' ') {
+            assert!(!declares(key), "{key}");
+        }
+    }
 }

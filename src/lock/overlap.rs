@@ -58,6 +58,15 @@ impl<C> LateHolder<C> {
         self.returned_at.since(self.hold.grant.at)
     }
 
+    /// The time from its last renewal to its return; `None` if it never renewed its lease.
+    pub(crate) fn since_renewal_ms(&self) -> Option<i64> {
+        // The stored times are rounded, and the EXPIRE that follows a SETNX is no renewal.
+        const ROUNDING_MS: i64 = 32;
+        let LostHold { grant, lease_ms, lost_at, .. } = &self.hold;
+        let renewed_at = Millis(lost_at.0.saturating_sub(*lease_ms));
+        (renewed_at.since(grant.at) > ROUNDING_MS + lease_ms / 16).then(|| self.returned_at.since(renewed_at))
+    }
+
     /// How long before its return the successor entered; `None` if this is no overlap.
     pub(crate) fn overlap_ms(&self) -> Option<i64> {
         self.successor.as_ref().map(|successor| self.returned_at.since(successor.at))

@@ -1,9 +1,12 @@
 //! [`Usage`]: tells locks from the other keys that `SET .. NX` creates, by what clients do with the keys of one name.
 //!
 //! A lock is given back. A nonce, a throttle or an idempotency key is left to expire, a rate limiter is incremented,
-//! and a one-time code is consumed.
+//! and a one-time code is consumed. But a cache entry and a password-reset token are deleted too, so only a release
+//! that compares an owner makes the verdict certain.
 
+use super::view::stats::naming::shorten_key;
 use crate::base::limits::LOCK_RELEASES_MIN;
+use std::borrow::Cow;
 
 /// When a count reaches this, all are halved, so that the verdict follows a change of the application.
 const HALVING_COUNT: u32 = 1 << 16;
@@ -12,15 +15,18 @@ const HALVING_COUNT: u32 = 1 << 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Use {
     Take,
-    /// It has deleted the key, or has returned too late to do so.
+    /// It has deleted the key without naming an owner.
     Release,
+    /// It has deleted the key with a request that compares the owner, or has returned too late to do so. The owner must
+    /// be able to [identify a holder](super::view::values::may_identify_holder).
+    CheckedRelease,
     /// It has incremented the value, or consumed it with GETDEL.
     Data,
 }
 
 /// How often each [`Use`] has occurred.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Usage([u32; 3]);
+pub(crate) struct Usage([u32; 4]);
 
 impl Usage {
     #[inline]
@@ -38,15 +44,68 @@ impl Usage {
     /// Whether clients release at least half of the keys, and rarely use one as data.
     #[inline]
     pub(crate) fn is_lock(self) -> bool {
-        let [takes, releases, data_uses] = self.0;
+        let [takes, unchecked, checked, data_uses] = self.0;
+        let releases = unchecked + checked;
         releases >= LOCK_RELEASES_MIN && 2 * releases >= takes && 2 * data_uses < releases
+    }
+
+    /// Whether the name is a lock, and at least half of its releases compare an owner.
+    #[inline]
+    pub(crate) fn is_certain(self) -> bool {
+        let [_, unchecked, checked, _] = self.0;
+        checked >= LOCK_RELEASES_MIN && checked >= unchecked && self.is_lock()
+    }
+}
+
+/// Why a key counts as a lock, weakest first. This decides what a report may say about the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Evidence {
+    /// It behaves like a lock, but so do some caches and tokens.
+    Guess,
+    /// The releases of its name compare an owner. The key may still contain a secret.
+    Use,
+    /// It has the format of a lock, or matches `lock-names`.
+    Declared,
+}
+
+impl Evidence {
+    pub(crate) fn of(is_declared: bool, usage: Usage) -> Self {
+        match is_declared {
+            true => Self::Declared,
+            false if usage.is_certain() => Self::Use,
+            false => Self::Guess,
+        }
+    }
+
+    /// Whether the lock may reach a log, a metric label, an alert or an exit code.
+    pub(crate) fn is_certain(self) -> bool {
+        self != Self::Guess
+    }
+
+    /// The key as logs, labels and the audit show it, except in a proved overlap.
+    pub(crate) fn shown_key(self, key: &[u8]) -> Cow<'_, [u8]> {
+        if self == Self::Declared { key.into() } else { shorten_key(key).into_vec().into() }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Use::{Data, Release, Take};
+    use super::Use::{CheckedRelease, Data, Release, Take};
     use super::*;
+
+    #[test]
+    fn only_releases_that_compare_an_owner_make_a_lock_certain() {
+        for (uses, expected) in [
+            (&[Take, Release][..], Evidence::Guess),
+            (&[Take, CheckedRelease], Evidence::Use),
+            (&[Take, CheckedRelease, Take, Release, Take, Release], Evidence::Guess),
+            (&[Take, Take, Take, CheckedRelease], Evidence::Guess),
+        ] {
+            let mut usage = Usage::default();
+            uses.repeat(10).into_iter().for_each(|what| usage.count(what));
+            assert_eq!(Evidence::of(false, usage), expected, "{uses:?}");
+        }
+    }
 
     #[test]
     fn the_verdict_follows_what_clients_do_now() {

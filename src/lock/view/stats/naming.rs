@@ -72,10 +72,20 @@ fn split_at_digest(key: &[u8]) -> (&[u8], Option<&[u8]>) {
     }
 }
 
+/// The text of a string that Java has serialized; `None` for other bytes.
+pub(crate) fn java_text(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(JAVA_STRING_MARK)?.get(size_of::<u16>()..)
+}
+
+/// What remains of a key that may contain a secret: the [label](label_of) of its name.
+pub(crate) fn shorten_key(key: &[u8]) -> Name {
+    label_of(&name_of(key))
+}
+
 /// The name of a key, without regard to patterns and to other keys.
 pub(crate) fn name_of(key: &[u8]) -> Name {
     let (head, tail) = split_at_long_id(key);
-    let text = head.strip_prefix(JAVA_STRING_MARK).and_then(|rest| rest.get(size_of::<u16>()..));
+    let text = java_text(head);
     let (mut key, mut name) = (Name::from_slice(text.unwrap_or(head)), Name::new());
     if let Some(tail) = tail {
         key.push(b'0');
@@ -187,6 +197,12 @@ pub(crate) fn families(name: &[u8]) -> impl Iterator<Item = Name> {
 /// The beginning of a name that a programmer has chosen, and that so contains no data: its first segment, and the one
 /// after `lock:` or `shop:lock:`. The last segment never counts, unless an id follows in it, as in `order-*`.
 pub(crate) fn label_of(name: &[u8]) -> Name {
+    // A separator follows each id, so this star stands for the header of a Java string.
+    if let Some(text) = name.strip_prefix(ANY).filter(|text| text.first().is_some_and(u8::is_ascii_alphabetic)) {
+        let label = label_of(text);
+        return if *label == *ANY { label } else { [ANY, &label].concat().into() };
+    }
+
     let is_lock = |segment: &[u8]| segment.eq_ignore_ascii_case(b"lock") || segment.eq_ignore_ascii_case(b"locks");
     let (mut at, mut filled) = (0, SmallVec::<[_; 8]>::new());
     for (segment, separator) in segments(name) {
@@ -246,6 +262,7 @@ mod tests {
             assert_eq!((text(label_of(&found)), text(found)), (label.to_owned(), name.to_owned()), "{key}");
         }
         assert_eq!(text(name_of(b"\xac\xed\x00\x05t\x00\x0corderLock:17")), "*orderLock:*");
+        assert_eq!(text(shorten_key(b"\xac\xed\x00\x05t\x00\x0acart:alice")), "*cart:*");
         assert_eq!(text(name_of(format!("files:{}:x", "y".repeat(5000)).as_bytes())), "files:*");
     }
 
