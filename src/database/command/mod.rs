@@ -131,8 +131,7 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
     apply_with(state, &mut Recorder::applying(), entry, limits)
 }
 
-/// Like [`apply`], with a recorder from [`Recorder::applying`]. Use one recorder for many entries, because a new one
-/// is expensive compared with a small entry.
+/// Like [`apply`], with a recorder from [`Recorder::applying`]. One recorder can serve many entries.
 pub(crate) fn apply_with(
     state: &mut State,
     recorder: &mut Recorder,

@@ -199,7 +199,7 @@ impl<'a> Import<'a> {
                     return Err(format!("duplicate library '{}'", name.escape_ascii()));
                 }
                 let change = LibraryChange::Load { name: &name, code: &code };
-                self.state.change_libraries(&mut Recorder::new(false), change);
+                self.state.change_libraries(&mut Recorder::applying(), change);
                 return Ok(());
             }
             Item::Note { name, value } => {
@@ -256,7 +256,7 @@ impl<'a> Import<'a> {
             self.state.raise_last_token(number);
         }
         if let Some(change) = settings::parse_note(name, value) {
-            self.state.cluster_settings.change(&mut Recorder::new(false), change);
+            self.state.cluster_settings.change(&mut Recorder::applying(), change);
         }
         if name == field_deadlines::LEASES_NOTE {
             self.field_leases = Some(value.to_vec());

@@ -6,16 +6,15 @@
 
 use super::State;
 use super::db::Garbage;
-use super::locks::{Overlaps, ScriptTrace};
+use super::locks::ScriptTrace;
 use crate::base::event::EventClasses;
 use crate::base::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::stream::BlockLimits;
-use crate::lock::libraries::token_sharing::MixedTokens;
-use crate::lock::view::activity::{EndedHolds, Histogram, LockActivity};
-use crate::lock::view::attempts::Refusals;
-use crate::lock::view::learned::LearnedScripts;
-use crate::lock::view::stats::LockStats;
+use crate::lock::LockName;
+use crate::lock::overlap::LateHolder;
+use crate::lock::view::activity::{Histogram, LockActivity};
+use crate::lock::view::observation::Observation;
 use crate::storage::journal::{Effects, Position};
 use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
@@ -150,14 +149,11 @@ impl Default for RecorderSettings {
     }
 }
 
-/// What commands have done to locks, in addition to the public [`Recorder::locks`].
+/// What the running command has done to locks, in addition to the public [`Recorder::locks`].
 #[derive(Default)]
 pub(crate) struct LockRecords {
-    pub(crate) stats: LockStats,
-    pub(crate) ended_holds: EndedHolds,
-    pub(super) refusals: Refusals,
-    pub(crate) overlaps: Overlaps,
-    pub(super) learned_scripts: LearnedScripts,
+    /// The holders that have returned after their leases.
+    pub(crate) late_holders: Vec<(LockName, LateHolder<u64>)>,
     pub(crate) script: ScriptTrace,
     /// Set while LOCKREVOKE stores a placeholder, which is no grant.
     pub(crate) is_revoking: bool,
@@ -165,7 +161,6 @@ pub(crate) struct LockRecords {
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
     /// The shared holds of which the running command has removed a part.
     pub(crate) broken_holds: Vec<super::BrokenHold>,
-    pub(super) mixed_tokens: MixedTokens,
 }
 
 /// Collects the effects of the running command.
@@ -225,6 +220,8 @@ pub struct Recorder {
     /// What happened to locks.
     pub locks: LockActivity,
     pub(crate) lock_records: LockRecords,
+    /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
+    pub(crate) observation: Option<Box<Observation>>,
     pub(crate) settings: RecorderSettings,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
@@ -251,6 +248,16 @@ impl Recorder {
     /// A recorder, which collects effects and positions if `recording`.
     pub fn new(recording: bool) -> Self {
         Self {
+            mode: RecorderMode::Executing,
+            observation: Some(Box::default()),
+            positions: recording.then(Positions::new),
+            ..Self::applying()
+        }
+    }
+
+    /// A recorder for entries that are applied, and for keys that are loaded from a file.
+    pub(crate) fn applying() -> Self {
+        Self {
             has_listeners: false,
             listened_keys: Vec::new(),
             events: EventClasses::empty(),
@@ -266,7 +273,7 @@ impl Recorder {
             has_removed_deadline: false,
             dirty: 0,
             is_logged: false,
-            mode: RecorderMode::Executing,
+            mode: RecorderMode::Applying,
             next_wakeup: None,
             flushed_all: false,
             moved_session_locks: Vec::new(),
@@ -277,16 +284,22 @@ impl Recorder {
             is_scripted: false,
             locks: LockActivity::default(),
             lock_records: LockRecords::default(),
+            observation: None,
             settings: RecorderSettings::default(),
             seen: Position::default(),
             written: SmallVec::new(),
-            positions: recording.then(Positions::new),
+            positions: None,
         }
     }
 
-    /// A recorder for entries that are applied, and for keys that are loaded from a file.
-    pub(crate) fn applying() -> Self {
-        Self { mode: RecorderMode::Applying, ..Self::new(false) }
+    /// The observation of a recorder that runs commands.
+    pub(crate) fn observed(&self) -> &Observation {
+        self.observation.as_deref().expect("no command runs while an entry is applied")
+    }
+
+    /// See [`Recorder::observed`].
+    pub(crate) fn observed_mut(&mut self) -> &mut Observation {
+        self.observation.as_deref_mut().expect("no command runs while an entry is applied")
     }
 
     /// The highest level of the effects that no client has asked for.

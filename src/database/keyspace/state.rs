@@ -18,7 +18,6 @@ use crate::lock::claim::StoredPlaces;
 use crate::lock::libraries::registry::FreedLocks;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Tokens;
-use crate::lock::view::learned::LearnedNames;
 use crate::storage::replication::FeatureLevel;
 use ahash::RandomState;
 use smallvec::SmallVec;
@@ -43,8 +42,6 @@ pub struct State {
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
     pub(crate) freed_locks: FreedLocks,
-    /// No journal contains them: each leader learns them from its own clients.
-    pub(crate) learned_names: LearnedNames,
     /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
     pub(crate) sessions: Sessions,
     /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
@@ -79,7 +76,6 @@ impl State {
             libraries: Libraries::new(),
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
-            learned_names: LearnedNames::default(),
             sessions: Sessions::default(),
             has_shared_holds: false,
             places: StoredPlaces::default(),

@@ -92,8 +92,7 @@ impl Engine {
         }
         ScriptCache::of(self).forget_compiled();
         self.await_lock_owners();
-        self.replica.recorder.lock_records.stats.restart(self.replica.now);
-        self.replica.recorder.lock_records.overlaps.restart(self.replica.now);
+        self.replica.recorder.observed_mut().restart(self.replica.now);
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
         Libraries::of(self).reload();

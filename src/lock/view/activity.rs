@@ -3,7 +3,7 @@
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
-use super::history::{EndedHold, HoldNote, Ring};
+use super::history::{EndedHold, HoldNote};
 use super::shown::OwnerSource;
 use crate::base::limits::EVENTS_PER_COMMAND_MAX;
 use crate::data_types::value::Value;
@@ -93,17 +93,6 @@ pub(crate) struct EndDetails {
     pub(crate) source: OwnerSource,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
-}
-
-/// What the keyspace records of the holds that end.
-#[derive(Default)]
-pub(crate) struct EndedHolds {
-    /// The number of these holds.
-    pub(crate) count: u64,
-    /// Those that cause no event.
-    pub(crate) fast: Ring<()>,
-    /// One for each [`LockEvent::Ended`] in [`LockActivity::events`].
-    pub(crate) details: Vec<EndDetails>,
 }
 
 /// The upper bounds of the buckets of a [`Histogram`].

@@ -7,6 +7,7 @@ pub(crate) mod fair_order;
 pub(crate) mod history;
 pub(crate) mod learned;
 pub(crate) mod lease_info;
+pub(crate) mod observation;
 pub(crate) mod shown;
 pub(crate) mod stats;
 pub(crate) mod top_locks;

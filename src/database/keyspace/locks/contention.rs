@@ -7,7 +7,7 @@ use crate::database::keyspace::{DbHandle, LockEvent, Recorder, State};
 use crate::lock::libraries::registry::is_registry_lock;
 use crate::lock::shared::is_hold_key;
 use crate::lock::view::history::HoldNote;
-use crate::lock::{self, LockKind, LockName, LockNames, Origin};
+use crate::lock::{self, LockKind, LockName, Origin};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,9 +50,12 @@ impl Contention {
 impl Recorder {
     /// Counts a further holder of a shared lock.
     pub(crate) fn count_joined_lock(&mut self, key: &[u8], now: Millis) {
-        if !self.lock_records.is_revoking && !self.locks.names.excludes(key) {
+        if let Some(observation) = &mut self.observation
+            && !self.lock_records.is_revoking
+            && !self.locks.names.excludes(key)
+        {
             self.locks.taken += 1;
-            self.lock_records.stats.count_grant(key, now);
+            observation.granted(key, now);
         }
     }
 }
@@ -80,7 +83,7 @@ impl DbHandle<'_> {
                 let is_other = || !item.lease.is_client(self.recorder.author) || holder.scalar() != *owner;
                 item.lease.is_candidate()
                     && is_other()
-                    && self.recorder.lock_records.refusals.is_repeated(hash ^ self.db as u64, self.now)
+                    && self.recorder.observation.as_mut().is_some_and(|it| it.refused(hash ^ self.db as u64, self.now))
             }
             _ => item.lease.is_lock(),
         };
@@ -131,13 +134,13 @@ impl State {
     }
 
     /// Whether only refusals suggest that `key` is a lock. A rate limiter or a duplicate filter causes them, too.
-    pub(crate) fn is_unconfirmed_lock(&self, db: usize, key: &[u8], names: &LockNames) -> bool {
+    pub(crate) fn is_unconfirmed_lock(&self, db: usize, key: &[u8], recorder: &Recorder) -> bool {
         let (hash, db) = (self.hash(key), &self.dbs[db]);
         db.find(hash, key).is_some_and(|handle| {
             let item = &db.items[handle];
             item.lease.is_candidate()
                 && (!item.lease.is_lock() || db.contention.is_promoted(handle))
-                && !item.is_known_lock(names, &self.learned_names)
+                && !item.is_known_lock(&recorder.locks.names, &recorder.observed().names)
                 && (item.lease.origin() == Origin::Nx || !is_registry_lock(key, &item.value))
         })
     }
@@ -150,11 +153,11 @@ impl State {
     }
 
     /// No client waits for one of the [`State::promoted_locks`] any more.
-    pub(crate) fn demote_lock(&mut self, db: usize, key: &[u8], names: &LockNames) {
+    pub(crate) fn demote_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder) {
         let (hash, db) = (self.hash(key), &mut self.dbs[db]);
         if let Some(handle) = db.find(hash, key)
             && db.contention.promoted.remove(&handle)
-            && !db.items[handle].is_known_lock(names, &self.learned_names)
+            && !db.items[handle].is_known_lock(&recorder.locks.names, &recorder.observed().names)
         {
             db.set_lock(handle, false);
         }

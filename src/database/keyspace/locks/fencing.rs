@@ -114,9 +114,11 @@ impl DbHandle<'_> {
             return count.and_then(|count| shared_token(next, count)).unwrap_or(next);
         }
         let id = self.counter_id(hash);
-        self.recorder.lock_records.mixed_tokens.remember(id);
-        if count.is_some() {
-            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, &counter);
+        if let Some(observation) = &mut self.recorder.observation {
+            observation.mixed_tokens.remember(id);
+            if count.is_some() {
+                observation.mixed_tokens.warn_if_mixed(id, &counter);
+            }
         }
         next
     }
@@ -128,7 +130,7 @@ impl DbHandle<'_> {
         }
         if !self.recorder.settings.shares_tokens {
             let id = self.counter_id(self.state.hash(key));
-            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, key);
+            self.recorder.observed_mut().mixed_tokens.warn_if_mixed(id, key);
         }
         self.recorder.settings.shares_tokens
     }

@@ -101,15 +101,16 @@ impl DbHandle<'_> {
         }
         let (key, names) = (item.key.as_bytes(), &recorder.locks.names);
         let is_lock = item.looks_like_lock(names)
-            || is_executing && item.is_judged_by_use(names) && self.state.learned_names.count(key, Use::Take);
+            || item.is_judged_by_use(names)
+                && recorder.observation.as_mut().is_some_and(|it| it.names.count(key, Use::Take));
         item.lease.begin(recorder.author, self.now, deadline, is_lock);
         if is_lock {
             db.lock_count += 1;
             if recorder.lock_records.is_revoking {
                 return;
             }
-            if is_executing {
-                recorder.lock_records.stats.count_grant(key, self.now);
+            if let Some(observation) = &mut recorder.observation {
+                observation.granted(key, self.now);
             }
             recorder.locks.count_taken(self.db, key);
         } else {
@@ -141,9 +142,9 @@ impl DbHandle<'_> {
         if self.is_given_back(item.lease)
             && !names.matches_default(item.key.as_bytes())
             && item.is_judged_by_use(names)
-            && self.recorder.mode == RecorderMode::Executing
+            && let Some(observation) = &mut self.recorder.observation
         {
-            self.state.learned_names.count(item.key.as_bytes(), what);
+            observation.names.count(item.key.as_bytes(), what);
         }
     }
 
@@ -170,7 +171,7 @@ impl DbHandle<'_> {
         }
         let note = db.contention.remove(handle);
         let is_lock = lease.is_lock() || is_hold_key(item.key.as_bytes());
-        if self.recorder.mode != RecorderMode::Executing || self.recorder.locks.names.excludes(item.key.as_bytes()) {
+        if self.recorder.observation.is_none() || self.recorder.locks.names.excludes(item.key.as_bytes()) {
             return;
         }
         if end == HoldEnd::Expired && (is_lock || lease.is_candidate()) && !note.is_some_and(|it| it.has_common_value) {
@@ -193,8 +194,8 @@ impl DbHandle<'_> {
         {
             return;
         }
-        recorder.lock_records.ended_holds.count += 1;
-        let (order, client, ended_by) = (recorder.lock_records.ended_holds.count, lease.client(), recorder.author);
+        let Some(observation) = &mut recorder.observation else { return };
+        let (order, client, ended_by) = (observation.next_order(), lease.client(), recorder.author);
         let hold = EndedHold { order, db: self.db, ended: self.now, held_ms, client, ended_by };
         let sole = lock::sole_owner(&item.value);
         let is_by_holder = lease.is_client(ended_by) || sole.is_some_and(|(_, has_let_go)| has_let_go);
@@ -208,10 +209,10 @@ impl DbHandle<'_> {
             let mut buffer = IntBuffer::new();
             let (key, owner) = (item.key.as_bytes(), owner.bytes(&mut buffer));
             if !lease.is_lock() {
-                recorder.lock_records.stats.count_grant(key, self.now);
+                observation.granted(key, self.now);
             }
-            recorder.lock_records.stats.count_hold(key, owner, &hold, false);
-            return recorder.lock_records.ended_holds.fast.add(key, owner, hold, ());
+            observation.ended(key, owner, &hold, false);
+            return observation.fast_holds.add(key, owner, hold, ());
         }
         let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
         self.report_end(handle, lease, end, details);
@@ -250,14 +251,15 @@ impl DbHandle<'_> {
         // Each holder of a shared lock has a hold of its own.
         let is_hold = !matches!(stored, Stored::ReadLock | Stored::SharedLock) && !lock::is_revoked(&owner);
         if is_hold && !(was_unknown && end == HoldEnd::Expired) {
-            let stats = &mut self.recorder.lock_records.stats;
+            let observation = self.recorder.observed_mut();
             if was_unknown {
-                stats.count_grant(key, self.now);
+                observation.granted(key, self.now);
             }
-            stats.count_hold(key, &owner, &details.hold, end == HoldEnd::Expired);
+            observation.ended(key, &owner, &details.hold, end == HoldEnd::Expired);
         }
+        let event_index = self.recorder.locks.events.len();
         if self.recorder.locks.report_end(key, owner, &details.hold, end) {
-            self.recorder.lock_records.ended_holds.details.push(EndDetails { stored, ..details });
+            self.recorder.observed_mut().describe_end(event_index, EndDetails { stored, ..details });
         }
     }
 

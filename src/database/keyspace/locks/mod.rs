@@ -17,7 +17,6 @@ mod shared_holds;
 
 pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
-pub(super) use overlaps::Overlaps;
 pub use scan::{HeldLock, LockCursor};
 pub(super) use scripts::ScriptTrace;
 pub(crate) use session_holds::DetachedSessions;

@@ -1,38 +1,21 @@
 //! Tells the [table of lost holds](crate::lock::overlap) about expired leases, grants, and requests that name an owner.
 
-use crate::base::limits::{FAILOVER_DELAY_MS_MAX, NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};
+use crate::base::limits::{NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{DbHandle, LeaseInfo, Recorder, State};
 use crate::lock::libraries::redisson::WRITER_SUFFIX;
-use crate::lock::overlap::{Grant, KeyClass, LateHolder, LostHold, LostHolds};
+use crate::lock::overlap::{Grant, KeyClass, LostHold};
 use crate::lock::shared::{as_shared, is_hold_key};
-use crate::lock::usage::Use;
 use crate::lock::view::shown::{ShownHolders, ShownKind};
 use crate::lock::view::values::may_identify_holder;
-use crate::lock::{LockKind, LockName, sole_owner};
-
-/// The lost holds of this leader. A client is a [`LeaseInfo::client`].
-#[derive(Default)]
-pub(crate) struct Overlaps {
-    pub(super) lost: LostHolds<u64>,
-    /// The holders that have returned in the running command. The view takes them afterwards.
-    pub(crate) late_holders: Vec<(LockName, LateHolder<u64>)>,
-    leads_since: Millis,
-}
-
-impl Overlaps {
-    /// Forgets all holds, because their owners may have made attempts that only another leader has seen.
-    pub(crate) fn restart(&mut self, now: Millis) {
-        *self = Self { leads_since: now, ..Self::default() };
-    }
-}
+use crate::lock::{LockKind, sole_owner};
 
 impl Recorder {
     /// Whether the running command has something to tell the view.
     #[inline]
     pub(crate) fn has_lock_events(&self) -> bool {
-        !self.locks.events.is_empty() || !self.lock_records.overlaps.late_holders.is_empty()
+        !self.locks.events.is_empty() || !self.lock_records.late_holders.is_empty()
     }
 }
 
@@ -63,10 +46,16 @@ impl DbHandle<'_> {
     /// The hold of a lock, a candidate or a hold key has begun.
     #[inline(always)]
     pub(super) fn note_grant(&mut self, handle: u32) {
-        let (item, lost) = (&self.state.dbs[self.db].items[handle], &mut self.recorder.lock_records.overlaps.lost);
-        if !lost.is_empty() && (lost.concerns(item.key.as_bytes()) || is_hold_key(item.key.as_bytes())) {
+        let Some(observation) = &mut self.recorder.observation else { return };
+        let lost = observation.lost_holds();
+        if lost.is_empty() {
+            return;
+        }
+
+        let item = &self.state.dbs[self.db].items[handle];
+        if lost.concerns(item.key.as_bytes()) || is_hold_key(item.key.as_bytes()) {
             self.state.visit_hold(self.db, handle, |key, owner, is_shared| {
-                lost.granted(self.db, key, owner, is_shared, &item.lease.client(), self.now);
+                observation.entered(self.db, key, owner, is_shared, item.lease.client(), self.now);
             });
         }
     }
@@ -74,11 +63,11 @@ impl DbHandle<'_> {
     /// The `lease` of such an item has expired.
     #[inline(never)]
     pub(super) fn note_loss(&mut self, handle: u32, lease: LeaseInfo, class: KeyClass) {
-        let (overlaps, names) = (&mut self.recorder.lock_records.overlaps, &self.recorder.locks.names);
-        let (at, lost_at) = (Millis(self.now.0 - lease.age_ms(self.now)), self.now);
-        if at < overlaps.leads_since && lost_at.since(overlaps.leads_since) < FAILOVER_DELAY_MS_MAX {
-            return;
-        }
+        let Some(observation) = &mut self.recorder.observation else { return };
+        let names = &self.recorder.locks.names;
+        let at = Millis(self.now.0 - lease.age_ms(self.now));
+        let lost_at = self.now;
+
         let is_string = matches!(self.state.dbs[self.db].items[handle].value, Value::String(_));
         self.state.visit_hold(self.db, handle, |key, owner, is_shared| {
             let is_owner =
@@ -86,13 +75,13 @@ impl DbHandle<'_> {
             if is_owner && key.len() + owner.len() <= NAME_BYTES_MAX && !names.excludes(key) {
                 let grant = Grant { owner: owner.into(), client: lease.client(), at };
                 let hold = LostHold { grant, is_shared, lease_ms: lease.lease_ms(), lost_at };
-                overlaps.lost.lost(self.db, key, hold, class);
+                observation.lost(self.db, key, hold, class);
                 // A writer can find Redisson's read lock expired, and enter, before the timer removes the hold keys.
                 if is_shared && let Some(lock) = self.state.dbs[self.db].find(self.state.hash(key), key) {
                     let client = self.state.dbs[self.db].items[lock].lease.client();
                     self.state.visit_hold(self.db, lock, |_, writer, is_shared| {
                         let thread = writer.strip_suffix(WRITER_SUFFIX).filter(|thread| *thread == owner);
-                        overlaps.lost.granted(self.db, key, thread.unwrap_or(writer), is_shared, &client, lost_at);
+                        observation.entered(self.db, key, thread.unwrap_or(writer), is_shared, client, lost_at);
                     });
                 }
             }
@@ -102,13 +91,15 @@ impl DbHandle<'_> {
     /// `owner` has tried in vain to take the lock `key`.
     #[inline]
     pub(crate) fn note_attempt(&mut self, key: &[u8], owner: &[u8]) {
-        self.recorder.lock_records.overlaps.lost.attempted(self.db, key, |lost| lost == owner);
+        if let Some(observation) = &mut self.recorder.observation {
+            observation.attempted(self.db, key, |lost| lost == owner);
+        }
     }
 
     /// A command has failed to release, renew or check the lock `key`, because `owner` does not hold it.
     #[inline]
     pub(crate) fn note_absent_owner(&mut self, key: &[u8], owner: &[u8]) {
-        if self.recorder.lock_records.overlaps.lost.concerns(key) {
+        if self.recorder.observation.as_ref().is_some_and(|it| it.lost_holds().concerns(key)) {
             self.note_return(key, &[owner]);
         }
     }
@@ -121,10 +112,9 @@ impl DbHandle<'_> {
             let holders = self.state.key_as_lock(self.db, key).and_then(|lock| lock.holders());
             holders.is_some_and(|found| found.owners.iter().any(|(owner, _)| args.contains(&&owner[..])))
         };
-        let Overlaps { lost, late_holders, .. } = &mut self.recorder.lock_records.overlaps;
-        if let Some(late) = lost.returned(self.db, key, |owner| args.contains(&owner) && !names_holder(), self.now) {
-            late_holders.push(((self.db, key.into()), late));
-            self.state.learned_names.count(key, Use::Release);
+        let names = |owner: &[u8]| args.contains(&owner) && !names_holder();
+        if let Some(late) = self.recorder.observed_mut().returned(self.db, key, names, self.now) {
+            self.recorder.lock_records.late_holders.push(((self.db, key.into()), late));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::database::keyspace::{Db, LeaseInfo, State};
+use crate::database::keyspace::{Db, LeaseInfo, Recorder, State};
 use crate::lock::shared::is_hold_key;
 use crate::lock::view::learned::LearnedNames;
 use crate::lock::view::lease_info::NEVER;
@@ -139,18 +139,40 @@ impl State {
     /// is necessary after `names` have changed, after State was rebuilt, and at least every 24 days: it also calls
     /// `LeaseInfo::limit_age`.
     pub fn recheck_locks(&mut self, cursor: &mut LockCursor, count: usize, names: &LockNames, now: Millis) -> bool {
+        self.recheck_next(cursor, count, names, &LearnedNames::default(), now)
+    }
+
+    /// [`State::recheck_locks`], which also knows the names that clients use as locks.
+    pub(crate) fn recheck_observed_locks(
+        &mut self,
+        cursor: &mut LockCursor,
+        count: usize,
+        recorder: &Recorder,
+        now: Millis,
+    ) -> bool {
+        self.recheck_next(cursor, count, &recorder.locks.names, &recorder.observed().names, now)
+    }
+
+    fn recheck_next(
+        &mut self,
+        cursor: &mut LockCursor,
+        count: usize,
+        names: &LockNames,
+        learned: &LearnedNames,
+        now: Millis,
+    ) -> bool {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
-            handles.for_each(|handle| db.recheck_lock(handle, names, &self.learned_names, now));
+            handles.for_each(|handle| db.recheck_lock(handle, names, learned, now));
             return true;
         }
         false
     }
 
-    /// [`State::recheck_locks`] for one key.
-    pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], names: &LockNames, now: Millis) {
+    /// [`State::recheck_observed_locks`] for one key.
+    pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder, now: Millis) {
         if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
-            self.dbs[db].recheck_lock(handle, names, &self.learned_names, now);
+            self.dbs[db].recheck_lock(handle, &recorder.locks.names, &recorder.observed().names, now);
         }
     }
 }

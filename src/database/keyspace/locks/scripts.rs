@@ -30,17 +30,26 @@ impl DbHandle<'_> {
     pub(crate) fn note_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
         let trace = self.recorder.lock_records.script;
         if let Some(taken) = trace.taken {
-            if self.recorder.lock_records.learned_scripts.get(name).is_none() {
+            if self.recorder.observed().scripts.get(name).is_none() {
                 self.learn_script(name, keys, args, taken);
             }
         } else if !has_written && !trace.is_refused {
             self.count_refused_script(name, keys, args);
         }
+
+        if !self.recorder.observed().lost_holds().is_empty() {
+            self.match_lost_holds(name, keys, args, trace);
+        }
+    }
+
+    /// Reports a script that names the owner of a lost hold, as its new attempt or as its return.
+    #[inline(never)]
+    fn match_lost_holds(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, trace: ScriptTrace) {
         for (nth, key) in keys.iter().enumerate() {
-            let records = &mut self.recorder.lock_records;
-            if records.overlaps.lost.concerns(key) {
-                let acquires = records.learned_scripts.get(name).is_some_and(|script| nth >= script.key);
-                records.overlaps.lost.attempted(self.db, key, |owner| {
+            let observation = self.recorder.observed_mut();
+            if observation.lost_holds().concerns(key) {
+                let acquires = observation.scripts.get(name).is_some_and(|script| nth >= script.key);
+                observation.attempted(self.db, key, |owner| {
                     acquires && args.contains(&owner) || trace.has_probed && is_acquiring_thread(args, owner)
                 });
                 self.note_return(key, args);
@@ -55,7 +64,7 @@ impl DbHandle<'_> {
             && let Some(found) = ShownHolders::of(&item.value, Origin::Unknown)
         {
             let owner = args.iter().position(|arg| *arg == found.first_owner());
-            self.recorder.lock_records.learned_scripts.insert(name, AcquiringScript { key, owner });
+            self.recorder.observed_mut().scripts.insert(name, AcquiringScript { key, owner });
         }
     }
 
@@ -71,7 +80,7 @@ impl DbHandle<'_> {
             && matches!(self.peek(key), Some(Value::SortedSet(set)) if symfony::has_format(set) && !set.contains(owner))
         {
             self.count_refused_lock(key, owner);
-        } else if let Some(script) = self.recorder.lock_records.learned_scripts.get(name)
+        } else if let Some(script) = self.recorder.observed().scripts.get(name)
             && let Some((key, value)) = keys.iter().skip(script.key).find_map(|key| Some((key, self.peek(key)?)))
         {
             match (script.owner.and_then(|nth| args.get(nth)), value) {

@@ -98,9 +98,11 @@ impl Engine {
                 argv.truncate(2);
             }
             let effect = std::iter::once((db, argv.clone()));
+            let observation = recorder.observation.take();
             recorder.mode = RecorderMode::Applying;
             let applied = apply_effects(state, recorder, effect, at, limits, |garbage| self.local.env.discard(garbage));
             recorder.mode = RecorderMode::Executing;
+            recorder.observation = observation;
             recorder.flushed_all = false;
             applied.map_err(|why| match argv.get(1).copied() {
                 Some(key) => format!("{why} (key '{}')", clip_word(key).escape_ascii()),

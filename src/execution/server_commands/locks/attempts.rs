@@ -48,11 +48,11 @@ impl LockMonitor {
             !scripted && retries != Retries::Queued && !matches!(call.row.spec.name, "lock" | "mlock");
         engine.replica.state.note_contention(db, key, None);
         if attempts.owner_is_value {
-            attempts.caller = self.judge_value(engine, (db, key, owner));
+            attempts.caller = Self::judge_value(engine, (db, key, owner));
         }
         let is_subscribed_thread = || is_redisson_owner(owner) && has_subscribers(engine, key, false);
         if let Some(earlier) = self.attempts.add(key, owner, attempts, is_subscribed_thread) {
-            count_departure(&mut engine.replica.recorder.lock_records.stats, key, &earlier, now);
+            count_departure(&mut engine.replica.recorder.observed_mut().stats, key, &earlier, now);
         }
         if self.next_sweep.is_none() {
             engine.local.timer.request(*self.next_sweep.insert(Millis(now.0 + SWEEP_PAUSE_MS)));
@@ -60,7 +60,7 @@ impl LockMonitor {
     }
 
     /// What it says about a caller that it has failed to store `value`. Counts the attempt of an anonymous one.
-    fn judge_value(&self, engine: &mut Engine, (db, key, value): (usize, &[u8], &[u8])) -> Caller {
+    fn judge_value(engine: &mut Engine, (db, key, value): (usize, &[u8], &[u8])) -> Caller {
         let (replica, mut buffer) = (&mut engine.replica, IntBuffer::new());
         let Some(Value::String(held)) = replica.state.value(db, key) else { return Caller::Identified };
         let held = held.bytes(&mut buffer);
@@ -68,12 +68,12 @@ impl LockMonitor {
         if value == held {
             replica.state.note_common_value(db, key);
         }
-        if replica.state.is_unconfirmed_lock(db, key, &self.names) {
+        if replica.state.is_unconfirmed_lock(db, key, &replica.recorder) {
             Caller::MaybeDuplicate
         } else if is_identified {
             Caller::Identified
         } else {
-            replica.recorder.lock_records.stats.count_unknown_wait(key, replica.now);
+            replica.recorder.observed_mut().stats.count_unknown_wait(key, replica.now);
             Caller::Anonymous
         }
     }
@@ -88,7 +88,7 @@ impl LockMonitor {
         );
         // The waiters of a former leader have gone to the next one.
         if engine.replica.leads() {
-            let stats = &mut engine.replica.recorder.lock_records.stats;
+            let stats = &mut engine.replica.recorder.observed_mut().stats;
             departures.into_iter().for_each(|(key, attempts)| count_departure(stats, &key, &attempts, now));
         }
         if !is_done {
@@ -100,7 +100,7 @@ impl LockMonitor {
         for (db, key) in engine.replica.state.promoted_locks() {
             if view.is_wanted(db, &key) { is_wanted = true } else { unwanted.push((db, key)) }
         }
-        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &self.names));
+        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &engine.replica.recorder));
         let pause_ms = SWEEP_PAUSE_MS.max((self.attempts.len() / SWEPT_OWNERS_PER_MS) as i64);
         self.next_sweep = (is_wanted || !self.attempts.is_empty()).then_some(Millis(now.0 + pause_ms));
     }
@@ -130,7 +130,7 @@ impl LockMonitor {
             return;
         }
         recorder.locks.waits.record(waited_ms);
-        recorder.lock_records.stats.count_wait(key, waited_ms, false, now);
+        recorder.observed_mut().stats.count_wait(key, waited_ms, false, now);
         if waited_ms >= recorder.locks.slow_ms {
             let client = self.clients.get(engine, attempts.client);
             let (key, owner, end) = (key.into(), Owner::waiting(owner, &attempts), Some((now, "taken")));

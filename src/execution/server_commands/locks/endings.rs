@@ -138,14 +138,14 @@ impl LockMonitor {
 
     /// Reports the holders that have returned with `call`.
     pub(super) fn report_late_holders(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
-        for ((db, key), late) in std::mem::take(&mut engine.replica.recorder.lock_records.overlaps.late_holders) {
+        for ((db, key), late) in std::mem::take(&mut engine.replica.recorder.lock_records.late_holders) {
             let caller = call.and_then(|call| self.clients.get(engine, call.client.session.id));
             if caller.as_ref().is_some_and(is_operator) {
                 continue;
             }
             let client = self.clients.find(engine, late.hold.grant.client).or(caller);
             let next_client = late.successor.as_ref().and_then(|next| self.clients.find(engine, next.client));
-            let stats = &mut engine.replica.recorder.lock_records.stats;
+            let stats = &mut engine.replica.recorder.observed_mut().stats;
             stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);
             let report = LateReport { late, client, next_client };
             report.log(&key);

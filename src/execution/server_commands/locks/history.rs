@@ -77,7 +77,7 @@ impl History {
                 );
             }
             Outcome::Released => {
-                return engine.replica.recorder.lock_records.ended_holds.fast.add(key, owner, hold, ());
+                return engine.replica.recorder.observed_mut().fast_holds.add(key, owner, hold, ());
             }
         };
         let participants = Some(Box::new(Participants::of(&hold, engine, clients)));
@@ -115,7 +115,7 @@ impl History {
             let found = self.overlaps.iter().filter(is_shown).take(count);
             return Reply::Array(found.map(|found| describe(&found, engine, clients)).collect());
         }
-        let fast = engine.replica.recorder.lock_records.ended_holds.fast.iter();
+        let fast = engine.replica.recorder.observed().fast_holds.iter();
         let fast = fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
         let mut found: Vec<_> = fast.filter(is_shown).take(count).collect();
         for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {

@@ -84,7 +84,7 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
 
 /// The counters of each label.
 pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
-    engine.replica.recorder.lock_records.stats.totals(engine.replica.now)
+    engine.replica.recorder.observed_mut().stats.totals(engine.replica.now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {

@@ -201,7 +201,7 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
     cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
     // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
-    cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder.locks.names, now);
+    cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder, now);
     // The key is an argument, so the user may read it.
     let report = with_monitor(cx.engine, |engine, monitor| {
         LockView { engine, monitor }.report(db, key, true, |_: &[u8], _: &[u8], _| true)

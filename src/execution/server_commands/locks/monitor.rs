@@ -88,8 +88,10 @@ impl LockMonitor {
     /// after `lock-names` or the verdict on a name has changed, and once a day.
     fn continue_recheck(&mut self, engine: &mut Engine) -> bool {
         let cursor = self.recheck.get_or_insert_default();
-        let (names, now) = (&self.names, engine.replica.now);
-        let done = scan_slice(engine, |engine, count| engine.replica.state.recheck_locks(cursor, count, names, now));
+        let now = engine.replica.now;
+        let done = scan_slice(engine, |engine, count| {
+            engine.replica.state.recheck_observed_locks(cursor, count, &engine.replica.recorder, now)
+        });
         self.recheck_pause_end = Millis(self.recheck_pause_end.max(now).0 + RECHECK_PAUSE_MS_PER_SLICE);
         if done {
             // A lock that it has found may be slow already.
@@ -103,11 +105,8 @@ impl LockMonitor {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let details = std::mem::take(&mut engine.replica.recorder.lock_records.ended_holds.details);
-        // Further details belong to events that this observer has missed, because it caused them.
-        let missed = details.len() - events.iter().filter(|event| matches!(event, LockEvent::Ended { .. })).count();
-        let mut details = details.into_iter().skip(missed);
-        for event in events {
+        let details = engine.replica.recorder.observed_mut().take_end_details();
+        for (index, event) in events.iter().enumerate() {
             match event {
                 LockEvent::Refused { db, key, owner } => {
                     if let Some(call) = call.filter(|_| !self.names.excludes(key)) {
@@ -116,7 +115,7 @@ impl Observer for LockMonitor {
                 }
                 LockEvent::Taken { db, key } => self.taken(engine, *db, key),
                 LockEvent::Ended { key, owner, end, .. } => {
-                    let details = details.next().expect("the keyspace records both together");
+                    let Some(&Some(details)) = details.get(index) else { continue };
                     self.attempts.hold_ended(key);
                     self.hold_ended(engine, Ending { key, owner, end: *end, details }, call);
                 }
@@ -130,7 +129,7 @@ impl Observer for LockMonitor {
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
         if let Some(attempts) = self.attempts.remove(db, key, owner) {
             let now = engine.replica.now;
-            engine.replica.recorder.lock_records.stats.count_wait(key, now.since(attempts.first), true, now);
+            engine.replica.recorder.observed_mut().stats.count_wait(key, now.since(attempts.first), true, now);
         }
     }
 
@@ -148,11 +147,11 @@ impl Observer for LockMonitor {
 
     fn timers_run(&mut self, engine: &mut Engine) {
         let now = engine.replica.now;
-        engine.replica.recorder.lock_records.stats.advance(now);
+        engine.replica.recorder.observed_mut().stats.advance(now);
         if self.next_sweep.is_some_and(|next| next <= now) {
             self.sweep(engine);
         }
-        if self.recheck.is_none() && engine.replica.state.learned_names.take_change() {
+        if self.recheck.is_none() && engine.replica.recorder.observed_mut().names.take_change() {
             self.next_recheck = self.next_recheck.min(self.recheck_pause_end.max(now));
         }
         if self.next_timer().is_none_or(|next| next > now) {

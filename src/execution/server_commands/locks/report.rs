@@ -57,7 +57,7 @@ impl LockView<'_> {
             let holders = held.iter().flat_map(|held| owners.iter().map(|(owner, _)| self.holder(held, owner)));
             pairs.push(("holders", Reply::Array(holders.collect())));
         }
-        if self.engine.replica.state.is_unconfirmed_lock(db, key, &self.monitor.names) {
+        if self.engine.replica.state.is_unconfirmed_lock(db, key, &self.engine.replica.recorder) {
             pairs.push(("unconfirmed", Reply::Int(1)));
         }
         Some(map(pairs))

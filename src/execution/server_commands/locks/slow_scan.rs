@@ -93,7 +93,7 @@ impl<'a> LockView<'a> {
     fn slow_holds<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
         let replica = &self.engine.replica;
         let age_ms = |lock: &HeldLock<'_>| lock.lease.age_ms(replica.now);
-        let keys = keys.filter(|(db, key)| !replica.state.is_unconfirmed_lock(*db, key, &self.monitor.names));
+        let keys = keys.filter(|(db, key)| !replica.state.is_unconfirmed_lock(*db, key, &replica.recorder));
         let locks = keys.filter_map(|(db, key)| replica.state.lock(db, key));
         let mut locks: Vec<_> = locks.filter(|lock| age_ms(lock) >= replica.recorder.locks.slow_ms).collect();
         locks.sort_by_key(|lock| -age_ms(lock));

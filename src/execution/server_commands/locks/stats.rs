@@ -70,7 +70,7 @@ fn write_stats(
     may_read: impl Fn(&[u8]) -> bool,
 ) {
     let replica = &view.engine.replica;
-    let (stats, wall_offset_ms) = (&replica.recorder.lock_records.stats, replica.state.wall_offset_ms());
+    let (stats, wall_offset_ms) = (&replica.recorder.observed().stats, replica.state.wall_offset_ms());
     let first_minute = stats.minute() + 1 - options.minutes;
     let mut found = Vec::new();
     for (name, row) in stats.rows().filter(|(name, _)| options.search.matches_key(name) && may_read(&any_key(name))) {
@@ -126,8 +126,8 @@ fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u
     let mut locks: Vec<_> = LockView { engine, monitor }.awaited().collect();
     locks.extend(monitor.slow.ongoing.iter().map(|slow| ((slow.db, slow.key.clone()), 0)));
     let (state, recorder, now) = (&engine.replica.state, &mut engine.replica.recorder, engine.replica.now);
-    locks.retain(|((db, key), _)| !state.is_unconfirmed_lock(*db, key, &monitor.names));
-    let (stats, mut by_name) = (&mut recorder.lock_records.stats, AHashMap::<_, Running>::new());
+    locks.retain(|((db, key), _)| !state.is_unconfirmed_lock(*db, key, recorder));
+    let (stats, mut by_name) = (&mut recorder.observed_mut().stats, AHashMap::<_, Running>::new());
     stats.advance(now);
     for ((db, key), waiters) in locks {
         let running = by_name.entry(stats.name(&key, now).to_vec()).or_default();
