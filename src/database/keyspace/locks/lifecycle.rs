@@ -2,6 +2,16 @@
 //!
 //! A hold begins with the first deadline of an item, or when `SET .. NX` creates it. It ends when the item is deleted,
 //! gets another owner, or loses a deadline without which it cannot be a lock.
+//!
+//! So each key with a TTL has a hold, also a cache entry. The view follows only three kinds of items:
+//!
+//! - A *lock*, which LOCKS lists: its format, its name or the use of its name says so.
+//! - A *candidate*: a string that `SET .. NX` or a script has created. It becomes a lock if clients release the keys of
+//!   its name ([`usage`](crate::lock::usage)), and it is *promoted* to one for as long as clients wait for it.
+//! - A *hold key*, which stores the lease of one reader of a shared lock ([`shared`](crate::lock::shared)).
+//!
+//! Followers run this code too, but have no observation. They only keep the marks of each item and the counts of each
+//! database, and a new leader checks the marks again.
 
 use super::clients::Renewer;
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
@@ -26,11 +36,12 @@ impl Item {
         is_shown(self.key.as_bytes(), &self.value, self.lease.origin(), names)
     }
 
-    /// Whether these, or the way in which clients use its name, make the item a lock.
+    /// Whether the item looks like a lock, or clients use its name as one.
     pub(super) fn is_known_lock(&self, names: &LockNames, learned: &LearnedNames) -> bool {
         self.looks_like_lock(names) || self.is_judged_by_use(names) && learned.is_lock(self.key.as_bytes())
     }
 
+    /// Whether the item is a candidate that could be a lock, so that the use of its name decides.
     #[inline]
     fn is_judged_by_use(&self, names: &LockNames) -> bool {
         self.lease.is_candidate() && self.is_small_string() && !names.excludes(self.key.as_bytes())
@@ -46,7 +57,10 @@ impl Db {
     /// Changes whether an item whose hold has begun counts as a lock.
     pub(super) fn set_lock(&mut self, handle: u32, is_lock: bool) {
         let lease = &mut self.items[handle].lease;
-        let (before, after) = (usize::from(lease.is_lock()), usize::from(is_lock));
+        let before = usize::from(lease.is_lock());
+        let after = usize::from(is_lock);
+
+        // A string of `SET .. NX` is always in exactly one of the two counts.
         self.lock_count = self.lock_count + after - before;
         if lease.origin() == Origin::Nx {
             self.unlisted_nx_count = self.unlisted_nx_count + before - after;
@@ -70,6 +84,8 @@ impl DbHandle<'_> {
         } else {
             self.begin_hold(handle, deadline, by);
         }
+
+        // Only the first deadline gets here. After SETNX, it comes later than the beginning of the hold.
         self.state.had_long_expiring_key |= self.state.dbs[self.db].items[handle].key.as_bytes().len() > LONG_KEY_BYTES;
         self.note_registry_lock(handle);
     }
@@ -86,12 +102,17 @@ impl DbHandle<'_> {
         }
     }
 
+    /// Stamps the item with the time and the client, decides whether it is a lock, and reports the grant.
     #[inline(always)]
     fn begin_hold(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
-        let (db, recorder) = (&mut self.state.dbs[self.db], &mut *self.recorder);
-        let (item, is_executing) = (&mut db.items[handle], recorder.mode == RecorderMode::Executing);
+        let recorder = &mut *self.recorder;
+        let db = &mut self.state.dbs[self.db];
+        let item = &mut db.items[handle];
+
+        // A script needs no NX, because it can test the key first. So a string that it stores together with a deadline
+        // is a candidate too. A separate PEXPIRE (`Renewer::Anyone`) does not count: rate limiters send it after INCR.
         if recorder.is_scripted
-            && is_executing
+            && recorder.mode == RecorderMode::Executing
             && matches!(by, Renewer::Holder)
             && item.lease.origin() == Origin::Unknown
             && item.is_small_string()
@@ -99,14 +120,19 @@ impl DbHandle<'_> {
         {
             item.lease.mark_scripted();
         }
-        let (key, names) = (item.key.as_bytes(), &recorder.locks.names);
+
+        // Format and name come first, so that most locks need no lookup of their usage.
+        let key = item.key.as_bytes();
+        let names = &recorder.locks.names;
         let is_lock = item.looks_like_lock(names)
             || item.is_judged_by_use(names)
                 && recorder.observation.as_mut().is_some_and(|it| it.names.count(key, Use::Take));
         item.lease.begin(recorder.author, self.now, deadline, is_lock);
+
         if is_lock {
             db.lock_count += 1;
             if recorder.lock_records.is_revoking {
+                // The placeholder of LOCKREVOKE keeps the lock closed, but no client has got it.
                 return;
             }
             if let Some(observation) = &mut recorder.observation {
@@ -116,6 +142,7 @@ impl DbHandle<'_> {
         } else {
             db.unlisted_nx_count += usize::from(item.lease.origin() == Origin::Nx);
             if !item.lease.is_candidate() && !is_hold_key(key) && !is_registry_lock(key, &item.value) {
+                // Ordinary data with a TTL.
                 return;
             }
             if recorder.locks.reports_taken {
@@ -123,6 +150,8 @@ impl DbHandle<'_> {
                 recorder.locks.report_taken(self.db, key);
             }
         }
+
+        // When the script ends, the server learns from this that it is one that takes a lock.
         if recorder.is_scripted && (is_lock || item.lease.is_candidate()) {
             recorder.lock_records.script.taken.get_or_insert((self.db, handle));
         }
@@ -136,9 +165,11 @@ impl DbHandle<'_> {
         }
     }
 
+    /// Counts a use of a candidate. The usage of a name that `*lock*` matches would decide nothing.
     #[inline(always)]
     fn count_use(&mut self, handle: u32, what: Use) {
-        let (item, names) = (&self.state.dbs[self.db].items[handle], &self.recorder.locks.names);
+        let item = &self.state.dbs[self.db].items[handle];
+        let names = &self.recorder.locks.names;
         if self.is_given_back(item.lease)
             && !names.matches_default(item.key.as_bytes())
             && item.is_judged_by_use(names)
@@ -163,6 +194,8 @@ impl DbHandle<'_> {
         if !item.lease.has_begun() {
             return;
         }
+
+        // Each node does this part. The note must go, because the next item may get the same handle.
         let lease = item.lease.end();
         if lease.is_lock() {
             db.lock_count -= 1;
@@ -170,15 +203,20 @@ impl DbHandle<'_> {
             db.unlisted_nx_count -= usize::from(lease.origin() == Origin::Nx);
         }
         let note = db.contention.remove(handle);
-        let is_lock = lease.is_lock() || is_hold_key(item.key.as_bytes());
+
         if self.recorder.observation.is_none() || self.recorder.locks.names.excludes(item.key.as_bytes()) {
             return;
         }
+
+        // The holder of an expired lease may still be working, which its return would prove. But a value that several
+        // callers use cannot say who has returned.
+        let is_lock = lease.is_lock() || is_hold_key(item.key.as_bytes());
         if end == HoldEnd::Expired && (is_lock || lease.is_candidate()) && !note.is_some_and(|it| it.has_common_value) {
             let is_known = is_lock && !note.is_some_and(|note| note.is_promoted);
             self.note_loss(handle, lease, if is_known { KeyClass::Lock } else { KeyClass::Candidate });
         }
-        // A candidate that a client has deleted was probably a lock, whatever its name.
+
+        // A candidate that a client has deleted may have been a lock, whatever its name.
         if is_lock || note.is_some() || end == HoldEnd::Released && self.is_given_back(lease) {
             self.record_end(handle, lease, end, note);
         }
@@ -186,19 +224,27 @@ impl DbHandle<'_> {
 
     /// Counts the end of a hold. A fast one that its holder has released goes straight into the history.
     fn record_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, note: Option<HoldNote>) {
-        let (item, recorder) = (&self.state.dbs[self.db].items[handle], &mut *self.recorder);
+        let item = &self.state.dbs[self.db].items[handle];
+        let recorder = &mut *self.recorder;
         let held_ms = lease.age_ms(self.now);
         if lease.is_lock() {
             recorder.locks.count_end(&item.value, held_ms, end);
         } else if note.is_none() && item.value.len() > STRING_LOCK_OWNER_BYTES_MAX && !is_hold_key(item.key.as_bytes())
         {
+            // The value is too long for an owner and nobody has waited, so this was a cache entry.
             return;
         }
+
         let Some(observation) = &mut recorder.observation else { return };
-        let (order, client, ended_by) = (observation.next_order(), lease.client(), recorder.author);
-        let hold = EndedHold { order, db: self.db, ended: self.now, held_ms, client, ended_by };
+        let ended_by = recorder.author;
+        let order = observation.next_order();
+        let hold = EndedHold { order, db: self.db, ended: self.now, held_ms, client: lease.client(), ended_by };
+
+        // Redisson may release on any connection of its pool, but only the owner counts its holds down to zero.
         let sole = lock::sole_owner(&item.value);
         let is_by_holder = lease.is_client(ended_by) || sole.is_some_and(|(_, has_let_go)| has_let_go);
+
+        // The usual release needs no event, and so no copy of the key on the heap.
         if end == HoldEnd::Released
             && is_by_holder
             && note.is_none()
@@ -207,13 +253,17 @@ impl DbHandle<'_> {
             && let Some((owner, _)) = sole
         {
             let mut buffer = IntBuffer::new();
-            let (key, owner) = (item.key.as_bytes(), owner.bytes(&mut buffer));
+            let key = item.key.as_bytes();
+            let owner = owner.bytes(&mut buffer);
             if !lease.is_lock() {
+                // `begin_hold` has not counted the grant of a candidate.
                 observation.granted(key, self.now);
             }
             observation.ended(key, owner, &hold, false);
             return observation.fast_holds.add(key, owner, hold, ());
         }
+
+        // `report_end` works out the real format and source.
         let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
         self.report_end(handle, lease, end, details);
     }
@@ -223,6 +273,8 @@ impl DbHandle<'_> {
     fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, mut details: EndDetails) {
         let item = &self.state.dbs[self.db].items[handle];
         let key = item.key.as_bytes();
+
+        // A hold key is reported as the hold of its reader on the shared lock.
         let (key, owner, stored) = if is_hold_key(key) && !lease.is_lock() {
             let Some(Reader { key, owner, is_ours }) = self.state.reader(self.db, key) else { return };
             if self.recorder.locks.names.excludes(key) {
@@ -246,7 +298,8 @@ impl DbHandle<'_> {
             details.source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
             (key, found.map_or(Vec::new(), |found| found.first_owner().to_vec()), stored)
         };
-        // The grant of such a string was not counted. Only its release shows that it was a lock.
+
+        // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
         let was_unknown = stored == Stored::UnlistedString || details.note.is_some_and(|note| note.is_promoted);
         // Each holder of a shared lock has a hold of its own.
         let is_hold = !matches!(stored, Stored::ReadLock | Stored::SharedLock) && !lock::is_revoked(&owner);
@@ -257,6 +310,7 @@ impl DbHandle<'_> {
             }
             observation.ended(key, &owner, &details.hold, end == HoldEnd::Expired);
         }
+
         let event_index = self.recorder.locks.events.len();
         if self.recorder.locks.report_end(key, owner, &details.hold, end) {
             self.recorder.observed_mut().describe_end(event_index, EndDetails { stored, ..details });
@@ -266,17 +320,24 @@ impl DbHandle<'_> {
     /// Removes an item, and ends all that depends on it.
     #[inline]
     pub(in crate::database::keyspace) fn remove_item(&mut self, hash: u64, handle: u32, end: HoldEnd) -> Item {
+        // A snapshot that is being written must still get the item.
         self.capture_before_change(handle);
+
+        // In this order, because the end of the hold erases the mark of a scripted candidate.
         if end == HoldEnd::Released {
             self.count_use(handle, Use::Release);
         }
         self.end_hold(handle, end);
+
+        // These refer to the item by its handle, which is free for another key after the removal.
         self.free_registry_lock(handle);
         self.break_shared_holds(handle);
         self.state.sessions.remove_hold(HoldId::new(self.db, handle));
         self.state.dbs[self.db].remove(hash, handle)
     }
 
+    /// Remembers a lock of Spring Integration's `RedisLockRegistry`, whose waiters need a message when it ends. Only a
+    /// script takes such a lock, but an entry does not say whether a script has made it.
     #[inline]
     fn note_registry_lock(&mut self, handle: u32) {
         let db = &mut self.state.dbs[self.db];
@@ -287,13 +348,16 @@ impl DbHandle<'_> {
         }
     }
 
+    /// Notes the end of such a lock. Each node remembers it for later subscribers, and the leader announces it now.
     #[inline]
     fn free_registry_lock(&mut self, handle: u32) {
         let db = &mut self.state.dbs[self.db];
         if db.registry_locks.is_empty() || !db.registry_locks.remove(&handle) {
             return;
         }
-        let (key, value) = (db.items[handle].key.as_bytes(), &db.items[handle].value);
+
+        let key = db.items[handle].key.as_bytes();
+        let value = &db.items[handle].value;
         if self.state.freed_locks.add(self.db, key, value, self.now)
             && self.recorder.mode == RecorderMode::Executing
             && self.recorder.lock_records.freed_registry_locks.len() < EVENTS_PER_COMMAND_MAX
