@@ -77,7 +77,7 @@ fn mentions_lock(key: &[u8]) -> bool {
 fn is_compound(before: &[u8], lock: &[u8]) -> bool {
     let follows = |end: &str| before[before.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end.as_bytes());
     let is_other_word = ["b", "c", "un"].into_iter().any(follows);
-    !is_other_word || lock == b"Lock" || ["job", "sync", "run"].into_iter().any(follows)
+    !is_other_word || lock == b"Lock" || ["job", "sync"].into_iter().any(follows)
 }
 
 /// Whether a programmer has put `lock` into this key. About one random token in 30,000 contains it by chance.
