@@ -7,7 +7,6 @@ use super::value::Kind;
 
 pub(super) static INERT: &[Row] = &[
     // Features that holdfast does not have: only one value is allowed
-    yes_no("activedefrag", "no").only("no", NO_DEFRAG),
     one_of(
         "maxmemory-policy",
         "noeviction",
@@ -90,6 +89,7 @@ pub(super) static INERT: &[Row] = &[
     int("active-defrag-threshold-lower", "10", 0, 1000),
     int("active-defrag-threshold-upper", "100", 0, 1000),
     int("active-expire-effort", "1", 1, 10),
+    yes_no("activedefrag", "no"),
     yes_no("activerehashing", "yes"),
     yes_no("jemalloc-bg-thread", "yes"),
     yes_no("lazyfree-lazy-eviction", "no"),
@@ -140,7 +140,6 @@ const NO_REPLICA: &str =
     "send the command REPLICAOF instead: with this setting, a restart would make the server a replica again";
 pub(super) const NO_EVICTION: &str =
     "holdfast never evicts keys, because that would free locks that are held: only noeviction is supported";
-const NO_DEFRAG: &str = "Active defragmentation cannot be enabled: the allocator of holdfast has none";
 
 fn appendfilename(name: &[u8]) -> Result<(), &'static str> {
     if name.is_empty() {

@@ -151,11 +151,9 @@ fn values_have_the_format_of_redis() {
 
 #[test]
 fn features_that_do_not_exist_cannot_be_enabled() {
-    for (name, value, keep) in [("maxmemory-policy", "allkeys-lru", "noeviction"), ("activedefrag", "yes", "no")] {
-        assert!(set_error(name, value).contains(' '), "{name}");
-        assert_eq!(set(&mut Config::default(), &[(name, keep)]), Ok(vec![]));
-    }
+    assert!(set_error("maxmemory-policy", "allkeys-lru").contains("never evicts"));
+    assert_eq!(set(&mut Config::default(), &[("maxmemory-policy", "noeviction")]), Ok(vec![]));
     assert!(invalid_line(&["--loadmodule", "x"]).1.contains("supported"));
     assert!(invalid_line(&["--slaveof", "a", "1"]).1.contains("replica"));
-    serve(&["--replicaof", "no", "one", "--cluster-enabled", "no"]);
+    serve(&["--replicaof", "no", "one", "--cluster-enabled", "no", "--activedefrag", "yes"]);
 }
