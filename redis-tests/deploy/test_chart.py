@@ -29,7 +29,8 @@ SWITCHES = ("tls.enabled=true,networkPolicy.enabled=true,backup.enabled=true,res
 WRONG = {"image.repository=": "image.repository", "replicas=4": "replicas", "replica=5": "replica",
          "resources.limits.memory=1GB": "memory", "resources.limits.memory=64Mi": "128Mi",
          "config.requirepass=a": "existingSecret", "config.cluster-bootstrap=yes": "cannot be set",
-         "restore.file=a.rdb": "restore.claim", "tls.existingSecret=a": "tls.enabled"}
+         "restore.file=a.rdb": "restore.claim", "tls.existingSecret=a": "tls.enabled",
+         "monitoring.enabled=true,monitoring.disabledAlerts={LockHeld}": "no alert LockHeld"}
 
 
 @pytest.fixture(autouse=True)
@@ -104,6 +105,18 @@ def test_objects_have_a_namespace_common_labels_and_memory_limits():
             labels = pod["metadata"]["labels"]
             assert labels["team"] == "a" and ("job" in labels) == (it["kind"] != "StatefulSet"), labels
             assert pod["spec"]["containers"][0]["resources"]["limits"]["memory"], it["metadata"]
+
+
+def test_each_alert_can_be_turned_off():
+    def rules(spec):
+        return {rule["alert"]: rule for group in spec["groups"] for rule in group["rules"]}
+
+    text = (DEPLOY / "chart/monitoring/prometheus-alerts.yml").read_text()
+    shipped = rules(yaml.safe_load(text.replace('job="holdfast"', 'job="default/holdfast"')))
+    for disabled in ([], ["LockHeldTooLong"], list(shipped)):
+        values = "".join(f",monitoring.disabledAlerts[{nth}]={name}" for nth, name in enumerate(disabled))
+        found = rules(first("PrometheusRule", f"monitoring.enabled=true{values}")["spec"])
+        assert found == {name: rule for name, rule in shipped.items() if name not in disabled}
 
 
 def test_memory_limit_of_a_job_is_never_below_its_request():

@@ -50,6 +50,8 @@ tls:
 monitoring:
   # Adds a ServiceMonitor and alerts for the Prometheus Operator, and a ConfigMap with the Grafana dashboard.
   enabled: false
+  # The names of alerts to leave out, for example [LockLeasesExpired].
+  disabledAlerts: []
   # The labels by which your Prometheus selects ServiceMonitors and rules.
   labels: {}
   # The labels by which the sidecar of Grafana finds dashboards.

@@ -43,7 +43,25 @@ kind: PrometheusRule
 metadata:
   {{- include "holdfast.metadata" (list . "" .Values.monitoring.labels) | nindent 2 }}
 spec:
-  {{- .Files.Get "monitoring/prometheus-alerts.yml" | replace `job="holdfast"` (printf "job=%q" $job) | trim | nindent 2 }}
+  {{- $alerts := .Files.Get "monitoring/prometheus-alerts.yml" | replace `job="holdfast"` (printf "job=%q" $job) | fromYaml }}
+  {{- $disabled := .Values.monitoring.disabledAlerts | default list }}
+  {{- $known := list }}
+  {{- range $group := $alerts.groups }}
+    {{- $rules := list }}
+    {{- range $group.rules }}
+      {{- $known = append $known .alert }}
+      {{- if not (has .alert $disabled) }}
+        {{- $rules = append $rules . }}
+      {{- end }}
+    {{- end }}
+    {{- $_ := set $group "rules" $rules }}
+  {{- end }}
+  {{- range $disabled }}
+    {{- if not (has . $known) }}
+      {{- fail (printf "monitoring.disabledAlerts: there is no alert %s. The alerts are %s" . (join ", " $known)) }}
+    {{- end }}
+  {{- end }}
+  {{- toYaml $alerts | nindent 2 }}
 ---
 apiVersion: v1
 kind: ConfigMap
