@@ -3,11 +3,14 @@
 
     instructions.py BINARY [BINARY ...]
     instructions.py --agent BINARY       a direct client, and one behind `holdfast agent`
+    instructions.py --follower BINARY [BINARY ...]    what a follower needs to apply one entry of each cycle
 
 Unlike times, these counts hardly depend on the load of the machine. With several binaries, the table compares each with
-the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count.
+the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count. The environment
+variable CYCLES changes the number of cycles.
 """
 
+import os
 import re
 import socket
 import subprocess
@@ -19,8 +22,14 @@ from contextlib import contextmanager
 from hashlib import sha1
 from pathlib import Path
 
-CYCLES = 20_000
+sys.path.append(str(Path(__file__).resolve().parent.parent / "redis-tests"))
+
+from lib.nodes import Cluster, Node
+from lib.waiting import wait_until
+
+CYCLES = int(os.environ.get("CYCLES", "20000"))
 PIPELINE = 16
+APPLY = "holdfast::database::command::apply"
 OWNER = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
 ACQUIRE, RELEASE = ((Path(__file__).parent / name).read_text() for name in ("acquire.lua", "release.lua"))
 DELETE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end"
@@ -87,6 +96,18 @@ def through_agent(binary: str, path: str, server: subprocess.Popen[bytes]) -> It
             agent.terminate()
 
 
+def run_cycles(connection: socket.socket, cycle: Cycle, cycles: int) -> None:
+    for first in range(0, cycles, PIPELINE):
+        batch = [argv for nth in range(first, first + PIPELINE) for argv in cycle(f"lock:{nth}")]
+        if ask(connection, batch)[-1] != b":1":
+            sys.exit("a cycle has not released its lock")
+
+
+def total_of(profile: Path) -> int:
+    total = re.search(r"^(?:summary|totals): (\d+)", profile.read_text(), re.MULTILINE)
+    return int(total[1]) if total else sys.exit("callgrind has written no total")
+
+
 def count(
     binary: str,
     has_agent: bool,
@@ -106,17 +127,47 @@ def count(
                 with through_agent(binary, path, server) if has_agent else connect(path, server) as connection:
                     ask(connection, [["SCRIPT", "LOAD", script] for script in (ACQUIRE, RELEASE, DELETE)])
                     prepare(connection)
-                    for first in range(0, cycles, PIPELINE):
-                        batch = [argv for nth in range(first, first + PIPELINE) for argv in cycle(f"lock:{nth}")]
-                        if ask(connection, batch)[-1] != b":1":
-                            sys.exit("a cycle has not released its lock")
+                    run_cycles(connection, cycle, cycles)
             finally:
                 server.terminate()
-        total = re.search(r"^(?:summary|totals): (\d+)", profile.read_text(), re.MULTILINE)
-        return int(total[1]) if total else sys.exit("callgrind has written no total")
+        return total_of(profile)
+
+
+def follower_count(binary: str, cycle: Cycle) -> float:
+    """The instructions with which a follower applies one entry. Raft and the disk do not count, because their share
+    depends on the size of the batches, and so on timing."""
+    with tempfile.TemporaryDirectory() as directory:
+        profile = Path(directory, "profile")
+        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", "--compress-strings=no"]
+        cluster = Cluster([binary] * 3)
+        follower = cluster.nodes[-1]
+        follower.wrapper = [*valgrind, f"--toggle-collect={APPLY}"]
+        follower.options += ["--replica-priority", "0"]
+        with cluster:
+            cluster.wait_for_followers(120)
+            leader = wait_until("another node leads", lambda: next(filter(Node.leads, cluster.nodes[:-1]), None), 120)
+            with socket.create_connection((leader.host, leader.port)) as connection:
+                ask(connection, [["SCRIPT", "LOAD", script] for script in (ACQUIRE, RELEASE, DELETE)])
+                run_cycles(connection, cycle, CYCLES)
+            cluster.wait_for_followers(120)
+            follower.terminate(120)
+
+        entries = sum(map(int, re.findall(rf"^cfn={APPLY}\ncalls=(\d+)", profile.read_text(), re.MULTILINE)))
+        return total_of(profile) / entries if entries >= CYCLES else sys.exit(f"only {entries} calls of {APPLY}")
+
+
+def compare_followers(binaries: list[str]) -> None:
+    print("| entries of |", " | ".join(binaries), "|\n|---|" + "---:|" * len(binaries))
+    for name, cycle in WORKLOADS.items():
+        counts = [follower_count(binary, cycle) for binary in binaries]
+        print(f"| {name} |", " | ".join(f"{it:.0f} ({it / counts[0]:.3f}x)" for it in counts), "|", flush=True)
 
 
 def main(arguments: list[str]) -> None:
+    if arguments[0] == "--follower":
+        compare_followers(arguments[1:])
+        return
+
     columns = {binary: (binary, False) for binary in arguments}
     if arguments[0] == "--agent":
         columns = {"direct": (arguments[-1], False), "through the agent": (arguments[-1], True)}

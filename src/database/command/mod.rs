@@ -127,6 +127,8 @@ pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, ou
 /// # Errors
 /// Describes the effect that failed: an unknown command, or one that returned an error. The State must then be
 /// discarded.
+// `benches/instructions.py` finds this function by its name.
+#[inline(never)]
 pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
     apply_with(state, &mut Recorder::applying(), entry, limits)
 }
