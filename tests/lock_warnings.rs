@@ -13,17 +13,26 @@ fn log_with(dir: &Scratch, part: &str, count: usize) -> String {
 fn the_log_shows_a_keyed_digest_instead_of_the_value_of_a_string() {
     let digests = ["digest-1", "digest-2"].map(|name| {
         let dir = Scratch::new(name);
-        let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);
+        let server = Server::start(&[
+            "--dir",
+            dir.text(),
+            "--logfile",
+            "log",
+            "--lock-log-slower-than",
+            "0",
+            "--loglevel",
+            "verbose",
+        ]);
         let mut client = server.connect();
         assert!(client.ask("LOCK lock:job worker-a PX 900000").starts_with(':'));
-        assert_eq!(client.ask("SET account:unlock-code:77 secret-1 NX EX 900"), "+OK");
+        assert_eq!(client.ask("SET account:lock-code:77 secret-1 NX EX 900"), "+OK");
         log_with(&dir, "has been held", 2);
-        let take = "SET account:unlock-code:77 secret-2 NX EX 900";
+        let take = "SET account:lock-code:77 secret-2 NX EX 900";
         wait_for("no wait is shown", || client.ask(take) == "nil" && client.ask("LOCKS SLOW").contains("secret-2"));
         let redacted = client.ask("LOCKS SLOW REDACT");
-        assert_eq!(client.ask("DEL lock:job account:unlock-code:77"), ":2");
+        assert_eq!(client.ask("DEL lock:job account:lock-code:77"), ":2");
         assert_eq!(client.ask(take), "+OK");
-        let log = log_with(&dir, "has been held", 3);
+        let log = log_with(&dir, "was held", 2);
         assert!(!log.contains("secret") && !redacted.contains("secret"), "{log}{redacted}");
         assert_eq!(log.matches("by \"worker-a\"").count(), 2, "{log}");
         let digest = log.split('"').find(|word| word.starts_with("digest:")).expect("a digest");
@@ -31,6 +40,30 @@ fn the_log_shows_a_keyed_digest_instead_of_the_value_of_a_string() {
         digest.to_owned()
     });
     assert_ne!(digests[0], digests[1]);
+}
+
+#[test]
+fn the_log_has_stuck_locks_but_neither_tokens_nor_healthy_holds() {
+    let dir = Scratch::new("tokens");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);
+    let mut issuer = server.connect();
+    let mut other = server.connect();
+    assert_eq!(other.ask("CLIENT SETNAME other"), "+OK");
+    assert_eq!(issuer.ask("SET healthy:lock a NX EX 900"), "+OK");
+    assert_eq!(issuer.ask("SET unlock:secret-1 a NX"), "+OK");
+
+    // The last key of each name stays, without a TTL.
+    for (name, release) in [("pwreset", "DEL #"), ("session", "DELIFEQ # owner")] {
+        for nth in 0..5 {
+            assert_eq!(issuer.ask(&format!("SET {name}:{nth}secret owner NX")), "+OK");
+            assert_eq!(other.ask(&release.replace('#', &format!("{name}:{nth}secret"))), ":1");
+        }
+        assert_eq!(issuer.ask(&format!("SET {name}:5secret owner NX")), "+OK");
+    }
+
+    let log = log_with(&dir, "It may be stuck: it never expires", 1);
+    assert!(log.contains("Lock \"session:*\" has been held for"), "{log}");
+    assert!(["secret", "pwreset", "healthy:lock"].iter().all(|word| !log.contains(word)), "{log}");
 }
 
 #[test]

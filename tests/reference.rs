@@ -25,7 +25,7 @@ fn page_of_metrics_is_current() {
     page.assert_current("metrics.md");
 }
 
-/// The response of a leader with one peer, while a hold is slow. Otherwise some metrics have no sample.
+/// The response of a leader with one peer, while a lock is stuck. Otherwise some metrics have no sample.
 fn response_with_all_labels() -> String {
     let (port, mut cluster) = (free_port(), Cluster::new("reference", Vec::new()));
     cluster.ports.truncate(2);
@@ -34,11 +34,11 @@ fn response_with_all_labels() -> String {
     cluster.start_node(0);
     wait_for_listener(port);
     cluster.make_leader(0);
-    assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
+    assert_eq!(cluster.connect_to_leader().ask("SET lock a NX"), "+OK");
     let mut response = String::new();
-    wait_for("a slow hold", || {
+    wait_for("a stuck lock", || {
         response = request(port, "GET /metrics", "Host: localhost\r\n");
-        ["slow_lock_seconds{", "peer_lag_entries{", "peer_round_trip_seconds{"]
+        ["stuck_lock_seconds{", "peer_lag_entries{", "peer_round_trip_seconds{"]
             .iter()
             .all(|name| response.contains(name))
     });

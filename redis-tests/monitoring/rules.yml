@@ -90,9 +90,11 @@ tests:
         eval_time: 20m
         exp_samples: [{ labels: '{name="first"}', value: 1 }, { labels: '{name="again"}', value: 1 }]
 
-  - name: a stuck lock with a waiter is one alert
+  - name: a stuck lock with a waiter is one alert, and a long hold is none
     interval: 15s
     input_series:
+      - { series: 'holdfast_stuck_lock_seconds{key="stuck", owner="a"}', values: 90x4 }
+      - { series: 'holdfast_slow_lock_seconds{what="hold", key="leader", owner="d"}', values: 900x4 }
       - { series: 'holdfast_slow_lock_seconds{what="hold", key="stuck", owner="a"}', values: 90x4 }
       - { series: 'holdfast_slow_lock_seconds{what="wait", key="stuck", owner="b"}', values: 80x4 }
       - { series: 'holdfast_slow_lock_seconds{what="wait", key="hot", owner="c"}', values: 40x4 }

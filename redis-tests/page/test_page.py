@@ -513,6 +513,25 @@ def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
             window.row("billing-1").filter(has_text="overlap").filter(has_text="returned after").wait_for()
 
 
+def test_each_name_with_an_overlap_is_named_and_likely_locks_come_last(browser):
+    with open_page(browser, tab="") as window:
+        pool = window.client("pool")
+        for key in ("cart:1", "stock:1", "invoice:1", b"\xac\xed\0\x05t\0\x05pay:1"):
+            assert pool.ask("LOCK", key, "thread-1", "PX", 1)
+            assert pool.ask("LOCK", key, "thread-2", "PX", LEASE_MS, "BLOCK", 0)
+            assert not pool.ask("UNLOCK", key, "thread-1")
+        window.lock("calm:1", "worker")
+        for nth in range(20):
+            assert pool.ask("SET", f"unread:{nth}", 3, "NX", "EX", 300) and pool.ask("DEL", f"unread:{nth}")
+
+        for text in ("And overlaps on 2 more names: stock:*, cart:*", "thread-1 (pool", "thread-2 (pool", "lock-names"):
+            window.sees(text)
+        assert "likely a lock" in window.page.locator("#rows tr").last.inner_text()
+        window.assert_readable("more overlaps")
+        window.page.get_by_role("button", name="pay:1 (Java-serialized)").click()
+        window.row("thread-1").filter(has_text="returned after").wait_for()
+
+
 def test_a_lock_that_has_changed_hands_stays(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")

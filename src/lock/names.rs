@@ -16,7 +16,7 @@ pub(crate) enum Origin {
     Unknown,
     /// `SET .. NX` or SETNX. Such a string can be a lock without a deadline.
     Nx,
-    /// SET without a condition, outside of scripts. Only keys that match `*lock*` have this mark.
+    /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this mark.
     Plain,
 }
 
@@ -47,7 +47,7 @@ pub struct LockNames {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NamePattern {
-    /// `*lock*`. It also matches `blocklist` and `unlock-code`, so some keys need `lock` as a whole word.
+    /// `*lock*`, which is no plain glob: it does not match `clock`, `blocklist` or `unlock-code`.
     Default,
     Glob(Vec<u8>),
 }
@@ -68,12 +68,18 @@ pub(crate) fn has_default_name(key: &[u8]) -> bool {
 /// Whether `key` contains `lock` as in `redlock` and `lockfile`, but not as in `clock`, `block` and `unlock`.
 #[inline]
 fn mentions_lock(key: &[u8]) -> bool {
-    let begins_word = |at: usize| at == 0 || !key[at - 1].is_ascii_alphabetic();
-    key.windows(4).enumerate().any(|(at, part)| spells_lock(part) && (begins_word(at) || is_compound(&key[..at], part)))
+    // The usual key is decided by its first match.
+    key.windows(4)
+        .position(spells_lock)
+        .is_some_and(|at| at == 0 || !key[at - 1].is_ascii_alphabetic() || has_compound(key))
 }
 
-/// Whether the letters `lock` still mean a lock when they follow the letters `before`.
 #[inline(never)]
+fn has_compound(key: &[u8]) -> bool {
+    key.windows(4).enumerate().any(|(at, part)| spells_lock(part) && is_compound(&key[..at], part))
+}
+
+/// Whether the letters `lock` still mean a lock when they follow `before`.
 fn is_compound(before: &[u8], lock: &[u8]) -> bool {
     let follows = |end: &str| before[before.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end.as_bytes());
     let is_other_word = ["b", "c", "un"].into_iter().any(follows);
@@ -132,10 +138,11 @@ impl LockNames {
     /// Whether `*lock*` is among the patterns and matches `key`.
     #[inline]
     pub(crate) fn matches_default(&self, key: &[u8]) -> bool {
-        has_default_name(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
+        mentions_lock(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
     }
 
-    /// Whether a string of `value_bytes` under `key` is so certainly a lock that its value is no secret.
+    /// Whether a string of `value_bytes` under `key` may be a lock. Here `*lock*` is a plain glob, because a
+    /// release on a full disk must get the benefit of the doubt.
     pub(super) fn is_string_lock(&self, key: &[u8], value_bytes: usize, origin: Origin) -> bool {
         value_bytes <= STRING_LOCK_OWNER_BYTES_MAX
             && self.matches(key, || origin != Origin::Plain && has_default_name(key))
@@ -144,7 +151,7 @@ impl LockNames {
     /// Whether the view shows a small key with this name. `*lock*` also stands for the default names of libraries.
     #[inline]
     pub(super) fn is_lock_name(&self, key: &[u8], needs_whole_word: bool) -> bool {
-        self.matches(key, || has_default_name(key) && (!needs_whole_word || has_word_lock(key)) || is_library_lock(key))
+        self.matches(key, || mentions_lock(key) && (!needs_whole_word || has_word_lock(key)) || is_library_lock(key))
     }
 
     /// Hold keys, and the results of Redisson's releases, match no pattern.

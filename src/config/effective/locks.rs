@@ -56,8 +56,9 @@ pub(super) const OBSERVATION: &[Row] = &[
         .about("The percentiles in `INFO latencystats`."),
     text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
         "Case-insensitive key patterns, separated by spaces. `LOCKS` lists a small key as a lock if it matches a \
-         pattern, and either has a TTL or was created with `SET NX`. For collections and a plain `SET`, `*lock*` \
-         matches only `lock` as a whole word. It also covers Laravel's locks. `LOCKS STATS` uses a pattern such as \
+         pattern, and either has a TTL or was created with `SET NX`. `*lock*` matches `redlock`, but not `clock`, \
+         `block` or `unlock`. For collections and a plain `SET`, it matches only `lock` as a whole word. It also \
+         covers Laravel's locks. Logs and metrics show a matching key in full. `LOCKS STATS` uses a pattern such as \
          `orders:*` as a name. Only in holdfast.",
     ),
     text("lock-names-exclude", "")
@@ -72,8 +73,8 @@ pub(super) const OBSERVATION: &[Row] = &[
         .replicated()
         .effect(|s, v| s.lock_log_slower_than_ms = Some(v.int()).filter(|ms| *ms >= 0))
         .about(
-            "Holds and waits that take longer than this many milliseconds appear in the log, in `LOCKS SLOW` and in \
-             the metrics; -1: none. Only in holdfast.",
+            "Holds and waits that take longer than this many milliseconds appear in `LOCKS SLOW` and in the \
+             metrics. The log warns of such waits, and of holds that may be stuck; -1: none. Only in holdfast.",
         ),
 ];
 

@@ -55,7 +55,8 @@ fn delex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if !deletes && is(cx.args[2], "ifeq") {
         cx.keys.note_absent_owner(key, cx.args[3]);
     }
-    delete(cx, out, deletes)
+    let owner = cx.args.get(3).copied().filter(|_| is(cx.args[2], "ifeq"));
+    delete(cx, out, deletes, owner)
 }
 
 const DELIFEQ: DataCommand = Command::new(
@@ -72,12 +73,17 @@ const DELIFEQ: DataCommand = Command::new(
         if !equal {
             cx.keys.note_absent_owner(cx.args[1], value);
         }
-        delete(cx, out, equal)
+        delete(cx, out, equal, Some(value))
     },
 );
 
-fn delete(cx: &mut DataContext<'_>, out: &mut dyn Sink, condition_holds: bool) -> CommandResult {
-    let deleted = condition_holds && cx.keys.delete(cx.args[1]);
+/// `owner` is the value that the condition requires, if there is one.
+fn delete(cx: &mut DataContext<'_>, out: &mut dyn Sink, condition_holds: bool, owner: Option<&[u8]>) -> CommandResult {
+    let deleted = match owner {
+        _ if !condition_holds => false,
+        Some(owner) => cx.keys.delete_compared(cx.args[1], owner),
+        None => cx.keys.delete(cx.args[1]),
+    };
     if deleted {
         cx.keys.log(&[b"DEL", cx.args[1]]);
     }

@@ -14,7 +14,7 @@ use crate::data_types::value::stream::BlockLimits;
 use crate::lock::LockName;
 use crate::lock::overlap::LateHolder;
 use crate::lock::view::activity::{Histogram, LockActivity};
-use crate::lock::view::observation::Observation;
+use crate::lock::view::observation::{Grantee, Observation};
 use crate::storage::journal::{Effects, Position};
 use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
@@ -153,8 +153,10 @@ impl Default for RecorderSettings {
 #[derive(Default)]
 pub(crate) struct LockRecords {
     /// The holders that have returned after their leases.
-    pub(crate) late_holders: Vec<(LockName, LateHolder<u64>)>,
+    pub(crate) late_holders: Vec<(LockName, LateHolder<Grantee>)>,
     pub(crate) script: ScriptTrace,
+    /// Set while a command such as DELIFEQ deletes a key whose value it has compared.
+    pub(super) is_comparing: bool,
     /// Set while LOCKREVOKE stores a placeholder, which is no grant.
     pub(crate) is_revoking: bool,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
@@ -293,11 +295,13 @@ impl Recorder {
     }
 
     /// The observation of a recorder that runs commands.
+    #[inline]
     pub(crate) fn observed(&self) -> &Observation {
         self.observation.as_deref().expect("no command runs while an entry is applied")
     }
 
     /// See [`Recorder::observed`].
+    #[inline]
     pub(crate) fn observed_mut(&mut self) -> &mut Observation {
         self.observation.as_deref_mut().expect("no command runs while an entry is applied")
     }

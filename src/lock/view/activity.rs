@@ -10,6 +10,7 @@ use crate::data_types::value::Value;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::format::{LockKind, kind_of};
 use crate::lock::names::LockNames;
+use crate::lock::usage::Evidence;
 
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +92,7 @@ pub(crate) struct EndDetails {
     pub(crate) note: Option<HoldNote>,
     pub(crate) stored: Stored,
     pub(crate) source: OwnerSource,
+    pub(crate) evidence: Evidence,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
 }
@@ -111,6 +113,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Counts one duration.
+    #[inline]
     pub fn record(&mut self, ms: i64) {
         self.counts[BOUNDS_MS.iter().take_while(|&&bound| ms > bound).count()] += 1;
         self.sum_ms += ms.max(0) as u64;

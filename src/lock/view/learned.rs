@@ -2,9 +2,10 @@
 
 use super::stats::naming::{name_of, shape_hash};
 use super::stats::shape_cache::ShapeCache;
-use crate::base::limits::{LEARNED_NAMES_MAX, LEARNED_SCRIPTS_MAX};
+use super::values::may_identify_holder;
+use crate::base::limits::{EVENTS_PER_COMMAND_MAX, LEARNED_NAMES_MAX, LEARNED_SCRIPTS_MAX};
 use crate::lock::usage::{Usage, Use};
-use ahash::AHashMap;
+use ahash::{AHashMap, AHashSet};
 use indexmap::IndexMap;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,24 +16,70 @@ pub(crate) struct LearnedNames {
     usages: IndexMap<u64, Usage, ahash::RandomState>,
     cache: ShapeCache,
     has_changed: bool,
+    /// The keys that the running request has deleted: the index of each usage, and a hash of the value.
+    unjudged: Vec<(usize, u64)>,
 }
 
 impl LearnedNames {
-    /// Counts a use of `key`. Returns whether its name is that of a lock.
+    /// Counts a use of `key`. Returns the usage of its name.
     #[inline]
-    pub(crate) fn count(&mut self, key: &[u8], what: Use) -> bool {
+    pub(crate) fn count(&mut self, key: &[u8], what: Use) -> Usage {
+        let index = self.index(key);
+        self.count_at(index, what)
+    }
+
+    /// A request that may have compared `owner` has deleted `key`. [`LearnedNames::judge_releases`] must follow.
+    pub(crate) fn count_conditional_release(&mut self, key: &[u8], owner: &[u8]) {
+        let index = self.index(key);
+        if !may_identify_holder(owner) {
+            self.count_at(index, Use::Release);
+        } else if self.usages[index].is_certain() {
+            // A known lock saves the comparison in each of its cycles.
+            self.count_at(index, Use::CheckedRelease);
+        } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
+            self.unjudged.push((index, xxh3_64(owner)));
+        }
+    }
+
+    /// That request has ended. It has compared the owners that are among its arguments.
+    #[inline]
+    pub(crate) fn judge_releases(&mut self, args: &[&[u8]]) {
+        if !self.unjudged.is_empty() {
+            self.count_unjudged(args);
+        }
+    }
+
+    #[cold]
+    fn count_unjudged(&mut self, args: &[&[u8]]) {
+        let named: AHashSet<u64> = args.iter().map(|arg| xxh3_64(arg)).collect();
+        for (index, owner) in std::mem::take(&mut self.unjudged) {
+            self.count_at(index, if named.contains(&owner) { Use::CheckedRelease } else { Use::Release });
+        }
+    }
+
+    #[inline(always)]
+    fn index(&mut self, key: &[u8]) -> usize {
         let shape = shape_hash(key);
-        let index = self.cache.get(shape, key).unwrap_or_else(|| self.find_or_add(shape, key));
+        self.cache.get(shape, key).unwrap_or_else(|| self.find_or_add(shape, key))
+    }
+
+    #[inline(always)]
+    fn count_at(&mut self, index: usize, what: Use) -> Usage {
         let usage = &mut self.usages[index];
         let was_lock = usage.is_lock();
         usage.count(what);
         self.has_changed |= usage.is_lock() != was_lock;
-        usage.is_lock()
+        *usage
+    }
+
+    /// The usage of the name of `key`.
+    pub(crate) fn usage(&self, key: &[u8]) -> Usage {
+        let index = self.cache.get(shape_hash(key), key).or_else(|| self.usages.get_index_of(&xxh3_64(&name_of(key))));
+        index.map_or_else(Usage::default, |index| self.usages[index])
     }
 
     pub(crate) fn is_lock(&self, key: &[u8]) -> bool {
-        let index = self.cache.get(shape_hash(key), key).or_else(|| self.usages.get_index_of(&xxh3_64(&name_of(key))));
-        index.is_some_and(|index| self.usages[index].is_lock())
+        self.usage(key).is_lock()
     }
 
     /// Whether a verdict has changed since the last call, so that existing keys must be judged again.
@@ -47,6 +94,7 @@ impl LearnedNames {
             self.usages.sort_by_cached_key(|_, usage| std::cmp::Reverse(usage.total()));
             self.usages.truncate(LEARNED_NAMES_MAX / 2);
             self.cache.clear();
+            self.unjudged.clear();
         }
         let name = name_of(key);
         let entry = self.usages.entry(xxh3_64(&name));
@@ -70,17 +118,27 @@ pub(crate) struct AcquiringScript {
 #[derive(Default)]
 pub(crate) struct LearnedScripts(AHashMap<u64, AcquiringScript>);
 
+/// Most names are a SHA-1, which needs no second hash. Both ends count, because a function may have such a long name.
+#[inline]
+fn script_id(name: &[u8]) -> u64 {
+    const SHA_DIGITS: usize = 40;
+    match name.first_chunk().zip(name.last_chunk()).filter(|_| name.len() == SHA_DIGITS) {
+        Some((first, last)) => u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(4),
+        None => xxh3_64(name),
+    }
+}
+
 impl LearnedScripts {
     #[inline]
     pub(crate) fn get(&self, name: &[u8]) -> Option<AcquiringScript> {
-        if self.0.is_empty() { None } else { self.0.get(&xxh3_64(name)).copied() }
+        if self.0.is_empty() { None } else { self.0.get(&script_id(name)).copied() }
     }
 
     pub(crate) fn insert(&mut self, name: &[u8], script: AcquiringScript) {
         if self.0.len() == LEARNED_SCRIPTS_MAX {
             self.0.clear();
         }
-        self.0.insert(xxh3_64(name), script);
+        self.0.insert(script_id(name), script);
     }
 }
 
@@ -97,7 +155,7 @@ mod tests {
         assert!(names.take_change() && !names.is_lock(b"b3b:7"));
         for nth in 0..3 * LEARNED_NAMES_MAX {
             let word: Vec<u8> = nth.to_string().bytes().map(|digit| digit - b'0' + b'k').collect();
-            assert!(!names.count(&word, Use::Take) && names.usages.len() <= LEARNED_NAMES_MAX);
+            assert!(!names.count(&word, Use::Take).is_lock() && names.usages.len() <= LEARNED_NAMES_MAX);
         }
         assert!(names.is_lock(b"b2b:42") && !names.take_change());
     }

@@ -37,6 +37,7 @@ pub(crate) const NEVER: Deadline = Deadline { at: Millis(i64::MAX), wall: false 
 
 impl LeaseInfo {
     /// Notes that a hold begins at `now`.
+    #[inline]
     pub(crate) fn begin(&mut self, client: u64, now: Millis, deadline: Deadline, lock: bool) {
         let since = ((now.0 >> STEP_MS.ilog2()) & (STEPS - 1)) as u64;
         *self = Self::from_bits(self.bits() & ORIGIN | client & CLIENT | since << SINCE_SHIFT);

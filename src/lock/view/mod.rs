@@ -10,5 +10,6 @@ pub(crate) mod lease_info;
 pub(crate) mod observation;
 pub(crate) mod shown;
 pub(crate) mod stats;
+pub(crate) mod stuck;
 pub(crate) mod top_locks;
 pub(crate) mod values;

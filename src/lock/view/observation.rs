@@ -14,8 +14,16 @@ use crate::lock::libraries::token_sharing::MixedTokens;
 use crate::lock::overlap::{KeyClass, LateHolder, LostHold, LostHolds};
 use crate::lock::usage::Use;
 
-/// The tables behind LOCKS and the metrics. The keyspace reports events, and the view reads the results. A client is a
-/// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
+/// The client of a grant that may be part of an overlap.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Grantee {
+    /// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
+    pub(crate) id: u64,
+    /// Whether the key that it has lost was more than a string. When it returns, the key is gone.
+    pub(crate) has_lock_format: bool,
+}
+
+/// The tables behind LOCKS and the metrics. The keyspace reports events, and the view reads the results.
 #[derive(Default)]
 pub(crate) struct Observation {
     pub(crate) stats: LockStats,
@@ -28,7 +36,7 @@ pub(crate) struct Observation {
     /// The details of each [`LockEvent::Ended`](super::activity::LockEvent::Ended), at the index of that event.
     end_details: Vec<Option<EndDetails>>,
     refusals: Refusals,
-    lost_holds: LostHolds<u64>,
+    lost_holds: LostHolds<Grantee>,
     leads_since: Millis,
 }
 
@@ -42,10 +50,10 @@ impl Observation {
         self.leads_since = now;
     }
 
-    /// A client has got the lock `key`.
+    /// A client has got `key`, which is only likely a lock if `is_guess`.
     #[inline]
-    pub(crate) fn granted(&mut self, key: &[u8], now: Millis) {
-        self.stats.count_grant(key, now);
+    pub(crate) fn granted(&mut self, key: &[u8], is_guess: bool, now: Millis) {
+        self.stats.count_grant(key, is_guess, now);
     }
 
     /// A client has failed to create a key that is not known as a lock. Returns whether clients keep trying.
@@ -80,12 +88,12 @@ impl Observation {
 /// The steps that prove an [overlap](crate::lock::overlap).
 impl Observation {
     #[inline]
-    pub(crate) fn lost_holds(&self) -> &LostHolds<u64> {
+    pub(crate) fn lost_holds(&self) -> &LostHolds<Grantee> {
         &self.lost_holds
     }
 
     /// A lease has expired.
-    pub(crate) fn lost(&mut self, db: usize, key: &[u8], hold: LostHold<u64>, class: KeyClass) {
+    pub(crate) fn lost(&mut self, db: usize, key: &[u8], hold: LostHold<Grantee>, class: KeyClass) {
         // The failover may have delayed the release of a holder that had finished in time.
         let spans_failover = hold.grant.at < self.leads_since;
         if !spans_failover || hold.lost_at.since(self.leads_since) >= FAILOVER_DELAY_MS_MAX {
@@ -95,6 +103,7 @@ impl Observation {
 
     /// `owner` has got a lock that another owner may have lost.
     pub(crate) fn entered(&mut self, db: usize, key: &[u8], owner: &[u8], is_shared: bool, client: u64, now: Millis) {
+        let client = Grantee { id: client, has_lock_format: false };
         self.lost_holds.granted(db, key, owner, is_shared, &client, now);
     }
 
@@ -111,9 +120,9 @@ impl Observation {
         key: &[u8],
         names: impl Fn(&[u8]) -> bool,
         now: Millis,
-    ) -> Option<LateHolder<u64>> {
+    ) -> Option<LateHolder<Grantee>> {
         let late = self.lost_holds.returned(db, key, names, now)?;
-        self.names.count(key, Use::Release);
+        self.names.count(key, Use::CheckedRelease);
         Some(late)
     }
 }

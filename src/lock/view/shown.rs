@@ -30,6 +30,17 @@ fn is_collection_shown(key: &[u8], value: &Value, names: &LockNames) -> bool {
         || names.is_lock_name(key, true) && is_small(value) && !key_names::is_auxiliary(key)
 }
 
+/// Whether its format or `lock-names` makes a key in the view certainly a lock.
+pub(crate) fn is_declared(key: &[u8], value: &Value, names: &LockNames) -> bool {
+    let has_format = match value {
+        Value::String(_) => false,
+        Value::Hash(hash) if kind_of(hash).is_some() => true,
+        // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
+        _ => !names.is_lock_name(key, true),
+    };
+    has_format || names.declares(key)
+}
+
 fn is_small(collection: &Value) -> bool {
     collection.len() <= NAMED_LOCK_ELEMENTS_MAX && collection.memory_usage() <= NAMED_LOCK_BYTES_MAX
 }
@@ -71,7 +82,9 @@ impl OwnerSource {
     pub(crate) fn is_public(self, key: &[u8], owner: &[u8], names: &LockNames) -> bool {
         match self {
             Self::Lock => true,
-            Self::String(origin) => names.is_string_lock(key, owner.len(), origin) && !names.excludes(key),
+            Self::String(origin) => {
+                names.is_string_lock(key, owner.len(), origin) && names.declares(key) && !names.excludes(key)
+            }
             Self::Element => false,
         }
     }

@@ -1,5 +1,6 @@
 //! An entry in a reply of LOCKS, and its values as text for a terminal or as JSON.
 
+use crate::lock::view::stats::naming::readable;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::Value;
 
@@ -86,7 +87,7 @@ pub(super) fn json_text(bytes: &[u8]) -> String {
 
 /// A text that is safe to print.
 pub(super) fn shown(bytes: &[u8]) -> String {
-    decode(bytes, printable)
+    decode(&readable(bytes), printable)
 }
 
 /// A negative time is the lease of a lock without a TTL.

@@ -1,28 +1,29 @@
 # Alert rules for locks, the cluster and its resources. Add this file to `rule_files` in prometheus.yml. The rules
 # HoldfastDown and HoldfastAllDown expect the `job_name` holdfast.
 #
-# Some locks, such as those for leader election, are meant to be held for a long time. Exclude their keys from the first
-# two rules:
-# holdfast_slow_lock_seconds{what="hold", key!~"leader:.*"}
+# A leader's lock looks stuck while standbys wait for it. To hide it from all reports, add it to the server's option
+# `lock-names-exclude`. To keep its overlaps, exclude it only in the first two rules:
+# holdfast_stuck_lock_seconds{key!~"leader:.*"}
 groups:
   - name: holdfast
     rules:
       - alert: LockHeldTooLong
-        expr: holdfast_slow_lock_seconds{what="hold"} > 60
+        expr: holdfast_stuck_lock_seconds > 60
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.key }} has been held for {{ humanizeDuration $value }} by {{ $labels.owner }}'
           description: >-
             Client {{ $labels.client }} holds the lock {{ $labels.key }} (database {{ $labels.db }} of
-            {{ $labels.instance }}). Check whether this client hangs. `holdfast locks KEY` shows who is waiting, and
-            `holdfast unlock KEY --revoke` revokes a lease.
+            {{ $labels.instance }}). It has waiters, has no TTL, or belongs to Redisson, so check whether this client
+            hangs. `holdfast locks --match KEY` shows the lock, and `holdfast unlock KEY --revoke` revokes a lease.
+            If it is held on purpose, as by a leader with standbys, add it to the server's option `lock-names-exclude`.
 
       - alert: LockWaitedTooLong
         # Unless LockHeldTooLong already reports this lock.
         expr: >-
           holdfast_slow_lock_seconds{what="wait"} > 30
-          unless on (job, instance, db, key) (holdfast_slow_lock_seconds{what="hold"} > 60)
+          unless on (job, instance, db, key) (holdfast_stuck_lock_seconds > 60)
         labels:
           severity: warning
         annotations:
@@ -60,7 +61,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'A lock of {{ $labels.name }} had two holders'
+          summary: 'A lock {{ if ne $labels.name "other" }}of {{ $labels.name }} {{ end }}had two holders'
           description: >-
             A lease expired, and another client acquired the lock before the first one had released it.
             `holdfast locks --overlaps` shows both clients, the lease, and how long the first holder took.

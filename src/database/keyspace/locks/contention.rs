@@ -55,7 +55,7 @@ impl Recorder {
             && !self.locks.names.excludes(key)
         {
             self.locks.taken += 1;
-            observation.granted(key, now);
+            observation.granted(key, false, now);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::database::keyspace::{DbHandle, HoldEnd, LeaseInfo, RecorderMode};
 use crate::lock::libraries::registry::is_registry_lock;
 use crate::lock::overlap::KeyClass;
 use crate::lock::shared::{Reader, as_shared, is_hold_key};
-use crate::lock::usage::Use;
+use crate::lock::usage::{Evidence, Use};
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{EndedHold, HoldNote};
 use crate::lock::view::learned::LearnedNames;
@@ -124,9 +124,16 @@ impl DbHandle<'_> {
         // Format and name come first, so that most locks need no lookup of their usage.
         let key = item.key.as_bytes();
         let names = &recorder.locks.names;
-        let is_lock = item.looks_like_lock(names)
-            || item.is_judged_by_use(names)
-                && recorder.observation.as_mut().is_some_and(|it| it.names.count(key, Use::Take));
+        let mut is_lock = item.looks_like_lock(names);
+        let mut is_guess = false;
+        if !is_lock
+            && item.is_judged_by_use(names)
+            && let Some(observation) = &mut recorder.observation
+        {
+            let usage = observation.names.count(key, Use::Take);
+            is_lock = usage.is_lock();
+            is_guess = !usage.is_certain();
+        }
         item.lease.begin(recorder.author, self.now, deadline, is_lock);
 
         if is_lock {
@@ -136,7 +143,7 @@ impl DbHandle<'_> {
                 return;
             }
             if let Some(observation) = &mut recorder.observation {
-                observation.granted(key, self.now);
+                observation.granted(key, is_guess, self.now);
             }
             recorder.locks.count_taken(self.db, key);
         } else {
@@ -170,12 +177,9 @@ impl DbHandle<'_> {
     fn count_use(&mut self, handle: u32, what: Use) {
         let item = &self.state.dbs[self.db].items[handle];
         let names = &self.recorder.locks.names;
-        if self.is_given_back(item.lease)
-            && !names.matches_default(item.key.as_bytes())
-            && item.is_judged_by_use(names)
-            && let Some(observation) = &mut self.recorder.observation
+        if self.is_given_back(item.lease) && !names.matches_default(item.key.as_bytes()) && item.is_judged_by_use(names)
         {
-            observation.names.count(item.key.as_bytes(), what);
+            self.learn_use(handle, what);
         }
     }
 
@@ -257,22 +261,32 @@ impl DbHandle<'_> {
             let owner = owner.bytes(&mut buffer);
             if !lease.is_lock() {
                 // `begin_hold` has not counted the grant of a candidate.
-                observation.granted(key, self.now);
+                observation.granted(key, true, self.now);
             }
             observation.ended(key, owner, &hold, false);
             return observation.fast_holds.add(key, owner, hold, ());
         }
 
-        // `report_end` works out the real format and source.
-        let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
-        self.report_end(handle, lease, end, details);
+        self.report_end(handle, lease, end, hold, note, is_by_holder);
     }
 
     /// Passes the end of a hold on to the view, which knows the clients.
     #[cold]
-    fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, mut details: EndDetails) {
+    fn report_end(
+        &mut self,
+        handle: u32,
+        lease: LeaseInfo,
+        end: HoldEnd,
+        hold: EndedHold,
+        note: Option<HoldNote>,
+        is_by_holder: bool,
+    ) {
         let item = &self.state.dbs[self.db].items[handle];
         let key = item.key.as_bytes();
+
+        let is_promoted = note.is_some_and(|note| note.is_promoted);
+        let mut source = OwnerSource::Lock;
+        let mut evidence = Evidence::Declared;
 
         // A hold key is reported as the hold of its reader on the shared lock.
         let (key, owner, stored) = if is_hold_key(key) && !lease.is_lock() {
@@ -295,25 +309,27 @@ impl DbHandle<'_> {
                 None if item.value.len() > 1 => Stored::Other,
                 _ => Stored::Hash,
             };
-            details.source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
+            evidence = item.evidence(is_promoted, self.recorder);
+            source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
             (key, found.map_or(Vec::new(), |found| found.first_owner().to_vec()), stored)
         };
 
         // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
-        let was_unknown = stored == Stored::UnlistedString || details.note.is_some_and(|note| note.is_promoted);
+        let was_unknown = stored == Stored::UnlistedString || is_promoted;
         // Each holder of a shared lock has a hold of its own.
         let is_hold = !matches!(stored, Stored::ReadLock | Stored::SharedLock) && !lock::is_revoked(&owner);
         if is_hold && !(was_unknown && end == HoldEnd::Expired) {
             let observation = self.recorder.observed_mut();
             if was_unknown {
-                observation.granted(key, self.now);
+                observation.granted(key, !evidence.is_certain(), self.now);
             }
-            observation.ended(key, &owner, &details.hold, end == HoldEnd::Expired);
+            observation.ended(key, &owner, &hold, end == HoldEnd::Expired);
         }
 
         let event_index = self.recorder.locks.events.len();
-        if self.recorder.locks.report_end(key, owner, &details.hold, end) {
-            self.recorder.observed_mut().describe_end(event_index, EndDetails { stored, ..details });
+        if self.recorder.locks.report_end(key, owner, &hold, end) {
+            let details = EndDetails { hold, note, stored, source, evidence, is_by_holder };
+            self.recorder.observed_mut().describe_end(event_index, details);
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod clients;
 mod contention;
+mod evidence;
 mod fencing;
 mod final_leases;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::database::keyspace::{DbHandle, LeaseInfo, Recorder, State};
 use crate::lock::libraries::redisson::WRITER_SUFFIX;
 use crate::lock::overlap::{Grant, KeyClass, LostHold};
 use crate::lock::shared::{as_shared, is_hold_key};
+use crate::lock::view::observation::Grantee;
 use crate::lock::view::shown::{ShownHolders, ShownKind};
 use crate::lock::view::values::may_identify_holder;
 use crate::lock::{LockKind, sole_owner};
@@ -73,7 +74,8 @@ impl DbHandle<'_> {
             let is_owner =
                 is_shared || !is_string || owner.len() <= STRING_LOCK_OWNER_BYTES_MAX && may_identify_holder(owner);
             if is_owner && key.len() + owner.len() <= NAME_BYTES_MAX && !names.excludes(key) {
-                let grant = Grant { owner: owner.into(), client: lease.client(), at };
+                let client = Grantee { id: lease.client(), has_lock_format: is_shared || !is_string };
+                let grant = Grant { owner: owner.into(), client, at };
                 let hold = LostHold { grant, is_shared, lease_ms: lease.lease_ms(), lost_at };
                 observation.lost(self.db, key, hold, class);
                 // A writer can find Redisson's read lock expired, and enter, before the timer removes the hold keys.

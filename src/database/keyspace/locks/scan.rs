@@ -7,6 +7,7 @@ use crate::lock::shared::is_hold_key;
 use crate::lock::view::learned::LearnedNames;
 use crate::lock::view::lease_info::NEVER;
 use crate::lock::view::shown::ShownHolders;
+use crate::lock::view::stuck::Stuck;
 use crate::lock::{self, LockNames, Origin};
 
 /// A key that is a lock. Its deadline may have passed.
@@ -35,6 +36,11 @@ impl HeldLock<'_> {
         let has_format = || matches!(self.value, Value::Hash(hash) if lock::kind_of(hash).is_some());
         (self.lease.is_lock() || self.lease.is_candidate() || has_format())
             .then(|| ShownHolders::of(self.value, self.lease.origin()))?
+    }
+
+    /// Why the lock may be stuck, if so many owners wait for it.
+    pub(crate) fn stuck(&self, waiters: usize, slow_ms: i64, now: Millis) -> Option<Stuck> {
+        Stuck::of(self.value, self.lease.age_ms(now), self.deadline != NEVER, waiters, slow_ms)
     }
 
     /// Whether `SET .. NX` or SETNX created the key.
@@ -150,7 +156,10 @@ impl State {
         recorder: &Recorder,
         now: Millis,
     ) -> bool {
-        self.recheck_next(cursor, count, &recorder.locks.names, &recorder.observed().names, now)
+        match &recorder.observation {
+            Some(observation) => self.recheck_next(cursor, count, &recorder.locks.names, &observation.names, now),
+            None => self.recheck_locks(cursor, count, &recorder.locks.names, now),
+        }
     }
 
     fn recheck_next(

@@ -37,7 +37,9 @@ impl DbHandle<'_> {
             self.count_refused_script(name, keys, args);
         }
 
-        if !self.recorder.observed().lost_holds().is_empty() {
+        let observation = self.recorder.observed_mut();
+        observation.names.judge_releases(args);
+        if !observation.lost_holds().is_empty() {
             self.match_lost_holds(name, keys, args, trace);
         }
     }

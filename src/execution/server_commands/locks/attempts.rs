@@ -1,7 +1,7 @@
 //! Follows each caller from its first failed attempt until it gets the lock or gives up.
 
 use super::monitor::{LockMonitor, PAUSE_MS};
-use super::slow::{Owner, SlowEntry, SlowKind};
+use super::slow::SlowEntry;
 use super::waits::{LockView, has_subscribers};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
@@ -132,10 +132,8 @@ impl LockMonitor {
         recorder.locks.waits.record(waited_ms);
         recorder.observed_mut().stats.count_wait(key, waited_ms, false, now);
         if waited_ms >= recorder.locks.slow_ms {
-            let client = self.clients.get(engine, attempts.client);
-            let (key, owner, end) = (key.into(), Owner::waiting(owner, &attempts), Some((now, "taken")));
-            let slow = SlowEntry { kind: SlowKind::Wait, db, key, owner, began: attempts.first, end, client };
-            self.slow.add_ended(slow, now);
+            let wait = LockView { engine, monitor: self }.ongoing_wait(key, owner, &attempts);
+            self.slow.add_ended(SlowEntry { end: Some((now, "taken")), ..wait }, now);
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::execution::session::ip_of;
 use crate::lock::libraries::redisson::is_redisson_owner;
 use crate::lock::libraries::symfony;
 use crate::lock::quoted;
+use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::history::{HoldNote, Outcome, UNLOCK_CLIENT_NAME};
@@ -129,11 +130,18 @@ impl LockMonitor {
             db: hold.db,
             key: ending.key.into(),
             owner: ending.owner(),
+            evidence: ending.details.evidence,
+            stuck: None,
             began: Millis(hold.ended.0 - hold.held_ms),
             end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
             client: self.clients.find(engine, hold.client),
         };
-        if is_slow { self.slow.add_ended(slow, hold.ended) } else { slow.log_expiry(hold.ended) }
+        if has_expired && has_lease {
+            slow.log_expiry(hold.ended);
+        }
+        if is_slow {
+            self.slow.add_ended(slow, hold.ended);
+        }
     }
 
     /// Reports the holders that have returned with `call`.
@@ -143,12 +151,16 @@ impl LockMonitor {
             if caller.as_ref().is_some_and(is_operator) {
                 continue;
             }
-            let client = self.clients.find(engine, late.hold.grant.client).or(caller);
-            let next_client = late.successor.as_ref().and_then(|next| self.clients.find(engine, next.client));
-            let stats = &mut engine.replica.recorder.observed_mut().stats;
-            stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);
+            let client = self.clients.find(engine, late.hold.grant.client.id).or(caller);
+            let next_client = late.successor.as_ref().and_then(|next| self.clients.find(engine, next.client.id));
+
+            let is_declared = late.hold.grant.client.has_lock_format || self.names.declares(&key);
+            let observation = engine.replica.recorder.observed_mut();
+            let evidence = Evidence::of(is_declared, observation.names.usage(&key));
+            observation.stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);
+
             let report = LateReport { late, client, next_client };
-            report.log(&key);
+            report.log(&key, evidence);
             self.history.add_late(db, &key, report);
         }
     }
@@ -163,10 +175,17 @@ impl LockMonitor {
     }
 }
 
-/// Unlike other lines about locks, this one is never omitted.
+/// Unlike other lines about locks, this one has no rate limit.
 fn log_intervention(what: &str, ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
+    // Any host may delete a cache entry or a token. But what an operator has done is no guess.
+    let evidence = ending.details.evidence;
+    if !evidence.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
+        return;
+    }
+
     let seconds = ending.details.hold.held_ms as f64 / 1000.0;
-    let (key, owner) = (quoted(ending.key), quoted(&ending.owner().redacted()));
+    let key = quoted(&evidence.shown_key(ending.key));
+    let owner = quoted(&ending.owner().redacted());
     let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
     let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
     tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");

@@ -90,7 +90,7 @@ impl History {
             (it.hold.ended, it.hold.db, it.key, it.owner) == (ended, db, key, &*grant.owner)
         };
         let (order, waited_ms) = self.abandoned.remove(is_same).map_or((0, 0), |(hold, it)| (hold.order, it.waited_ms));
-        let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client, ended_by: 0 };
+        let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client.id, ended_by: 0 };
         let ring = if report.late.successor.is_some() { &mut self.overlaps } else { &mut self.outlived };
         let late = Some(Box::new(report));
         ring.add(key, &grant.owner, hold, Details { outcome: Outcome::Expired, waited_ms, participants: None, late });

@@ -19,6 +19,7 @@ mod readable;
 mod report;
 mod search;
 mod slow;
+mod slow_reply;
 mod slow_scan;
 mod stats;
 #[cfg(test)]
@@ -99,7 +100,7 @@ const LOCKS: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
-                          others wait. REDACT replaces the values of strings by the digests that the log shows.",
+                          others wait. REDACT hides the keys and values that may be secret, as the log does.",
                 complexity: "O(N) where N is the number of entries returned",
                 syntax: "[COUNT count] [REDACT] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
@@ -224,9 +225,7 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let may_see = readable.owner_filter(engine);
-        let shows_owner = |key: &[u8], owner: &[u8], source| !redacts && may_see(key, owner, source);
-        let found = monitor.slow.reply(max_count, shows_owner, engine.replica.now, &monitor.attempts);
+        let found = monitor.slow.reply(LockView { engine, monitor }, max_count, redacts, readable.owner_filter(engine));
         if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);

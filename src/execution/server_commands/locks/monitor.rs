@@ -32,6 +32,8 @@ pub(super) struct SlowScan {
     pub(super) began: Millis,
     pub(super) cursor: LockCursor,
     pub(super) found: OldestLocks,
+    /// Those that may be stuck even without waiters. They are kept apart, so that older holds do not hide them.
+    pub(super) stuck: OldestLocks,
     /// The first time at which another hold can become slow.
     pub(super) next: Millis,
 }

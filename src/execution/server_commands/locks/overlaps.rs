@@ -3,26 +3,46 @@
 use super::fields::text;
 use crate::lock::overlap::LateHolder;
 use crate::lock::quoted;
+use crate::lock::usage::Evidence;
 use crate::lock::view::clients::ClientLabel;
+use crate::lock::view::observation::Grantee;
 use crate::protocol::reply::Reply;
 
 /// A late holder with the clients that the server knew when it returned.
 pub(super) struct LateReport {
-    pub(super) late: LateHolder<u64>,
+    pub(super) late: LateHolder<Grantee>,
     pub(super) client: Option<ClientLabel>,
     pub(super) next_client: Option<ClientLabel>,
 }
 
 impl LateReport {
     fn remedy(&self) -> String {
-        format!("Renew the lease while the work runs, or make it much longer than {}", seconds(self.late.took_ms()))
+        match self.late.since_renewal_ms().map(seconds) {
+            Some(gap) => {
+                format!("The holder stopped renewing for {gap}. Find out why, or make the lease much longer than that")
+            }
+            None => format!(
+                "Renew the lease while the work runs, or make it much longer than {}",
+                seconds(self.late.took_ms())
+            ),
+        }
     }
 
     /// The line has no owners, because the value of a string may be secret.
-    pub(super) fn log(&self, key: &[u8]) {
+    pub(super) fn log(&self, key: &[u8], evidence: Evidence) {
+        let key = match self.late.successor {
+            // An overlap proves that the key is a lock, and the operator must know which data to check.
+            Some(_) => quoted(key),
+            None if evidence.is_certain() => quoted(&evidence.shown_key(key)),
+            None => return,
+        };
+
         let name = |client: &Option<ClientLabel>| client.as_ref().map_or("a client".into(), ClientLabel::to_string);
-        let (key, client, next, remedy) = (quoted(key), name(&self.client), name(&self.next_client), self.remedy());
-        let (lease, took) = (seconds(self.late.hold.lease_ms), seconds(self.late.took_ms()));
+        let client = name(&self.client);
+        let next = name(&self.next_client);
+        let remedy = self.remedy();
+        let lease = seconds(self.late.hold.lease_ms);
+        let took = seconds(self.late.took_ms());
         match self.late.overlap_ms().map(seconds) {
             Some(overlap) => tracing::warn!(
                 limited = true,

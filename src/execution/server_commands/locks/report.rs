@@ -10,9 +10,13 @@ use crate::database::keyspace::HeldLock;
 use crate::lock::LockKind;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::redisson;
+use crate::lock::usage::Evidence;
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::shown::ShownKind;
+use crate::lock::view::stuck::Stuck;
 use crate::protocol::reply::Reply;
+
+const HOW_TO_CONFIRM: &str = "If this is a lock, add a pattern for it to lock-names, so that it can raise alerts";
 
 impl LockView<'_> {
     /// The description of a lock, of a string that `SET .. NX` created, or of any key for which owners wait; `None` for
@@ -59,8 +63,23 @@ impl LockView<'_> {
         }
         if self.engine.replica.state.is_unconfirmed_lock(db, key, &self.engine.replica.recorder) {
             pairs.push(("unconfirmed", Reply::Int(1)));
+        } else if hold.is_some_and(|lock| lock.lease.is_lock()) && !self.evidence(db, key).is_certain() {
+            pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
+        pairs.extend(self.stuck(db, key).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
+    }
+
+    pub(super) fn evidence(self, db: usize, key: &[u8]) -> Evidence {
+        self.engine.replica.state.evidence(db, key, &self.engine.replica.recorder)
+    }
+
+    /// Why the lock `key` may be stuck now; `None` also if only failed attempts suggest that it is a lock.
+    pub(super) fn stuck(self, db: usize, key: &[u8]) -> Option<Stuck> {
+        let replica = &self.engine.replica;
+        let lock =
+            replica.state.lock(db, key).filter(|_| !replica.state.is_unconfirmed_lock(db, key, &replica.recorder))?;
+        lock.stuck(self.count_waiters(db, key), replica.recorder.locks.slow_ms, replica.now)
     }
 
     /// What the waiters take a key for.

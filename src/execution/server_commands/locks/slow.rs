@@ -2,15 +2,14 @@
 //! the newest ones that have.
 
 use super::digest::digest;
-use super::fields::{client_fields, text};
-use super::readable::ShowsOwner;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
-use crate::lock::view::attempts::{Attempts, FailedAttempts};
+use crate::lock::usage::Evidence;
+use crate::lock::view::attempts::Attempts;
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::shown::OwnerSource;
+use crate::lock::view::stuck::Stuck;
 use crate::lock::{Origin, quoted};
-use crate::protocol::reply::Reply;
 use std::collections::VecDeque;
 
 /// Whether a client held a lock or waited for it.
@@ -48,6 +47,9 @@ pub(super) struct SlowEntry {
     pub(super) db: usize,
     pub(super) key: Box<[u8]>,
     pub(super) owner: Owner,
+    pub(super) evidence: Evidence,
+    /// Set once a scan has found the hold stuck, so that waiters that come and go cause only one warning.
+    pub(super) stuck: Option<Stuck>,
     pub(super) began: Millis,
     /// When and how it ended; `None` if it has not ended.
     pub(super) end: Option<(Millis, &'static str)>,
@@ -61,25 +63,26 @@ impl SlowEntry {
     }
 
     /// The duration so far.
-    fn ms(&self, now: Millis) -> i64 {
+    pub(super) fn ms(&self, now: Millis) -> i64 {
         self.end.map_or(now, |(at, _)| at).since(self.began)
     }
 
-    /// The key, the owner and the client, quoted for a log line.
-    fn quoted_names(&self) -> (String, String, String) {
+    /// The key, the owner and the client, quoted for a log line; `None` for a guess, which is never logged.
+    fn quoted_names(&self) -> Option<(String, String, String)> {
         let client = self.client.as_ref().map_or(String::new(), |client| format!(", {client}"));
-        (quoted(&self.key), quoted(&self.owner.redacted()), client)
+        let key = self.evidence.is_certain().then(|| self.evidence.shown_key(&self.key))?;
+        Some((quoted(&key), quoted(&self.owner.redacted()), client))
     }
 
-    /// Logs that the lease of a lock expired although the hold was short.
+    /// Logs that the lease of a lock has expired.
     pub(super) fn log_expiry(&self, now: Millis) {
-        let (key, owner, client) = self.quoted_names();
+        let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;
         tracing::warn!(limited = true, "The lease of lock {key} ran out after {seconds:.1} s, owner {owner}{client}");
     }
 
     fn log(&self, now: Millis) {
-        let (key, owner, client) = self.quoted_names();
+        let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;
         let what = match (self.kind, self.end) {
             (SlowKind::Hold, None) => format!("has been held for {seconds:.1} s by"),
@@ -87,21 +90,14 @@ impl SlowEntry {
             (SlowKind::Wait, None) => format!("has been awaited for {seconds:.1} s by"),
             (SlowKind::Wait, Some((_, end))) => format!("was awaited for {seconds:.1} s ({end}) by"),
         };
-        tracing::warn!(limited = true, "Lock {key} {what} {owner}{client}");
-    }
-
-    fn reply(&self, now: Millis, redacts: bool) -> Reply {
-        let what = if self.kind == SlowKind::Hold { "hold" } else { "wait" };
-        let fields = [
-            ("what", text(what)),
-            ("key", Reply::Bulk(self.key.to_vec())),
-            ("db", Reply::Int(self.db as i64)),
-            ("owner", Reply::Bulk(if redacts { self.owner.redacted() } else { self.owner.name.clone() })),
-            ("ms", Reply::Int(self.ms(now))),
-            ("state", text(self.end.map_or("lasts", |(_, end)| end))),
-        ];
-        let fields = fields.into_iter().chain(client_fields(self.client.clone()));
-        Reply::Map(fields.map(|(name, value)| (text(name), value)).collect())
+        let line = format!("Lock {key} {what} {owner}{client}");
+        match self.stuck {
+            Some(stuck) if self.end.is_none() => {
+                tracing::warn!(limited = true, "{line}. It may be stuck: {}", stuck.reason())
+            }
+            None if self.kind == SlowKind::Hold => tracing::debug!(limited = true, "{line}"),
+            _ => tracing::warn!(limited = true, "{line}"),
+        }
     }
 }
 
@@ -111,46 +107,33 @@ pub(super) struct SlowLockLog {
     /// The entries that have not ended, longest first.
     pub(super) ongoing: Vec<SlowEntry>,
     /// The entries that have ended, newest first.
-    ended: VecDeque<SlowEntry>,
+    pub(super) ended: VecDeque<SlowEntry>,
 }
 
 impl SlowLockLog {
-    /// Replaces the entries that have not ended, and writes a log line for each new one.
+    /// Replaces the entries that have not ended, and logs each that is new, newly stuck or newly certain.
     pub(super) fn update(&mut self, mut ongoing: Vec<SlowEntry>, now: Millis) {
         ongoing.sort_by_key(|slow| slow.began);
-        let new = ongoing.iter().filter(|slow| !self.ongoing.iter().any(|known| known.is_same(slow)));
-        new.for_each(|slow| slow.log(now));
+        for slow in &mut ongoing {
+            let logged = self.ongoing.iter().find(|known| known.is_same(slow) && known.evidence.is_certain());
+            if logged.is_none_or(|logged| logged.stuck.is_none() && slow.stuck.is_some()) {
+                slow.log(now);
+            }
+            slow.stuck = slow.stuck.or(logged.and_then(|logged| logged.stuck));
+        }
         self.ongoing = ongoing;
     }
 
     /// Adds an entry that has ended, and writes a log line for it.
     pub(super) fn add_ended(&mut self, mut slow: SlowEntry, now: Millis) {
         if let Some(at) = self.ongoing.iter().position(|known| known.is_same(&slow)) {
+            let known = self.ongoing.remove(at);
+            slow.stuck = known.stuck;
             // The client may have disconnected and been forgotten since.
-            slow.client = slow.client.or(self.ongoing.remove(at).client);
+            slow.client = slow.client.or(known.client);
         }
         slow.log(now);
         self.ended.truncate(SLOW_LOCKS_MAX - 1);
         self.ended.push_front(slow);
-    }
-
-    /// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
-    /// others wait, then the waits, then other holds, which may last long on purpose.
-    pub(super) fn reply(
-        &self,
-        count: usize,
-        shows_owner: impl ShowsOwner,
-        now: Millis,
-        attempts: &FailedAttempts,
-    ) -> Reply {
-        let mut ongoing: Vec<_> = self.ongoing.iter().collect();
-        ongoing.sort_by_key(|slow| match slow.kind {
-            SlowKind::Hold if attempts.of(slow.db, &slow.key).next().is_some() => 0,
-            SlowKind::Wait => 1,
-            SlowKind::Hold => 2,
-        });
-        let entries = ongoing.into_iter().chain(&self.ended).take(count);
-        let redacts = |slow: &SlowEntry| !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
-        Reply::Array(entries.map(|slow| slow.reply(now, redacts(slow))).collect())
     }
 }

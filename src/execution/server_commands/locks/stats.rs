@@ -77,11 +77,14 @@ fn write_stats(
         let minutes = row.minutes(stats.minute()).filter(move |(number, _)| *number >= first_minute);
         let sum = Period::sum(minutes.clone().map(|(_, period)| period));
         let running = running.get(name).copied();
-        found.extend((running.is_some() || !sum.is_empty()).then(|| (name, running.unwrap_or_default(), sum, minutes)));
+        found.extend(
+            (running.is_some() || !sum.is_empty())
+                .then(|| (name, running.unwrap_or_default(), sum, minutes, row.is_guess())),
+        );
     }
-    found.sort_by_key(|(name, running, Period { counts, .. }, _)| {
+    found.sort_by_key(|(name, running, Period { counts, .. }, _, is_guess)| {
         let wait_ms = counts.wait_ms as i64 + running.waiting_ms;
-        (Reverse((wait_ms, running.waiters, counts.overlaps, counts.unknown_waits, counts.callers())), *name)
+        (Reverse((wait_ms, running.waiters, counts.overlaps, counts.unknown_waits, !is_guess, counts.callers())), *name)
     });
     found.truncate(options.count);
     out.map(3);
@@ -89,8 +92,8 @@ fn write_stats(
     write_number(out, "now", replica.now.0 + wall_offset_ms);
     out.bulk(b"found");
     out.array(found.len());
-    for (name, running, sum, minutes) in found {
-        out.map(4 + PERIOD_FIELDS + FINDING_FIELDS + usize::from(options.with_minutes));
+    for (name, running, sum, minutes, is_guess) in found {
+        out.map(4 + PERIOD_FIELDS + FINDING_FIELDS + usize::from(options.with_minutes) + usize::from(is_guess));
         out.bulk(b"name");
         out.bulk(name);
         write_number(out, "waiters", running.waiters as i64);
@@ -108,6 +111,9 @@ fn write_stats(
         write_findings(out, &sum, view, &may_read);
         write_number(out, "waiting-ms", running.waiting_ms);
         write_number(out, "holding-ms", running.holding_ms);
+        if is_guess {
+            write_number(out, "likely", 1);
+        }
     }
 }
 

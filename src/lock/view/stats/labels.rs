@@ -1,6 +1,6 @@
 //! [`LabelTotals`]: the counters that the metrics export by name. Unlike the rows of names, they never decrease.
 
-use super::naming::{ANY, label_of};
+use super::naming::{ANY, label_of, readable};
 use super::row::{Counts, Row};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ const OTHER: &str = "other";
 /// A name as the value of a label. Different names can have the same text.
 pub(crate) fn label_text(name: &[u8]) -> String {
     let visible = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
-    String::from_utf8_lossy(name).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect()
+    String::from_utf8_lossy(&readable(name)).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect()
 }
 
 /// The counters of each label, and of all locks without one.
@@ -28,9 +28,21 @@ impl LabelTotals {
         if counts == Counts::default() {
             return;
         }
-        let label = if row.is_pattern { name.into() } else { label_of(name) };
+
+        // A guess gets no label. Its callers count as refused, because those that give up raise an alert.
+        if row.is_guess() && counts.overlaps == 0 {
+            let counts = Counts { refused: counts.refused + counts.gave_up, gave_up: 0, ..counts };
+            self.other = self.other.combine(counts, u64::saturating_add);
+            return;
+        }
+
+        // Nothing is left of a name such as `nightly-backup` in its label, but the alert of an overlap must name it.
+        let short = label_of(name);
+        let is_whole = row.is_pattern || *short == *ANY;
+        let label = if is_whole { name.into() } else { short };
         let text = label_text(&label);
-        let deserves_label = || row.is_pattern || counts.overlaps > 0 || row.callers() >= STATS_LABEL_CALLERS_MIN;
+        let deserves_label =
+            || row.is_pattern || counts.overlaps > 0 || !is_whole && row.callers() >= STATS_LABEL_CALLERS_MIN;
         let has_label = self.by_label.contains_key(&text)
             || *label != *ANY && text != OTHER && self.by_label.len() < STATS_LABELS_MAX && deserves_label();
         let totals = if has_label {

@@ -73,8 +73,15 @@ impl LockStats {
     }
 
     #[inline(never)]
-    pub(crate) fn count_grant(&mut self, key: &[u8], now: Millis) {
-        let counts = &mut self.row(key, now).current.counts;
+    pub(crate) fn count_grant(&mut self, key: &[u8], is_guess: bool, now: Millis) {
+        let row = self.row(key, now);
+        if is_guess {
+            row.has_likely_grant = true;
+        } else {
+            row.has_certain_grant = true;
+        }
+
+        let counts = &mut row.current.counts;
         counts.granted += 1;
         if counts.granted <= UNSAMPLED_GRANTS {
             self.weigh(key, 1, now);

@@ -4,6 +4,7 @@
 
 use crate::base::limits::STATS_NAME_BYTES_MAX;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 
 pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
 
@@ -77,6 +78,11 @@ pub(crate) fn java_text(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(JAVA_STRING_MARK)?.get(size_of::<u16>()..)
 }
 
+/// A key or an owner for people to read: a Java string has a remark instead of its binary header.
+pub(crate) fn readable(key: &[u8]) -> Cow<'_, [u8]> {
+    java_text(key).map_or(key.into(), |text| [text, b" (Java-serialized)"].concat().into())
+}
+
 /// What remains of a key that may contain a secret: the [label](label_of) of its name.
 pub(crate) fn shorten_key(key: &[u8]) -> Name {
     label_of(&name_of(key))
@@ -139,7 +145,8 @@ fn prefix_len(word: &[u8], begins_key: bool) -> usize {
 /// name [keeps a digit](keeps_digit).
 #[inline(always)]
 pub(in crate::lock::view) fn shape_hash(key: &[u8]) -> u64 {
-    let (head, tail) = split_at_long_id(key);
+    // Most keys are too short for a long id, and save the call.
+    let (head, tail) = if key.len() < UUID_BYTES { (key, None) } else { split_at_long_id(key) };
     let hash = hash_without_digits(0, head);
     tail.map_or(hash, |tail| if tail.is_empty() { mix(hash) } else { hash_without_digits(hash, tail) })
 }

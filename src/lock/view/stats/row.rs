@@ -140,11 +140,19 @@ pub(crate) struct Row {
     exported: Counts,
     /// Whether the name is a pattern of `lock-names`.
     pub(super) is_pattern: bool,
+    /// Whether it has had a grant that was only [likely](crate::lock::usage::Evidence::Guess) that of a lock.
+    pub(super) has_likely_grant: bool,
+    pub(super) has_certain_grant: bool,
     /// Set if the name is a family, and so stands for the names in it that have no row: the most frequent of these.
     pub(super) members: Option<Heaviest>,
 }
 
 impl Row {
+    /// Whether its keys are only likely locks. A cache must not silence the alerts of a lock with the same name.
+    pub(crate) fn is_guess(&self) -> bool {
+        self.has_likely_grant && !self.has_certain_grant && !self.is_pattern
+    }
+
     pub(super) fn weigh_key(&mut self, key: &[u8], weight: u64) {
         let (weight, key) = (self.keys.add(key, weight), cut(key, STATS_NAME_BYTES_MAX));
         if weight > self.current.busiest_weight {
@@ -188,6 +196,8 @@ impl Row {
 
     /// Adds all minutes of another name. The metrics must contain all of both.
     pub(super) fn absorb(&mut self, other: Self) {
+        self.has_likely_grant |= other.has_likely_grant;
+        self.has_certain_grant |= other.has_certain_grant;
         self.current = Period::sum([&self.current, &other.current]);
         self.exported = self.current.counts;
         for (number, period) in other.earlier {

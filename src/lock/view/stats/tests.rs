@@ -18,7 +18,7 @@ fn grants(stats: &LockStats) -> BTreeMap<String, u64> {
 }
 
 fn grant(stats: &mut LockStats, key: &str, times: usize) {
-    (0..times).for_each(|_| stats.count_grant(key.as_bytes(), NOW));
+    (0..times).for_each(|_| stats.count_grant(key.as_bytes(), false, NOW));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn names_and_labels_are_bounded_and_no_grant_is_lost() {
     for nth in 0..3000 {
         let separator = |shift: u64| [":", "/", "|", "#", "=", ",", " "][(nth / shift % 7) as usize];
         let key = [1, 7, 49].map(|shift| word(nth) + separator(shift)).concat();
-        (0..12).for_each(|_| stats.count_grant(key.as_bytes(), Millis(NOW.0 + 500 * nth as i64)));
+        (0..12).for_each(|_| stats.count_grant(key.as_bytes(), false, Millis(NOW.0 + 500 * nth as i64)));
         assert!(stats.rows.len() <= STATS_NAMES_MAX + 1);
     }
     assert_eq!(grants(&stats).values().sum::<u64>(), 36_000);
@@ -83,7 +83,7 @@ fn the_first_pattern_that_matches_is_the_name() {
 fn a_minute_is_kept_for_an_hour_and_a_restart_keeps_the_metrics() {
     let mut stats = LockStats::default();
     grant(&mut stats, "orders:1", 10);
-    stats.count_grant(b"orders:2", Millis(NOW.0 + 59 * MINUTE_MS));
+    stats.count_grant(b"orders:2", false, Millis(NOW.0 + 59 * MINUTE_MS));
     assert_eq!(grants(&stats)["orders:*"], 11);
     stats.advance(Millis(NOW.0 + 60 * MINUTE_MS));
     assert_eq!((grants(&stats)["orders:*"], stats.since()), (1, NOW));

@@ -43,23 +43,31 @@ pub(super) struct Figures {
 struct Metrics {
     figures: Figures,
     slow: Vec<(Labels, f64)>,
+    stuck: Vec<(Labels, f64)>,
 }
 
 /// The body of a response, as OpenMetrics. `slow` is the reply to LOCKS SLOW.
 pub(super) fn text(figures: Figures, slow: &Value) -> String {
     let mut registry = Registry::with_prefix("holdfast");
-    registry.register_collector(Box::new(Metrics { figures, slow: slow_locks(slow) }));
+    registry.register_collector(Box::new(Metrics { figures, slow: slow_locks(slow), stuck: stuck_locks(slow) }));
     let mut out = String::new();
     text::encode(&mut out, &registry).expect("a string takes all text");
     out
 }
 
+fn key<'a>(slow: &'a &Value) -> &'a [u8] {
+    slow["key"].as_str().unwrap_or_default().as_bytes()
+}
+
+/// Labels and seconds of the holds that may be stuck.
+fn stuck_locks(reply: &Value) -> Vec<(Labels, f64)> {
+    let stuck = reply.as_array().into_iter().flatten().filter(|slow| slow["stuck"] == 1);
+    with_labels(fair_order(stuck.collect(), key))
+}
+
 /// Labels and seconds of slow holds and waits: the longest wait of each lock together with its holder, and other holds.
 /// Names take turns, so that locks which are held for days on purpose do not hide a stuck one.
 fn slow_locks(reply: &Value) -> Vec<(Labels, f64)> {
-    fn key<'a>(slow: &'a &Value) -> &'a [u8] {
-        slow["key"].as_str().unwrap_or_default().as_bytes()
-    }
     let current = |what: &'static str| {
         reply.as_array().into_iter().flatten().filter(move |slow| slow["state"] == "lasts" && slow["what"] == what)
     };
@@ -270,6 +278,11 @@ impl Collector for Metrics {
         for (labels, seconds) in &self.slow {
             ConstGauge::new(*seconds).encode(slow.encode_family(labels)?)?;
         }
+        let help = "Slow holds that may be stuck: the lock has waiters, has no TTL, or belongs to Redisson";
+        let mut stuck = out.0.encode_descriptor("stuck_lock_seconds", help, None, MetricType::Gauge)?;
+        for ([_what, labels @ ..], seconds) in &self.stuck {
+            ConstGauge::new(*seconds).encode(stuck.encode_family(labels)?)?;
+        }
         Ok(())
     }
 }
@@ -282,7 +295,7 @@ mod tests {
 
     fn slow(key: &str, state: &str) -> Value {
         json!({"what": "hold", "key": key, "db": 0, "owner": "a", "ms": 12_500, "state": state,
-               "client-addr": "127.0.0.1:1", "client-name": "billing"})
+               "client-addr": "127.0.0.1:1", "client-name": "billing", "stuck": 1})
     }
 
     #[test]

@@ -9,10 +9,12 @@ pub(super) mod unlock;
 use super::arguments::{LocksArguments, Order};
 use super::client::{Client, ClientError, Timing};
 use super::connection::Request;
-use super::entry::{Entry, json_text};
+use super::entry::{Entry, json_text, shown};
 use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::base::limits::LOCKS_COUNT_MAX;
+use crate::lock::view::stats::naming::name_of;
+use indexmap::IndexSet;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
 use std::cmp::Reverse;
@@ -47,6 +49,7 @@ pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
     };
     let rows = Entry::all(&rows);
     let outcome = Outcome::with_output(if arguments.json { tables::json(&rows) } else { table(&rows) });
+    let outcome = with_remarks(outcome, &rows);
     let may_have_more = arguments.count.is_none() && !arguments.all && rows.len() as i64 == count;
     Ok(match (may_have_more && !arguments.deadlocks, is_past) {
         (false, false) if rows.is_empty() && !(arguments.deadlocks || arguments.with_nx || arguments.json) => outcome
@@ -55,6 +58,27 @@ pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
         (true, true) => outcome.with_message(format_args!("these are the newest {count} holds; use --match")),
         (true, false) => outcome.with_message(format_args!("these are the first {count} locks; use --all or --match")),
     })
+}
+
+/// Says which of these locks or names may be stuck, and which are only likely locks. These are messages, so that the
+/// columns stay the same for scripts.
+fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
+    const LISTED_MAX: usize = 5;
+    let list = |mark: &str, describe: fn(&Entry<'_>) -> Option<String>| {
+        let all: IndexSet<_> = rows.iter().filter(|row| row.number(mark) == Some(1)).filter_map(describe).collect();
+        let rest = (all.len() > LISTED_MAX).then(|| format!("and {} more", all.len() - LISTED_MAX));
+        (!all.is_empty()).then(|| all.into_iter().take(LISTED_MAX).chain(rest).collect::<Vec<_>>().join(", "))
+    };
+
+    if let Some(keys) = list("stuck", |row| row.text("key")) {
+        outcome = outcome.with_message(format_args!("possibly stuck: {keys}"));
+    }
+    if let Some(names) = list("likely", |row| row.bytes("key").map(|key| shown(&name_of(key))).or(row.text("name"))) {
+        outcome = outcome.with_message(format_args!(
+            "only likely locks, which raise no alert: {names}; to confirm one, add it to the option lock-names"
+        ));
+    }
+    outcome
 }
 
 /// The word after BY, and the field that it sorts by.
@@ -146,7 +170,7 @@ impl Query<'_> {
         } else {
             tables::details(lock, &history)
         };
-        Ok(outcome)
+        Ok(with_remarks(outcome, lock.as_slice()))
     }
 }
 

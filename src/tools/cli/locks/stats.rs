@@ -32,5 +32,5 @@ pub(super) async fn show(mut client: Client, arguments: &LocksArguments) -> Resu
     let since = stats.number("since").and_then(local_date).unwrap_or_default();
     let names = stats.list("found");
     let outcome = Outcome::with_output(tables::stats(&names)).with_message(format_args!("data since {since}"));
-    Ok(if names.is_empty() { outcome.with_message(HIDDEN_NAMES) } else { outcome })
+    Ok(if names.is_empty() { outcome.with_message(HIDDEN_NAMES) } else { super::with_remarks(outcome, &names) })
 }

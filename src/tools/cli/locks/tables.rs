@@ -45,11 +45,21 @@ pub(super) fn history(holds: &[Entry<'_>]) -> String {
     table(&[ENDED, KEY, DB, OWNER, HELD, WAITED, CLIENT, END], holds)
 }
 
+/// The clients of an overlap. The threads of a pool share its connections, so their owners must tell them apart.
+fn both_holders(hold: Entry<'_>) -> [String; 2] {
+    match ["client", "next-client"].map(|prefix| hold.client_in(prefix)) {
+        [Some(first), Some(next)] if first == next => {
+            ["owner", "next-owner"].map(|owner| format!("{} at {first}", hold.text(owner).unwrap_or_default()))
+        }
+        clients => clients.map(|client| client.unwrap_or("another client".into())),
+    }
+}
+
 pub(super) fn overlaps(holds: &[Entry<'_>]) -> String {
     let describe = |hold: &Entry<'_>| {
         let [overlap, lease, took] =
             ["overlap-ms", "lease-ms", "took-ms"].map(|name| exact_duration(hold.number(name).unwrap_or(0)));
-        let [first, next] = ["client", "next-client"].map(|it| hold.client_in(it).unwrap_or("another client".into()));
+        let [first, next] = both_holders(*hold);
         let [time, key, remedy] = [hold.number("returned-at").and_then(local_date), KEY.2(*hold), hold.text("remedy")]
             .map(Option::unwrap_or_default);
         let db = hold.number("db").filter(|db| *db != 0).map_or(String::new(), |db| format!(" in database {db}"));
@@ -136,6 +146,14 @@ mod tests {
         let numbers = [("owners", owners), ("held-ms", held_ms), ("left-ms", left_ms)];
         let numbers = numbers.into_iter().flat_map(|(name, it)| [text(name.as_bytes()), OwnedFrame::Integer(it)]);
         [text(b"key"), text(key), text(b"owner"), text(owner.as_bytes())].into_iter().chain(numbers).collect()
+    }
+
+    #[test]
+    fn owners_tell_apart_two_holders_on_one_connection() {
+        for (next, expected) in [("h:1", ["a at h:1", "b at h:1"]), ("h:2", ["h:1", "h:2"])] {
+            let fields = ["owner", "a", "next-owner", "b", "client-addr", "h:1", "next-client-addr", next];
+            assert_eq!(both_holders(Entry(&fields.map(|it| OwnedFrame::BulkString(it.into())))), expected);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod clients;
 mod corpus;
+mod evidence;
 mod history;
 mod names;
 mod overlaps;
@@ -120,7 +121,7 @@ fn slow_holds_and_waits_are_kept_while_they_last_and_when_they_end() {
     stage.play(
         r#"
         C: LOCKS SLOW
-        C~ [["what", "hold", "key", "lock", "db", :0, "owner", "a", "ms", :1.*, "state", "lasts", "client-id", :1, "client-addr", "127.*", "client-name", "billing"], ["what", "wait", .* "owner", "b", .* "state", "lasts", .*]]
+        C~ [["what", "hold", "key", "lock", "db", :0, "owner", "a", "ms", :1.*, "state", "lasts", "client-id", :1, "client-addr", "127.*", "client-name", "billing", "stuck", :1], ["what", "wait", .* "owner", "b", .* "state", "lasts", .*]]
         C: DEL lock
         C= :1
         B: SET lock b NX PX 60000
@@ -172,7 +173,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         C= nil
         advance 60000
         E: LOCKS LIST
-        E~ [["key", "orders:42", .*"token", :1700000000000000, .*"waiters", :1]]
+        E~ [["key", "orders:42", .*"token", :1700000000000000, .*"waiters", :1, "stuck", :1]]
         E: LOCKS SLOW
         E~ [["what", "hold", .*"worker-a", .*"lasts", .*], ["what", "wait", .*"worker-b", "ms", :60900, "state", "lasts", .*"billing"]]
         E: UNLOCK orders:42 worker-a
