@@ -55,7 +55,7 @@
 //!
 //! `names.rs` says which strings are locks by their names, and `usage.rs` by what clients do with them. `overlap.rs`
 //! proves that a lock had two holders. `libraries/` has the conventions of other lock libraries, and `view/` records
-//! what LOCKS and the metrics show, including the statistics by name.
+//! what LOCKS and the metrics show, including the statistics by name. `view/observation.rs` owns its tables.
 
 pub(crate) mod claim;
 pub(crate) mod deadlock;

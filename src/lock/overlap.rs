@@ -60,10 +60,15 @@ impl<C> LateHolder<C> {
 
     /// The time from its last renewal to its return; `None` if it never renewed its lease.
     pub(crate) fn since_renewal_ms(&self) -> Option<i64> {
+        self.since_renewal_until(self.hold.lost_at)
+    }
+
+    /// [`LateHolder::since_renewal_ms`] for a hold whose last lease had this `deadline`, and that was lost only later.
+    pub(crate) fn since_renewal_until(&self, deadline: Millis) -> Option<i64> {
         // The stored times are rounded, and the EXPIRE that follows a SETNX is no renewal.
         const ROUNDING_MS: i64 = 32;
-        let LostHold { grant, lease_ms, lost_at, .. } = &self.hold;
-        let renewed_at = Millis(lost_at.0.saturating_sub(*lease_ms));
+        let LostHold { grant, lease_ms, .. } = &self.hold;
+        let renewed_at = Millis(deadline.0.saturating_sub(*lease_ms));
         (renewed_at.since(grant.at) > ROUNDING_MS + lease_ms / 16).then(|| self.returned_at.since(renewed_at))
     }
 

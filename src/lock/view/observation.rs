@@ -15,12 +15,14 @@ use crate::lock::overlap::{KeyClass, LateHolder, LostHold, LostHolds};
 use crate::lock::usage::Use;
 
 /// The client of a grant that may be part of an overlap.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Grantee {
     /// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
     pub(crate) id: u64,
     /// Whether the key that it has lost was more than a string. When it returns, the key is gone.
     pub(crate) has_lock_format: bool,
+    /// The last deadline that a client gave that key. The server may have deleted it later.
+    pub(crate) deadline: Millis,
 }
 
 /// The tables behind LOCKS and the metrics. The keyspace reports events, and the view reads the results.
@@ -103,7 +105,7 @@ impl Observation {
 
     /// `owner` has got a lock that another owner may have lost.
     pub(crate) fn entered(&mut self, db: usize, key: &[u8], owner: &[u8], is_shared: bool, client: u64, now: Millis) {
-        let client = Grantee { id: client, has_lock_format: false };
+        let client = Grantee { id: client, ..Grantee::default() };
         self.lost_holds.granted(db, key, owner, is_shared, &client, now);
     }
 

@@ -17,7 +17,7 @@ pub(super) struct LateReport {
 
 impl LateReport {
     fn remedy(&self) -> String {
-        match self.late.since_renewal_ms().map(seconds) {
+        match self.late.since_renewal_until(self.late.hold.grant.client.deadline).map(seconds) {
             Some(gap) => {
                 format!("The holder stopped renewing for {gap}. Find out why, or make the lease much longer than that")
             }

@@ -109,3 +109,12 @@ fn the_overlap_of_a_leader_has_a_label_and_counts_from_its_last_renewal() {
     assert!(report.contains("The holder stopped renewing for 7.0 s."), "{report}");
     assert_eq!(labels(&mut stage), ["redbeat::lock", "other"]);
 }
+
+#[test]
+fn a_late_deletion_is_no_renewal() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["LOCK job a PX 1000", "CLIENT PAUSE 3000 WRITE"]);
+    stage.advance(4000);
+    send(&mut stage, "A", &["UNLOCK job a"]);
+    assert!(ask(&mut stage, "A", "LOCKS HISTORY").contains("Renew the lease while the work runs"));
+}
