@@ -1,10 +1,15 @@
 """URLs, TLS, the protocol, and the server for tests."""
 
+import shutil
 import socket
+import ssl
 import subprocess
 import traceback
+from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
+import redis
 
 import holdfast_lock
 from holdfast_lock import _resp
@@ -52,11 +57,18 @@ def tls(tmp_path_factory):
     """The URL of a server whose certificate names only 127.0.0.1."""
     folder = tmp_path_factory.mktemp("tls")
     command = "openssl req -x509 -nodes -newkey ed25519 -subj /CN=test -keyout key -out crt -addext"
-    subprocess.run([*command.split(), "subjectAltName=IP:127.0.0.1"], cwd=folder, check=True)
+    extensions = "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"
+    subprocess.run([*command.split(), *extensions], cwd=folder, check=True)
+    with tls_server(folder, "--tls-auth-clients", "no") as url:
+        yield url
+
+
+@contextmanager
+def tls_server(folder, *options):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     files = "--tls-cert-file", f"{folder}/crt", "--tls-key-file", f"{folder}/key"
-    with Server("--tls-port", port, "--tls-auth-clients", "no", *files) as server:
+    with Server("--tls-port", port, *files, *options) as server:
         yield f"{server.url.replace('redis', 'rediss').rpartition(':')[0]}:{port}?ssl_ca_certs={folder}/crt"
 
 
@@ -67,6 +79,49 @@ def test_tls_checks_the_host_name_unless_that_is_turned_off(tls):
     for settings in ({"ssl_check_hostname": False}, {"ssl_cert_reqs": "none"}, {"ssl_cert_reqs": None}):
         with holdfast_lock.connect(url, **settings) as locks:
             locks.lock("job").acquire().release()
+
+
+def test_tls_context_is_built_once_and_again_when_its_files_change(tls, tmp_path, monkeypatch):
+    def use():
+        with holdfast_lock.connect(f"{url},{url},{url}", ssl_ca_certs=str(ca)) as locks:
+            locks.lock("job").acquire().release()
+
+    url, _, trusted = tls.partition("?ssl_ca_certs=")
+    ca = tmp_path / "crt"
+    loads = []
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: loads.append(1))
+
+    ca.write_text(Path(trusted).read_text())
+    use()
+    use()
+    assert len(loads) == 1
+
+    command = "openssl req -x509 -nodes -newkey ed25519 -subj /CN=other -keyout key -out crt"
+    subprocess.run(command.split(), cwd=tmp_path, check=True)
+    pytest.raises(holdfast_lock.Unavailable, use).match("CERTIFICATE_VERIFY_FAILED")
+
+    # In one step, because a probe of the failed client may still read the file.
+    shutil.copy(trusted, tmp_path / "next").replace(ca)
+    use()
+    assert len(loads) == 3
+
+
+def test_tls_presents_the_certificate_of_the_client(tls, tmp_path):
+    crt = Path(tls.partition("?ssl_ca_certs=")[2])
+    key = tmp_path / "key"
+    command = "openssl pkey -aes256 -passout pass:secret"
+    subprocess.run([*command.split(), "-in", crt.with_name("key"), "-out", key], check=True)
+
+    with tls_server(crt.parent, "--tls-ca-cert-file", str(crt)) as url:
+        with holdfast_lock.connect(url, ssl_certfile=crt, ssl_keyfile=key, ssl_password="secret") as locks:
+            locks.lock("job").acquire().release()
+        with holdfast_lock.connect(url) as locks:
+            pytest.raises(holdfast_lock.Unavailable, locks.lock("job").acquire)
+
+
+def test_tls_skips_no_check_that_only_redis_py_implements(tls):
+    with holdfast_lock.connect(redis.Redis.from_url(tls, ssl_validate_ocsp=True)) as locks:
+        pytest.raises(holdfast_lock.LockError, locks.lock("job").acquire).match("cryptography|ocsp|AIA")
 
 
 def test_request_may_be_larger_than_the_buffer_of_the_socket(tls, holdfast_url):

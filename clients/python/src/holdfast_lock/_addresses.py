@@ -9,6 +9,8 @@ import redis
 import redis.asyncio
 from redis.connection import AbstractConnection
 
+from ._tls import with_shared_context
+
 RedisClient: TypeAlias = redis.Redis | redis.RedisCluster | redis.asyncio.Redis | redis.asyncio.RedisCluster
 
 # With all that begin with `ssl_`. Timeouts, retries and the protocol are the business of this package.
@@ -29,9 +31,8 @@ class Node:
 
     def connection(self, timeout: float) -> AbstractConnection:
         """A connection that opens at its first use, and repeats nothing."""
-        return self.connection_class(
-            **self.settings, protocol=2, socket_timeout=timeout, socket_connect_timeout=timeout
-        )
+        connection_class = with_shared_context(self.connection_class, self.settings)
+        return connection_class(**self.settings, protocol=2, socket_timeout=timeout, socket_connect_timeout=timeout)
 
     def at(self, host: str, port: int) -> "Node":
         return replace(self, settings={**self.settings, "host": host, "port": port})
