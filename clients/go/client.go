@@ -97,6 +97,7 @@ func newClient(addresses []*redis.Options, rdb redis.UniversalClient, config *Co
 	}
 	c := &Client{prefix: config.KeyPrefix, reporter: &reporter{config.Logger, config.Listener}}
 	c.nodes = newNodes(addresses, rdb, config.Timeout, c.reporter)
+	c.leases.nodes = c.nodes
 	c.urgent, c.renewals = newPipeline(c.nodes, batchesInFlight), newPipeline(c.nodes, 1)
 	c.inner.open, c.inner.shutDown = context.WithCancel(context.Background())
 	c.outer.open, c.outer.shutDown = context.WithCancel(c.inner.open)

@@ -49,7 +49,7 @@ func (c *cluster) probe(ctx context.Context, address *redis.Options, timeout tim
 	context.AfterFunc(v.ctx, func() { _ = v.end() })
 
 	return c.identify(address, func(args ...any) reply {
-		return v.exchange([]*request{{args: args}}, maxTimeoutFactor*timeout)[0]
+		return v.exchange(v.client, []*request{{args: args}}, maxTimeoutFactor*timeout)[0]
 	})
 }
 

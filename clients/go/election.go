@@ -31,7 +31,7 @@ func (c *Client) Campaign(ctx context.Context, key, name string, options ...Opti
 func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	key = c.prefix + key
 	return func(yield func(Leader, error) bool) {
-		connection := newPipeline(c.nodes, 1)
+		connection := newBlockingPipeline(c.nodes)
 		// No leader has the token 1, so the first reply comes at once.
 		for known := int64(1); ; {
 			args := []any{"LOCKWATCH", key, known, "BLOCK", blockTime.Milliseconds()}

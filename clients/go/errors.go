@@ -93,11 +93,12 @@ func isFromServer(err error) bool {
 // isTemporary reports whether another node, or a later attempt, may succeed.
 func isTemporary(err error) bool {
 	if isFromServer(err) {
-		return isReply(err, "READONLY", "LOADING", "BUSY ", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "NOREPLICAS",
-			"ERR max number of clients")
+		return isReply(err, "READONLY", "LOADING", "BUSY ", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "NOREPLICAS", serverFull)
 	}
 	return err != nil && !errors.Is(err, redis.ErrClosed)
 }
+
+const serverFull = "ERR max number of clients"
 
 func refusesLogin(err error) bool {
 	return isReply(err, "NOAUTH", "WRONGPASS", "DENIED")

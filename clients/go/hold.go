@@ -75,13 +75,23 @@ func (h *hold) tend() {
 		h.timer.Reset(untilRenewal)
 	default:
 		h.timer.Reset(h.untilLoss())
-		h.renewal.beganInTime = h.renewal.beganInTime || -untilRenewal < h.claim.ttl/3
+		h.beginRenewal()
+	}
+}
+
+// renewNow begins a renewal before it is due, unless one is under way.
+func (h *hold) renewNow() {
+	h.checkDeadline()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.hasEnded && h.stopRenewal == nil {
 		h.beginRenewal()
 	}
 }
 
 // beginRenewal needs the mutex. So a release that follows cannot overtake the request.
 func (h *hold) beginRenewal() {
+	h.renewal.beganInTime = h.renewal.beganInTime || -h.untilRenewal() < h.claim.ttl/3
 	if h.handle != nil {
 		runtime.AddCleanup(h.handle, (*hold).warnIfOpen, h)
 		h.handle = nil

@@ -10,10 +10,15 @@ import (
 const (
 	clockInterval  = 100 * time.Millisecond
 	clockTolerance = 10 * time.Millisecond
+	// Between two checks of all holds, because a pool can lose connections all the time.
+	checkPause = time.Second
 )
 
-// leases has the held locks of a client. It corrects their timers, which do not count a suspension of the machine.
+// leases has the held locks of a client. It corrects their timers, which do not count a suspension of the machine,
+// and renews them after a lost connection, because the server may have restarted without its data.
 type leases struct {
+	nodes *nodes
+
 	mu         sync.Mutex
 	holds      map[*hold]struct{}
 	isWatching bool
@@ -24,7 +29,8 @@ func (ls *leases) add(h *hold) {
 	defer ls.mu.Unlock()
 	if !ls.isWatching {
 		ls.holds, ls.isWatching = map[*hold]struct{}{}, true
-		go ls.watchClocks(time.Now())
+		ls.nodes.hasHolds.Store(true)
+		go ls.watch(time.Now(), ls.nodes.generation())
 	}
 	ls.holds[h] = struct{}{}
 }
@@ -47,7 +53,8 @@ func (ls *leases) all() []*hold {
 	return slices.Collect(maps.Keys(ls.holds))
 }
 
-func (ls *leases) watchClocks(last time.Time) {
+func (ls *leases) watch(last time.Time, checked generation) {
+	var checkedAt time.Time
 	for ls.keepsWatching() {
 		time.Sleep(clockInterval)
 		now := time.Now()
@@ -57,6 +64,14 @@ func (ls *leases) watchClocks(last time.Time) {
 			}
 		}
 		last = now
+
+		if current := ls.nodes.generation(); current != checked && now.Sub(checkedAt) >= checkPause {
+			checked = current
+			checkedAt = now
+			for _, h := range ls.all() {
+				h.renewNow()
+			}
+		}
 	}
 }
 
@@ -64,6 +79,7 @@ func (ls *leases) keepsWatching() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.isWatching = len(ls.holds) > 0
+	ls.nodes.hasHolds.Store(ls.isWatching)
 	return ls.isWatching
 }
 

@@ -39,6 +39,10 @@ type nodes struct {
 	chosenAt   time.Time
 	burst      burst // of all pipelines
 
+	hasHolds    atomic.Bool
+	breaks      atomic.Uint32 // how often a pipeline that had worked has failed
+	seeksLeader atomic.Bool   // in the background
+
 	mu        sync.Mutex
 	replyTime time.Duration // smoothed
 	failures  int           // recent ones
@@ -120,8 +124,12 @@ func (n *nodes) failOver(v *visit, cause error, attempts int) error {
 			cluster.ReloadState(context.Background()) // by itself, it can stay with a dead leader for a minute
 		}
 	}
-	if n.hasChoice() {
-		if err := n.choose(n.open, v, time.Now()); err != nil || n.current.Load() != v {
+
+	if n.hasChoice() && n.mayBeFull(v, cause) {
+		// The search can last for as long as the node is full, and an open connection can serve the request meanwhile.
+		go n.seekLeader(v)
+	} else if n.hasChoice() {
+		if err := n.choose(n.open, &search{nodes: n, from: v}, time.Now()); err != nil || n.current.Load() != v {
 			return err
 		} else if refusesLogin(cause) {
 			return cause
@@ -131,6 +139,36 @@ func (n *nodes) failOver(v *visit, cause error, attempts int) error {
 	}
 	time.Sleep(failoverPause)
 	return nil
+}
+
+// mayBeFull reports whether holds depend on open connections of v, and cause may only concern a new one.
+func (n *nodes) mayBeFull(v *visit, cause error) bool {
+	if v == nil || !n.hasHolds.Load() || isFromServer(cause) && !isReply(cause, serverFull) {
+		return false
+	}
+	open, _ := v.connections()
+	return open > 0
+}
+
+// seekLeader never moves to a follower, which is not worth giving up open connections that may still work.
+func (n *nodes) seekLeader(from *visit) {
+	if n.seeksLeader.CompareAndSwap(false, true) {
+		defer n.seeksLeader.Store(false)
+		_ = n.choose(n.open, &search{nodes: n, from: from, needsLeader: true}, time.Now())
+	}
+}
+
+// generation changes when the client moves to another node, or loses a connection.
+type generation struct {
+	visit *visit
+	lost  uint32
+}
+
+// generation needs a current node.
+func (n *nodes) generation() generation {
+	v := n.current.Load()
+	_, closed := v.connections()
+	return generation{v, closed + n.breaks.Load()}
 }
 
 func (n *nodes) recordFailure(v *visit, err error) {
@@ -154,7 +192,7 @@ func (n *nodes) watch(v *visit, blocks time.Duration) (replied func()) {
 	patience := n.patience()
 	timer := time.AfterFunc(blocks+patience, func() {
 		for ok := true; ok; ok = sleep(silent, failoverPause) {
-			if n.choose(silent, v, time.Now().Add(-patience)) != nil {
+			if n.choose(silent, &search{nodes: n, from: v}, time.Now().Add(-patience)) != nil {
 				return // the request stays in flight until its timeout
 			}
 		}
@@ -162,8 +200,9 @@ func (n *nodes) watch(v *visit, blocks time.Duration) (replied func()) {
 	return func() { timer.Stop(); cancel() }
 }
 
-// choose searches for the best node, unless the client has left from, or has chosen it again after since.
-func (n *nodes) choose(ctx context.Context, from *visit, since time.Time) error {
+// choose runs s, unless the client has left s.from, or has chosen it again after since.
+func (n *nodes) choose(ctx context.Context, s *search, since time.Time) error {
+	from := s.from
 	select {
 	case n.searching <- struct{}{}:
 		defer func() { <-n.searching }()
@@ -173,7 +212,7 @@ func (n *nodes) choose(ctx context.Context, from *visit, since time.Time) error 
 	if n.current.Load() != from || n.chosenAt.After(since) {
 		return nil
 	}
-	best, err := (&search{nodes: n, from: from}).run(ctx)
+	best, err := s.run(ctx)
 	if best == nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,9 @@ type pipeline struct {
 	depth int           // the most batches in flight
 	wake  chan struct{} // lingering senders receive from it
 
+	isBlocking bool        // it uses the connections for requests that block
+	hasReplied atomic.Bool // since its last failure
+
 	mu       sync.Mutex
 	queue    []*request
 	inFlight map[string]struct{} // the keys of all batches that are under way
@@ -33,6 +37,12 @@ type pipeline struct {
 
 func newPipeline(nodes *nodes, depth int) *pipeline {
 	return &pipeline{nodes: nodes, depth: depth, wake: make(chan struct{}), inFlight: map[string]struct{}{}}
+}
+
+func newBlockingPipeline(nodes *nodes) *pipeline {
+	p := newPipeline(nodes, 1)
+	p.isBlocking = true
+	return p
 }
 
 func (p *pipeline) send(r *request) {
@@ -195,20 +205,33 @@ func (p *pipeline) exchange(v *visit, batch []*request) (failed []*request, caus
 	for _, r := range batch {
 		blocks += r.blocks
 	}
+	client := v.client
+	if p.isBlocking {
+		client = v.blocking
+	}
+
 	replied := p.nodes.watch(v, blocks)
-	replies := v.exchange(batch, p.nodes.timeout()+blocks)
+	replies := v.exchange(client, batch, p.nodes.timeout()+blocks)
 	if replied(); blocks == 0 {
 		replyTime = time.Since(replies[0].sent)
 	}
 	if !p.nodes.isFailure(replies[0].err) {
 		p.nodes.succeeded(replyTime)
 		p.nodes.burst.begin(len(batch), replyTime)
+		p.hasReplied.Store(true)
+	} else if p.hasReplied.Swap(false) {
+		p.nodes.breaks.Add(1)
 	}
+
 	for i, r := range batch {
-		if p.nodes.isFailure(replies[i].err) {
-			failed, cause = append(failed, r), replies[i].err
-		} else {
+		switch {
+		case !p.nodes.isFailure(replies[i].err):
 			r.replies <- replies[i]
+		case r.isOptional:
+			r.replies <- reply{isSkipped: true}
+		default:
+			failed = append(failed, r)
+			cause = replies[i].err
 		}
 	}
 	return failed, cause

@@ -15,6 +15,9 @@ type request struct {
 	replies  chan reply    // has room for the one reply
 	attempts int           // only its sender uses it
 
+	// After a failed connection, it is skipped instead of repeated.
+	isOptional bool
+
 	// The mutex of the pipeline guards the rest.
 	isInFlight  bool // stays true after the reply
 	isWithdrawn bool
@@ -47,6 +50,7 @@ type reply struct {
 	err        error
 	sent       time.Time // the server ran the request after this time
 	isRepeated bool      // the request may have run before
+	isSkipped  bool      // an optional request got no reply, but may have run
 }
 
 // tokens returns the fencing tokens in a reply to the LOCK or MLOCK of c, or nil unless it has one for each key.

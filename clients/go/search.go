@@ -15,8 +15,9 @@ const refusalPatience = time.Second
 
 // search asks all addresses at once, and finds the best one.
 type search struct {
-	nodes *nodes
-	from  *visit // nil in the first search
+	nodes       *nodes
+	from        *visit // nil in the first search
+	needsLeader bool
 
 	probes    map[*redis.Options]int // how many have ended
 	usable    []answer
@@ -113,6 +114,10 @@ func (s *search) result() (*redis.Options, error) {
 	if s.usable == nil {
 		return nil, cmp.Or(s.refusal, s.fail())
 	}
+	if s.needsLeader && !slices.ContainsFunc(s.usable, answer.isLeader) {
+		return nil, nil
+	}
+
 	// The order of the list breaks a tie, so that all processes choose the same of several separate servers.
 	slices.SortFunc(s.usable, func(a, b answer) int { return s.rank(a.address) - s.rank(b.address) })
 	if s.from == nil {

@@ -10,19 +10,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Each observer needs a connection, and must never take the last one from the renewals.
+// Each observer needs a connection.
 const poolSize = 4096
 
 // visit is the stay at one node, with its connections.
 type visit struct {
-	client  redis.UniversalClient
-	address *redis.Options // nil if the client is the user's
-	ctx     context.Context
-	cancel  context.CancelFunc
+	client redis.UniversalClient
+	// Requests that block have their own pool. If the server is full, they cannot take the connection of the renewals.
+	blocking redis.UniversalClient
+	address  *redis.Options // nil if the client is the user's
+	ctx      context.Context
+	cancel   context.CancelFunc
 }
 
 func visitThrough(ctx context.Context, client redis.UniversalClient) *visit {
-	v := &visit{client: client}
+	v := &visit{client: client, blocking: client}
 	v.ctx, v.cancel = context.WithCancel(ctx)
 	return v
 }
@@ -51,7 +53,10 @@ func visitAt(ctx context.Context, address *redis.Options, timeout time.Duration,
 		}
 		return conn, nil
 	}
+
+	blockingOptions := options
 	v := visitThrough(ctx, redis.NewClient(&options))
+	v.blocking = redis.NewClient(&blockingOptions)
 	v.address = address
 	return v
 }
@@ -71,15 +76,25 @@ func (v *visit) end() error {
 	if v.cancel(); v.address == nil {
 		return nil
 	}
-	return v.client.Close()
+	return errors.Join(v.client.Close(), v.blocking.Close())
+}
+
+// connections counts the open and the closed ones in the pool of the renewals. go-redis replaces an idle connection
+// that the server has closed, and reports no error.
+func (v *visit) connections() (open, closed uint32) {
+	stats := v.client.PoolStats()
+	if own := stats.PipelineStats; own != nil {
+		return own.TotalConns, own.StaleConns
+	}
+	return stats.TotalConns, stats.StaleConns
 }
 
 // exchange makes one attempt at each request.
-func (v *visit) exchange(batch []*request, timeout time.Duration) []reply {
+func (v *visit) exchange(client redis.UniversalClient, batch []*request, timeout time.Duration) []reply {
 	ctx, cancel := context.WithTimeout(v.ctx, timeout)
 	defer cancel()
 
-	pipe, cmds := v.client.Pipeline(), make([]redis.Cmder, len(batch))
+	pipe, cmds := client.Pipeline(), make([]redis.Cmder, len(batch))
 	for i, r := range batch {
 		cmds[i] = singleAttempt{redis.NewCmd(ctx, r.args...)}
 		cmds[i].SetFirstKeyPos(r.keyIndex)
@@ -97,7 +112,7 @@ func (v *visit) exchange(batch []*request, timeout time.Duration) []reply {
 			err = batchErr // go-redis does not store a failed login in the commands
 		}
 		batch[i].attempts++
-		replies[i] = reply{value, v.explain(err), sent, batch[i].attempts > 1}
+		replies[i] = reply{value: value, err: v.explain(err), sent: sent, isRepeated: batch[i].attempts > 1}
 	}
 	return replies
 }

@@ -100,7 +100,7 @@ func newWaits(open context.Context, nodes *nodes, urgent *pipeline) *waits {
 	ws.sightings.via, ws.sightings.recent = ws.ordinary, map[string]*sighting{}
 	ws.queueArgs = []any{"QUEUE", placeTTL.Milliseconds(), ws.channel}
 	for i := range ws.spares {
-		ws.spares[i] = newPipeline(nodes, 1)
+		ws.spares[i] = newBlockingPipeline(nodes)
 	}
 	ws.freeSpares = slices.Clone(ws.spares[:])
 	return ws
@@ -128,7 +128,10 @@ func (ws *waits) keepWaiting(w *waiter, r reply) (time.Duration, error) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.settle(w)
-	w.wasRefused = r.value == nil && r.err == nil
+	if !r.isSkipped {
+		w.wasRefused = r.value == nil && r.err == nil
+	}
+
 	switch {
 	case w.method == queueing && refusesQueue(r.err):
 		ws.fallbackUntil = time.Now().Add(fallbackTime)
@@ -302,8 +305,11 @@ func (ws *waits) blockOnce(w *waiter) bool {
 
 // block needs the mutex, and a free spare.
 func (ws *waits) block(w *waiter) {
+	r := w.claim.lockBlocking(w.blockTime())
+	r.isOptional = !ws.isFallingBack() // if a full server refuses the connection, the waiter continues with QUEUE
+
 	last := len(ws.freeSpares) - 1
-	w.send(blocking, w.claim.lockBlocking(w.blockTime()), ws.freeSpares[last])
+	w.send(blocking, r, ws.freeSpares[last])
 	w.hasBlocked, ws.freeSpares = true, ws.freeSpares[:last]
 }
 

@@ -9,7 +9,7 @@ from lib.agent import Agent
 from lib.harness import Client
 from lib.packages import BUILT, SOURCES
 from lib.server import Server
-from libraries import addresses, choice, contract, earlier, faults, holds, identity, setups, stock
+from libraries import addresses, choice, connections, contract, earlier, faults, holds, identity, setups, stock
 from libraries.clusters import started
 from libraries.stage import Library, urls
 from libraries.suite import HERE, Suite
@@ -74,6 +74,11 @@ def test_faults(suite):
 @pytest.mark.gate
 def test_setups(suite):
     suite.play_alone([setups.only_tokens_grant_a_lock] if suite.is_short else setups.ALL, at_once=8)
+
+
+@pytest.mark.gate
+def test_connections(suite):
+    suite.play_alone(connections.SHORT if suite.is_short else connections.ALL, at_once=8)
 
 
 def test_clients(suite):
@@ -175,5 +180,6 @@ def test_versions(suite):
     for name, language in suite.packages.items():
         for version, command in language.versions(suite.folder(name, "versions")):
             other = suite.using([Library(f"{name} ({version})", command, language)])
-            for group in (test_contract, test_holds, test_urls, test_nodes, test_short_leases, test_clients):
+            for group in (test_contract, test_holds, test_urls, test_nodes, test_connections, test_short_leases,
+                          test_clients):
                 group(other)

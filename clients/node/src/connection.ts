@@ -34,6 +34,8 @@ export interface Connection {
     /** Await it before the first request. */
     readonly ready: Promise<unknown>;
     readonly isClosed?: boolean;
+    /** Grows when a client of the user reconnects by itself. */
+    readonly reconnects?: number;
     send(words: Words): Promise<unknown>;
     /** Missing if the connection cannot subscribe. */
     subscribe?(channel: string, onMessage: (payload: string) => void, onFailure: () => void): Promise<void>;
@@ -66,10 +68,21 @@ async function send(client: AnyClient, words: Words): Promise<unknown> {
     return client.sendCommand(words);
 }
 
+/** By client, so that each gets only one listener, however many `Locks` use it. */
+const reconnects = new WeakMap<AnyClient, number>();
+
 /** The client of the user, who connects and closes it. */
 export function borrow(client: AnyClient): Connection {
+    if (!reconnects.has(client)) {
+        reconnects.set(client, 0);
+        client.on?.('ready', () => reconnects.set(client, reconnects.get(client)! + 1));
+    }
+
     return {
         ready: Promise.resolve(),
+        get reconnects() {
+            return reconnects.get(client);
+        },
         send: (words) =>
             send(client, words).catch((cause: unknown) => {
                 const isOpen = isIoRedis(client) ? client.status !== 'end' : client.isOpen;

@@ -76,8 +76,14 @@ export function lossOf(subject: string, reason: LossReason, cause?: Error): Lock
     });
 }
 
+const SILENCE = 'no reply in time';
+
 export function silence(): Error {
-    return new Error('no reply in time');
+    return new Error(SILENCE);
+}
+
+export function isSilence(error: Error): boolean {
+    return error.message === SILENCE;
 }
 
 /** The error for the user. `subject` names the keys. */

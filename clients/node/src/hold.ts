@@ -77,6 +77,11 @@ export class Hold {
         this.#timer = later(lease.dueMs - elapsedMs, () => this.tend());
     }
 
+    /** Renews the lease before that is due, unless a renewal is under way. */
+    renewNow(): void {
+        if (this.isActive) this.#renewal ??= this.#renew();
+    }
+
     lose(reason: LossReason, cause?: Error): void {
         if (!this.isActive) return;
         this.#stop();

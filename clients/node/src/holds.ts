@@ -12,6 +12,10 @@ export class Holds {
     readonly #onEmpty: (() => void)[] = [];
     #watchesClocks = false;
 
+    get size(): number {
+        return this.#all.size;
+    }
+
     add(hold: Hold): void {
         this.#all.add(hold);
         for (const key of hold.claim.keys) this.#countByKey.set(key, (this.#countByKey.get(key) ?? 0) + 1);
@@ -39,6 +43,10 @@ export class Holds {
 
     active(): Hold[] {
         return [...this.#all].filter(({ isActive }) => isActive);
+    }
+
+    renewNow(): void {
+        for (const hold of this.#all) hold.renewNow();
     }
 
     async emptied(): Promise<void> {

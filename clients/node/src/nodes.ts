@@ -21,11 +21,20 @@ export interface Visitor {
     onClose(): void;
 }
 
+/** The owner of the connection that renews the holds. */
+export interface Renewer {
+    /** Whether holds depend on that connection, and it still works. */
+    readonly isRenewing: boolean;
+    /** A connection of the client that had worked has failed. */
+    onBreak(error: Error): void;
+}
+
 /** Chooses the node that all connections of a client use. */
 export class Nodes {
     readonly kind: EndpointKind;
     readonly membership: Membership;
     readonly visitors = new Set<Visitor>();
+    renewer: Renewer | undefined;
     /** With several addresses, it is missing until the first search has ended. */
     current: Endpoint | undefined;
     /** Grows with each failure. A connection of an earlier epoch may be dead, too. */

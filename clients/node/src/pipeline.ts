@@ -1,7 +1,8 @@
 import type { Connection } from './connection.js';
 import type { Endpoint, Purpose } from './endpoints.js';
-import { asError, silence } from './errors.js';
-import type { Nodes, Visitor } from './nodes.js';
+import { asError, isSilence, silence } from './errors.js';
+import type { Holds } from './holds.js';
+import type { Nodes, Renewer, Visitor } from './nodes.js';
 import { type Command, type Reply, Request, type RequestOptions } from './request.js';
 import { Moment, later, setImmediate } from './time.js';
 import { Watchdog } from './watchdog.js';
@@ -9,6 +10,11 @@ import { Watchdog } from './watchdog.js';
 const IDLE_MS = 30_000;
 /** Short, because the duplicate of a Sentinel or cluster client keeps the process alive. */
 const DUPLICATE_IDLE_MS = 1000;
+/** A renewal can be behind so many requests of waits. */
+const MAX_DEFERRED_IN_FLIGHT = 256;
+
+/** A way to send requests in their order. */
+export type Route = Pick<Pipeline, 'send' | 'call'>;
 
 /** One use of a connection. Replies that arrive after its end are ignored. */
 interface Link {
@@ -17,29 +23,47 @@ interface Link {
     readonly inFlight: Set<Request>;
     readonly idleTimer: NodeJS.Timeout;
     epoch: number;
+    deferredInFlight: number;
     isReady: boolean;
+    /** A full server accepts a connection only to refuse it. */
+    hasReplied: boolean;
+    /** Those of the connection at its last reply. */
+    reconnects?: number;
 }
 
 /** Sends requests in their order without waiting for replies, and repeats them until a node replies. */
-export class Pipeline implements Visitor {
+export class Pipeline implements Visitor, Renewer {
+    /** Sends requests on the same connection, but so few at a time that they hardly delay the other ones. */
+    readonly backlog: Route = {
+        send: (command, onReply, options) => this.send(command, onReply, { ...options, isDeferred: true }),
+        call: (command, options) => this.call(command, { ...options, isDeferred: true }),
+    };
+
     readonly #nodes: Nodes;
     readonly #purpose: Purpose;
-    readonly #maxInFlight: number;
+    readonly #holds: Holds | undefined;
     readonly #watchdog: Watchdog;
     #queue: Request[] = [];
+    #deferred: Request[] = [];
     #link: Link | undefined;
     #isFlushPlanned = false;
     #isSearching = false;
 
-    constructor(nodes: Nodes, purpose: Purpose, maxInFlight = Infinity) {
+    /** `holds` are renewed through this pipeline. */
+    constructor(nodes: Nodes, purpose: Purpose, holds?: Holds) {
         this.#nodes = nodes;
         this.#purpose = purpose;
-        this.#maxInFlight = maxInFlight;
+        this.#holds = holds;
         this.#watchdog = new Watchdog(nodes, () => this.#fail(this.#link!, silence()));
     }
 
     get isIdle(): boolean {
-        return this.#queue.length === 0 && !this.#link?.inFlight.size;
+        return !this.#hasQueued() && !this.#link?.inFlight.size;
+    }
+
+    get isRenewing(): boolean {
+        const link = this.#link;
+        return Boolean(this.#holds?.size && link?.hasReplied && !link.connection.isClosed && !this.#watchdog.isOverdue);
     }
 
     /** Never calls `onReply` before it returns. */
@@ -66,8 +90,19 @@ export class Pipeline implements Visitor {
         link.connection.close();
         for (const request of link.inFlight) request.isInFlight = false;
         const unanswered = [...link.inFlight].map((request) => request.next ?? request);
-        this.#queue = [...unanswered, ...this.#queue].filter(({ isWanted }) => isWanted);
+        const wanted = [...unanswered, ...this.#queue, ...this.#deferred].filter(({ isWanted }) => isWanted);
+        this.#queue = wanted.filter(({ options }) => !options.isDeferred);
+        this.#deferred = wanted.filter(({ options }) => options.isDeferred);
         this.#planFlush();
+
+        // If the server has restarted without its data, the holders must learn it.
+        if (link.hasReplied) this.#holds?.renewNow();
+    }
+
+    onBreak(error: Error): void {
+        // This connection is probably silent too, and a second timeout could outlast the leases.
+        if (isSilence(error) && this.isIdle) this.disconnect();
+        this.#holds?.renewNow();
     }
 
     onMove(): void {
@@ -78,8 +113,12 @@ export class Pipeline implements Visitor {
         if (this.isIdle) this.disconnect();
     }
 
+    #hasQueued(): boolean {
+        return this.#queue.length > 0 || this.#deferred.length > 0;
+    }
+
     #enqueue(request: Request): void {
-        this.#queue.push(request);
+        (request.options.isDeferred ? this.#deferred : this.#queue).push(request);
         this.#planFlush();
     }
 
@@ -99,13 +138,18 @@ export class Pipeline implements Visitor {
         const { current, epoch } = this.#nodes;
         const link = this.#link;
         if (this.#isSearching) return;
-        if (this.#queue.length === 0) return this.#proceed();
+        if (!this.#hasQueued()) return this.#proceed();
         if (!current) return void this.#pauseFor(this.#nodes.search(this.#needsServer));
         if (!link) return this.#connect(current);
         if (!link.isReady) return;
+
+        // The connection for renewals outlasts the failure of another one, because a full server would not replace it.
+        if (this.#holds && link.hasReplied) link.epoch = epoch;
         if (link.inFlight.size === 0 && (link.epoch !== epoch || link.connection.isClosed)) return this.disconnect();
+
         const sent = new Moment();
-        for (const request of this.#queue.splice(0, this.#maxInFlight - link.inFlight.size)) {
+        const deferred = this.#deferred.splice(0, MAX_DEFERRED_IN_FLIGHT - link.deferredInFlight);
+        for (const request of this.#queue.splice(0).concat(deferred)) {
             if (request.isWanted) this.#write(link, request, sent);
         }
         if (link.inFlight.size === 0) this.#proceed();
@@ -117,8 +161,10 @@ export class Pipeline implements Visitor {
             connection: endpoint.open(this.#purpose),
             epoch: this.#nodes.epoch,
             inFlight: new Set(),
-            idleTimer: later(isDuplicate ? DUPLICATE_IDLE_MS : IDLE_MS, () => this.isIdle && this.disconnect()),
+            idleTimer: later(isDuplicate ? DUPLICATE_IDLE_MS : IDLE_MS, () => this.#onIdleTime(link)),
+            deferredInFlight: 0,
             isReady: false,
+            hasReplied: false,
         };
         this.#link = link;
         this.#nodes.visitors.add(this);
@@ -139,10 +185,17 @@ export class Pipeline implements Visitor {
         );
     }
 
+    #onIdleTime(link: Link): void {
+        // The next renewal may get no new connection, because the server is full by then.
+        if (this.isRenewing) link.idleTimer.refresh();
+        else if (this.isIdle) this.disconnect();
+    }
+
     #write(link: Link, request: Request, sent: Moment): void {
         const { command, options } = request;
         if (link.inFlight.size === 0) this.#watchdog.expectReply(options.blockMs);
         link.inFlight.add(request);
+        if (options.isDeferred) link.deferredInFlight++;
         request.isInFlight = true;
         request.attempts++;
         link.connection.send(typeof command === 'function' ? command() : command).then(
@@ -158,8 +211,15 @@ export class Pipeline implements Visitor {
         // In a pool, the replies to later requests say nothing about the connection of the oldest.
         if (!second) this.#watchdog.rest();
         else if (request === oldest) this.#watchdog.expectReply(second.options.blockMs);
+
         link.inFlight.delete(request);
+        if (request.options.isDeferred) link.deferredInFlight--;
         request.isInFlight = false;
+
+        if (link.hasReplied && link.reconnects !== link.connection.reconnects) this.#holds?.renewNow();
+        link.reconnects = link.connection.reconnects;
+        link.hasReplied = true;
+
         this.#nodes.succeeded(request.options.blockMs ? undefined : sent.monotonicMs());
         if (request.next) this.#enqueue(request.next);
         request.finish(sent, value, error);
@@ -168,7 +228,7 @@ export class Pipeline implements Visitor {
 
     /** Sends what is left, or begins the idle time. */
     #proceed(): void {
-        if (this.#queue.length > 0) this.#planFlush();
+        if (this.#hasQueued()) this.#planFlush();
         else if (this.#nodes.isClosed) this.onClose();
         else if (this.isIdle) this.#link?.idleTimer.refresh();
     }
@@ -178,7 +238,9 @@ export class Pipeline implements Visitor {
         const nodes = this.#nodes;
         this.disconnect();
         if (!nodes.canRecoverFrom(error)) return this.#refuse(error);
+
         nodes.failed(link.epoch, error);
+        if (link.hasReplied) nodes.renewer?.onBreak(error);
         this.#refuse(error, (request) => request.options.isOptional || nodes.isHopeless(++request.failures));
         void this.#pauseFor(nodes.recover(this.#needsServer));
     }
@@ -186,9 +248,11 @@ export class Pipeline implements Visitor {
     /** Gives `error` to the waiting requests, or to some of them. */
     #refuse(error: Error, isRefused: (request: Request) => boolean = () => true): void {
         const now = new Moment();
-        for (const request of this.#queue.splice(0)) {
-            if (isRefused(request)) request.finish(now, undefined, error);
-            else this.#queue.push(request);
+        for (const queue of [this.#queue, this.#deferred]) {
+            for (const request of queue.splice(0)) {
+                if (isRefused(request)) request.finish(now, undefined, error);
+                else queue.push(request);
+            }
         }
     }
 
@@ -202,6 +266,7 @@ export class Pipeline implements Visitor {
     /** Also drops the requests that have ended, so that they do not pile up during an outage. */
     readonly #needsServer = (): boolean => {
         this.#queue = this.#queue.filter(({ isWanted }) => isWanted);
-        return this.#queue.length > 0;
+        this.#deferred = this.#deferred.filter(({ isWanted }) => isWanted);
+        return this.#hasQueued();
     };
 }

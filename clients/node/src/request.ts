@@ -26,6 +26,8 @@ export interface RequestOptions {
     readonly blockMs?: number;
     /** The first failure of a connection is its reply. */
     readonly isOptional?: boolean;
+    /** Other requests go first, and only few such requests are in flight at a time. */
+    readonly isDeferred?: boolean;
     /** A withdrawn request of the same pipeline, which it must not overtake. A pool keeps no order by itself. */
     readonly after?: Request;
 }

@@ -93,7 +93,9 @@ export class Search {
             if (!choice) return;
             if (!this.#nodes.current) this.#nodes.membership.establish(answers);
             this.#end();
-            this.#nodes.moveTo(choice.endpoint);
+
+            // A full node fails each probe, but serves its open connections. Only a leader is worth giving those up.
+            if (choice.isLeader || !this.#nodes.renewer?.isRenewing) this.#nodes.moveTo(choice.endpoint);
         } catch (error) {
             this.#end(asError(error));
         }

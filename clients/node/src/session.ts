@@ -25,7 +25,10 @@ export interface Wait {
 
 /** The connections, waits and holds of one client. */
 export class Session {
-    /** For renewals, releases, and the requests whose turn has come. Other waits cannot delay it. */
+    /**
+     * For renewals, releases, and the requests whose turn has come. Other waits use its backlog, so a client that could
+     * ask for a lock also has a connection to renew it.
+     */
     readonly urgent: Pipeline;
     readonly waits: Waits;
     readonly holds = new Holds();
@@ -41,7 +44,8 @@ export class Session {
         readonly nodes: Nodes,
         readonly reporter: Reporter,
     ) {
-        this.urgent = new Pipeline(nodes, 'requests');
+        this.urgent = new Pipeline(nodes, 'requests', this.holds);
+        nodes.renewer = this.urgent;
         this.waits = new Waits(nodes, this.holds, this.urgent);
         setMaxListeners(0, this.closed); // one for each observer
     }

@@ -3,7 +3,7 @@
 import type { Claim } from './claim.js';
 import { LockBusy, lacksRight } from './errors.js';
 import { type Holder, readHolders } from './holders.js';
-import type { Pipeline } from './pipeline.js';
+import type { Route } from './pipeline.js';
 import type { Reply } from './request.js';
 import { Moment, later } from './time.js';
 
@@ -20,12 +20,12 @@ export interface Sighting {
 
 /** The recent sightings of a client. */
 export class Sightings {
-    readonly #via: Pipeline;
+    readonly #via: Route;
     readonly #recent = new Map<string, Sighting>();
     /** Each refusal adds to ACL LOG. */
     #isDenied = false;
 
-    constructor(via: Pipeline) {
+    constructor(via: Route) {
         this.#via = via;
     }
 

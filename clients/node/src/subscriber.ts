@@ -89,6 +89,9 @@ export class Subscriber implements Visitor {
         };
         try {
             await Promise.race([ended, subscribeAndPing()]);
+        } catch (error) {
+            if (this.isSubscribed) this.#nodes.renewer?.onBreak(asError(error));
+            throw error;
         } finally {
             this.isSubscribed = false;
             watchdog.rest();

@@ -1,5 +1,5 @@
 import type { Claim } from './claim.js';
-import type { Pipeline } from './pipeline.js';
+import type { Route } from './pipeline.js';
 import { ATTEMPT_MS, BLOCK_MS, type Reply, type Request } from './request.js';
 import { SIGHTING_MS, type Sighting, type Sightings } from './sightings.js';
 import { type Moment, clearImmediate, countDown, later } from './time.js';
@@ -16,9 +16,9 @@ export type Method = 'try' | 'queue' | 'head' | 'block' | 'poll';
 /** The state and the limit of one wait. It has at most one request under way. */
 export class Waiter {
     pending: Request | undefined;
-    last: { method: Method; via: Pipeline } | undefined;
+    last: { method: Method; via: Route } | undefined;
     /** Where to ask once more, because a hint has overtaken the reply. */
-    again: Pipeline | undefined;
+    again: Route | undefined;
     repetition: NodeJS.Timeout | undefined;
     /** Set while a grant is on its way to the caller. */
     delivery: NodeJS.Immediate | undefined;

@@ -2,7 +2,7 @@ import type { Claim } from './claim.js';
 import { type ClientClosed, LockBusy, refusesQueue, translate } from './errors.js';
 import type { Holds } from './holds.js';
 import type { Nodes } from './nodes.js';
-import { Pipeline } from './pipeline.js';
+import { Pipeline, type Route } from './pipeline.js';
 import { BLOCK_MS, POLL_MS, type Reply, errorOf, tokensOf } from './request.js';
 import { Sightings, busy } from './sightings.js';
 import { type Audience, Subscriber } from './subscriber.js';
@@ -11,8 +11,6 @@ import { type Method, Waiter } from './waiter.js';
 
 const PLACE_TTL_MS = 30_000;
 const REPEAT_MS = 5000;
-/** On a client of the user, a renewal can be behind so many requests of waits. */
-const MAX_IN_FLIGHT = 256;
 const MAX_BLOCKED = 4;
 const MIN_BLOCK_MS = 10;
 /** How long a refusal of QUEUE or SUBSCRIBE is remembered. */
@@ -33,8 +31,8 @@ export class Waits implements Audience {
     readonly #nodes: Nodes;
     readonly #holds: Holds;
     readonly #urgent: Pipeline;
-    readonly #ordinary: Pipeline;
-    readonly #polls: Pipeline;
+    readonly #ordinary: Route;
+    readonly #polls: Route;
     readonly #spares: Pipeline[];
     readonly #subscriber: Subscriber;
     readonly #sightings: Sightings;
@@ -48,8 +46,8 @@ export class Waits implements Audience {
         this.#nodes = nodes;
         this.#holds = holds;
         this.#urgent = urgent;
-        this.#ordinary = new Pipeline(nodes, 'requests', MAX_IN_FLIGHT);
-        this.#polls = new Pipeline(nodes, 'blocking', MAX_IN_FLIGHT);
+        this.#ordinary = urgent.backlog;
+        this.#polls = new Pipeline(nodes, 'blocking').backlog;
         this.#spares = Array.from({ length: MAX_BLOCKED }, () => new Pipeline(nodes, 'blocking'));
         this.#subscriber = new Subscriber(nodes, this);
         this.#sightings = new Sightings(this.#ordinary);
@@ -103,7 +101,7 @@ export class Waits implements Audience {
     }
 
     /** Sends the request of the waiter, now or after the reply that is under way. */
-    #ask(waiter: Waiter, via: Pipeline): void {
+    #ask(waiter: Waiter, via: Route): void {
         if (waiter.delivery) return;
         if (waiter.pending?.isInFlight) {
             if (waiter.again !== this.#urgent) waiter.again = via;
@@ -118,7 +116,7 @@ export class Waits implements Audience {
         else this.#askWithoutHints(waiter, via);
     }
 
-    #askWithoutHints(waiter: Waiter, via: Pipeline): void {
+    #askWithoutHints(waiter: Waiter, via: Route): void {
         if (waiter !== this.#first(waiter.claim)) {
             waiter.markRefused(this.#sightings);
             this.#repeatAfter(waiter, REPEAT_MS);
@@ -143,7 +141,7 @@ export class Waits implements Audience {
         return (waiter.hasBlocked = spare !== undefined);
     }
 
-    #send(waiter: Waiter, method: Method, via: Pipeline, blockMs = 0): void {
+    #send(waiter: Waiter, method: Method, via: Route, blockMs = 0): void {
         const how =
             method === 'queue' ? ['QUEUE', PLACE_TTL_MS, this.#subscriber.channel] : blockMs ? ['BLOCK', blockMs] : [];
         const options = { blockMs, isOptional: method === 'head' };
@@ -184,7 +182,7 @@ export class Waits implements Audience {
         }
     }
 
-    #onRefusal(waiter: Waiter, method: Method, again: Pipeline | undefined): void {
+    #onRefusal(waiter: Waiter, method: Method, again: Route | undefined): void {
         if (waiter.waitMs === 0) {
             this.#remove(waiter);
             return waiter.reject(new LockBusy(waiter.claim.subject));

@@ -15,6 +15,10 @@ export class Watchdog {
         this.#onTimeout = onTimeout;
     }
 
+    get isOverdue(): boolean {
+        return this.#wait !== undefined && this.#wait.silentMs >= this.#nodes.patienceMs;
+    }
+
     /** Begins to count anew. The server may take `blockMs` on purpose. */
     expectReply(blockMs = 0): void {
         this.#wait = { silentMs: -blockMs - (this.#timer ? TICK_MS : 0), searchAtMs: this.#nodes.patienceMs };

@@ -103,7 +103,7 @@ impl Acquire {
             invalid("the shortest hold exceeds the longest")
         } else if self.candidate.is_some() && self.claim.target.is_shared() {
             invalid("a leader cannot share its lock")
-        } else if self.locks.shared.urgent.is_closed() {
+        } else if self.locks.shared.main.is_closed() {
             Err(runtime_ended().into())
         } else if self.claim.may_wait() && Scope::excludes(&self.enclosing, &self.claim.target) {
             Err(Error::Deadlock)

@@ -7,7 +7,7 @@ use crate::error::timed_out;
 use crate::events::Listener;
 use crate::nesting::TaskHolds;
 use crate::node::Node;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, Purpose};
 use crate::pipeline::{Pipeline, Reply};
 use crate::waits::{Admission, Waits};
 use crate::{Acquire, Error, Event, Observer, enter, urls};
@@ -178,14 +178,15 @@ impl Debug for Locks {
 pub(crate) struct Shared {
     pub(crate) runtime: Handle,
     pub(crate) nodes: Arc<Nodes>,
-    /// Carries renewals, releases, and the requests whose turn has come. Other waits cannot delay it.
-    pub(crate) urgent: Pipeline,
-    pub(crate) ordinary: Pipeline,
+    /// Carries all requests that do not block, so a client that could ask for a lock can also renew it.
+    pub(crate) main: Pipeline,
+    /// A connection of their own, because even the shortest `BLOCK` would delay renewals.
+    pub(crate) polls: Pipeline,
     pub(crate) task_holds: Mutex<TaskHolds>,
     pub(crate) cleanups: Cleanups,
     waits: Mutex<Waits>,
     has_ended: watch::Sender<bool>,
-    /// The machine was suspended, or the client has ended.
+    /// The machine was suspended, a connection has broken, or the client has ended.
     wake_sleepers: Notify,
 }
 
@@ -193,8 +194,8 @@ impl Shared {
     pub(crate) fn start(nodes: Vec<Node>, runtime: Handle) -> Arc<Self> {
         let nodes = Arc::new(Nodes::new(nodes));
         let shared = Arc::new(Self {
-            urgent: Pipeline::new(&nodes, &runtime),
-            ordinary: Pipeline::new(&nodes, &runtime),
+            main: Pipeline::new(&nodes, &runtime, Purpose::Main),
+            polls: Pipeline::new(&nodes, &runtime, Purpose::Waiting),
             task_holds: Mutex::default(),
             cleanups: Cleanups::default(),
             has_ended: watch::Sender::new(false),
@@ -212,7 +213,7 @@ impl Shared {
     }
 
     pub(crate) fn new_pipeline(&self) -> Pipeline {
-        Pipeline::new(&self.nodes, &self.runtime)
+        Pipeline::new(&self.nodes, &self.runtime, Purpose::Waiting)
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -233,7 +234,7 @@ impl Shared {
         Error::Unavailable(self.nodes.outage().unwrap_or_else(timed_out))
     }
 
-    /// Sleeps until no time is left. Unlike a timer, it asks again after a suspension of the machine.
+    /// Sleeps until no time is left. Unlike a timer, it asks again after a suspension or a broken connection.
     pub(crate) async fn sleep(&self, time_left: impl Fn() -> Duration) {
         loop {
             let (woken, time_left) = (self.wake_sleepers.notified(), time_left());
@@ -247,10 +248,14 @@ impl Shared {
 
 async fn tick(shared: Weak<Shared>) {
     let mut last = Moment::now();
+    let mut known_breaks = 0;
     loop {
         sleep(TICK).await;
         let Some(shared) = shared.upgrade() else { return };
-        if std::mem::replace(&mut last, Moment::now()).suspended() > CLOCK_TOLERANCE {
+
+        let breaks = shared.nodes.breaks();
+        if std::mem::replace(&mut last, Moment::now()).suspended() > CLOCK_TOLERANCE || breaks != known_breaks {
+            known_breaks = breaks;
             shared.wake_sleepers.notify_waiters();
         }
         shared.waits().repeat_due(&shared);

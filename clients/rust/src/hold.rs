@@ -7,6 +7,7 @@ use crate::events::warn_about;
 use crate::pipeline::Reply;
 use crate::{Error, EventKind, LossReason};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -18,6 +19,8 @@ pub(crate) struct Hold {
     pub(crate) claim: Arc<Claim>,
     pub(crate) tokens: Vec<u64>,
     pub(crate) granted: Moment,
+    /// The [breaks](crate::nodes::Nodes::breaks) of the client at the grant or the latest renewal.
+    known_breaks: AtomicUsize,
     state: watch::Sender<State>,
 }
 
@@ -48,11 +51,13 @@ impl Lease {
 impl Hold {
     pub(crate) fn new(client: Arc<Shared>, claim: Arc<Claim>, Grant { tokens, sent, granted }: Grant) -> Self {
         let state = watch::Sender::new(State::Held(Lease::new(&claim, granted, sent)));
-        Self { client, claim, tokens, granted, state }
+        let known_breaks = client.nodes.breaks().into();
+        Self { client, claim, tokens, granted, known_breaks, state }
     }
 
     /// The task that keeps the hold. If it is dropped before the release, as with its runtime, the lock is lost.
     pub(crate) fn keep(self: Arc<Self>) -> impl Future<Output = ()> {
+        self.client.nodes.holds.fetch_add(1, Ordering::Relaxed);
         let keeper = Keeper(self);
         async move {
             let hold = &*keeper.0;
@@ -119,6 +124,11 @@ impl Hold {
     }
 
     fn until_renewal(&self) -> Duration {
+        // If the server has restarted without its data, the holder must learn it.
+        if self.known_breaks.load(Ordering::Relaxed) != self.client.nodes.breaks() {
+            return Duration::ZERO;
+        }
+
         self.with_lease(|lease| if lease.is_last { Duration::MAX } else { self.claim.until_renewal(lease.confirmed) })
             .unwrap_or_default()
     }
@@ -173,11 +183,13 @@ impl Hold {
 
     async fn next_renewal(&self) -> Option<Reply> {
         self.client.sleep(|| self.until_renewal().min(self.until_loss())).await;
+        self.known_breaks.store(self.client.nodes.breaks(), Ordering::Relaxed);
+
         let (claim, granted) = (Arc::clone(&self.claim), self.granted);
         // It is sent before the end of the hold, so it cannot follow the release.
         let reply = self.with_lease(|lease| {
             lease.renewal_began_in_time |= !self.is_late(lease);
-            self.client.urgent.call(Arc::new(move || claim.renew(claim.next_lease(granted), None)), Duration::ZERO)
+            self.client.main.call(Arc::new(move || claim.renew(claim.next_lease(granted), None)), Duration::ZERO)
         });
         Some(reply?.await)
     }
@@ -191,6 +203,7 @@ struct Keeper(Arc<Hold>);
 
 impl Drop for Keeper {
     fn drop(&mut self) {
+        self.0.client.nodes.holds.fetch_sub(1, Ordering::Relaxed);
         self.0.lose(LossReason::Closed);
     }
 }

@@ -30,7 +30,7 @@ impl Locks {
     pub async fn holders(&self, key: impl Into<String>) -> Result<Vec<Holder>, Error> {
         let mut command = redis::cmd("LOCKS");
         command.arg("GET").arg(self.full_key(key));
-        let reply = self.shared.ordinary.call(Arc::new(move || command.clone()), Duration::ZERO);
+        let reply = self.shared.main.call(Arc::new(move || command.clone()), Duration::ZERO);
         let reply = timeout(ATTEMPT_LIMIT, reply).await.map_err(|_| self.shared.unavailable())?;
         read_holders(reply.result?).map_err(Error::Redis)
     }

@@ -3,9 +3,11 @@
 use crate::cluster::{Cluster, probe};
 use crate::error::{catch_panic, is_temporary, refuses_login, timed_out};
 use crate::node::{Connection, Node};
+use crate::search::Wanted;
 use crate::{enter, search};
 use redis::{RedisError, RedisResult};
 use std::future::pending;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -21,6 +23,9 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
 pub(crate) struct Nodes {
     pub(crate) all: Vec<Node>,
+    /// How many locks the client renews.
+    pub(crate) holds: AtomicUsize,
+    breaks: AtomicUsize,
     state: Mutex<State>,
     cluster: Mutex<Cluster>,
     /// Locked during a search.
@@ -50,11 +55,35 @@ pub(crate) struct Visit {
     number: usize,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The connection that renews the holds.
+    Main,
+    /// One that blocks or subscribes.
+    Waiting,
+}
+
+/// The end of a connection, or of an attempt to open one.
+pub(crate) struct Failure {
+    pub(crate) cause: RedisError,
+    pub(crate) purpose: Purpose,
+    /// A full server accepts a connection only to refuse it.
+    pub(crate) had_replied: bool,
+}
+
 impl Nodes {
     pub(crate) fn new(all: Vec<Node>) -> Self {
         let state =
             State { visit: (all.len() == 1).then(Visit::default), timeout: DEFAULT_TIMEOUT, ..State::default() };
-        Self { all, state: state.into(), cluster: Mutex::default(), searching: ().into(), moved: Notify::new() }
+        Self {
+            all,
+            holds: 0.into(),
+            breaks: 0.into(),
+            state: state.into(),
+            cluster: Mutex::default(),
+            searching: ().into(),
+            moved: Notify::new(),
+        }
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) {
@@ -63,6 +92,11 @@ impl Nodes {
 
     pub(crate) fn current(&self) -> Option<Visit> {
         enter(&self.state).visit
+    }
+
+    /// How often the client has lost a connection that had worked, or has moved to another node.
+    pub(crate) fn breaks(&self) -> usize {
+        self.breaks.load(Ordering::Relaxed)
     }
 
     pub(crate) fn cluster(&self) -> MutexGuard<'_, Cluster> {
@@ -133,24 +167,25 @@ impl Nodes {
     }
 
     async fn keep_choosing(&self, from: Visit, interval: Duration) {
-        while self.choose(Some(from), interval).await.is_ok() {
+        while self.choose(Some(from), interval, Wanted::AnyNode).await.is_ok() {
             sleep(FAILOVER_PAUSE).await;
         }
         pending::<()>().await;
     }
 
     /// Searches for the best node, unless the client has left `from`, or has chosen it again within `interval`.
-    async fn choose(&self, from: Option<Visit>, interval: Duration) -> RedisResult<()> {
+    async fn choose(&self, from: Option<Visit>, interval: Duration, wanted: Wanted) -> RedisResult<()> {
         let asked = Instant::now();
         let _searching = self.searching.lock().await;
         if self.current() != from || enter(&self.state).chosen_at.is_some_and(|at| at + interval > asked) {
             return Ok(());
         }
-        let Some(index) = search::find_best(self, from).await? else { return Ok(()) };
+        let Some(index) = search::find_best(self, from, wanted).await? else { return Ok(()) };
         enter(&self.state).chosen_at = Some(Instant::now());
         if from.is_none_or(|from| from.index != index) {
             enter(&self.state).visit = Some(Visit { index, number: from.map_or(0, |from| from.number + 1) });
             if let Some(from) = from {
+                self.breaks.fetch_add(1, Ordering::Relaxed);
                 self.moved.notify_waiters();
                 tracing::warn!(from = %self.all[from.index], to = %self.all[index], "moved to another node");
             }
@@ -173,12 +208,26 @@ impl Nodes {
     }
 
     /// Prepares the next attempt after a failure. Returns an error if further attempts are useless.
-    pub(crate) async fn fail_over(&self, visit: Option<Visit>, cause: RedisError, failures: usize) -> RedisResult<()> {
+    pub(crate) async fn fail_over(&self, visit: Option<Visit>, failure: Failure, failures: usize) -> RedisResult<()> {
+        let Failure { cause, purpose, had_replied } = failure;
         if visit.is_some() {
             self.record_failure(visit, &cause);
         }
+        if had_replied {
+            self.breaks.fetch_add(1, Ordering::Relaxed);
+        }
+
+        // A name or a Sentinel may now lead to another server, so all connections begin anew. But a full server would
+        // not replace the main one, which therefore stays unless it is probably silent too.
+        let replaces_all = !self.has_choice() && (purpose == Purpose::Main || had_replied && cause.is_timeout());
+        if replaces_all && let Some(current) = enter(&self.state).visit.as_mut().filter(|it| Some(**it) == visit) {
+            current.number += 1;
+        }
+
         if self.has_choice() {
-            self.choose(visit, Duration::ZERO).await?;
+            // A full node fails each probe, but serves its open connections. Only a leader is worth giving those up.
+            let is_renewing = purpose != Purpose::Main && self.holds.load(Ordering::Relaxed) > 0;
+            self.choose(visit, Duration::ZERO, if is_renewing { Wanted::Leader } else { Wanted::AnyNode }).await?;
             if self.current() != visit {
                 return Ok(());
             } else if refuses_login(&cause) {
@@ -197,10 +246,6 @@ impl Nodes {
         if visit == state.visit {
             state.failures = (state.failures + 1).min(TIMEOUT_FACTOR_MAX - 1);
             (state.last_failure, state.outage) = (Some(Instant::now()), Some(error.clone()));
-            // A name or a Sentinel may now lead to another server.
-            if let Some(visit) = state.visit.as_mut().filter(|_| !self.has_choice()) {
-                visit.number += 1;
-            }
         }
     }
 

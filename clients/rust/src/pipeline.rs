@@ -4,7 +4,7 @@ use crate::claim::Claim;
 use crate::clock::Moment;
 use crate::error::{permanent, runtime_ended, timed_out};
 use crate::node::{Connection, Results};
-use crate::nodes::{Nodes, Visit};
+use crate::nodes::{Failure, Nodes, Purpose, Visit};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use redis::{Cmd, RedisError, RedisResult, Value};
@@ -17,8 +17,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 pub(crate) const BATCH_MAX: usize = 256;
-/// For each batch in flight, new requests gather this long. So a fast server gets large batches, and a slow one hardly
-/// delays a renewal.
+/// For each batch in flight after the first, new requests gather this long. So a fast server gets large batches, and a
+/// slow one hardly delays a renewal.
 const GATHER_TIME: Duration = Duration::from_millis(5);
 
 /// Makes a command that is safe to repeat. Each attempt calls it, because a lease can depend on the time.
@@ -51,6 +51,8 @@ struct Request {
     command: Command,
     /// How long a healthy server may delay the reply.
     blocks: Duration,
+    /// After a failed connection, it gets a nil reply instead of another attempt.
+    is_optional: bool,
     attempts: usize,
     interest: Weak<()>,
     on_reply: Box<dyn FnOnce(Reply) + Send>,
@@ -66,10 +68,16 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn new(nodes: &Arc<Nodes>, runtime: &Handle) -> Self {
+    pub(crate) fn new(nodes: &Arc<Nodes>, runtime: &Handle, purpose: Purpose) -> Self {
         let (requests, receiver) = mpsc::unbounded_channel();
-        let sender = Sender { receiver, queue: VecDeque::new(), in_flight: VecDeque::new(), connection: None };
-        runtime.spawn(sender.run(Arc::clone(nodes)));
+        let sender = Sender {
+            receiver,
+            queue: VecDeque::new(),
+            in_flight: VecDeque::new(),
+            connection: None,
+            has_replied: false,
+        };
+        runtime.spawn(sender.run(Arc::clone(nodes), purpose));
         Self { requests }
     }
 
@@ -83,18 +91,19 @@ impl Pipeline {
         &self,
         command: Command,
         blocks: Duration,
+        is_optional: bool,
         on_reply: impl FnOnce(Reply) + Send + 'static,
     ) -> Interest {
         let interest = Interest(Arc::new(()));
         let (weak, on_reply) = (Arc::downgrade(&interest.0), Box::new(on_reply));
-        let _ = self.requests.send(Request { command, blocks, attempts: 0, interest: weak, on_reply });
+        let _ = self.requests.send(Request { command, blocks, is_optional, attempts: 0, interest: weak, on_reply });
         interest
     }
 
     /// Sends a request now. Dropping the future withdraws it.
     pub(crate) fn call(&self, command: Command, blocks: Duration) -> impl Future<Output = Reply> + use<> {
         let (sender, reply) = oneshot::channel();
-        let interest = self.send(command, blocks, |reply| drop(sender.send(reply)));
+        let interest = self.send(command, blocks, false, |reply| drop(sender.send(reply)));
         async move {
             let reply = reply.await;
             drop(interest);
@@ -110,6 +119,8 @@ struct Sender {
     /// Oldest first.
     in_flight: VecDeque<Batch>,
     connection: Option<(Visit, Connection)>,
+    /// Since its last failure.
+    has_replied: bool,
 }
 
 struct Batch {
@@ -119,15 +130,18 @@ struct Batch {
 }
 
 impl Sender {
-    async fn run(mut self, nodes: Arc<Nodes>) {
+    async fn run(mut self, nodes: Arc<Nodes>, purpose: Purpose) {
         let mut failures = 0;
         while self.has_work().await {
             let visit = nodes.current();
             let Err(error) = self.serve(&nodes, visit).await else { continue };
             self.connection = None;
             failures += 1;
+            let had_replied = std::mem::take(&mut self.has_replied);
+
             let next = if nodes.is_failure(&error) {
-                Box::pin(nodes.fail_over(visit, error, failures)).await
+                self.skip_optional();
+                Box::pin(nodes.fail_over(visit, Failure { cause: error, purpose, had_replied }, failures)).await
             } else {
                 Err(error)
             };
@@ -136,6 +150,16 @@ impl Sender {
                 for request in self.queue.drain(..) {
                     (request.on_reply)(Reply { result: Err(error.clone()), sent: Moment::now(), is_repeated: false });
                 }
+            }
+        }
+    }
+
+    fn skip_optional(&mut self) {
+        for request in std::mem::take(&mut self.queue) {
+            if request.is_optional {
+                (request.on_reply)(Reply { result: Ok(Value::Nil), sent: Moment::now(), is_repeated: false });
+            } else {
+                self.queue.push_back(request);
             }
         }
     }
@@ -170,11 +194,12 @@ impl Sender {
             let results = tokio::select! {
                 biased;
                 results = nodes.supervise(visit, blocks, results) => results,
-                never = self.send_more(&connection, sent) => match never {},
+                never = self.send_more(&connection) => match never {},
             };
             let results = results.unwrap_or_else(|error| vec![Err(error); requests.len()]);
             if !results.iter().any(|result| result.as_ref().is_err_and(|error| nodes.is_failure(error))) {
                 nodes.succeeded(blocks.is_zero().then(|| sent.steady_elapsed()));
+                self.has_replied = true;
             }
             if let (failed, Some(error)) = deliver(nodes, requests, results, sent) {
                 let later = self.in_flight.drain(..).flat_map(|batch| batch.requests);
@@ -188,11 +213,13 @@ impl Sender {
     }
 
     /// Sends further batches while an earlier one waits for its replies. Cancel safe.
-    async fn send_more(&mut self, connection: &Connection, first_sent: Moment) -> std::convert::Infallible {
+    async fn send_more(&mut self, connection: &Connection) -> std::convert::Infallible {
         while self.in_flight.len() + 1 < connection.depth() && self.has_work().await {
-            let gather_time: Duration = std::iter::repeat_n(GATHER_TIME, self.in_flight.len() + 1).sum();
-            let last_sent = self.in_flight.back().map_or(first_sent, |batch| batch.sent);
-            sleep(gather_time.saturating_sub(last_sent.steady_elapsed())).await;
+            if let Some(last_sent) = self.in_flight.back().map(|batch| batch.sent) {
+                let gather_time: Duration = std::iter::repeat_n(GATHER_TIME, self.in_flight.len()).sum();
+                sleep(gather_time.saturating_sub(last_sent.steady_elapsed())).await;
+            }
+
             if self.refresh_queue() {
                 let mut batch = self.take_batch(connection);
                 if let Some(results) = (&mut batch.results).now_or_never() {

@@ -18,7 +18,7 @@ pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
     let duration = hold.begin_release().then(|| granted.steady_elapsed());
     let is_early = duration.is_some_and(|duration| claim.shortest_hold.saturating_sub(duration).as_millis() > 0);
     let command = if is_early { last_renewal(hold, Some("FINAL")) } else { claim.unlock() };
-    let reply = client.urgent.call(Arc::clone(&command), Duration::ZERO);
+    let reply = client.main.call(Arc::clone(&command), Duration::ZERO);
     let release = Release { hold: Arc::clone(hold), duration };
     let task = Cleanups::spawn(client, command, claim.ttl.max(RELEASE_LIMIT), async move {
         let (hold, reply) = (&release.hold, reply.await);
@@ -50,14 +50,14 @@ fn check_unlock(hold: &Hold, reply: Reply) -> Result<(), Error> {
 async fn check_last_renewal(hold: &Hold, mut reply: Reply) -> Result<(), Error> {
     // A server of version 0.1.
     if reply.result.as_ref().is_err_and(is_syntax_error) {
-        reply = hold.client.urgent.call(last_renewal(hold, None), Duration::ZERO).await;
+        reply = hold.client.main.call(last_renewal(hold, None), Duration::ZERO).await;
     }
     let may_have_expired = reply.is_repeated && hold.granted.elapsed() >= hold.claim.shortest_hold;
     match reply.tokens(&hold.claim).map_err(Error::from) {
         Ok(tokens) if tokens.as_ref() == Some(&hold.tokens) || may_have_expired => Ok(()),
         Ok(_) | Err(Error::WrongType) => {
             // Other keys may still be held.
-            hold.client.urgent.call(hold.claim.unlock(), Duration::ZERO).await;
+            hold.client.main.call(hold.claim.unlock(), Duration::ZERO).await;
             Err(Error::Lost)
         }
         Err(error) => Err(error),

@@ -13,8 +13,14 @@ use tokio::time::sleep;
 /// After one node has refused the login, the others have this long to accept it.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    AnyNode,
+    Leader,
+}
+
 /// Returns the index of a node, or `None` if a later search may succeed. `from` is `None` in the first search.
-pub(crate) async fn find_best(nodes: &Nodes, from: Option<Visit>) -> RedisResult<Option<usize>> {
+pub(crate) async fn find_best(nodes: &Nodes, from: Option<Visit>, wanted: Wanted) -> RedisResult<Option<usize>> {
     let asks_info = !nodes.cluster().is_info_denied;
     let probe_after = |pause, index: usize| async move {
         sleep(pause).await;
@@ -49,7 +55,7 @@ pub(crate) async fn find_best(nodes: &Nodes, from: Option<Visit>) -> RedisResult
         }
     }
     search.consider_strangers();
-    search.finish()
+    search.finish(wanted)
 }
 
 struct Search<'a> {
@@ -111,7 +117,7 @@ impl Search<'_> {
         self.probes.iter().all(|count| *count >= times)
     }
 
-    fn finish(self) -> RedisResult<Option<usize>> {
+    fn finish(self, wanted: Wanted) -> RedisResult<Option<usize>> {
         let current = self.from.map(|from| from.index);
         // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
         let rank = |answer: &&Answer| (!answer.is_leader, Some(answer.index) != current, answer.index);
@@ -119,7 +125,7 @@ impl Search<'_> {
             if current.is_none() {
                 self.nodes.cluster().learn(&self.nodes.all, &self.usable)?;
             }
-            return Ok(Some(best.index));
+            return Ok((best.is_leader || wanted == Wanted::AnyNode).then_some(best.index));
         }
         let seem_wrong = !self.nodes.has_contact() && (self.nodes.outage().is_some() || self.has_probed_all(2));
         let failure = self.failure.unwrap_or_else(timed_out);

@@ -58,7 +58,7 @@ impl Lock {
         let claim = Arc::new(Claim { owner: new_owner(""), ..Claim::new(target, ttl, None) });
         let leave = LeaveOnDrop(&client, &claim);
         loop {
-            let reply = client.urgent.call(claim.lock(("BLOCK", BLOCK_TIME.as_millis())), BLOCK_TIME).await;
+            let reply = client.main.call(claim.lock(("BLOCK", BLOCK_TIME.as_millis())), BLOCK_TIME).await;
             let asked = reply.sent;
             match reply.tokens(&claim) {
                 Ok(Some(tokens)) if !claim.until_renewal(asked).is_zero() => {
@@ -111,6 +111,6 @@ struct LeaveOnDrop<'a>(&'a Arc<Shared>, &'a Arc<Claim>);
 
 impl Drop for LeaveOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.abandon(self.1, &self.0.urgent, RELEASE_LIMIT);
+        self.0.abandon(self.1, &self.0.main, RELEASE_LIMIT);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Shared;
 use crate::error::{is_temporary, timed_out};
-use crate::nodes::Visit;
+use crate::nodes::{Failure, Purpose, Visit};
 use futures_util::StreamExt;
 use redis::{RedisResult, Value};
 use std::io;
@@ -19,8 +19,10 @@ pub(crate) async fn listen(client: Arc<Shared>) {
             result = pass_on_messages(&client, visit) => if let Err(error) = result { error } else { return },
             () = client.nodes.left(visit) => timed_out(),
         };
-        client.waits().is_subscribed = false;
-        if !client.nodes.is_failure(&error) || client.nodes.fail_over(Some(visit), error, 0).await.is_err() {
+
+        let had_replied = std::mem::take(&mut client.waits().is_subscribed);
+        let failure = Failure { cause: error, purpose: Purpose::Waiting, had_replied };
+        if !client.nodes.is_failure(&failure.cause) || client.nodes.fail_over(Some(visit), failure, 0).await.is_err() {
             let mut waits = client.waits();
             waits.fall_back();
             waits.repeat_all(&client);

@@ -60,7 +60,7 @@ pub(crate) struct Waits {
     waiters: BTreeMap<WaiterId, Waiter>,
     by_owner: HashMap<String, WaiterId>,
     lines: HashMap<Target, Line>,
-    /// Ordinary requests wait here and not in their pipeline, so that one whose turn comes can still go first.
+    /// Ordinary requests wait here and not in the pipeline, so that renewals and urgent requests can go first.
     backlog: VecDeque<WaiterId>,
     asking: usize,
     blocked: usize,
@@ -121,7 +121,7 @@ impl Waits {
             let unlocking = unlock(&via);
             if method == Method::Block {
                 // Ends the blocked request.
-                unlock(&client.ordinary);
+                unlock(&client.main);
                 let shared = Arc::clone(client);
                 client.runtime.spawn(async move {
                     let _ = unlocking.await;
@@ -131,7 +131,7 @@ impl Waits {
                 self.request_ended(method, via);
             }
         } else if has_asked {
-            unlock(&client.ordinary);
+            unlock(&client.main);
         }
         self.leave_line(client, id, &claim, |line| line.holds -= usize::from(is_granted));
         self.send_backlog(client);
@@ -216,7 +216,7 @@ impl Waits {
         let Some(waiter) = self.waiters.get_mut(&id).filter(|waiter| waiter.outcome.is_some()) else { return };
         match &mut waiter.phase {
             Phase::Asking { again, .. } => *again = Some(priority).max(*again),
-            _ if priority == Priority::Urgent => self.send(client, id, &client.urgent, false),
+            _ if priority == Priority::Urgent => self.send(client, id, false),
             Phase::Idle(_) => {
                 waiter.phase = Phase::Due;
                 self.backlog.push_back(id);
@@ -230,7 +230,7 @@ impl Waits {
             && let Some(id) = self.backlog.pop_front()
         {
             if self.waiters.get(&id).is_some_and(|waiter| matches!(waiter.phase, Phase::Due)) {
-                self.send(client, id, &client.ordinary, false);
+                self.send(client, id, false);
             }
         }
     }
@@ -243,14 +243,14 @@ impl Waits {
             && block_time(claim) >= BLOCK_TIME_MIN
     }
 
-    fn send(&mut self, client: &Arc<Shared>, id: WaiterId, preferred: &Pipeline, wants_block: bool) {
+    fn send(&mut self, client: &Arc<Shared>, id: WaiterId, wants_block: bool) {
         let claim = &self.waiters[&id].claim;
         let block = |time: Duration| (claim.lock(("BLOCK", time.as_millis())), time);
         let (method, (command, blocks), via) = if !claim.may_wait() {
-            (Method::Try, (claim.lock(None::<&str>), Duration::ZERO), preferred.clone())
+            (Method::Try, (claim.lock(None::<&str>), Duration::ZERO), client.main.clone())
         } else if !wants_block && !self.falls_back() {
             let command = claim.lock(("QUEUE", PLACE_TTL.as_millis(), Arc::clone(&self.channel)));
-            (Method::Queue, (command, Duration::ZERO), preferred.clone())
+            (Method::Queue, (command, Duration::ZERO), client.main.clone())
         } else if self.first_for(&claim.target) != Some(id) {
             self.waiter(id).phase = Phase::Idle(Instant::now() + REPEAT_INTERVAL);
             return;
@@ -262,10 +262,12 @@ impl Waits {
                 self.spare_pipelines.pop().unwrap_or_else(|| client.new_pipeline()),
             )
         } else {
-            (Method::Poll, block(POLL_TIME), client.ordinary.clone())
+            (Method::Poll, block(POLL_TIME), client.polls.clone())
         };
         let client = Arc::clone(client);
-        let interest = via.send(command, blocks, move |reply| {
+        // If a full server refuses the spare connection, the waiter continues with QUEUE.
+        let is_optional = wants_block;
+        let interest = via.send(command, blocks, is_optional, move |reply| {
             let mut waits = client.waits();
             waits.replied(&client, id, reply);
             waits.send_backlog(&client);
@@ -294,7 +296,7 @@ impl Waits {
                 self.waiter(id).has_asked = false;
                 self.finish(client, id, Err(Error::Busy));
             }
-            (Ok(None), Method::Queue) if self.gains_by_blocking(id) => self.send(client, id, &client.urgent, true),
+            (Ok(None), Method::Queue) if self.gains_by_blocking(id) => self.send(client, id, true),
             (Ok(None), Method::Queue) => {
                 if !std::mem::replace(&mut self.is_listening, true) {
                     client.runtime.spawn(subscriber::listen(Arc::clone(client)));

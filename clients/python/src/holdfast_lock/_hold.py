@@ -62,6 +62,12 @@ class Hold:
         else:
             done.set()
 
+    def renew_now(self) -> None:
+        """Renews the lease before that is due, unless a renewal is under way."""
+        if not self._renewal:
+            self._renewal_timer.cancel()
+            self._renew()
+
     def lose(self, reason: LossReason) -> None:
         if self.is_active:
             self.reason = reason
@@ -115,6 +121,7 @@ class Hold:
         return self.claim.lock("XX", ttl=self._lease)
 
     def _on_renewal(self, reply: Reply) -> None:
+        self._renewal = None
         if reply.tokens == self.tokens:
             if self._is_late():
                 message = "%s: late renewal, after %.1f s of a lease of %g s"

@@ -1,7 +1,7 @@
 """Chooses the node that all connections of a client use, and how long they wait for it."""
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Protocol
 
 import redis
@@ -24,18 +24,31 @@ class User(Protocol):
     def needs_server(self) -> bool: ...
     @property
     def is_releasing(self) -> bool: ...
+    @property
+    def is_healthy(self) -> bool: ...
     def resume(self) -> None: ...
     def reconnect(self) -> None: ...
     def give_up(self, error: Exception) -> None: ...
 
 
+class Renewable(Protocol):
+    def renew_now(self) -> None: ...
+
+
 class Nodes:
     def __init__(
-        self, dispatcher: Dispatcher, addresses: Sequence[Address], timeout: float, encode: Callable[[Any], bytes]
+        self,
+        dispatcher: Dispatcher,
+        addresses: Sequence[Address],
+        timeout: float,
+        encode: Callable[[Any], bytes],
+        holds: Collection[Renewable],
     ) -> None:
         self.dispatcher, self.addresses, self.encode = dispatcher, addresses, encode
         self.membership = Membership(dispatcher.reporter, addresses)
         self.users: set[User] = set()
+        self.holds = holds
+        self.main: User | None = None  # the pipeline that renews them
         self.current = addresses[0] if len(addresses) == 1 and isinstance(addresses[0], Node) else None
         self.failure: Exception | None = None  # since the last success
         self.is_closed = self.has_contact = False
@@ -60,6 +73,16 @@ class Nodes:
     def gives_up_early(self) -> bool:
         """Whether the client is closed, or no server has ever replied."""
         return self.is_closed or not self.has_contact
+
+    @property
+    def is_renewing(self) -> bool:
+        """Whether holds depend on a connection to the current node that still works."""
+        return bool(self.holds and self.main and self.main.is_healthy)
+
+    def check_holds(self) -> None:
+        """A working connection has ended. If the server has restarted without its data, the holders must learn it."""
+        for hold in self.holds:
+            hold.renew_now()
 
     def choose(self) -> Node | None:
         """The node for a new connection. After `None`, all users get a call of `resume` or `give_up`."""

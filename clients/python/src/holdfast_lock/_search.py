@@ -120,4 +120,7 @@ class Search:
         best = max(sorted(answers), key=lambda index: (answers[index].leads, answers[index].node == current))
         for answer in answers.values():
             self._nodes.membership.check(answer)
-        self.end(answers[best].node)
+
+        # A full node fails each probe, but serves its open connections. Only a leader is worth giving those up.
+        stays = self._nodes.is_renewing and not answers[best].leads
+        self.end(current if stays else answers[best].node)

@@ -14,7 +14,7 @@ from ._events import EventKind, Listener, LockEvent
 from ._flag import Flag, Outcome
 from ._hold import Hold
 from ._nodes import Nodes
-from ._pipeline import Pipeline, Reply, Request
+from ._pipeline import Backlog, Pipeline, Reply, Request
 from ._waiter import Waiter
 from ._waits import ATTEMPT_S, Waits
 
@@ -34,12 +34,15 @@ class Session:
         self, dispatcher: Dispatcher, addresses: Sequence[Address], timeout: float, listener: Listener | None = None
     ) -> None:
         self.dispatcher, self.warn, self._listener = dispatcher, dispatcher.reporter.warn, listener
-        self.nodes = Nodes(dispatcher, addresses, timeout, encoder_of(addresses[0]))
         self.holds: set[Hold] = set()  # the active ones
         self.held_keys: Counter[tuple[Key, ...]] = Counter()
-        # For renewals, releases, and the requests whose turn has come. Other waits cannot delay it.
-        self.urgent = Pipeline(self.nodes)
-        self.ordinary = Pipeline(self.nodes, max_in_flight=256)
+        self.nodes = Nodes(dispatcher, addresses, timeout, encoder_of(addresses[0]), self.holds)
+
+        # Both use one connection, so a client that could ask for a lock can also renew it.
+        self.urgent = Pipeline(self.nodes)  # for renewals, releases, and the requests whose turn has come
+        self.ordinary = Backlog(self.urgent)
+        self.nodes.main = self.urgent
+
         self.waits = Waits(self)
         self._sweeps = Timer(dispatcher)
         self._accepts_requests = True

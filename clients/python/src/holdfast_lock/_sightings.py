@@ -6,7 +6,7 @@ from ._claim import Claim, Key
 from ._dispatcher import Dispatcher, Timer, now
 from ._errors import is_denial
 from ._holders import Holder, read_holders
-from ._pipeline import Pipeline, Reply, Request
+from ._pipeline import Backlog, Reply, Request
 
 # How long before its timeout a wait asks. Other waits share the answer for as long, because it lists the whole queue.
 SIGHTING_S = 0.25
@@ -27,7 +27,7 @@ class Sighting:
 
 
 class Sightings:
-    def __init__(self, dispatcher: Dispatcher, via: Pipeline) -> None:
+    def __init__(self, dispatcher: Dispatcher, via: Backlog) -> None:
         self._dispatcher, self._via = dispatcher, via
         self._recent: dict[Key, Sighting] = {}
         self._is_denied = False  # each refusal would add to the ACL LOG of the server

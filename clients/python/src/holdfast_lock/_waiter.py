@@ -9,7 +9,7 @@ from ._dispatcher import Dispatcher, Timer, now
 from ._errors import LockBusy, LockError
 from ._flag import Outcome
 from ._hold import Hold
-from ._pipeline import Pipeline, Request
+from ._pipeline import Request, Route
 from ._sightings import Sighting
 
 _GUESSED_DEADLOCK_S = 1.0
@@ -36,8 +36,8 @@ class Waiter:
         self.hold: Hold | None = None
         self.pending: Request | None = None
         self.method = Method.TRY  # of the last request
-        self.via: Pipeline | None = None  # of the last request
-        self.again: Pipeline | None = None  # where to ask once more, because a hint has overtaken the reply
+        self.via: Route | None = None  # of the last request
+        self.again: Route | None = None  # where to ask once more, because a hint has overtaken the reply
         self.was_refused = self.has_blocked = self.was_extended = False
         self.sightings: list[Sighting] = []
         self.repetition, self.limit = Timer(dispatcher), Timer(dispatcher)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from ._claim import Claim
 from ._dispatcher import now
 from ._errors import LockError, WaitCancelled, refuses_queue, translate
-from ._pipeline import Pipeline, Reply, Request
+from ._pipeline import Backlog, Pipeline, Reply, Request, Route
 from ._sightings import SIGHTING_S, Sightings
 from ._subscriber import Subscriber
 from ._waiter import Method, Waiter
@@ -45,7 +45,8 @@ class Waits:
         self.by_owner: dict[str, Waiter] = {}  # oldest first, as is each line
         self._session, self._nodes = session, session.nodes
         self._urgent, self._ordinary = session.urgent, session.ordinary
-        self._spare = [Pipeline(self._nodes) for _ in range(_MAX_BLOCKED)]
+        self._polls = Backlog(Pipeline(self._nodes))  # even the shortest BLOCK would delay renewals
+        self._spare: list[Route] = [Pipeline(self._nodes) for _ in range(_MAX_BLOCKED)]
         self._lines: dict[object, OrderedDict[Waiter, None]] = {}
         self._fallback_until = -math.inf
         self._sightings = Sightings(session.dispatcher, self._ordinary)
@@ -80,7 +81,7 @@ class Waits:
         if (successor := self._first(released)) and (self._subscriber.is_subscribed or self._is_falling_back()):
             self._ask(successor, self._urgent)
 
-    def _ask(self, waiter: Waiter, via: Pipeline) -> None:
+    def _ask(self, waiter: Waiter, via: Route) -> None:
         """Sends the request of the waiter, now or after the reply that is under way."""
         if waiter.pending and waiter.pending.is_in_flight:
             waiter.again = self._urgent if waiter.again is self._urgent else via
@@ -97,15 +98,17 @@ class Waits:
         elif self._spare:
             self._block(waiter, BLOCK_MS)
         else:
-            self._send(waiter, self._ordinary, Method.POLL, "BLOCK", 1)
+            self._send(waiter, self._polls, Method.POLL, "BLOCK", 1)
 
     def _block(self, waiter: Waiter, block_ms: int) -> None:
         waiter.has_blocked = True
         self._send(waiter, self._spare.pop(), Method.BLOCK, "BLOCK", block_ms, blocks=block_ms / 1000)
 
-    def _send(self, waiter: Waiter, via: Pipeline, method: Method, *how: str | int, blocks: float = 0) -> None:
+    def _send(self, waiter: Waiter, via: Route, method: Method, *how: str | int, blocks: float = 0) -> None:
         waiter.via, waiter.method = via, method
         waiter.pending = Request(waiter.claim.lock(*how), partial(self._on_reply, waiter), blocks)
+        # If a full server refuses the spare connection, the waiter continues with QUEUE.
+        waiter.pending.is_optional = method is Method.BLOCK and not self._is_falling_back()
         via.send(waiter.pending)
 
     def _short_block_ms(self, waiter: Waiter) -> int:
@@ -134,7 +137,7 @@ class Waits:
         else:
             self._ask(waiter, self._urgent)  # little of the lease may be left, and this renews it
 
-    def _on_refusal(self, waiter: Waiter, again: Pipeline | None) -> None:
+    def _on_refusal(self, waiter: Waiter, again: Route | None) -> None:
         waiter.was_refused = True
         if waiter.method is Method.TRY:
             self._remove(waiter)

@@ -17,6 +17,7 @@ import java.util.function.Supplier;
 final class Connections implements RedisConnectionStateListener {
     /** The first connection of a JVM loads many classes. */
     private static final long START_MILLIS = 10_000;
+    private static final long SLOW_FAILURE_MILLIS = 1000;
 
     private final Loop loop;
     private final Supplier<AbstractRedisClient> source;
@@ -28,6 +29,7 @@ final class Connections implements RedisConnectionStateListener {
     /** Completes when no connection is closing. Lettuce warns if its shutdown closes one again. */
     private CompletableFuture<Void> closed = CompletableFuture.completedFuture(null);
     private boolean hasConnected;
+    private boolean hasFailedSlowly;
 
     /** A method of {@link Node}. */
     interface Kind<C> {
@@ -45,6 +47,7 @@ final class Connections implements RedisConnectionStateListener {
     <C extends StatefulConnection<?, ?>> void open(
             Node node, Kind<C> kind, long timeoutMillis, BiConsumer<C, Throwable> action) {
         AbstractRedisClient used = client();
+        Moment began = Moment.now();
         CompletableFuture<C> opened = CompletableFuture.supplyAsync(
                 () -> kind.connect(node, used, Duration.ofMillis(timeoutMillis)), loop.connector);
         loop.within(timeoutMillis + (hasConnected ? 0 : START_MILLIS), opened, (connection, error) -> {
@@ -53,6 +56,7 @@ final class Connections implements RedisConnectionStateListener {
                 open.put(Objects.requireNonNull(connection), () -> {});
                 action.accept(connection, null);
             } else {
+                hasFailedSlowly |= began.monotonicMillis() >= Math.min(timeoutMillis, SLOW_FAILURE_MILLIS);
                 opened.thenAccept(StatefulConnection::closeAsync);
                 action.accept(null, error == null ? Errors.disconnected() : error);
             }
@@ -61,6 +65,11 @@ final class Connections implements RedisConnectionStateListener {
 
     boolean hasConnected() {
         return hasConnected;
+    }
+
+    /** Whether an attempt may have timed out. If its own thread was late, Lettuce only reports a closed channel. */
+    boolean hasFailedSlowly() {
+        return hasFailedSlowly;
     }
 
     void onBreak(StatefulConnection<?, ?> connection, Runnable action) {

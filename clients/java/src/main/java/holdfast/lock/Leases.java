@@ -45,6 +45,10 @@ final class Leases {
         return firstKeys.containsKey(target.keys().get(0));
     }
 
+    void renewNow() {
+        renewals.values().forEach(Renewal::renewNow);
+    }
+
     void stopRenewing(Lease lease) {
         Renewal renewal = renewals.remove(lease);
         if (renewal != null) {
@@ -120,7 +124,7 @@ final class Leases {
         }
 
         void send() {
-            pending = session.waits.urgent.send(this::words, 0, this::replied);
+            pending = session.nodes.main.send(this::words, 0, this::replied);
         }
 
         long restMillis() {

@@ -15,15 +15,20 @@ final class Nodes {
     static final long FAILOVER_PAUSE_MILLIS = 50;
     /** How often each address may fail before the first reply of any server. */
     private static final int ATTEMPTS_WITHOUT_CONTACT = 2;
+    /** The same after a timeout, whose cause may be this JVM: at its start, it loads classes during the handshake. */
+    private static final int SLOW_ATTEMPTS_WITHOUT_CONTACT = 6;
 
     final Connections connections;
     final Timeouts timeouts;
     final Membership membership;
+    /** Carries all requests that do not block, so a client that could ask for a lock can also renew it. */
+    final Pipeline main;
     /** Counts the batches whose connection was given up before their reply. They may still reach a server. */
     final AtomicLong abandonedBatches = new AtomicLong();
 
     private final Loop loop;
     private final Reports reports;
+    private final Leases leases;
     private final Probes probes;
     private final List<Node> all;
     private final Set<User> users = new LinkedHashSet<>();
@@ -39,6 +44,7 @@ final class Nodes {
     private Throwable lastError;
     /** A server has replied, so the addresses are right. */
     private boolean hasContact;
+    private boolean hasTimedOut;
 
     /** The owner of one connection. */
     interface User {
@@ -55,14 +61,16 @@ final class Nodes {
         void refuse(Throwable error);
     }
 
-    Nodes(Loop loop, Reports reports, Connections connections, List<Node> all, Duration timeout) {
+    Nodes(Loop loop, Reports reports, Leases leases, Connections connections, List<Node> all, Duration timeout) {
         this.loop = loop;
         this.reports = reports;
+        this.leases = leases;
         this.connections = connections;
         this.all = all;
         this.timeouts = new Timeouts(timeout);
         this.probes = new Probes(loop, connections);
         this.membership = new Membership(reports);
+        this.main = new Pipeline(loop, this);
     }
 
     Node current() {
@@ -101,6 +109,16 @@ final class Nodes {
                 }
             });
         });
+    }
+
+    /** Whether holds depend on a connection to the current node that still works. */
+    boolean areRenewing() {
+        return !leases.haveEnded() && main.isConnected() && !main.isStalled();
+    }
+
+    /** A working connection has ended. If the server has restarted without its data, the holders must learn it. */
+    void checkHolds() {
+        loop.execute(leases::renewNow);
     }
 
     void forget(User user) {
@@ -152,20 +170,27 @@ final class Nodes {
     }
 
     /** A user has left the current node after an error that another attempt {@linkplain #mayCure may cure}. */
-    void failed(Throwable error) {
+    void failed(Throwable error, boolean wasConnected) {
+        if (wasConnected) {
+            checkHolds();
+        }
         if (isPausing) {
             return;
         }
+
         isUsable = false;
         isPausing = true;
         loop.after(FAILOVER_PAUSE_MILLIS, () -> {
             isPausing = false;
             tell(User::resume);
         });
+
         if (Errors.isTimeout(error)) {
             timeouts.timedOut();
-            // Otherwise each connection would need its own timeout.
-            tell(User::leave);
+            // All leave, or each would need its own timeout. But a full proxy is silent only on new connections.
+            if (wasConnected || !areRenewing()) {
+                tell(User::leave);
+            }
         }
         attemptFailed(error, ++failures);
     }
@@ -173,10 +198,12 @@ final class Nodes {
     /** Each address has now failed at least {@code rounds} times. */
     void attemptFailed(Throwable error, int rounds) {
         hasContact |= Errors.isFromServer(error);
+        hasTimedOut |= Errors.isTimeout(error) || connections.hasFailedSlowly();
         if (rounds > 0) {
             lastError = error;
         }
-        if (!hasContact && rounds >= ATTEMPTS_WITHOUT_CONTACT) {
+
+        if (!hasContact && rounds >= (hasTimedOut ? SLOW_ATTEMPTS_WITHOUT_CONTACT : ATTEMPTS_WITHOUT_CONTACT)) {
             giveUp(error);
         }
     }

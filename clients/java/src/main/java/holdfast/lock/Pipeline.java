@@ -11,10 +11,12 @@ import java.util.function.Supplier;
 
 /**
  * One connection, which sends requests in their order, and repeats them until a node replies. On a fast link, requests
- * gather while a batch is in flight.
+ * gather while two batches are in flight.
  */
 final class Pipeline implements Nodes.User {
     static final int MAX_BATCH = 256;
+    /** With one batch at a time, a release would wait for the commit of the batch before, and then for its own. */
+    private static final int BATCHES_IN_FLIGHT = 2;
     /** Silence is counted in these steps, so that a pause of this process does not look like one of the node. */
     private static final long TICK_MILLIS = 50;
 
@@ -160,6 +162,10 @@ final class Pipeline implements Nodes.User {
 
     @Override
     public void leave() {
+        if (connection != null && this == nodes.main) {
+            nodes.checkHolds();
+        }
+
         nodes.connections.close(connection);
         connection = null;
         connecting = null;
@@ -188,7 +194,7 @@ final class Pipeline implements Nodes.User {
     }
 
     private boolean mayWrite() {
-        return hasQueued() && (inFlight.isEmpty() || isHurried || nodes.timeouts.isLinkSlow());
+        return hasQueued() && (inFlight.size() < BATCHES_IN_FLIGHT || isHurried || nodes.timeouts.isLinkSlow());
     }
 
     private void flush() {
@@ -256,9 +262,10 @@ final class Pipeline implements Nodes.User {
     /** The end of an idle connection says nothing about the node. */
     private void fail(Throwable error) {
         boolean hadWork = !inFlight.isEmpty() || hasQueued();
+        boolean wasConnected = isConnected();
         leave();
         if (hadWork) {
-            nodes.failed(error);
+            nodes.failed(error, wasConnected);
         }
     }
 

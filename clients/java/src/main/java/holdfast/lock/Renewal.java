@@ -30,14 +30,23 @@ final class Renewal {
         if (!lease.isHeld()) {
             return;
         }
-        if (pending == null && lease.millisUntilRenewal() <= 0) {
-            if (!isRepeating && !isLate()) {
-                lease.threaten(LossReason.NO_SERVER);
-            }
-            pending = session.waits.urgent.sendAtOnce(this::words, this::replied);
-            reportIfAbandoned();
+        if (lease.millisUntilRenewal() <= 0) {
+            renewNow();
         }
         tendAfter(pending == null ? lease.millisUntilRenewal() : Long.MAX_VALUE);
+    }
+
+    /** Begins a renewal, also before it is due, unless one is under way. */
+    void renewNow() {
+        if (pending != null || !lease.isHeld()) {
+            return;
+        }
+
+        if (!isRepeating && !isLate()) {
+            lease.threaten(LossReason.NO_SERVER);
+        }
+        pending = session.nodes.main.sendAtOnce(this::words, this::replied);
+        reportIfAbandoned();
     }
 
     void stop() {

@@ -104,7 +104,9 @@ final class Search {
                     .thenComparing(answer -> answer.node() == current)
                     .thenComparing(answer -> -all.indexOf(answer.node())));
             answers.forEach(nodes.membership::check);
-            nodes.choose(best.node());
+
+            // A full node fails each probe, but serves its open connections. Only a leader is worth giving those up.
+            nodes.choose(nodes.areRenewing() && !best.leads() ? current : best.node());
         } else if (refusal != null) {
             nodes.giveUp(refusal);
         }

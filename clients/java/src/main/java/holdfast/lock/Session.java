@@ -31,7 +31,7 @@ final class Session {
         boolean ownsClient = !uris.isEmpty();
         List<Node> all = ownsClient ? uris.stream().map(Node::new).toList() : List.of(new Node(null));
         this.reports = new Reports(loop.reporter, listeners);
-        this.nodes = new Nodes(loop, reports, new Connections(loop, client, ownsClient), all, timeout);
+        this.nodes = new Nodes(loop, reports, leases, new Connections(loop, client, ownsClient), all, timeout);
         this.waits = new Waits(loop, nodes);
     }
 
@@ -54,7 +54,7 @@ final class Session {
     <T> T ask(List<Object> words, long limitMillis, Function<List<Object>, T> reader) {
         CompletableFuture<List<Object>> call = new CompletableFuture<>();
         Future<?> limit = loop.after(limitMillis, () -> call.completeExceptionally(nodes.unavailable()));
-        loop.execute(() -> query(waits.ordinary, words, 0, call));
+        loop.execute(() -> query(nodes.main, words, 0, call));
         try {
             return Errors.join(call.thenApplyAsync(reader, loop));
         } finally {

@@ -134,7 +134,7 @@ final class Subscriber implements Nodes.User {
             leave();
             isWanted = nodes.mayCure(error);
             if (isWanted) {
-                nodes.failed(error);
+                nodes.failed(error, isConfirmed);
             } else if (error != null) {
                 waits.fallBack();
                 waits.repeatAll();

@@ -45,8 +45,11 @@ final class Waiter {
     private Method method;
     private Pipeline via;
     private Pipeline.Pending pending;
-    /** Where to ask once more, because a hint has overtaken the reply. */
-    private Pipeline again;
+    /** Not null if a message arrived while the request was under way. A refusal may be older, so it asks again. */
+    private Priority again;
+
+    /** An ordinary request passes through the backlog. An urgent one, whose turn has come, is sent at once. */
+    enum Priority { ORDINARY, URGENT }
 
     /** How a request waits. POLL is the shortest BLOCK, which keeps the place. */
     private enum Method { TRY, QUEUE, BLOCK, POLL }
@@ -79,31 +82,31 @@ final class Waiter {
         }
         // On a spare connection, an asynchronous call could be overtaken by the next one of its thread.
         if (request.style() == Request.Style.ASYNC || !waits.isContended(claim.target()) || !tryBlock()) {
-            ask(waits.ordinary);
+            ask(Priority.ORDINARY);
         }
     }
 
     /** Has the request sent: now, from the backlog, or after the reply that is under way. */
-    void ask(Pipeline preferred) {
+    void ask(Priority priority) {
         if (pending != null) {
-            again = again == waits.urgent ? again : preferred;
-        } else if (preferred == waits.urgent) {
-            send(preferred);
+            again = again == Priority.URGENT ? again : priority;
+        } else if (priority == Priority.URGENT) {
+            send();
         } else {
             waits.enterBacklog(this);
         }
     }
 
-    void send(Pipeline preferred) {
+    void send() {
         if (!request.mayWait()) {
-            send(Method.TRY, preferred, 0);
+            send(Method.TRY, session.nodes.main, 0);
         } else if (!waits.isFallingBack()) {
-            send(Method.QUEUE, preferred, 0);
+            send(Method.QUEUE, session.nodes.main, 0);
         } else if (!waits.isFirst(this)) {
             unschedule();
             repeatAfter(REPEAT_MILLIS);
         } else if (waits.spare() == null) {
-            send(Method.POLL, waits.ordinary, 1);
+            send(Method.POLL, waits.polls, 1);
         } else {
             send(Method.BLOCK, waits.spare(), Waits.BLOCK_MILLIS);
         }
@@ -134,10 +137,10 @@ final class Waiter {
         if (wasSent || pending != null && pending.wasSent()) {
             if (pending != null && method == Method.BLOCK) {
                 // Ends the blocked request.
-                waits.cleanUp(claim, waits.urgent);
+                waits.cleanUp(claim, session.nodes.main);
             }
             // In the same pipeline, it cannot overtake the last LOCK.
-            waits.cleanUp(claim, pending == null ? waits.urgent : via);
+            waits.cleanUp(claim, pending == null ? session.nodes.main : via);
         }
         refuse(error);
     }
@@ -191,10 +194,10 @@ final class Waiter {
         wasRefused = reply.error() == null && reply.values().isEmpty();
         if (method == Method.QUEUE && Errors.refusesQueue(reply.error())) {
             waits.fallBack();
-            ask(waits.ordinary);
+            ask(Priority.ORDINARY);
         } else if (refusesDeadlock && Errors.refusesNoDeadlock(reply.error())) {
             refusesDeadlock = false;
-            ask(waits.ordinary);
+            ask(Priority.ORDINARY);
         } else if (Errors.isDeadlock(reply.error()) && request.owner().settle(claim.keys())) {
             refuse(Errors.classify(reply.error()));
         } else if (reply.error() != null) {
@@ -205,7 +208,7 @@ final class Waiter {
             fail(new LockException("the reply of the server has no fencing token: " + reply.values(), null));
         } else if (claim.millisUntilRenewal(reply.sent()) <= 0) {
             // Little of the lease may be left. The next request renews it.
-            ask(waits.urgent);
+            ask(Priority.URGENT);
         } else {
             outcome.complete(session.leases.add(request, reply));
             end();
@@ -222,7 +225,7 @@ final class Waiter {
                     repeatAfter(waits.subscriber.isSubscribed() ? REPEAT_MILLIS : UNSUBSCRIBED_REPEAT_MILLIS);
                 }
             }
-            case BLOCK -> ask(waits.urgent);
+            case BLOCK -> ask(Priority.URGENT);
             case POLL -> repeatAfter(POLL_PAUSE_MILLIS);
         }
     }
@@ -231,7 +234,7 @@ final class Waiter {
         if (again != null) {
             ask(again);
         } else {
-            repetition = loop.after(millis, () -> ask(waits.ordinary));
+            repetition = loop.after(millis, () -> ask(Priority.ORDINARY));
         }
     }
 

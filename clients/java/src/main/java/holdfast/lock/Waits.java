@@ -30,9 +30,8 @@ final class Waits {
     private static final long SWEEP_MILLIS = 1000;
     private static final int MAX_BLOCKED = 4;
 
-    /** It carries renewals, releases, and the requests whose turn has come. Other waits cannot delay it. */
-    final Pipeline urgent;
-    final Pipeline ordinary;
+    /** A connection of their own, because even the shortest BLOCK would delay renewals. */
+    final Pipeline polls;
     final Subscriber subscriber;
     final Sightings sightings;
 
@@ -41,7 +40,7 @@ final class Waits {
     /** Oldest first, as in each line. */
     private final Map<String, Waiter> byOwner = new LinkedHashMap<>();
     private final Map<Claim.Target, Set<Waiter>> lines = new HashMap<>();
-    /** Ordinary requests wait here and not in their pipeline, so that one whose turn comes can still go first. */
+    /** Ordinary requests wait here and not in the pipeline, so that renewals and urgent requests can go first. */
     private final Set<Waiter> backlog = new LinkedHashSet<>();
     /** What other clients have held since the last sweep. */
     private final Set<Claim.Target> contended = new HashSet<>();
@@ -54,10 +53,9 @@ final class Waits {
 
     Waits(Loop loop, Nodes nodes) {
         this.loop = loop;
-        this.urgent = new Pipeline(loop, nodes);
-        this.ordinary = new Pipeline(loop, nodes);
+        this.polls = new Pipeline(loop, nodes);
         this.subscriber = new Subscriber(loop, nodes, this);
-        this.sightings = new Sightings(loop, ordinary);
+        this.sightings = new Sightings(loop, nodes.main);
         this.spares = Stream.generate(() -> new Pipeline(loop, nodes)).limit(MAX_BLOCKED).toList();
     }
 
@@ -95,7 +93,7 @@ final class Waits {
     }
 
     void takeTurn(String owner) {
-        Optional.ofNullable(byOwner.get(owner)).ifPresent(waiter -> waiter.ask(urgent));
+        Optional.ofNullable(byOwner.get(owner)).ifPresent(waiter -> waiter.ask(Waiter.Priority.URGENT));
     }
 
     /**
@@ -104,13 +102,13 @@ final class Waits {
      */
     void anticipateTurn(Claim.Target target) {
         if (subscriber.isSubscribed() || isFallingBack()) {
-            firstFor(target).ifPresent(waiter -> waiter.ask(urgent));
+            firstFor(target).ifPresent(waiter -> waiter.ask(Waiter.Priority.URGENT));
         }
     }
 
     /** Keeps the order of arrival, in case the server has forgotten it. */
     void repeatAll() {
-        byOwner.values().forEach(waiter -> waiter.ask(ordinary));
+        byOwner.values().forEach(waiter -> waiter.ask(Waiter.Priority.ORDINARY));
     }
 
     void fallBack() {
@@ -162,7 +160,7 @@ final class Waits {
 
     void sendBacklog() {
         while (asking < Pipeline.MAX_BATCH && !backlog.isEmpty() && !isClosed) {
-            backlog.iterator().next().send(ordinary);
+            backlog.iterator().next().send();
         }
     }
 

@@ -11,6 +11,9 @@ import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
+import io.lettuce.core.resource.ClientResources;
+import io.lettuce.core.resource.NettyCustomizer;
+import io.netty.channel.Channel;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -20,6 +23,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
@@ -172,6 +176,33 @@ class LockClientTest extends WithServer {
         assertEquals("pay", events.take().name());
         assertEquals(LockEvent.Kind.RELEASED, events.take().kind());
         assertTrue(hasLogged("listener"));
+    }
+
+    @Test
+    void requestWithoutTimeoutOutlastsASlowStart() throws Exception {
+        AtomicInteger attempts = new AtomicInteger();
+        // The thread of Netty stalls in the first handshakes, as it does while a busy JVM loads classes.
+        NettyCustomizer stalls = new NettyCustomizer() {
+            @Override
+            public void afterChannelInitialized(Channel channel) {
+                if (attempts.incrementAndGet() <= 2) {
+                    Executor later = CompletableFuture.delayedExecutor(1500, TimeUnit.MILLISECONDS);
+                    channel.eventLoop().execute(() -> CompletableFuture.runAsync(() -> {}, later).join());
+                }
+            }
+        };
+        ClientResources resources = ClientResources.builder().nettyCustomizer(stalls).build();
+        RedisURI uri = RedisURI.create(server.url());
+        uri.setTimeout(Duration.ofMillis(500));
+        RedisClient redis = RedisClient.create(resources, uri);
+
+        try (LockClient slow = LockClient.using(redis)) {
+            slow.acquire(key).close();
+            assertTrue(attempts.get() > 2);
+        } finally {
+            redis.shutdown();
+            resources.shutdown();
+        }
     }
 
     @Test
