@@ -59,7 +59,7 @@ class Waits:
             self._set_limit(waiter, waiter.since + ATTEMPT_S)
         elif waiter.wait < math.inf:
             early = waiter.since + waiter.wait - min(SIGHTING_S, waiter.wait / 2)
-            waiter.limit.set(early, partial(self._approach_limit, waiter))
+            waiter.timeout_timer.set(early, partial(self._approach_limit, waiter))
         self._ask(waiter, self._ordinary)
 
     def cancel(self, waiter: Waiter) -> None:
@@ -84,9 +84,9 @@ class Waits:
     def _ask(self, waiter: Waiter, via: Route) -> None:
         """Sends the request of the waiter, now or after the reply that is under way."""
         if waiter.pending and waiter.pending.is_in_flight:
-            waiter.again = self._urgent if waiter.again is self._urgent else via
+            waiter.retry_route = self._urgent if waiter.retry_route is self._urgent else via
             return
-        if waiter.pending and not (via is self._urgent and waiter.via is self._ordinary):
+        if waiter.pending and not (via is self._urgent and waiter.route is self._ordinary):
             return
         self._settle(waiter)
         if waiter.wait == 0:
@@ -105,7 +105,8 @@ class Waits:
         self._send(waiter, self._spare.pop(), Method.BLOCK, "BLOCK", block_ms, blocks=block_ms / 1000)
 
     def _send(self, waiter: Waiter, via: Route, method: Method, *how: str | int, blocks: float = 0) -> None:
-        waiter.via, waiter.method = via, method
+        waiter.route = via
+        waiter.method = method
         waiter.pending = Request(waiter.claim.lock(*how), partial(self._on_reply, waiter), blocks)
         # If a full server refuses the spare connection, the waiter continues with QUEUE.
         waiter.pending.is_optional = method is Method.BLOCK and not self._is_falling_back()
@@ -120,7 +121,8 @@ class Waits:
         return block_ms if self._spare and block_ms >= _MIN_BLOCK_MS else 0
 
     def _on_reply(self, waiter: Waiter, reply: Reply) -> None:
-        claim, again = waiter.claim, waiter.again
+        claim = waiter.claim
+        retry_route = waiter.retry_route
         self._settle(waiter)
         if waiter.method is Method.QUEUE and refuses_queue(reply.error):
             self._fallback_until = now() + _FALLBACK_S
@@ -128,7 +130,7 @@ class Waits:
         elif reply.error:
             self._fail(waiter, translate(reply.error, str(claim)))
         elif reply.value is None:
-            self._on_refusal(waiter, again)
+            self._on_refusal(waiter, retry_route)
         elif len(reply.tokens) != len(claim.keys):
             self._fail(waiter, LockError(f"{claim}: unexpected reply {reply.value!r}"))
         elif now() - reply.sent < claim.ttl / 3:
@@ -137,7 +139,7 @@ class Waits:
         else:
             self._ask(waiter, self._urgent)  # little of the lease may be left, and this renews it
 
-    def _on_refusal(self, waiter: Waiter, again: Route | None) -> None:
+    def _on_refusal(self, waiter: Waiter, retry_route: Route | None) -> None:
         waiter.was_refused = True
         if waiter.method is Method.TRY:
             self._remove(waiter)
@@ -146,8 +148,8 @@ class Waits:
             self._fail(waiter, waiter.busy())
         elif block_ms := self._short_block_ms(waiter):
             self._block(waiter, block_ms)
-        elif again or waiter.method is Method.BLOCK:
-            self._ask(waiter, again or self._ordinary)
+        elif retry_route or waiter.method is Method.BLOCK:
+            self._ask(waiter, retry_route or self._ordinary)
         else:
             self._repeat_after(waiter, _POLL_S if waiter.method is Method.POLL else self._repeat_pause())
         self._subscriber.start()
@@ -158,7 +160,7 @@ class Waits:
         self._set_limit(waiter, waiter.since + waiter.wait)
 
     def _set_limit(self, waiter: Waiter, deadline: float) -> None:
-        waiter.limit.set(deadline, partial(self._on_limit, waiter, deadline))
+        waiter.timeout_timer.set(deadline, partial(self._on_limit, waiter, deadline))
 
     def _on_limit(self, waiter: Waiter, deadline: float) -> None:
         if self._nodes.failure is None and (waiter.was_refused or (waiter.wait and self._is_falling_back())):
@@ -180,19 +182,19 @@ class Waits:
 
     def _fail(self, waiter: Waiter, error: LockError) -> None:
         """Gives up the place, or the lock that was granted meanwhile. The caller does not wait for the reply."""
-        if waiter.via:
+        if waiter.route:
             words, expires = waiter.claim.unlock(), now() + max(_PLACE_TTL_S, waiter.claim.ttl)
             if waiter.method is Method.BLOCK:
                 self._urgent.send(Request(words, lambda _: None, expires=expires))  # ends the blocked request
             # In the same pipeline, UNLOCK cannot overtake the last LOCK.
-            waiter.via.send(Request(words, lambda _: None, expires=expires))
+            waiter.route.send(Request(words, lambda _: None, expires=expires))
         self._remove(waiter)
         self._nodes.dispatcher.post(self._session.refuse, waiter, error)  # after the pipeline has written UNLOCK
 
     def _remove(self, waiter: Waiter) -> None:
         claim, was_first = waiter.claim, waiter is self._first(waiter.claim)
         self._settle(waiter)
-        waiter.limit.cancel()
+        waiter.timeout_timer.cancel()
         del self.by_owner[claim.owner], self._lines[claim.line][waiter]
         if not (successor := self._first(claim)):
             del self._lines[claim.line]
@@ -201,16 +203,16 @@ class Waits:
 
     def _settle(self, waiter: Waiter) -> None:
         """Ends the pending request, and what was planned after it."""
-        if waiter.pending and waiter.via:
+        if waiter.pending and waiter.route:
             waiter.pending.is_withdrawn = True
             if waiter.method is Method.BLOCK:
                 # An open and free connection is used again first, and one that still blocks last.
-                self._spare.insert(0 if waiter.pending.is_in_flight else len(self._spare), waiter.via)
-        waiter.pending = waiter.again = None
-        waiter.repetition.cancel()
+                self._spare.insert(0 if waiter.pending.is_in_flight else len(self._spare), waiter.route)
+        waiter.pending = waiter.retry_route = None
+        waiter.repeat_timer.cancel()
 
     def _repeat_after(self, waiter: Waiter, pause: float) -> None:
-        waiter.repetition.set(now() + pause, partial(self._ask, waiter, self._ordinary))
+        waiter.repeat_timer.set(now() + pause, partial(self._ask, waiter, self._ordinary))
 
     def _repeat_pause(self) -> float:
         """Above 1,000 waits the repetitions slow down, so that new requests do not wait for them."""
