@@ -103,11 +103,6 @@ def run_cycles(connection: socket.socket, cycle: Cycle, cycles: int) -> None:
             sys.exit("a cycle has not released its lock")
 
 
-def total_of(profile: Path) -> int:
-    total = re.search(r"^(?:summary|totals): (\d+)", profile.read_text(), re.MULTILINE)
-    return int(total[1]) if total else sys.exit("callgrind has written no total")
-
-
 def count(
     binary: str,
     has_agent: bool,
@@ -130,7 +125,8 @@ def count(
                     run_cycles(connection, cycle, cycles)
             finally:
                 server.terminate()
-        return total_of(profile)
+        total = re.search(r"^(?:summary|totals): (\d+)", profile.read_text(), re.MULTILINE)
+        return int(total[1]) if total else sys.exit("callgrind has written no total")
 
 
 def follower_count(binary: str, cycle: Cycle) -> float:
@@ -141,7 +137,8 @@ def follower_count(binary: str, cycle: Cycle) -> float:
         valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", "--compress-strings=no"]
         cluster = Cluster([binary] * 3)
         follower = cluster.nodes[-1]
-        follower.wrapper = [*valgrind, f"--toggle-collect={APPLY}"]
+        # The server is started through a command that ties it to this process.
+        follower.wrapper = [*valgrind, "--trace-children=yes"]
         follower.options += ["--replica-priority", "0"]
         with cluster:
             cluster.wait_for_followers(120)
@@ -152,8 +149,12 @@ def follower_count(binary: str, cycle: Cycle) -> float:
             cluster.wait_for_followers(120)
             follower.terminate(120)
 
-        entries = sum(map(int, re.findall(rf"^cfn={APPLY}\ncalls=(\d+)", profile.read_text(), re.MULTILINE)))
-        return total_of(profile) / entries if entries >= CYCLES else sys.exit(f"only {entries} calls of {APPLY}")
+        # For each caller, the profile has the number of calls, and then their instructions with all that they call.
+        callers = re.findall(rf"^cfn={APPLY}\ncalls=(\d+) .*\n\S+ (\d+)", profile.read_text(), re.MULTILINE)
+        entries = sum(int(calls) for calls, _ in callers)
+        if entries < CYCLES:
+            sys.exit(f"the profile has only {entries} calls of {APPLY}")
+        return sum(int(instructions) for _, instructions in callers) / entries
 
 
 def compare_followers(binaries: list[str]) -> None:
