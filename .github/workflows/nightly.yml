@@ -9,6 +9,13 @@ on:
 permissions:
   contents: read
 jobs:
+  # Advisories, licenses and sources of the server's crates: see .cargo/deny.toml.
+  dependencies:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v6
+      - run: cargo install --locked cargo-deny@0.19.0
+      - run: cargo deny --locked check
   list:
     runs-on: ubuntu-latest
     outputs:
