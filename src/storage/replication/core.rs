@@ -331,9 +331,9 @@ impl Core {
         self.node.raft.raft_log.persisted
     }
 
-    /// Forgets the entries that a snapshot replaces. Its last entry has this `number`.
-    pub(super) fn compact(&mut self, number: u64) {
-        self.node.mut_store().compact(number);
+    /// Forgets the entries up to `number`, which a snapshot replaces, except for the last `kept_bytes` of them.
+    pub(super) fn compact(&mut self, number: u64, kept_bytes: u64) {
+        self.node.mut_store().compact(number, kept_bytes);
         self.unload_entries();
         let outdated = self.members.partition_point(|(since, _)| *since <= number).saturating_sub(1);
         self.members.drain(..outdated);

@@ -250,10 +250,7 @@ impl Driver {
                 self.keep_promise(promise);
             }
             Outcome::HardStateSaved(hard_state) => self.saved_hard_state = hard_state,
-            Outcome::Published(snapshot) => {
-                self.core.compact(snapshot.last.number);
-                self.keep_snapshot(snapshot);
-            }
+            Outcome::Published(snapshot) => self.keep_snapshot(snapshot),
             Outcome::EntriesRead(request, entries) => self.send_stored_entries(&request, entries, now_us),
             Outcome::PartRead { to, part, bytes } => self.send_part(to, part, bytes),
             Outcome::Download(outcome) => self.continue_download(outcome, now_us),

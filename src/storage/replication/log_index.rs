@@ -47,6 +47,17 @@ impl LogIndex {
         run.numbers.contains(&number).then_some(run)
     }
 
+    /// Goes back from the entry `number` by whole runs of at most `bytes` in all. Returns the entry before them.
+    pub(super) fn go_back(&self, mut number: u64, mut bytes: u64) -> u64 {
+        while let Some(run) = self.find(number)
+            && let Some(left_bytes) = bytes.checked_sub(run.span.end - run.span.start)
+        {
+            bytes = left_bytes;
+            number = run.numbers.start - 1;
+        }
+        number
+    }
+
     /// Removes the runs that have no entry after `number`.
     pub(super) fn remove_until(&mut self, number: u64) {
         self.runs.drain(..self.runs.partition_point(|run| run.numbers.end <= number + 1));

@@ -38,8 +38,8 @@
 //!   `log_index.rs` the places of the others on the disk. `message.rs` and `snapshot_message.rs` encode messages; the
 //!   parser of protobuf never sees them.
 //!   `core/election.rs` decides when the node stands for election, and `options.rs` has the times.
-//! - `Driver` (`driver.rs`) does that work, and compacts the log. For a follower that lags, it sends the entries since
-//!   the newest snapshot (`driver/catch_up.rs`). A follower that lags more gets the snapshot
+//! - `Driver` (`driver.rs`) does that work, and compacts the log. For a follower that lags, it reads entries from
+//!   the segments (`driver/catch_up.rs`). A follower that lags more gets the snapshot
 //!   (`driver/snapshot_transfer.rs`). The driver runs on the thread that has input for it: that of a connection, that
 //!   of the log, or the node's own one, which brings ticks and the engine's records (`proposer.rs`).
 //! - `DiskWorker` (`disk_worker.rs`) does all that needs the disk (`jobs.rs`). So heartbeats, reads and the commit by

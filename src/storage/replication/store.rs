@@ -17,10 +17,10 @@ const ENTRY_BYTES: usize = 128;
 /// ```
 #[derive(Default)]
 pub(super) struct Store {
-    /// The last entry that only a snapshot can give to a follower: the lower one of `snapshot` and `unloaded`.
+    /// The last entry that only a snapshot can give to a follower: the lower one of `compacted` and `unloaded`.
     base: EntryId,
-    /// Number of the last entry in the newest snapshot.
-    snapshot: u64,
+    /// Number of the last entry that is no longer read from the disk. The newest snapshot contains it.
+    compacted: u64,
     /// Number of the last entry that is not in memory.
     unloaded: u64,
     index: LogIndex,
@@ -39,7 +39,7 @@ pub(super) struct Store {
 impl Store {
     /// A log whose entries after `snapshot` are in `index`. Those after `unloaded` must follow with [`Store::append`].
     pub(super) fn new(snapshot: EntryId, unloaded: u64, index: LogIndex, members: ConfState) -> Self {
-        Self { base: snapshot, snapshot: snapshot.number, unloaded, index, members, ..Self::default() }
+        Self { base: snapshot, compacted: snapshot.number, unloaded, index, members, ..Self::default() }
     }
 
     pub(super) fn last(&self) -> u64 {
@@ -84,14 +84,14 @@ impl Store {
         self.advance_base();
     }
 
-    /// A snapshot has replaced the entries up to `number`, so the log may remove their files.
-    pub(super) fn compact(&mut self, number: u64) {
-        self.snapshot = self.snapshot.max(number);
+    /// A snapshot has replaced the entries up to `number`. Followers can still get the last `kept_bytes` of them.
+    pub(super) fn compact(&mut self, number: u64, kept_bytes: u64) {
+        self.compacted = self.compacted.max(self.index.go_back(number, kept_bytes));
         self.advance_base();
     }
 
     fn advance_base(&mut self) {
-        let number = self.snapshot.min(self.unloaded);
+        let number = self.compacted.min(self.unloaded);
         if number > self.base.number {
             self.base = EntryId { term: self.term(number).expect("it is after the base"), number };
             self.index.remove_until(number);
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn entries_before_a_snapshot_stay_while_they_are_in_memory() {
         let mut store = ten_entries();
-        store.compact(8);
+        store.compact(8, 0);
         store.unload(8, 4 * KEPT_ENTRY_BYTES);
         assert_eq!((store.first_index(), store.last()), (Ok(7), 10));
         assert_eq!((store.term(6), store.term(5)), (Ok(2), Err(Error::Store(StorageError::Compacted))));
@@ -216,6 +216,17 @@ mod tests {
         assert_eq!(store.data_bytes, 4000);
         store.unload(10, 0);
         assert_eq!((store.first_index(), store.last(), store.unloaded_run(8)), (Ok(9), 10, None));
+    }
+
+    #[test]
+    fn only_the_kept_bytes_before_a_snapshot_come_from_the_disk() {
+        for (kept_bytes, first) in [(399, 9), (400, 5), (799, 5), (u64::MAX, 1)] {
+            let mut store = ten_entries();
+            store.unload(10, 0);
+            store.compact(8, kept_bytes);
+            assert_eq!(store.first_index(), Ok(first));
+            assert!(store.unloaded_run(first).is_some() && store.unloaded_run(first - 1).is_none());
+        }
     }
 
     #[test]

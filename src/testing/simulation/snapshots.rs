@@ -67,6 +67,41 @@ fn a_follower_removes_its_old_files_to_store_the_snapshot() {
     world.assert_converged();
 }
 
+/// Returns a cluster with 100 KB of data, and its leader. A follower is cut off, and has missed 40 KB before each of
+/// the leader's `compactions`.
+fn miss_compactions(compactions: usize) -> (World, NodeId) {
+    let mut world = World::new(0);
+    let leader = world.wait_for_leader(None);
+    let write = |world: &mut World, keys| {
+        for n in 0..keys {
+            let request = format!("SET key{n} {:01000}", world.now_us);
+            assert_eq!(world.ask(leader, "a", &request).as_deref(), Some("+OK"));
+        }
+        world.compact(leader);
+        world.pass(500);
+    };
+
+    write(&mut world, 100);
+    world.isolate(leader % 3 + 1);
+    (0..compactions).for_each(|_| write(&mut world, 40));
+    (world, leader)
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_only_if_the_journal_lacks_the_missed_entries() {
+    for (compactions, loses_older_files, needs_snapshot) in [(1, false, false), (2, false, true), (1, true, true)] {
+        let (mut world, leader) = miss_compactions(compactions);
+        if loses_older_files {
+            world.remove_spare_files(leader);
+        }
+
+        world.heal();
+        world.pass(15_000);
+        world.assert_converged();
+        assert_eq!(world.snapshot_parts > 0, needs_snapshot, "{compactions}, {loses_older_files}");
+    }
+}
+
 /// Returns a cluster in which a follower has begun to download a snapshot, the leader, and the third node.
 fn begin_download(seed: u64) -> (World, NodeId, NodeId) {
     let mut world = World::new(seed);

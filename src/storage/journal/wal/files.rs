@@ -1,7 +1,7 @@
 //! The files of a log: segments, named by the index of their first record, and snapshots, named by the index of the
 //! last record that they cover.
 
-use super::disk::Disk;
+use super::disk::{Disk, is_gone};
 use super::frame::{Batch, Batches, Format, is_of_later_version, was_durable};
 use super::manifest::Parts;
 use super::{WalError, log_warning};
@@ -110,7 +110,12 @@ pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize, discard: Discard<'_>
 /// before `next` may lack this entry.
 fn ends_without_records(disk: &dyn Disk, first: u64, next: u64) -> io::Result<bool> {
     let mut bytes = Vec::new();
-    read_segment(disk, first, &mut bytes)?;
+    match read_segment(disk, first, &mut bytes) {
+        // `keep_snapshots` has removed it since the files were listed, so no recovery needs it.
+        Err(error) if is_gone(&error) => return Ok(false),
+        read => read?,
+    }
+
     let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.meta.number > 0;
     Ok(Batches::new(&bytes, first).is_some_and(|mut batches| batches.any(is_entry)))
 }

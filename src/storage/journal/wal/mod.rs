@@ -210,6 +210,14 @@ impl Journal for Wal {
             self.shared.wait_until_durable(self.last()).map_err(|error| error.to_string())?;
             None
         };
+
+        // A follower that installs a snapshot of the leader meanwhile would discard all that it has loaded.
+        let follower = self.consensus.as_ref().filter(|consensus| consensus.leads_in().is_none());
+        let take = &mut |entry| match follower {
+            Some(follower) if follower.is_lost() => Err("a snapshot of the leader has replaced it".to_owned()),
+            _ => take(entry),
+        };
+
         self.consensus.as_ref().inspect(|consensus| consensus.set_reading(true));
         let contents = Contents::find(&*self.disk, self.checked.take());
         let last = contents.and_then(|contents| contents.read(&*self.disk, committed, take));

@@ -151,6 +151,11 @@ impl Simulated {
         ClosedLog::on_disk(Arc::new(self.clone()), options, true)
     }
 
+    /// Removes all files before the newest snapshot, as the log does on a full disk.
+    pub(crate) fn remove_spare_files(&self) {
+        super::files::keep_snapshots(self, 1, &|name| self.remove(name)).expect("a sound disk");
+    }
+
     /// The last records of the snapshots, newest first.
     pub(crate) fn snapshots(&self) -> Vec<u64> {
         Files::list(self).expect("a directory").snapshots

@@ -36,14 +36,19 @@ impl Driver {
         now_us: i64,
     ) {
         self.catch_up.reading.remove(&request.to);
-        let is_compacted = self.snapshots.first().is_some_and(|it| request.run.numbers.end <= it.last.number + 1);
-        match entries {
-            Ok(entries) => self.core.send_stored(request.to, request.term, entries),
-            Err(_) if is_compacted => {}
-            Err(error) => {
-                tracing::warn!(limited = true, "{error}. After BGREWRITEAOF, that node gets a snapshot instead");
-                self.catch_up.failed_us = Some(now_us);
-            }
+        let error = match entries {
+            Ok(entries) => return self.core.send_stored(request.to, request.term, entries),
+            Err(error) => error,
+        };
+
+        // A full disk makes the journal remove the segments before its newest snapshot early. Once the core has
+        // forgotten their entries, the follower gets that snapshot.
+        let replaced = self.snapshots.first().map_or(0, |newest| newest.last.number);
+        self.core.compact(replaced, 0);
+
+        if request.run.numbers.end > replaced + 1 {
+            tracing::warn!(limited = true, "{error}. After BGREWRITEAOF, that node gets a snapshot instead");
+            self.catch_up.failed_us = Some(now_us);
         }
     }
 }

@@ -26,6 +26,9 @@ const UNSYNCED_PARTS: u64 = 8;
 const REPEAT_US: i64 = 500_000;
 /// Time after a failed download until the next one begins.
 const RETRY_US: i64 = 2_000_000;
+/// A follower gets the entries that a snapshot has replaced, unless they are this many times as large as the snapshot.
+/// A snapshot costs more than its size, because the follower must also check it and rebuild all of its data.
+const SNAPSHOT_COST_FACTOR: u64 = 2;
 
 /// A snapshot that this node receives.
 pub(super) struct Download {
@@ -46,11 +49,17 @@ enum Stage {
 }
 
 impl Driver {
-    /// Notes a snapshot that this node can send. The log keeps two.
+    /// Notes a new snapshot that this node can send, and forgets the entries that no follower will get any more.
     pub(super) fn keep_snapshot(&mut self, snapshot: SoundSnapshot) {
+        self.core.compact(snapshot.last.number, SNAPSHOT_COST_FACTOR * snapshot.bytes);
+
+        // The journal keeps two snapshots, and the segments after the older one.
         self.snapshots.retain(|older| older.index != snapshot.index);
         self.snapshots.insert(0, snapshot);
         self.snapshots.truncate(2);
+        if let Some(older) = self.snapshots.get(1) {
+            self.core.compact(older.last.number, 0);
+        }
     }
 
     /// Offers the newest snapshot to the followers that need one.
@@ -155,7 +164,7 @@ impl Driver {
         self.node.state.install_snapshot(Committed::new(last, index));
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
         self.send_in_saved_term(vec![self.core.confirm_entries(from, last.number)]);
-        // If the engine still reads older files, it gets an error and begins again.
+        // Only now, so that an engine which still loads the older files knows why they are gone.
         self.jobs.push(Job::RemoveReplacedFiles);
     }
 }

@@ -203,6 +203,11 @@ impl World {
         disk.set_capacity(bytes.map(|bytes| disk.used() + bytes));
     }
 
+    /// See [`Simulated::remove_spare_files`].
+    pub(in crate::testing::simulation) fn remove_spare_files(&mut self, id: NodeId) {
+        self.node(id).disk.remove_spare_files();
+    }
+
     /// Whether the disk of a node has no space even for writes to reserved files, like one that copies on write.
     pub(in crate::testing::simulation) fn set_disk_full(&mut self, id: NodeId, is_full: bool) {
         self.node(id).disk.full_after(is_full.then_some(0));

@@ -431,6 +431,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
         let last = first - 1;
         disk.create(&snapshot_name(last), 0).expect("there is room");
         keep_snapshots(&disk, 1, &|name| disk.remove(name)).expect("a sound disk");
+        read_log(&disk, &segments, None, last, &mut |_, _| Ok(())).expect("a reader needs no removed file of its list");
         let mut numbers = Vec::new();
         let mut take = |batch: &Batch<'_>, _| {
             numbers.push(batch.head.meta.number);
