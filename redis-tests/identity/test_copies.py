@@ -3,10 +3,12 @@
 import contextlib
 import shutil
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 from lib import BINARY, releases
 from lib.nodes import Cluster
+from lib.processes import free_port
 from lib.waiting import wait_until
 
 REFUSAL = "uses a copy of the files of node"
@@ -130,6 +132,38 @@ def test_node_at_its_stored_address_finds_its_members_with_any_list(cluster, cop
     cluster.nodes[0].start(copies.nodes)
     cluster.wait_for_followers()
     assert "runs separately" not in cluster.nodes[0].log_file.read_text()
+
+
+@pytest.mark.gate
+def test_nodes_change_their_ports_one_at_a_time(cluster):
+    """Each node gets the final list, as when `port` changes and the list has only hosts."""
+    assert cluster.leader().ask("LOCK", "job", "a", "PX", 600_000)
+    cluster.wait_for_followers()
+    ports = [free_port() for _ in cluster.nodes]
+    final = [SimpleNamespace(address=f"127.0.0.1:{port}") for port in ports]
+
+    for node, port in zip(cluster.nodes, ports, strict=True):
+        node.terminate()
+        node.port = port
+        node.start(final)
+        cluster.wait_for_followers()
+        wait_until("all nodes know the new port", lambda: has_own_members(cluster))
+        assert "runs separately" not in node.log_file.read_text()
+    assert cluster.leader().ask("LOCK", "job", "b", "PX", 1000) is None
+
+
+def test_node_that_moves_with_the_final_list_names_the_remedy(cluster, copies):
+    moved = copies.nodes[0]
+    cluster.nodes[0].terminate()
+    shutil.rmtree(moved.directory)
+    shutil.copytree(cluster.nodes[0].directory, moved.directory)
+    cluster.nodes[0] = moved
+    moved.start(copies.nodes)
+    wait_for_log(moved, "add the current address of another member to its `cluster-nodes`")
+
+    moved.terminate()
+    moved.start([*copies.nodes, cluster.nodes[1]])
+    cluster.wait_for_followers()
 
 
 @pytest.mark.gate

@@ -191,6 +191,7 @@ impl Cluster {
                 file.membership = membership;
                 file.member_at = cluster.member_at.get().copied();
                 file.lagging_names = cluster.lagging_names.lock().clone();
+                file.directory = file.current_directory();
                 if let Err(error) = file.save() {
                     tracing::warn!("{error}");
                 }

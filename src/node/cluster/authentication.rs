@@ -42,7 +42,7 @@ pub(super) type ProcessId = u32;
 /// Why a handshake failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("it is no node of holdfast")]
+    #[error("it is no node of holdfast. Check the cluster ports in `cluster-nodes`, and `tls-cluster`")]
     Stranger,
     #[error("it uses version {0} of the cluster protocol, and this node uses version {VERSION}. Upgrade this node")]
     Version(u16),
@@ -51,13 +51,13 @@ pub(super) enum Refusal {
     /// The address leads to this node itself.
     #[error("it is this node")]
     Own,
-    #[error("it has the id of this node, so one of the two uses a copy of the other's files")]
+    #[error("it has the id of this node, so one of the two uses a copy of the other's files. Stop the copy")]
     SameId,
-    #[error("another node has its address")]
+    #[error("another node has its address. Check DNS. If that node replaces it, run `holdfast members add`")]
     OtherNode,
-    #[error("it belongs to another cluster")]
+    #[error("it belongs to another cluster. Check DNS, and `cluster-nodes` on both nodes")]
     OtherCluster,
-    #[error("it has another `masterauth`")]
+    #[error("it has another `masterauth`. Give all nodes the same one")]
     Secret,
 }
 

@@ -45,7 +45,10 @@ impl Cluster {
         purpose: &Purpose,
     ) -> io::Result<(PeerStream, Process)> {
         if self.avoided.contains(address) {
-            return Err(io::Error::other("this node has moved, and its `cluster-nodes` lacks that address"));
+            return Err(io::Error::other(
+                "this node has moved, and its `cluster-nodes` lacks that address. Unless this node is a copy, add the \
+                 current address of that member, and restart this node",
+            ));
         }
         PeerStream::connect(self.identity(), address, expected, purpose).await
     }

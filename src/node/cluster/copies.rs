@@ -77,6 +77,12 @@ impl Cluster {
                 return Ok(());
             }
             (Verdict::Copy, Purpose::Messages) => report_copy(stream).await?,
+            (Verdict::Undecided, Purpose::Messages) => tracing::warn!(
+                limited = true,
+                "A process on {host} must wait, because node {} has its id and is still connected. If that node has \
+                 moved, stop its old process",
+                self.name(process.node)
+            ),
             _ => {}
         }
         Err(io::Error::other("another process has its id"))
@@ -118,7 +124,10 @@ impl Cluster {
 
     fn note_copy(&self, process: Process, host: &str) {
         let name = self.name(process.node);
-        let text = format!("A process on {host} was refused, because it uses a copy of the files of node {name}");
+        let text = format!(
+            "A process on {host} was refused, because it uses a copy of the files of node {name}. Stop it, and \
+             empty its `dir` before you add it as a new node"
+        );
         let until = Millis(self.clock.now().0 + COPY_WARNING_TIME.as_millis() as i64);
         let mut refused = self.copies.refused.lock();
         if refused.insert(process, Warning { text: text.clone(), until }).is_none() {

@@ -177,6 +177,7 @@ impl Cluster {
             file.membership = Some(membership.clone());
             file.listed = list(&self.listed);
             file.member_at = self.member_at.get().copied();
+            file.directory = file.current_directory();
             file.save()?;
         }
         self.statement.lock().membership = Some(membership);

@@ -171,16 +171,19 @@ impl Cluster {
             }
             Some(_) if !own.nodes.contains_key(&node) => refuse("was removed. Empty its `dir` and start it again"),
             None if data != EarlierData::Absent => refuse("has data. Empty its `dir` and start it again"),
-            _ if databases != own.databases => {
-                refuse(&format!("has {databases} databases, and the cluster has {}", own.databases))
-            }
+            _ if databases != own.databases => refuse(&format!(
+                "has {databases} databases, and the cluster has {}. Change its `databases`",
+                own.databases
+            )),
             _ => {
                 match self.identify_at(address).await {
                     Verdict::Member => {}
                     Verdict::Copy => {
                         return refuse("is a copy of a running member. Empty its `dir` and start it again");
                     }
-                    Verdict::Undecided => return refuse("cannot be reached, or another process still has its id"),
+                    Verdict::Undecided => {
+                        return refuse("cannot be reached, or another process still has its id. Stop that process");
+                    }
                 }
                 let stated = self.public_address(&statement, address).await;
                 if self.is_at(node, &stated).await {

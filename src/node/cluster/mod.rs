@@ -309,7 +309,7 @@ impl Cluster {
         let address = self.address(node).ok_or(io::ErrorKind::AddrNotAvailable)?;
         let (stream, process) = self.dial(&address, Some(node), &purpose).await?;
         if self.copies.is_refused(process) {
-            return Err(io::Error::other("the process there was refused as a copy"));
+            return Err(io::Error::other("the process there was refused as a copy. Stop it, and start the original"));
         }
         self.note_process(process);
         Ok(stream)

@@ -9,6 +9,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::fmt::Write;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 const HEAD: &str =
@@ -36,6 +37,8 @@ pub(super) struct NodeFile {
     /// The value of `cluster-nodes` when the cluster was founded.
     pub(super) listed: String,
     pub(super) lagging_names: LaggingNames,
+    /// The [`NodeFile::current_directory`] in which the addresses were stored; `None` before version 0.6.0.
+    pub(super) directory: Option<String>,
 }
 
 /// Refuses to start a single server in the directory of a member. It would grant locks that the cluster has granted to
@@ -115,7 +118,15 @@ impl NodeFile {
             former: None,
             listed: String::new(),
             lagging_names: LaggingNames::new(),
+            directory: None,
         }
+    }
+
+    /// Identifies the directory of the file. A copy on the same machine has another inode or another path.
+    pub(super) fn current_directory(&self) -> Option<String> {
+        let path = self.path.canonicalize().ok()?;
+        let inode = path.parent()?.metadata().ok()?.ino();
+        Some(format!("{inode:x}-{:08x}", crc32c::crc32c(path.as_os_str().as_encoded_bytes())))
     }
 
     /// The file of a new cluster whose only member is this node, with its data and a new id.
@@ -187,6 +198,9 @@ impl NodeFile {
             if let Some(former) = self.former {
                 let _ = writeln!(text, "former {former:016x}");
             }
+            if let Some(directory) = &self.directory {
+                let _ = writeln!(text, "directory {directory}");
+            }
             for (node, name) in self.lagging_names.iter().filter(|(node, _)| membership.nodes.contains_key(node)) {
                 let _ = writeln!(text, "name {node:016x} {name}");
             }
@@ -216,8 +230,9 @@ impl NodeFile {
         let former = value(text, "former").map(read_id).map_or(Some(None), |former| former.map(Some))?;
         let names = text.lines().filter_map(|line| line.strip_prefix("name ")?.split_once(' '));
         let lagging_names = names.map(|(node, name)| Some((read_id(node)?, name.to_owned()))).collect::<Option<_>>()?;
+        let directory = value(text, "directory").map(str::to_owned);
         let (membership, empty) = (Some(membership), Self::new(path, node));
-        Some(Self { membership, has_log, retirement, member_at, former, listed, lagging_names, ..empty })
+        Some(Self { membership, has_log, retirement, member_at, former, listed, lagging_names, directory, ..empty })
     }
 }
 
@@ -244,6 +259,7 @@ mod tests {
         let nodes = [(file.node, address(1)), (8, address(2))].into();
         file.membership = Some(Membership { nodes, founders: [file.node, 7].into(), seed: 7, databases: 4 });
         file.former = Some(9);
+        file.directory = Some(file.current_directory().expect("it exists"));
         file.lagging_names.insert(8, "node-8".to_owned());
         (file.has_log, file.member_at, file.listed) = (true, Some(12), "host:1@10001 host:2@10002".to_owned());
         let retired = |why| NodeFile { retirement: Some(why), ..file.clone() };

@@ -4,6 +4,9 @@
 //! either moved or been copied. The original may still run, so this node *avoids* the stored addresses, and looks for
 //! the members only in `cluster-nodes`. Until it has found all, it leaves its file unchanged, so that its next start
 //! comes to the same conclusion.
+//!
+//! A new `port` changes all addresses of a list without ports. So a node that is still on its machine and in its
+//! directory has not moved, whatever its ports are.
 
 use super::connecting::is_own;
 use super::{Cluster, PeerStream, Purpose};
@@ -11,7 +14,9 @@ use crate::config::NodeAddress;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
 use parking_lot::Mutex;
+use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -20,7 +25,11 @@ const SEARCH_PAUSE: Duration = Duration::from_secs(2);
 
 /// The addresses to which this node must not connect.
 #[derive(Default)]
-pub(super) struct AvoidedAddresses(Mutex<Vec<NodeAddress>>);
+pub(super) struct AvoidedAddresses {
+    addresses: Mutex<Vec<NodeAddress>>,
+    /// Whether the file of this node is known to come from another directory.
+    has_other_directory: AtomicBool,
+}
 
 fn is_same(one: &NodeAddress, other: &NodeAddress) -> bool {
     one.host.eq_ignore_ascii_case(&other.host) && one.cluster_port == other.cluster_port
@@ -28,21 +37,21 @@ fn is_same(one: &NodeAddress, other: &NodeAddress) -> bool {
 
 impl AvoidedAddresses {
     pub(super) fn contains(&self, address: &NodeAddress) -> bool {
-        self.0.lock().iter().any(|avoided| is_same(avoided, address))
+        self.addresses.lock().iter().any(|avoided| is_same(avoided, address))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
+        self.addresses.lock().is_empty()
     }
 
     fn remove(&self, address: &NodeAddress) {
-        self.0.lock().retain(|avoided| !is_same(avoided, address));
+        self.addresses.lock().retain(|avoided| !is_same(avoided, address));
     }
 }
 
 impl Cluster {
     /// Must be called at the start of a member, before it connects. Its log may know newer members than its file.
-    pub(super) fn avoid_former_addresses(&self) {
+    pub(super) fn avoid_former_addresses(self: &Arc<Self>) {
         let (named, own) = (self.named_nodes(), self.statement.lock().clone());
         let is_listed = |address: &NodeAddress| self.listed.iter().any(|listed| is_same(listed, address));
         let announces_same = named.get(&self.node).is_some_and(|it| is_same(it, &own.address_on(&own.announced.host)));
@@ -51,7 +60,13 @@ impl Cluster {
             let members = self.log.get().map(NodeHandle::members).unwrap_or_default();
             let logged = members.iter().filter_map(|(_, text)| NodeAddress::parse(text, 0, None));
             stored.extend(logged.filter(|address| !is_listed(address)));
-            *self.avoided.0.lock() = stored;
+            *self.avoided.addresses.lock() = stored;
+        }
+
+        let file = self.file.lock();
+        if file.directory != file.current_directory() {
+            self.avoided.has_other_directory.store(file.directory.is_some(), Ordering::Relaxed);
+            self.save_members();
         }
     }
 
@@ -82,18 +97,33 @@ impl Cluster {
         }
     }
 
-    /// Avoids no address if this node is still at its stored one.
+    /// Avoids no address if this node is still at its stored one, or has only changed its ports.
     async fn check_own_move(self: &Arc<Self>) {
         let Some(stored) = self.address(self.node).filter(|_| !self.avoided.is_empty()) else { return };
-        // Between two processes with one id, the handshake ends after the greetings.
-        match PeerStream::connect(self.identity(), &stored, Some(self.node), &Purpose::Founding).await {
-            Err(error) if is_own(&error) => self.stop_avoiding(),
-            _ => tracing::warn!(
-                "This node is no longer at {stored}, and `cluster-nodes` names none of its stored members, so it does \
-                 not connect to their former addresses. If its files are a copy, it runs separately from the original \
-                 cluster, and both grant the same locks"
-            ),
+        let with_new_ports = self.statement.lock().address_on(&stored.host);
+
+        // Between two processes with one id, the handshake ends after the greetings. So it disturbs no original.
+        let greet = async |address| {
+            PeerStream::connect(self.identity(), address, Some(self.node), &Purpose::Founding).await.err()
+        };
+        let has_stayed = match greet(&stored).await {
+            // The original of a copy may only be down. But a copy is on another machine, or in another directory.
+            Some(error) if error.kind() == ErrorKind::ConnectionRefused => {
+                !self.avoided.has_other_directory.load(Ordering::Relaxed)
+                    && greet(&with_new_ports).await.is_some_and(|error| is_own(&error))
+            }
+            error => error.is_some_and(|error| is_own(&error)),
+        };
+        if has_stayed {
+            return self.stop_avoiding();
         }
+
+        tracing::warn!(
+            "This node is no longer at {stored}, and `cluster-nodes` names none of its stored members, so it does not \
+             connect to their former addresses. If only this node has moved, add the current address of another member \
+             to its `cluster-nodes`, and restart it. If its files are a copy, it runs separately from the original \
+             cluster, and both grant the same locks"
+        );
     }
 
     async fn search_list(self: &Arc<Self>, is_missing: impl Fn(NodeId) -> bool) {
@@ -108,7 +138,7 @@ impl Cluster {
     }
 
     fn stop_avoiding(self: &Arc<Self>) {
-        if !std::mem::take(&mut *self.avoided.0.lock()).is_empty() {
+        if !std::mem::take(&mut *self.avoided.addresses.lock()).is_empty() {
             self.save_members();
         }
     }
