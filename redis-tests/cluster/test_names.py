@@ -1,9 +1,11 @@
 """Nodes that know each other by host names, while DNS lags. Each node runs in a mount namespace in which a file of the
 test is the hosts file, and the only source of names."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
+from lib import BINARY
 from lib.nodes import Cluster, Node
 from lib.processes import free_port
 from lib.waiting import wait_until
@@ -109,3 +111,73 @@ def test_name_decides_replacement(kind):
         cluster.check_names()
         leader.kill()
         assert cluster.leader().connect().ask("GET", "lock") == b"a", "the cluster survives another loss"
+
+
+class OnePortCluster(NamedCluster):
+    """Only the hosts differ, so an outdated name can lead to another member."""
+
+    def make_nodes(self):
+        for node in super().make_nodes():
+            node.port = self.nodes[0].port
+        return self.nodes
+
+
+def members(node):
+    return dict(line.split()[:2] for line in node.manage("CLUSTER", "NODES").decode().splitlines())
+
+
+def test_members_keep_their_names_when_they_get_each_others_addresses():
+    with OnePortCluster() as cluster:
+        cluster.wait_for_followers()
+        before = members(cluster.leader())
+        hosts = [node.host for node in cluster.nodes]
+        for node in cluster.nodes:
+            node.kill()
+        for node, host in zip(cluster.nodes, hosts[1:] + hosts[:1], strict=True):
+            node.host = host
+            node.start(cluster.nodes)
+        cluster.wait_for_followers()
+        assert [members(node) for node in cluster.nodes] == [before] * 3
+
+        cluster.update_dns()
+        for node in cluster.nodes:
+            cluster.wait_until_clients_get(node, node.name)
+        assert [members(node) for node in cluster.nodes] == [before] * 3
+        cluster.lead(cluster.followers()[0]).close()
+
+
+def test_outdated_name_of_a_lost_member_does_not_add_another_member_again():
+    with OnePortCluster() as cluster:
+        cluster.wait_for_followers()
+        before = members(cluster.leader())
+        lost, other = cluster.followers()
+        lost.kill()
+        lost.host = other.host
+        cluster.update_dns()
+        with pytest.raises(RuntimeError, match="when DNS is up to date"):
+            cluster.leader().manage("CLUSTER", "MEET", lost.name, lost.port)
+        assert members(cluster.leader()) == before
+
+
+class SingleNode(Cluster):
+    def make_nodes(self):
+        first, *self.spare = super().make_nodes()
+        return [first]
+
+
+def test_cluster_that_began_at_the_loopback_address_grows():
+    with SingleNode() as cluster:
+        assert cluster.leader().ask("SET", "lock", "a")
+        cluster.nodes[0].terminate()
+        cluster.nodes += cluster.spare
+        for node in cluster.nodes:
+            node.host = "127.0.0.11"
+            node.options = ["--masterauth", "secret"]
+        for node in cluster.nodes:
+            node.start(cluster.nodes)
+
+        listed = [node.address for node in cluster.nodes]
+        command = [BINARY, "members", "set", ",".join(listed), "--url", cluster.leader().address, "--timeout", "60"]
+        subprocess.run(command, check=True)
+        assert {address.split("@")[0] for address in members(cluster.nodes[0]).values()} == set(listed)
+        assert cluster.lead(cluster.nodes[2]).ask("GET", "lock") == b"a"

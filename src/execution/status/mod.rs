@@ -195,6 +195,11 @@ impl ClusterStatus {
         self.nodes.iter().filter(|node| node.role != Role::Learner && node.is_reachable).count()
     }
 
+    /// Whether the node belongs to a cluster, and reaches no majority of its voters.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        self.voters() > 0 && self.reachable_voters() <= self.voters() / 2
+    }
+
     pub(crate) fn health(&self) -> Health {
         match self.leader() {
             None => Health::NoLeader,

@@ -18,6 +18,10 @@ use tokio::time::sleep;
 /// The pause between two questions for the address of a node.
 const QUESTION_PAUSE: Duration = Duration::from_millis(500);
 
+async fn is_loopback(host: &str) -> bool {
+    resolve(host).await.iter().all(IpAddr::is_loopback)
+}
+
 impl Cluster {
     /// Where this node reaches a member of its cluster.
     pub(crate) fn address(&self, node: NodeId) -> Option<NodeAddress> {
@@ -64,8 +68,11 @@ impl Cluster {
     /// leads to the node from this machine only: then its host is that of this node.
     pub(super) async fn public_address(&self, statement: &Statement, reached: &NodeAddress) -> NodeAddress {
         let address = statement.address(reached);
-        if resolve(&address.host).await.iter().all(IpAddr::is_loopback)
-            && let Some(NodeAddress { host, .. }) = self.address(self.node).filter(|own| own.host != address.host)
+        // Two nodes on one machine have different ports.
+        let may_share_machine =
+            |own: &NodeAddress| own.host != address.host && own.cluster_port != address.cluster_port;
+        if is_loopback(&address.host).await
+            && let Some(NodeAddress { host, .. }) = self.address(self.node).filter(may_share_machine)
         {
             let public = NodeAddress { host, ..address.clone() };
             if self.is_at(statement.node, &public).await {
@@ -131,16 +138,25 @@ impl Cluster {
         for reached in addresses {
             // Only the process that answers there may announce another address.
             if let Some(statement) = self.statement_at(&reached).await.filter(|found| found.node == statement.node) {
-                let address = self.public_address(&statement, &reached).await;
-                if statement.announced.host.is_empty() {
-                    self.note_address(statement.node, address);
-                } else {
-                    self.note_announced_address(statement.node, address, reached.host);
-                }
-                return true;
+                return self.note_found(&statement, &reached).await;
             }
         }
         false
+    }
+
+    /// A node that began at `127.0.0.1` still answers there, but other machines cannot use that address. So it takes
+    /// its address from `cluster-nodes` once the list no longer has the old host.
+    pub(super) async fn leave_loopback(self: &Arc<Self>, own: &Statement) {
+        let Some(stored) = self.named_nodes().remove(&self.node) else { return };
+        if self.lists_host(&stored.host) || !is_loopback(&stored.host).await {
+            return;
+        }
+
+        for listed in &self.listed {
+            if self.is_at(self.node, listed).await && self.note_found(own, listed).await {
+                return;
+            }
+        }
     }
 
     /// What this node states when it connects to another member.

@@ -11,6 +11,7 @@
 //! This module has no sockets and no files.
 
 use super::authentication::ClusterId;
+use super::names::is_name_of_other;
 use crate::config::NodeAddress;
 use crate::execution::engine::EarlierData;
 use crate::storage::journal::NodeId;
@@ -189,13 +190,15 @@ fn join(own: &Statement, membership: &Membership, reached: &BTreeMap<NodeId, (No
             }
         });
     }
-    let mut membership = membership.clone();
-    for (node, address) in &mut membership.nodes {
-        if let Some((own_way, _)) = reached.get(node) {
+    let mut joined = membership.clone();
+    for (node, address) in &mut joined.nodes {
+        if let Some((own_way, _)) = reached.get(node)
+            && !is_name_of_other(&membership.nodes, *node, own_way)
+        {
             address.clone_from(own_way);
         }
     }
-    Decision::Join(membership)
+    Decision::Join(joined)
 }
 
 /// What must happen so that the node at `address` becomes a member. If it `replaces` one, the leader does that.

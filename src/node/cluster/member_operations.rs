@@ -175,6 +175,9 @@ impl Cluster {
                 "has {databases} databases, and the cluster has {}. Change its `databases`",
                 own.databases
             )),
+            _ if self.is_stale_name(node, address).await => {
+                refuse(&format!("leads to the member {}. Repeat this when DNS is up to date", self.name(node)))
+            }
             _ => {
                 match self.identify_at(address).await {
                     Verdict::Member => {}

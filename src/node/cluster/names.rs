@@ -2,10 +2,14 @@
 //!
 //! A node that starts with a new IP address often connects before its name leads there. The other nodes and their
 //! clients then use the IP address. But the member keeps its name: the log stores the name, CLUSTER MEET replaces the
-//! member by it, and each node returns to it when DNS is right.
+//! member by it, and each node returns to it when DNS is right. Meanwhile the name can lead to another member, which
+//! never gets it.
 
 use super::Cluster;
+use super::founding::Statement;
+use super::relocation::is_same;
 use crate::config::NodeAddress;
+use crate::node::net::resolver::resolve;
 use crate::storage::journal::NodeId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,6 +25,13 @@ pub(super) type LaggingNames = BTreeMap<NodeId, String>;
 
 fn is_name(host: &str) -> bool {
     host.parse::<IpAddr>().is_err()
+}
+
+/// Whether `address` has a host name which `members` give to another one than `node`.
+pub(super) fn is_name_of_other(members: &BTreeMap<NodeId, NodeAddress>, node: NodeId, address: &NodeAddress) -> bool {
+    // Several members can share a host, and exchange their ports.
+    let is_own_host = members.get(&node).is_some_and(|own| own.host.eq_ignore_ascii_case(&address.host));
+    is_name(&address.host) && !is_own_host && members.values().any(|member| is_same(member, address))
 }
 
 impl Cluster {
@@ -43,8 +54,43 @@ impl Cluster {
         self.listed.iter().any(|listed| is_name(&listed.host))
     }
 
-    fn lists_host(&self, host: &str) -> bool {
+    pub(super) fn lists_host(&self, host: &str) -> bool {
         self.listed.iter().any(|listed| listed.host == host)
+    }
+
+    /// Stores where a member is, after it has made `statement` at `reached`. Returns false if it no longer answers.
+    pub(super) async fn note_found(self: &Arc<Self>, statement: &Statement, reached: &NodeAddress) -> bool {
+        let Some(reached) = self.without_name_of_other(statement.node, reached).await else { return false };
+
+        let address = self.public_address(statement, &reached).await;
+        if statement.announced.host.is_empty() {
+            self.note_address(statement.node, address);
+        } else {
+            self.note_announced_address(statement.node, address, reached.host);
+        }
+        true
+    }
+
+    /// Returns `reached`, or if that has the name of another member, the IP address at which `node` answers.
+    async fn without_name_of_other(&self, node: NodeId, reached: &NodeAddress) -> Option<NodeAddress> {
+        if !is_name_of_other(&self.named_nodes(), node, reached) {
+            return Some(reached.clone());
+        }
+
+        for ip in resolve(&reached.host).await {
+            let address = NodeAddress { host: ip.to_string(), ..reached.clone() };
+            if self.is_at(node, &address).await {
+                return Some(address);
+            }
+        }
+        None
+    }
+
+    /// Whether the name of another member leads to `node` at `address`, although its own name leads to it, too.
+    pub(super) async fn is_stale_name(&self, node: NodeId, address: &NodeAddress) -> bool {
+        let named = self.named_nodes();
+        let Some(own) = named.get(&node).filter(|own| is_name(&own.host)) else { return false };
+        is_name_of_other(&named, node, address) && self.is_at(node, own).await
     }
 
     /// Stores an address at which this node has found a member. If no administrator has given this address, the member
@@ -57,7 +103,7 @@ impl Cluster {
 
     /// Stores the address that a member announces, after this node has found it on the host `reached`. If that is an IP
     /// address and the member announces a name, the name may not lead there yet.
-    pub(super) fn note_announced_address(self: &Arc<Self>, node: NodeId, announced: NodeAddress, reached: String) {
+    fn note_announced_address(self: &Arc<Self>, node: NodeId, announced: NodeAddress, reached: String) {
         if is_name(&announced.host) && !is_name(&reached) && self.lists_names() {
             self.store_address(node, NodeAddress { host: reached, ..announced }, Some(announced.host));
         } else {
@@ -93,8 +139,8 @@ impl Cluster {
                 continue;
             }
             let named: Vec<_> = self.named_nodes().into_values().collect();
-            unasked.retain(|listed| !named.contains(listed));
-            for address in named.into_iter().chain(unasked.clone()) {
+            let unused: Vec<_> = unasked.iter().filter(|listed| !named.contains(listed)).cloned().collect();
+            for address in named.into_iter().chain(unused) {
                 if !known.values().any(|reached| *reached == address) && self.try_name(&address).await {
                     unasked.retain(|listed| *listed != address);
                 }
@@ -107,7 +153,7 @@ impl Cluster {
         let Some(statement) = self.statement_of_original(address).await else { return false };
         let Some(known) = self.address(statement.node) else { return false };
         // The name may still lead to its old IP address, which another member has now.
-        let is_taken = self.named_nodes().iter().any(|(node, named)| *node != statement.node && named == address);
+        let is_taken = is_name_of_other(&self.named_nodes(), statement.node, address);
         if !is_name(&known.host) && !is_taken {
             self.set_address(statement.node, self.public_address(&statement, address).await);
         }

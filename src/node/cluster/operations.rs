@@ -171,6 +171,10 @@ impl Operation {
                     )))
                 })
             }
+            None if !cluster.status().lacks_quorum() => encode_error(&CommandError::Owned(format!(
+                "ERR No node leads the cluster ({}). Try again. If this lasts, the logs of the nodes give the reason",
+                cluster.status().reach()
+            ))),
             None => encode_error(&CommandError::Text(
                 "ERR No node leads the cluster. Start nodes until a majority of them runs and reaches each other. If \
                  a majority has lost its files, `holdfast members reset` continues with one node",

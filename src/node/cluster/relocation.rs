@@ -31,7 +31,7 @@ pub(super) struct AvoidedAddresses {
     has_other_directory: AtomicBool,
 }
 
-fn is_same(one: &NodeAddress, other: &NodeAddress) -> bool {
+pub(super) fn is_same(one: &NodeAddress, other: &NodeAddress) -> bool {
     one.host.eq_ignore_ascii_case(&other.host) && one.cluster_port == other.cluster_port
 }
 
@@ -74,6 +74,8 @@ impl Cluster {
     pub(super) async fn find_moved_nodes(self: &Arc<Self>) {
         self.check_own_move().await;
         let own = self.statement.lock().clone();
+        self.leave_loopback(&own).await;
+
         let is_avoided = |node| self.address(node).is_some_and(|address| self.avoided.contains(&address));
         let is_missing = |node| is_avoided(node) || node != self.node && !self.queues.is_connected(node);
         let mut is_lost = true;
@@ -129,10 +131,9 @@ impl Cluster {
     async fn search_list(self: &Arc<Self>, is_missing: impl Fn(NodeId) -> bool) {
         for listed in &self.listed {
             if let Some(statement) = self.statement_of_original(listed).await.filter(|it| is_missing(it.node)) {
-                let address = statement.address(listed);
                 // The list may have another name for a member that has not moved.
-                self.avoided.remove(&address);
-                self.set_address(statement.node, address);
+                self.avoided.remove(&statement.address(listed));
+                self.note_found(&statement, listed).await;
             }
         }
     }

@@ -4,7 +4,7 @@
 //! attempt continue, and takes the first reply. So a hung node costs little time, and a slow one is never cut off.
 
 use super::address::Address;
-use super::advice::{NO_MAJORITY, explain};
+use super::advice::{explain, without_leader};
 use super::arguments::Servers;
 use super::connection::{Connection, Failure, Request};
 use super::console;
@@ -82,7 +82,7 @@ impl From<ClientError> for Outcome {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::NoServer(failures) if failures.contains("(no leader: ") => {
-                Exit::Unavailable.because(format_args!("no server: {failures}")).with_message(NO_MAJORITY)
+                Exit::Unavailable.because(format_args!("no server: {failures}")).with_message(without_leader(&failures))
             }
             ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
             ClientError::Refused(error) => match error.split(' ').next() {

@@ -46,8 +46,7 @@ fn milliseconds(us: u64) -> String {
 pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> {
     let status = Survey::of(&arguments.servers).await?.status;
     let outcome = show(&status, arguments.json);
-    let lacks_majority = status.voters() > 0 && status.reachable_voters() <= status.voters() / 2;
-    Ok(if lacks_majority && !arguments.json { outcome.with_message(advice::NO_MAJORITY) } else { outcome })
+    Ok(if status.lacks_quorum() && !arguments.json { outcome.with_message(advice::NO_MAJORITY) } else { outcome })
 }
 
 fn show(status: &ClusterStatus, as_json: bool) -> Outcome {

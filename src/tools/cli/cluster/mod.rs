@@ -7,7 +7,7 @@ pub(super) mod members;
 mod retry;
 mod sentinel;
 
-use super::advice::NO_MAJORITY;
+use super::advice::without_leader;
 use super::arguments::Servers;
 use super::outcome::{Exit, Outcome};
 use super::survey::Survey;
@@ -56,7 +56,11 @@ async fn survey_with_leader(servers: &Servers) -> Result<Survey, Outcome> {
 }
 
 fn missing_leader(survey: &Survey) -> Outcome {
-    let advice = if survey.status.nodes.is_empty() { "Give the URL of a member" } else { NO_MAJORITY };
+    let advice = if survey.status.nodes.is_empty() {
+        "Give the URL of a member"
+    } else {
+        without_leader(&survey.status.reach())
+    };
     Exit::Unavailable.because(format_args!("{}: {}. {advice}", survey.address, survey.status.summary()))
 }
 
