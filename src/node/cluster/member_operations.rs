@@ -13,7 +13,7 @@ use crate::node::net::resolver::refresh;
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::{NodeId, PeerStatus};
-use crate::storage::replication::{MemberChange, Members, NodeHandle};
+use crate::storage::replication::{ElectionReason, MemberChange, Members, NodeHandle};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +90,8 @@ pub(super) fn forget(request: Request<'_>) -> Running<'_> {
         let change = MemberChange::Remove(node);
         if node == cluster.node {
             cluster.check_majority(&members, &change).await?;
-            let moved = cluster.transfer_leadership(request.shared, None, MEMBER_CHANGE_TIMEOUT).await;
+            let moved =
+                cluster.transfer_leadership(request.shared, None, MEMBER_CHANGE_TIMEOUT, ElectionReason::Removal).await;
             moved.map_err(|why| CommandError::Owned(format!("ERR {why}")))?;
             let argv: [&[u8]; 3] = [b"CLUSTER", b"FORGET", id];
             let operation = Operation::find(&argv).ok_or(CommandError::Syntax)??;

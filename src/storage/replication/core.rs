@@ -11,6 +11,7 @@ use super::work::{HardState, Outgoing, RaftEntry, Space, Status, Work};
 use crate::storage::journal::{EntryId, NodeId, changes_members};
 use bytes::Bytes;
 use election::Election;
+use events::Events;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,6 +19,10 @@ use std::ops::Range;
 
 mod catch_up;
 mod election;
+mod events;
+
+pub(crate) use events::ElectionReason;
+pub(super) use events::Event;
 
 /// Bytes of entries in one message.
 const MESSAGE_BYTES: u64 = 1 << 20;
@@ -54,6 +59,7 @@ pub(super) struct Core {
     node: RawNode<Store>,
     options: RaftOptions,
     election: Election,
+    events: Events,
     /// See [`Core::set_applied`].
     applied: u64,
     /// The last entry that the crate has offered to apply. It offers only those that this node has on disk.
@@ -130,6 +136,7 @@ impl Core {
             node,
             options,
             election,
+            events: Events::new(),
             applied: commit,
             offered: commit,
             answered: BTreeMap::new(),
@@ -147,6 +154,7 @@ impl Core {
             core.node.campaign().expect("the only member may lead");
         }
         core.draw_election_timeout();
+        core.note_role(ElectionReason::Start);
         core
     }
 
@@ -188,7 +196,7 @@ impl Core {
         };
         self.stall = Some(Stall { committed, ticks_left });
         if ticks_left == 0 {
-            self.step_down();
+            self.step_down(if is_full { ElectionReason::FullQuorum } else { ElectionReason::NoCommit });
         }
     }
 
@@ -215,15 +223,13 @@ impl Core {
         is_repeat
     }
 
-    /// Ends the leadership of this node, unless no other node votes, or it has served no client yet. Returns whether it
-    /// has done so.
-    pub(super) fn step_down(&mut self) -> bool {
-        let ends = self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1;
-        if ends {
+    /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
+    pub(super) fn step_down(&mut self, reason: ElectionReason) {
+        if self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1 {
             self.node.raft.become_follower(self.node.raft.term, 0);
             self.draw_election_timeout();
+            self.note_role(reason);
         }
-        ends
     }
 
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
@@ -261,6 +267,8 @@ impl Core {
             self.space.insert(from, (space, self.ticks));
             self.answered.extend((message.term == self.node.raft.term).then_some((from, self.ticks)));
         }
+        let reason = self.reason_of(&message);
+        self.note_vote(&message);
         self.observe_election(&message);
         if message.get_msg_type() == MessageType::MsgHeartbeatResponse && self.is_probing(from) {
             // A node that has hung answers thousands of heartbeats at once. For each answer the crate copies entries.
@@ -270,6 +278,7 @@ impl Core {
         let _ = self.node.step(message);
         self.node.raft.max_msg_size = MESSAGE_BYTES;
         self.draw_election_timeout();
+        self.note_role(reason);
         Ok(None)
     }
 
@@ -341,7 +350,9 @@ impl Core {
 
     /// Continues after a snapshot of the leader, as a restart does: all entries of this node are gone.
     pub(super) fn install_snapshot(&mut self, hard_state: HardState, last: EntryId, members: Option<Members>) {
-        *self = Self::new(self.options.clone(), Saved { hard_state, snapshot: last, members, ..Saved::default() });
+        let saved = Saved { hard_state, snapshot: last, members, ..Saved::default() };
+        let before = std::mem::replace(self, Self::new(self.options.clone(), saved));
+        self.events = before.events.after_snapshot();
     }
 
     /// The members whose majority this node counts. A pending change is not included.
@@ -409,6 +420,7 @@ impl Core {
         if is_removed && raft.state == StateRole::Leader && !is_made(Mistake::LeadAfterRemoval) {
             // The crate would continue to lead, and panic with the next entry.
             raft.become_follower(raft.term, 0);
+            self.note_role(ElectionReason::Removal);
         }
         self.members.push((number, members));
         self.set_applied(self.applied);
@@ -465,9 +477,10 @@ impl Core {
 
     /// Transfers the leadership to another node. Until that leads, or until the shortest election timeout has passed,
     /// this node takes no proposals. Ignores a node that cannot lead.
-    pub(super) fn transfer_leadership(&mut self, to: NodeId) {
+    pub(super) fn transfer_leadership(&mut self, to: NodeId, reason: ElectionReason) {
         // A follower would pass this on to the leader.
         if self.status().leads {
+            self.events.transfer_reason = reason;
             self.node.transfer_leader(to);
         }
     }
@@ -499,6 +512,7 @@ impl Core {
         work.entries = entries.iter().map(from_entry).collect();
         store.append(entries);
         work.messages_when_durable = ready.take_persisted_messages().into_iter().map(Outgoing).collect();
+        work.messages.iter().chain(&work.messages_when_durable).for_each(|message| self.note_vote(&message.0));
         self.offered = ready.committed_entries().last().map_or(self.offered, |entry| entry.index);
         self.node.advance_append_async(ready);
         self.set_applied(self.applied);

@@ -3,7 +3,7 @@
 //! It gives term, vote and entries to the log's thread as jobs, and continues. Messages that promise something leave
 //! when that is durable (`driver/promises.rs`). All others leave at once.
 
-use super::core::{Core, LostEntries, Saved};
+use super::core::{Core, ElectionReason, Event, LostEntries, Saved};
 use super::inbox::Inbox;
 use super::jobs::{Batch, Job, JobQueue, Outcome};
 use super::members::{MemberChange, Members};
@@ -142,6 +142,15 @@ impl Driver {
             }
             self.node.log.report_progress();
         }
+
+        // Last, so that the messages and replies of this step do not wait for the log file.
+        for event in self.core.take_events() {
+            match event {
+                Event::SteppedDown(line) => tracing::warn!("{line}"),
+                Event::RoleChanged(line) => tracing::info!("{line}"),
+                Event::Vote(line) => tracing::debug!("{line}"),
+            }
+        }
     }
 
     fn try_step(&mut self, appended: Option<Appended>) -> io::Result<()> {
@@ -149,7 +158,7 @@ impl Driver {
         let now_us = self.note_activity();
         // Before all input, which could release replies of the term that has paused.
         if self.node.state.take_pause() {
-            self.core.step_down();
+            self.core.step_down(ElectionReason::Pause);
         }
         outcomes.into_iter().for_each(|outcome| self.take_outcome(outcome, now_us));
         let due_ticks =
@@ -173,7 +182,7 @@ impl Driver {
         }
         let last_proposed = appended.and_then(|appended| self.take_appended(appended));
         if let Some(successor) = successor {
-            self.core.transfer_leadership(successor);
+            self.core.transfer_leadership(successor, self.node.state.transfer_reason());
             self.node.state.finish_resignation(self.core.status());
         }
         if let Some(read_index_id) = read_index_id {
@@ -205,8 +214,8 @@ impl Driver {
         self.ticked_us = now_us - (now_us - self.ticked_us) % TICK_US;
         let is_disk_stuck = self.is_disk_stuck(now_us);
         // The other nodes commit the entries that the leader cannot write, but these stay in its memory.
-        if is_disk_stuck && self.core.step_down() {
-            tracing::warn!("This node ends its leadership, because its disk is full or does not answer");
+        if is_disk_stuck {
+            self.core.step_down(ElectionReason::StalledDisk);
         }
         let is_behind = self.node.state.is_behind() && !is_made(Mistake::ProposeLater);
         self.core.tick(is_disk_stuck || is_behind || self.node.state.has_lost_entries());

@@ -1,5 +1,6 @@
 //! What the server does with a Raft node while the engine owns its log.
 
+use super::core::ElectionReason;
 use super::members::{MemberChange, Members};
 use super::node::Node;
 use super::work::Leader;
@@ -55,6 +56,11 @@ impl NodeHandle {
     /// shortens no lease.
     pub fn step_down(&self) {
         self.node.state.note_pause();
+    }
+
+    /// Sets the reason that the server's log gives when this node next transfers its leadership.
+    pub(crate) fn set_transfer_reason(&self, reason: ElectionReason) {
+        self.node.state.set_transfer_reason(reason);
     }
 
     /// The leader of the cluster.

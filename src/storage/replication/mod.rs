@@ -37,7 +37,8 @@
 //!   `Work` (`work.rs`): what to save and send. `store.rs` keeps the newest entries in memory, and
 //!   `log_index.rs` the places of the others on the disk. `message.rs` and `snapshot_message.rs` encode messages; the
 //!   parser of protobuf never sees them.
-//!   `core/election.rs` decides when the node stands for election, and `options.rs` has the times.
+//!   `core/election.rs` decides when the node stands for election, and `options.rs` has the times. `core/events.rs`
+//!   explains each change of the role.
 //! - `Driver` (`driver.rs`) does that work, and compacts the log. For a follower that lags, it reads entries from
 //!   the segments (`driver/catch_up.rs`). A follower that lags more gets the snapshot
 //!   (`driver/snapshot_transfer.rs`). The driver runs on the thread that has input for it: that of a connection, that
@@ -91,6 +92,7 @@ mod work;
 #[cfg(test)]
 mod stepper;
 
+pub(crate) use self::core::ElectionReason;
 pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub use handle::NodeHandle;
 pub use members::{MemberChange, Members};

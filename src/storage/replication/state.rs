@@ -1,6 +1,7 @@
 //! What the engine and the driver share about a Raft node: its role, how far entries are committed, and the
 //! entries that the engine must apply.
 
+use super::core::ElectionReason;
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::work::{Leader, RaftEntry, Status};
@@ -75,6 +76,8 @@ struct Inner {
     leads_in: Option<u64>,
     /// The engine has ended its leadership, and the core does not know yet to which node.
     resigns: bool,
+    /// Why the newest planned failover of this node has begun.
+    transfer_reason: Option<ElectionReason>,
     /// The term of positions. Rises with each recovery, so that later positions are greater than lost ones.
     term: u32,
     committed: Committed,
@@ -157,7 +160,15 @@ impl NodeState {
         self.has_paused.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn set_transfer_reason(&self, reason: ElectionReason) {
+        self.state.lock().transfer_reason = Some(reason);
+    }
+
     // The driver.
+
+    pub(super) fn transfer_reason(&self) -> ElectionReason {
+        self.state.lock().transfer_reason.unwrap_or(ElectionReason::Handover)
+    }
 
     /// Whether [`NodeState::note_pause`] was called since the last call.
     pub(super) fn take_pause(&self) -> bool {

@@ -7,6 +7,7 @@ use crate::node::cluster::founding::read_id;
 use crate::node::cluster::operations::{OK, Request, Running};
 use crate::node::cluster::sentinel::NO_SUCH_MASTER;
 use crate::storage::journal::NodeId;
+use crate::storage::replication::ElectionReason;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -92,7 +93,7 @@ pub(in crate::node::cluster) fn failover(request: Request<'_>) -> Running<'_> {
                 Some(node.filter(|node| *node != cluster.node).ok_or(NO_REPLICA)?)
             }
         };
-        match cluster.transfer_leadership(request.shared, to, options.limit).await {
+        match cluster.transfer_leadership(request.shared, to, options.limit, ElectionReason::Operator).await {
             Ok(_) => {
                 cluster.begin_cooldown(FAILOVER_COOLDOWN_MS);
                 Ok(OK.to_vec())

@@ -12,7 +12,7 @@ use crate::execution::planned_change::transfer::candidates;
 use crate::node::cluster::{Cluster, Purpose};
 use crate::node::net::{ClusterNode, Shared};
 use crate::storage::journal::NodeId;
-use crate::storage::replication::{FeatureLevel, NodeHandle};
+use crate::storage::replication::{ElectionReason, FeatureLevel, NodeHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,7 +28,10 @@ impl Cluster {
             let Some((successor, reason)) = self.find_better_node().await else { continue };
             tracing::warn!("{reason}: node {} should lead", self.name(successor));
             self.begin_cooldown(MOVE_COOLDOWN_MS);
-            if let Err(why) = self.transfer_leadership(&shared, Some(successor), duration(PLACEMENT_PAUSE_MS)).await {
+            let limit = duration(PLACEMENT_PAUSE_MS);
+            if let Err(why) =
+                self.transfer_leadership(&shared, Some(successor), limit, ElectionReason::BetterNode).await
+            {
                 tracing::warn!("Cannot transfer the leadership to the better node: {why}");
                 sleep(FAILOVER_TIMEOUT).await;
             }

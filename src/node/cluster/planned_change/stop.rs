@@ -9,6 +9,7 @@ use crate::node::cluster::Cluster;
 use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
 use crate::node::cluster::silence::forwarded_by;
 use crate::node::net::{ClusterNode, Shared};
+use crate::storage::replication::ElectionReason;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::time::{sleep, timeout};
@@ -34,7 +35,9 @@ impl Cluster {
                     sleep(duration(ms)).await;
                     true
                 }
-                Step::Transfer(ms) => (self.transfer_leadership(shared, None, duration(ms)).await)
+                Step::Transfer(ms) => (self
+                    .transfer_leadership(shared, None, duration(ms), ElectionReason::Shutdown)
+                    .await)
                     .inspect_err(|why| tracing::warn!("Cannot transfer the leadership before this node stops: {why}"))
                     .is_ok(),
                 Step::Drain(ms) => {

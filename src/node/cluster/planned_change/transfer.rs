@@ -8,7 +8,7 @@ use crate::execution::planned_change::transfer::{Host, Outcome, Step, Transfer, 
 use crate::node::cluster::{Cluster, Leadership};
 use crate::node::net::{ClusterNode, Shared};
 use crate::storage::journal::NodeId;
-use crate::storage::replication::NodeHandle;
+use crate::storage::replication::{ElectionReason, NodeHandle};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,10 +26,12 @@ impl Cluster {
         shared: &Shared,
         to: Option<NodeId>,
         limit: Duration,
+        reason: ElectionReason,
     ) -> Result<NodeId, TransferError> {
         let (planned, log) = (&self.planned, self.log.get().ok_or(TransferError::NotLeading)?);
         let _running = planned.transfer.try_lock().map_err(|_| TransferError::Running)?;
         planned.is_aborted.store(false, Ordering::Relaxed);
+        log.set_transfer_reason(reason);
         let start = self.clock.now();
         let mut host = OldLeader { cluster: self, shared, log, announcement: Announcement::default(), held_at: start };
         let (mut transfer, mut outcome) = (Transfer::new(to, after(start, millis(limit))), Outcome::Done);

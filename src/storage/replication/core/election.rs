@@ -1,7 +1,7 @@
 //! Decides when a node stands for election. Safety depends on none of this: each attempt begins with a pre-vote, which
 //! fails while a majority hears from a leader.
 
-use super::Core;
+use super::{Core, ElectionReason};
 use crate::storage::journal::NodeId;
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -33,6 +33,11 @@ impl Election {
     pub(super) fn new(seed: u64) -> Self {
         Self { random: SmallRng::seed_from_u64(seed), drawn_for: None, hurry: None, yield_ticks: None }
     }
+
+    /// Whether [`Core::hurry_election`] applies to this term.
+    pub(super) fn is_hurried_in(&self, term: u64) -> bool {
+        self.hurry.as_ref().is_some_and(|hurry| hurry.term == term)
+    }
 }
 
 impl Core {
@@ -41,6 +46,7 @@ impl Core {
         if node == self.node.raft.leader_id && !self.status().leads {
             self.node.raft.leader_id = 0;
             self.hurry_election();
+            self.note_role(ElectionReason::ClosedConnection);
         }
     }
 
@@ -79,6 +85,7 @@ impl Core {
         }
         self.tick_hurry(may_stand);
         self.draw_election_timeout();
+        self.note_role(if status.leads { ElectionReason::LostQuorum } else { ElectionReason::SilentLeader });
     }
 
     fn tick_hurry(&mut self, may_stand: bool) {

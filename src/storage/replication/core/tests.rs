@@ -125,6 +125,8 @@ fn leader_steps_down_if_no_majority_stores_its_entry() {
     assert!(core.status().leads);
     pass(&mut core, 1);
     assert!(!core.status().leads, "the later entry adds no time");
+    let line = "This node is a follower (term 1, no leader) after no quorum stored new entries in time";
+    assert_eq!(core.take_events().pop(), Some(Event::SteppedDown(line.to_owned())));
 }
 
 #[test]
@@ -158,4 +160,37 @@ fn heartbeats_cause_no_work_in_a_known_term() {
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
     assert_eq!(core.take_heartbeat_answers().len(), 1);
     assert!(core.poll().is_none());
+}
+
+#[test]
+fn isolated_leader_logs_one_line() {
+    let mut core = leader();
+    core.take_events();
+    for _ in 0..5000 {
+        core.tick(false);
+        work(&mut core);
+    }
+    let line = "This node is a follower (term 1, no leader) after this node lost its quorum";
+    assert_eq!(core.take_events(), [Event::SteppedDown(line.to_owned())]);
+}
+
+#[test]
+fn snapshots_and_late_entries_change_no_role() {
+    let mut core = founder();
+    let hear = |core: &mut Core, kind| receive(core, kind, Message { term: 1, ..Message::default() });
+    hear(&mut core, MessageType::MsgHeartbeat);
+
+    core.install_snapshot(HardState { term: 1, vote: 0, committed: 5 }, EntryId { term: 1, number: 5 }, None);
+    core.tick(false);
+    hear(&mut core, MessageType::MsgHeartbeat);
+
+    core.note_ended(2);
+    hear(&mut core, MessageType::MsgAppend);
+    core.tick(false);
+
+    let lines = [
+        "This node is a follower (term 1, leader 0000000000000002) after this node started",
+        "This node is a follower (term 1, no leader) after the connection to the leader closed",
+    ];
+    assert_eq!(core.take_events(), lines.map(|line| Event::RoleChanged(line.to_owned())));
 }
