@@ -403,9 +403,12 @@ limits! {
         /// The size of a cluster node's journal, unless its snapshot is larger. Above it, the node compacts the journal
         /// regardless of its options, because it rereads the journal whenever it loses the leadership.
         const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
-        /// The changes that a follower has stored but not applied. Above it, the follower takes no more, because it can
-        /// be slower than its leader for any length of time.
+        /// The changes that a follower has received but not applied, or 1/32 of `maxmemory` if that is less. Above it,
+        /// the follower takes no more, because it can be slower than its leader for any length of time.
         const UNAPPLIED_BYTES_MAX: usize = 256 * MB;
+        /// A small `maxmemory` does not lower that limit below this, so that a follower which loads its data can still
+        /// confirm renewals.
+        const UNAPPLIED_BYTES_MIN: usize = 8 * MB;
     }
 
     "Cluster" {

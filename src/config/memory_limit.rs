@@ -3,7 +3,7 @@
 //! The setting keeps its value, because a cluster shares it, and each node can have another limit.
 
 use super::Config;
-use crate::base::limits::{MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES};
+use crate::base::limits::{MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_MIN};
 
 /// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
 fn safe_maxmemory(limit_bytes: u64) -> u64 {
@@ -31,6 +31,14 @@ impl Config {
     pub(crate) fn memory_level_bytes(&self) -> u64 {
         let room_bytes = self.memory_limit_bytes.unwrap_or(u64::MAX).saturating_sub(self.effective_maxmemory_bytes());
         (room_bytes / 3).clamp(1 << 20, MEMORY_LEVEL_BYTES)
+    }
+
+    /// The changes that a follower keeps in memory until it can apply them. The memory limit counts too, because a
+    /// node that loads its data does not know a `maxmemory` from CONFIG SET yet.
+    pub(crate) fn backlog_bytes_max(&self) -> usize {
+        let configured_bytes = if self.maxmemory_bytes == 0 { u64::MAX } else { self.maxmemory_bytes };
+        let data_bytes = configured_bytes.min(self.memory_limit_bytes.map_or(u64::MAX, safe_maxmemory));
+        (data_bytes / 32).clamp(UNAPPLIED_BYTES_MIN as u64, UNAPPLIED_BYTES_MAX as u64) as usize
     }
 
     /// A warning unless `maxmemory` fits the memory limit.
@@ -63,6 +71,18 @@ mod tests {
             config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
             config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
             assert_eq!(config.memory_level_bytes(), step_mb << 20, "{maxmemory} of {limit_mb:?}");
+        }
+    }
+
+    #[test]
+    fn backlog_of_a_follower_follows_maxmemory_and_the_limit() {
+        for (maxmemory, limit_mb, backlog_mb) in
+            [("0", None, 256), ("512mb", None, 16), ("1mb", None, 8), ("64gb", None, 256), ("0", Some(1024), 23)]
+        {
+            let mut config = Config::default();
+            config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
+            config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
+            assert_eq!(config.backlog_bytes_max(), backlog_mb << 20, "{maxmemory} of {limit_mb:?}");
         }
     }
 

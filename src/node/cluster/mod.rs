@@ -418,6 +418,7 @@ impl Cluster {
         }
         let node = log.node().expect("it is the log of a node");
         node.expect_loading();
+        node.limit_backlog(config.backlog_bytes_max());
         assert!(self.log.set(node).is_ok(), "the log is opened once");
         Ok(log)
     }
@@ -444,6 +445,11 @@ impl Cluster {
         self.follow_members();
         self.follow_level(engine);
         self.follow(engine);
+
+        // An entry may have changed `maxmemory`.
+        if let Some(log) = self.log.get().filter(|_| !engine.leads()) {
+            log.limit_backlog(engine.config().backlog_bytes_max());
+        }
     }
 }
 

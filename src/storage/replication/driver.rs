@@ -230,7 +230,8 @@ impl Driver {
     }
 
     fn refuses_entries(&self, now_us: i64) -> bool {
-        let is_far_behind = self.node.log.is_disk_far_behind() || self.node.state.is_far_behind();
+        let Node { log, state, .. } = &*self.node;
+        let is_far_behind = log.is_disk_far_behind() || state.is_far_behind(log.unwritten_bytes());
         is_far_behind || self.is_disk_stuck(now_us) || self.installs_snapshot()
     }
 

@@ -110,6 +110,11 @@ impl NodeHandle {
         self.node.state.set_reading(true);
     }
 
+    /// Makes this node take no entries while it has more than `bytes_max` that the engine has not applied.
+    pub(crate) fn limit_backlog(&self, bytes_max: usize) {
+        self.node.state.limit_backlog(bytes_max);
+    }
+
     /// Whether the engine has applied all committed entries, except a few that are new.
     pub fn has_applied_entries(&self) -> bool {
         self.node.state.has_applied_entries()

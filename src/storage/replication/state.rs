@@ -94,6 +94,8 @@ struct Inner {
     /// then is not what this node executed.
     revealed: u64,
     waiting: WaitingEntries,
+    /// See [`NodeState::is_far_behind`]; `None` for [`UNAPPLIED_BYTES_MAX`].
+    backlog_bytes_max: Option<usize>,
     /// For how many ticks there have been committed entries that the engine has not applied; `None` if there are none.
     ticks_behind: Option<u32>,
     /// The last entry that the engine has applied while it follows.
@@ -358,9 +360,14 @@ impl NodeState {
     }
 
     /// Whether so many entries wait for the engine that the node must take no more. A follower can be slower than its
-    /// leader for any length of time.
-    pub(super) fn is_far_behind(&self) -> bool {
-        self.state.lock().waiting.bytes > UNAPPLIED_BYTES_MAX
+    /// leader for any length of time. The `unwritten_bytes` count too, because they will wait for the engine next.
+    pub(super) fn is_far_behind(&self, unwritten_bytes: usize) -> bool {
+        let state = self.state.lock();
+        state.waiting.bytes + unwritten_bytes > state.backlog_bytes_max.unwrap_or(UNAPPLIED_BYTES_MAX)
+    }
+
+    pub(super) fn limit_backlog(&self, bytes_max: usize) {
+        self.state.lock().backlog_bytes_max = Some(bytes_max);
     }
 
     /// Notes whether the engine reads the log to rebuild its State.

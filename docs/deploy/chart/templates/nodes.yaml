@@ -30,7 +30,7 @@ metadata:
 {{- $name := include "holdfast.name" . -}}
 {{- $selector := include "holdfast.selector" . | fromYaml -}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled -}}
-{{- /* The rest of the limit is for a compaction, the copy for a backup, and entries that wait for the disk. */ -}}
+{{- /* The server's rule allows three quarters of the limit, minus 32 MB. This stays below it, because a backup copies the data. */ -}}
 {{- $limit := div (include "holdfast.bytes" .Values.resources.limits.memory) 1048576 -}}
 {{- $derived := dict "maxmemory" (printf "%dmb" (max (div $limit 4) (div (sub $limit 512) 2))) "maxmemory-clients" (printf "%dmb" (div $limit 10)) "cluster-rejoin" true -}}
 spec:

@@ -126,6 +126,10 @@ impl LogHandle {
         self.0.unwritten_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn unwritten_bytes(&self) -> usize {
+        self.0.unwritten_bytes.load(Ordering::Relaxed) as usize
+    }
+
     /// Whether so many batches wait for the disk that the node must take no more.
     pub(crate) fn is_disk_far_behind(&self) -> bool {
         self.0.is_disk_far_behind()

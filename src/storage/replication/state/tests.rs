@@ -32,13 +32,15 @@ fn slow_follower_applies_entries_in_several_calls() {
 fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
     let (node, body) = (NodeState::default(), bytes::Bytes::from(vec![0; 1 << 20]));
     for number in 1..=257 {
-        assert!(!node.is_far_behind());
+        assert!(!node.is_far_behind(0));
         node.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
         node.set_durable(number);
     }
-    assert!(node.is_far_behind());
+    assert!(node.is_far_behind(0));
     node.state.lock().waiting.pop();
-    assert!(!node.is_far_behind());
+    assert!(!node.is_far_behind(0) && node.is_far_behind(1));
+    node.limit_backlog(255 << 20);
+    assert!(node.is_far_behind(0));
 }
 
 #[test]
