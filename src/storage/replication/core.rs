@@ -1,4 +1,11 @@
-//! One Raft node: the crate `raft`, and what it demands of its caller.
+//! One Raft node without I/O: wraps the `RawNode` of raft-rs (the crate `raft`).
+//!
+//! The driver passes in ticks, messages and proposals, and takes out [`Work`], which is the `Ready` of raft-rs. A
+//! `number` is a Raft log index. This module adds what raft-rs lacks: a leader steps down if it cannot commit, a node
+//! notices that it has lost entries, and a change of the members waits until its commit is on disk.
+//!
+//! Some of this writes fields of raft-rs, so `Cargo.toml` pins its version. Each such place says why, and must be
+//! checked against the source of a new version.
 
 use super::log_index::LogIndex;
 use super::members::{MemberChange, Members};
@@ -62,13 +69,13 @@ pub(super) struct Core {
     events: Events,
     /// See [`Core::set_applied`].
     applied: u64,
-    /// The last entry that the crate has offered to apply. It offers only those that this node has on disk.
+    /// The last entry that raft-rs has offered to apply. It offers only those that this node has on disk.
     offered: u64,
     /// The tick of the last answer of each follower to this leader.
     answered: BTreeMap<NodeId, u32>,
     /// The members since each of these entries, oldest first. Never empty.
     members: Vec<(u64, Members)>,
-    /// The changes of the members among the applied entries that have no effect yet, oldest first. For the crate, the
+    /// The changes of the members among the applied entries that have no effect yet, oldest first. For raft-rs, the
     /// applied entries end before the first one, so it neither stands for election nor proposes another change.
     pending_changes: VecDeque<(u64, Members)>,
     ticks: u32,
@@ -103,11 +110,13 @@ impl Core {
         let EntryId { term: base_term, number: base } = saved.snapshot;
         let members = saved.members.unwrap_or_else(|| options.members.clone());
         let HardState { term, vote, committed } = saved.hard_state;
-        // The committed number is written later than the entries, and may be older than the snapshot.
+
+        // The commit index is stored lazily, so it may be older than the snapshot, whose entries are all committed.
         let commit = committed.max(base);
         let mut store = Store::new(saved.snapshot, commit, saved.index, members.to_conf_state());
         store.append(saved.entries.into_iter().map(to_entry));
         store.set_hard_state(eraftpb::HardState { term: term.max(base_term), vote, commit, ..Default::default() });
+
         let config = Config {
             id: options.node,
             applied: commit,
@@ -128,8 +137,11 @@ impl Core {
             },
             ..Config::default()
         };
+
+        // `core/events.rs` writes the lines for operators instead of raft-rs.
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, store, &logger).expect("the options are valid");
+
         let election = Election::new(options.seed);
         let is_alone = members.voters.keys().eq([&options.node]);
         let mut core = Self {
@@ -149,6 +161,7 @@ impl Core {
             probes: BTreeMap::new(),
             read_tick: 0,
         };
+
         if is_alone {
             // No other node can object, so it need not wait for the election timeout.
             core.node.campaign().expect("the only member may lead");
@@ -162,15 +175,18 @@ impl Core {
         &self.options
     }
 
-    /// Time has passed. A node that `is_unfit` can serve no client, so it does not stand for election.
+    /// Advances the timers. A node that `is_unfit` can serve no client, so it does not stand for election.
     pub(super) fn tick(&mut self, is_unfit: bool) {
         self.tick_election(is_unfit);
         self.ticks += 1;
+
+        // Keep these ready for an election: a new leader assumes that each voter has space, and has no answers yet.
         if !self.status().leads {
             let others = self.members().voters.keys().copied().filter(|node| *node != self.options.node);
             self.space = others.map(|node| (node, (Space::UNLIMITED, self.ticks))).collect();
             self.answered.clear();
         }
+
         if self.ticks.is_multiple_of(LEARNER_LAG_TICKS) {
             self.earlier_last = self.node.raft.raft_log.last_index();
         }
@@ -180,7 +196,7 @@ impl Core {
 
     /// Must be called with each tick, and with the number of ticks that were due: a pause makes the caller skip some.
     ///
-    /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
+    /// A follower that lags or has a full disk answers heartbeats, so raft-rs does not notice that no majority stores
     /// entries. If the majority `is_full`, the engine refuses even renewals, so no entry waits. That also counts as
     /// stalled.
     pub(super) fn step_down_if_stalled(&mut self, due_ticks: u64, is_full: bool) {
@@ -189,12 +205,15 @@ impl Core {
         if !leads || last == committed && !is_full {
             return;
         }
-        // Later entries add no time, or a client that writes all the time could extend the wait forever.
+
+        // The countdown restarts with each commit, and is longer if large entries wait. Entries that are proposed
+        // during the countdown add no time, or a client that writes all the time could extend it forever.
         let ticks_left = match earlier {
             Some(stall) => stall.ticks_left.saturating_sub(due_ticks),
             None => self.options.stall_ticks_max() + self.node.store().bytes_after(committed) / BYTES_PER_TICK,
         };
         self.stall = Some(Stall { committed, ticks_left });
+
         if ticks_left == 0 {
             self.step_down(if is_full { ElectionReason::FullQuorum } else { ElectionReason::NoCommit });
         }
@@ -205,18 +224,21 @@ impl Core {
         self.node.raft.prs().get(node).is_some_and(|progress| progress.state == ProgressState::Probe)
     }
 
-    /// Whether `message` repeats entries that are probably still on their way. While the crate probes the log of a
+    /// Whether `message` repeats entries that are probably still on their way. While raft-rs probes the log of a
     /// follower, it repeats its message after each answer to a heartbeat.
     fn is_early_repeat(&mut self, message: &Message) -> bool {
         if message.entries.is_empty() || !self.is_probing(message.to) {
             return false;
         }
+
+        // A long entry needs time to arrive. Dropping a repeat is safe, because Raft tolerates lost messages.
         let bytes: u64 = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
         let pause_ticks = if bytes > MESSAGE_BYTES { RESEND_TICKS + bytes / BYTES_PER_TICK } else { 1 };
-        let (term, index) = (message.term, message.index);
+        let Message { term, index, .. } = *message;
         let is_repeat = self.probes.get(&message.to).is_some_and(|last| {
             (last.term, last.index) == (term, index) && u64::from(self.ticks - last.sent_tick) < pause_ticks
         });
+
         if !is_repeat {
             self.probes.insert(message.to, Probe { term, index, sent_tick: self.ticks });
         }
@@ -226,6 +248,8 @@ impl Core {
     /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
     pub(super) fn step_down(&mut self, reason: ElectionReason) {
         if self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1 {
+            // raft-rs has no call to resign. The term stays the same, so the node keeps its vote, and cannot vote
+            // twice.
             self.node.raft.become_follower(self.node.raft.term, 0);
             self.draw_election_timeout();
             self.note_role(reason);
@@ -245,38 +269,49 @@ impl Core {
         bytes: Bytes,
         refuses_entries: bool,
     ) -> Result<Option<SnapshotMessage>, LostEntries> {
-        // The sender may be a member of which this node does not know yet.
+        // Do not check that the sender is a member: this node may lack the entry that has added it.
         let is_valid = |message: &Message| message.from == from && message.to == self.options.node;
         let Some(message) = decode(bytes).filter(is_valid) else { return Ok(None) };
+
         if let Some(about_snapshot) = SnapshotMessage::from_message(&message) {
             return Ok(Some(about_snapshot).filter(|_| message.term == self.node.raft.term));
         }
         if refuses_entries && message.get_msg_type() == MessageType::MsgAppend {
             return Ok(None);
         }
+
+        // A leader caps the commit index in a heartbeat at the last entry that this node has acknowledged. If the log
+        // ends before that, the node has lost entries.
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
-        // A heartbeat names only entries that this node has confirmed.
         if is_heartbeat && message.commit > self.node.raft.raft_log.last_index() {
             return Err(LostEntries);
         }
         if self.rejects_confirmed_entry(&message) {
-            // The crate could send the entries again, before a heartbeat has shown the node that it has lost them.
+            // raft-rs could send the entries again, before a heartbeat has shown the node that it has lost them.
             return Ok(None);
         }
+
         if let Some(space) = Space::of(&message) {
             self.space.insert(from, (space, self.ticks));
-            self.answered.extend((message.term == self.node.raft.term).then_some((from, self.ticks)));
+            if message.term == self.node.raft.term {
+                self.answered.insert(from, self.ticks);
+            }
         }
+
         let reason = self.reason_of(&message);
         self.note_vote(&message);
         self.observe_election(&message);
+
         if message.get_msg_type() == MessageType::MsgHeartbeatResponse && self.is_probing(from) {
-            // A node that has hung answers thousands of heartbeats at once. For each answer the crate copies entries.
+            // A node that has hung answers thousands of heartbeats at once, and raft-rs builds a probe of up to
+            // `max_msg_size` for each answer. It has no separate limit for probes, so lower this one for the step. With
+            // 0, a message has one entry.
             self.node.raft.max_msg_size = 0;
         }
         // An error says that the message is outdated.
         let _ = self.node.step(message);
         self.node.raft.max_msg_size = MESSAGE_BYTES;
+
         self.draw_election_timeout();
         self.note_role(reason);
         Ok(None)
@@ -293,7 +328,7 @@ impl Core {
     }
 
     /// Removes the answers to heartbeats from the next [`Work`]. They promise only their term, and must not wait for
-    /// entries. Also, the crate keeps a record of each `Work` until it is durable, which can take days.
+    /// entries. Also, raft-rs keeps a record of each `Work` until it is durable, which can take days.
     pub(super) fn take_heartbeat_answers(&mut self) -> Vec<Outgoing> {
         let is_answer = |it: &mut Message| it.get_msg_type() == MessageType::MsgHeartbeatResponse;
         self.node.raft.msgs.extract_if(.., is_answer).map(Outgoing).collect()
@@ -344,6 +379,8 @@ impl Core {
     pub(super) fn compact(&mut self, number: u64, kept_bytes: u64) {
         self.node.mut_store().compact(number, kept_bytes);
         self.unload_entries();
+
+        // Keep the last list up to `number`, because it still applies after that entry.
         let outdated = self.members.partition_point(|(since, _)| *since <= number).saturating_sub(1);
         self.members.drain(..outdated);
     }
@@ -374,11 +411,16 @@ impl Core {
         if !self.status().accepts || members == *self.members() {
             return true;
         }
+
+        // One change at a time, so that each old majority overlaps each new one.
         let raft = &mut self.node.raft;
         if raft.has_pending_conf() {
             return false;
         }
-        // The crate would parse the body as one of its own.
+
+        // `propose_conf_change` would parse the body as protobuf, but ours is a list of the members. So append the
+        // entry directly, and set `pending_conf_index` as raft-rs would: it makes `has_pending_conf` refuse the next
+        // change until this one is applied.
         let entry = to_entry(RaftEntry { term: 0, number: 0, body: members.to_body() });
         raft.pending_conf_index = raft.raft_log.last_index() + 1;
         let is_appended = raft.append_entry(&mut [entry]);
@@ -408,28 +450,31 @@ impl Core {
         self.pending_changes.front().map(|(number, _)| *number)
     }
 
-    /// Lets that change take effect.
+    /// Lets the oldest pending change of the members take effect. The caller must have stored that it is committed.
     pub(super) fn apply_pending_change(&mut self) {
         let Some((number, members)) = self.pending_changes.pop_front() else { return };
         let (_, before) = self.members.last().expect("never empty");
         for step in before.steps_to(&members) {
             self.node.apply_conf_change(&step).expect("the change of one voter is valid");
         }
+
         let raft = &mut self.node.raft;
         let is_removed = !members.voters.contains_key(&self.options.node);
         if is_removed && raft.state == StateRole::Leader && !is_made(Mistake::LeadAfterRemoval) {
-            // The crate would continue to lead, and panic with the next entry.
+            // raft-rs would continue to lead, and panic with the next entry.
             raft.become_follower(raft.term, 0);
             self.note_role(ElectionReason::Removal);
         }
+
         self.members.push((number, members));
         self.set_applied(self.applied);
     }
 
-    /// Appends an entry and returns its number. Only a node whose [`Status::accepts`] is true may call this: the crate
+    /// Appends an entry and returns its number. Only a node whose [`Status::accepts`] is true may call this: raft-rs
     /// would forward the entry, or drop it.
     pub(super) fn propose(&mut self, body: Bytes) -> u64 {
         assert!(self.status().accepts, "a node that does not lead cannot propose");
+
         let mut message = Message { from: self.options.node, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         message.entries.push(Entry { data: body, ..Entry::default() });
@@ -440,7 +485,8 @@ impl Core {
     /// For each other node: the numbers from its last confirmed entry to the last one of this node, and whether it has
     /// answered lately. Correct on the leader only.
     pub(super) fn peers(&self) -> impl Iterator<Item = (NodeId, Range<u64>, bool)> {
-        let (raft, own) = (&self.node.raft, self.options.node);
+        let raft = &self.node.raft;
+        let own = self.options.node;
         let last = raft.raft_log.last_index();
         let peers = raft.prs().iter().filter(move |(node, _)| **node != own);
         peers.map(move |(node, progress)| (*node, progress.matched..last, self.answers(*node)))
@@ -459,15 +505,19 @@ impl Core {
         };
         let voters = &self.members().voters;
         let hears_majority = voters.keys().filter(|node| !is_silent(node)).count() > voters.len() / 2;
+
         let of = |node| match self.space.get(node) {
             _ if hears_majority && is_silent(node) => Space::NONE,
             known => known.map_or(Space::UNLIMITED, |(space, _)| *space),
         };
+
+        // The lower median is the largest value that a majority of the voters reaches.
         let of_majority = |field: fn(Space) -> u64| {
             let mut bytes: Vec<u64> = voters.keys().map(of).map(field).collect();
             bytes.sort_unstable();
             bytes.get(bytes.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)
         };
+
         let uncommitted_bytes = self.node.store().bytes_after(self.node.raft.raft_log.committed);
         Space {
             reserve_bytes: of_majority(|space| space.reserve_bytes),
@@ -496,12 +546,17 @@ impl Core {
         if !self.node.has_ready() {
             return None;
         }
+
         let mut ready = self.node.ready();
         let mut work = Work { number: ready.number(), ..Work::default() };
         let number = |context: &[u8]| u64::from_le_bytes(context.try_into().expect("an id has eight bytes"));
         work.confirmed = ready.take_read_states().iter().map(|state| number(&state.request_ctx)).max();
+
+        // A leader may send its entries before its own disk has them, because it counts itself only after `persisted`.
         let messages = ready.take_messages().into_iter().filter(|message| !self.is_early_repeat(message));
         work.messages = messages.map(Outgoing).collect();
+
+        // raft-rs expects to read the new state from its store at once, although the disk gets it later.
         let store = self.node.mut_store();
         if let Some(hard_state) = ready.hs() {
             store.set_hard_state(hard_state.clone());
@@ -511,8 +566,12 @@ impl Core {
         let entries = ready.take_entries();
         work.entries = entries.iter().map(from_entry).collect();
         store.append(entries);
+
         work.messages_when_durable = ready.take_persisted_messages().into_iter().map(Outgoing).collect();
         work.messages.iter().chain(&work.messages_when_durable).for_each(|message| self.note_vote(&message.0));
+
+        // The caller takes committed entries from `next_committed`, which does not wait for the local disk. Only note
+        // how far raft-rs has offered them.
         self.offered = ready.committed_entries().last().map_or(self.offered, |entry| entry.index);
         self.node.advance_append_async(ready);
         self.set_applied(self.applied);
@@ -529,6 +588,8 @@ impl Core {
     /// The caller has taken the committed entries up to `number`.
     pub(super) fn set_applied(&mut self, number: u64) {
         self.applied = number;
+
+        // raft-rs must not count a pending change as applied, and panics if it is told of an entry that is not on disk.
         let effective = self.pending_change().map_or(number, |change| change - 1);
         self.node.advance_apply_to(effective.min(self.offered));
     }
@@ -561,7 +622,7 @@ impl Core {
 }
 
 pub(super) fn to_entry(entry: RaftEntry) -> Entry {
-    // The crate starts no election before it has applied all committed changes of members.
+    // raft-rs starts no election before it has applied all committed changes of members.
     let kind = if changes_members(&entry.body) { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal };
     let mut converted = Entry { term: entry.term, index: entry.number, data: entry.body, ..Entry::default() };
     converted.set_entry_type(kind);

@@ -2,6 +2,9 @@
 //!
 //! It gives term, vote and entries to the log's thread as jobs, and continues. Messages that promise something leave
 //! when that is durable (`driver/promises.rs`). All others leave at once.
+//!
+//! One Raft entry holds a batch of the engine's *records*, one for each command. Replies wait for records, so the
+//! driver also tracks with which record each entry ends.
 
 use super::core::{Core, ElectionReason, Event, LostEntries, Saved};
 use super::inbox::Inbox;
@@ -47,7 +50,7 @@ pub(super) struct Driver {
     saved_hard_state: StoredHardState,
     /// Index of the last record after all jobs. The log also counts the records of replaced entries.
     last_record: u64,
-    /// The last records of the entries after the applied one.
+    /// For each entry after the applied one, the index of its last record.
     last_records: VecDeque<u64>,
     ticked_us: i64,
     /// When the node last took a step or sent signs of life.
@@ -79,16 +82,23 @@ impl Driver {
         clock: Arc<Clock>,
         disk: Arc<JobQueue>,
     ) -> Result<SharedDriver, &'static str> {
-        let (Membership { options, send }, now_us) = (membership, clock.now_us());
+        let Membership { options, send } = membership;
+        let now_us = clock.now_us();
+
         let stored = found.check(log.hard_state(), options.node, log.is_new())?;
         let committed = found.committed();
         let members = found.members()?;
         let (entries, last_records) = found.uncommitted.into_iter().unzip();
         let hard_state = HardState { term: stored.term, vote: stored.vote, committed: committed.number };
         let saved = Saved { hard_state, snapshot: found.base.id(), index: found.index, entries, members };
-        let (mut core, state) = (Core::new(options, saved), NodeState::new(0, committed));
+
+        // All nodes may have restarted, so do not wait for a leader. If there is one, the pre-vote fails.
+        let mut core = Core::new(options, saved);
         core.hurry_election();
+
+        let state = NodeState::new(0, committed);
         state.set_members(committed.number, core.members());
+
         Ok(Arc::new_cyclic(|driver| {
             Mutex::new(Self {
                 core,
@@ -131,13 +141,16 @@ impl Driver {
         if let Err(error) = self.try_step(appended) {
             return self.node.log.fail(&error);
         }
+
         if !self.jobs.is_empty() {
             self.disk.jobs.lock().append(&mut self.jobs);
             self.node.log.wake_writer();
         }
+
         if self.node.state.take_progress() {
             let status = self.core.status();
             if !status.leads || status.committed == status.last {
+                // No batch waits for its commit, so the next one can start.
                 self.node.log.end_gathering();
             }
             self.node.log.report_progress();
@@ -156,18 +169,24 @@ impl Driver {
     fn try_step(&mut self, appended: Option<Appended>) -> io::Result<()> {
         let Inbox { outcomes, messages, ended, successor, read_index_id, changes, .. } = self.node.take_inbox();
         let now_us = self.note_activity();
-        // Before all input, which could release replies of the term that has paused.
+
+        // Step down before taking any input. An acknowledgement could otherwise release replies that were computed
+        // before the pause.
         if self.node.state.take_pause() {
             self.core.step_down(ElectionReason::Pause);
         }
         outcomes.into_iter().for_each(|outcome| self.take_outcome(outcome, now_us));
+
         let due_ticks =
             appended.as_ref().map_or(0, |_| u64::try_from((now_us - self.ticked_us) / TICK_US).unwrap_or(0));
         if due_ticks > 0 {
-            // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
+            // Tick only once, even after a pause. More ticks could start an election while heartbeats wait in the
+            // inbox.
             self.tick(now_us);
         }
-        let (refuses_entries, mut about_snapshots) = (!messages.is_empty() && self.refuses_entries(now_us), Vec::new());
+
+        let refuses_entries = !messages.is_empty() && self.refuses_entries(now_us);
+        let mut about_snapshots = Vec::new();
         for (from, bytes) in messages.into_iter().filter(|_| !self.is_closing && !self.node.state.has_lost_entries()) {
             match self.core.receive(from, bytes, refuses_entries) {
                 Ok(about_snapshot) => about_snapshots.extend(about_snapshot.map(|message| (from, message))),
@@ -175,11 +194,14 @@ impl Driver {
             }
         }
         ended.into_iter().for_each(|node| self.core.note_ended(node));
+
         if due_ticks > 0 {
             // After the messages, because they may commit what has waited while this node sent a long entry.
             let is_full = self.node.majority.check(self.node.log.release_bytes_min(), 0).is_err();
             self.core.step_down_if_stalled(due_ticks, is_full);
         }
+
+        // The engine's input: new records, a planned failover, and reads that wait for a ReadIndex.
         let last_proposed = appended.and_then(|appended| self.take_appended(appended));
         if let Some(successor) = successor {
             self.core.transfer_leadership(successor, self.node.state.transfer_reason());
@@ -191,19 +213,25 @@ impl Driver {
                 self.core.confirm_leadership(read_index_id);
             }
         }
+
+        // Raft allows one change of the members at a time, so the others stay in the queue.
         self.changes.extend(changes);
         while let Some(change) = self.changes.front()
             && self.core.propose_change(change)
         {
             self.changes.pop_front();
         }
+
         self.work()?;
-        // Else replies would be sent before their entries are committed.
+        // If the counts differed, a commit would release the replies of records that are not committed.
         assert!(last_proposed.is_none_or(|last| last == self.last_record), "engine and log count records alike");
+
         if self.core.status().leads {
             self.node.majority.set(self.core.majority_space());
             self.read_stored_entries(now_us);
         }
+
+        // Snapshots come last, so that their jobs follow those of the entries that this step has taken.
         about_snapshots.into_iter().for_each(|(from, message)| self.take_snapshot_message(from, message, now_us));
         self.compact();
         Ok(())
@@ -212,13 +240,17 @@ impl Driver {
     fn tick(&mut self, now_us: i64) {
         // The delays of the thread must not add up, or the election timeout would be longer than it is set.
         self.ticked_us = now_us - (now_us - self.ticked_us) % TICK_US;
+
         let is_disk_stuck = self.is_disk_stuck(now_us);
         // The other nodes commit the entries that the leader cannot write, but these stay in its memory.
         if is_disk_stuck {
             self.core.step_down(ElectionReason::StalledDisk);
         }
+
+        // A node that could not serve clients at once leaves the election to the others.
         let is_behind = self.node.state.is_behind() && !is_made(Mistake::ProposeLater);
         self.core.tick(is_disk_stuck || is_behind || self.node.state.has_lost_entries());
+
         self.node.state.set_peers(self.core.peers());
         self.offer_snapshots();
     }
@@ -229,6 +261,7 @@ impl Driver {
             || self.node.log.disk_time().busy_us(now_us) > self.core.options().hung_disk_us()
     }
 
+    /// Whether this node drops new entries of the leader, which sends them again later.
     fn refuses_entries(&self, now_us: i64) -> bool {
         let Node { log, state, .. } = &*self.node;
         let is_far_behind = log.is_disk_far_behind() || state.is_far_behind(log.unwritten_bytes());
@@ -244,9 +277,12 @@ impl Driver {
             if is_proposed || is_made(Mistake::ProposeLater) && self.core.status().accepts {
                 self.core.propose(body);
             } else {
+                // The engine ran these commands in a leadership that has ended. Their results may contradict the
+                // entries of a later leader, so it must discard its data and load them again.
                 self.node.state.lose(appended.term);
             }
         }
+
         self.taken = appended.snapshot.or(self.taken.take());
         self.is_closing = appended.is_final;
         is_proposed.then_some(appended.last)
@@ -270,7 +306,8 @@ impl Driver {
     /// Replaces entries by the snapshot that the engine has taken, once all of its State is committed and on disk.
     fn compact(&mut self) {
         let Some(snapshot) = self.taken.take() else { return };
-        // The snapshot lists the members as of its last entry.
+
+        // The snapshot lists the members as of its last entry, so no change up to there may be pending.
         let is_settled =
             |number| number <= self.core.last_durable() && self.core.pending_change().is_none_or(|it| number < it);
         match self.node.state.snapshot() {
@@ -285,10 +322,14 @@ impl Driver {
 
     /// Does all work of the core.
     fn work(&mut self) -> io::Result<()> {
-        // First: what is committed after a deposition must not release the replies of the deposed leader.
+        // Publish the role first. If this node is no longer the leader, the commits below are those of another leader's
+        // entries, and must not release the replies that wait here.
         self.node.state.set_status(self.core.status());
+
         let answers = self.core.take_heartbeat_answers();
         self.send_in_saved_term(answers);
+
+        // A change of the members can commit further entries, because it changes the quorum.
         loop {
             while let Some(work) = self.core.poll() {
                 self.take_work(work)?;
@@ -298,14 +339,19 @@ impl Driver {
                 break;
             }
         }
+
         let status = self.core.status();
         self.node.state.set_status(status);
         self.node.state.set_durable(status.durable);
         Ok(())
     }
 
+    /// Sends the messages that need no disk, and queues the writes. The other messages wait for these writes.
     fn take_work(&mut self, work: Work) -> io::Result<()> {
         self.send_all(work.messages);
+
+        // Only a new term or vote needs a write of the hard state, because each entry carries the commit index. The
+        // stored index must not exceed the durable entries, or a restart would take the log for damaged.
         let mut needs_barrier = !work.entries.is_empty();
         if let Some(HardState { term, vote, .. }) = work.hard_state
             && (term, vote) != (self.hard_state.term, self.hard_state.vote)
@@ -314,15 +360,20 @@ impl Driver {
             self.save_hard_state(StoredHardState { term, vote, committed, ..self.hard_state });
             needs_barrier |= !is_made(Mistake::VoteBeforeSync);
         }
+
         let last = self.core.last_applied() + self.last_records.len() as u64;
         let replaces_entries = work.entries.first().is_some_and(|first| first.number <= last);
         work.entries.into_iter().try_for_each(|entry| self.append(entry))?;
+
+        // A barrier reports when all earlier jobs are durable. Work without writes waits for the previous barrier,
+        // because its messages may acknowledge the entries before it.
         if needs_barrier {
             self.jobs.push(Job::Barrier(self.promises.add_barrier(replaces_entries)));
         }
         if let Some(promise) = self.promises.add(Promise { work: work.number, messages: work.messages_when_durable }) {
             self.keep_promise(promise);
         }
+
         if let Some(read_index_id) = work.confirmed {
             self.node.state.confirm(read_index_id);
         }
@@ -334,20 +385,26 @@ impl Driver {
         self.jobs.push(Job::SaveHardState(hard_state));
     }
 
+    /// Queues an entry for the disk. It replaces the entry with its number, and all later ones.
     fn append(&mut self, RaftEntry { term, number, body }: RaftEntry) -> io::Result<()> {
-        let (records, applied) = (count_records(&body).ok_or(io::ErrorKind::InvalidData)?, self.core.last_applied());
+        let records = count_records(&body).ok_or(io::ErrorKind::InvalidData)?;
+        let applied = self.core.last_applied();
+
         // The core can commit an entry before it is written. If a restart forgot this, the node could count the
         // majority of members that have changed twice since, and two majorities could exclude each other.
         let committed =
             if is_made(Mistake::ForgetMembers) { applied } else { self.core.status().committed.min(number) };
+
         self.last_record += u64::from(records);
         self.last_records.truncate((number - applied - 1) as usize);
         self.last_records.push_back(self.last_record + u64::from(records == 0 && is_made(Mistake::CountAllEntries)));
+
         self.node.log.add_unwritten(body.len());
         self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, number, committed }, body, records }));
         Ok(())
     }
 
+    /// The disk has what `promise` has waited for, so its votes and acknowledgements may leave.
     fn keep_promise(&mut self, promise: Promise) {
         self.core.persisted(promise.work);
         self.send_all(promise.messages);
@@ -383,6 +440,7 @@ impl Driver {
         if is_made(Mistake::ForgetMembers) {
             return true;
         }
+
         if self.hard_state.committed < number && number <= self.core.last_durable() {
             self.save_hard_state(StoredHardState { committed: number, ..self.hard_state });
         }
@@ -393,9 +451,10 @@ impl Driver {
     /// client could renew a lock. A new term continues from the newest entry, so the pause shortens no lease.
     fn note_activity(&mut self) -> i64 {
         let now_us = self.node.clock.now_us();
-        if now_us - std::mem::replace(&mut self.active_us, now_us)
-            > self.core.options().stall_ticks_max() as i64 * TICK_US
-        {
+        let paused_us = now_us - self.active_us;
+        self.active_us = now_us;
+
+        if paused_us > self.core.options().stall_ticks_max() as i64 * TICK_US {
             self.node.state.note_pause();
         }
         now_us
@@ -415,11 +474,13 @@ impl Driver {
             message.set_space(space);
             message.encode()
         });
+
         for (to, bytes) in messages {
             let is_long = bytes.len() > PIECE_BYTES;
             (self.send)(to, bytes);
             if is_long {
-                // To encode another one can take as long.
+                // Encoding a long entry takes time, in which this node does not tick. That must neither count as a
+                // pause, nor make the followers start an election.
                 self.note_activity();
                 self.send_all(self.core.signs_of_life());
             }

@@ -29,13 +29,16 @@ impl Core {
         if !self.status().leads {
             return Vec::new();
         }
+
         let is_overdue = self.ticks.wrapping_sub(self.read_tick) as usize >= self.options.heartbeat_ticks;
         let has_room = |it: &Progress| !it.is_paused() && (is_overdue || it.ins.count() < READ_AHEAD_MESSAGES);
         let followers = self.node.raft.prs().iter().filter(|(node, it)| **node != self.options.node && has_room(it));
         let wanted = followers.filter_map(|(node, it)| Some((*node, self.node.store().unloaded_run(it.next_idx)?)));
         let mut wanted: Vec<_> = wanted.collect();
-        // The order of the crate is random, and a seed must determine the run.
+
+        // raft-rs keeps the followers in a hash map. Sort them, so that the simulator can repeat a run.
         wanted.sort_unstable_by_key(|(node, _)| *node);
+
         if is_overdue {
             self.read_tick = self.ticks;
         }
@@ -49,13 +52,18 @@ impl Core {
         term: u64,
         entries: Vec<(EntryId, Bytes)>,
     ) {
+        // The leadership or the members may have changed while the disk read the entries.
         if !self.status().leads || term != self.node.raft.term || self.node.raft.prs().get(to).is_none() {
             return;
         }
+
+        // raft-rs builds the message from its store, so the store has the entries for this one call.
         let convert = |(EntryId { term, number }, body)| to_entry(RaftEntry { term, number, body });
         self.node.mut_store().lend(entries.into_iter().map(convert).collect());
+
         if self.is_probing(to) {
-            // A follower with a full disk refuses the probe after each heartbeat.
+            // A follower with a full disk drops the probe after each heartbeat, so keep it small. raft-rs has no
+            // separate limit for probes. With 0, a message has one entry.
             self.node.raft.max_msg_size = 0;
         }
         self.node.raft.send_append(to);

@@ -75,7 +75,8 @@ fn pass(core: &mut Core, ticks: u64) -> Vec<Message> {
 
 #[test]
 fn silent_node_counts_as_full_only_while_a_majority_answers() {
-    let (mut core, little) = (leader(), Space { reserve_bytes: 7, total_bytes: 7 });
+    let mut core = leader();
+    let little = Space { reserve_bytes: 7, total_bytes: 7 };
     core.space.extend([2, 3].map(|node| (node, (Space::UNLIMITED, core.ticks))));
     core.ticks += core.options.silent_ticks_max() + 1;
     assert_eq!(core.majority_space().reserve_bytes, u64::MAX);
@@ -95,7 +96,8 @@ fn loading_node_does_not_stand_for_election() {
 #[test]
 fn node_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
     const VOTE_TICKS: u32 = 200;
-    let (mut core, mut votes) = (founder(), Vec::new());
+    let mut core = founder();
+    let mut votes = Vec::new();
     for tick in 0..2000 {
         core.tick(false);
         while let Some(request) = work(&mut core).into_iter().find(|message| message.to == 2) {

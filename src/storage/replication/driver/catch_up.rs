@@ -17,11 +17,13 @@ pub(super) struct CatchUp {
 }
 
 impl Driver {
-    /// Has one run read for each follower that can take one. So new entries wait for little of the disk.
+    /// Asks the disk for the next entries of each follower that lags. A follower has one read of about a megabyte at a
+    /// time, because the same thread must also write the new entries.
     pub(super) fn read_stored_entries(&mut self, now_us: i64) {
         if self.catch_up.failed_us.is_some_and(|failed_us| now_us < failed_us + RETRY_US) {
             return;
         }
+
         for (to, run) in self.core.take_wanted_runs() {
             if self.catch_up.reading.insert(to) {
                 self.jobs.push(Job::ReadEntries(EntriesRequest { to, term: self.core.status().term, run }));
@@ -29,6 +31,7 @@ impl Driver {
         }
     }
 
+    /// Takes the result of a read that [`Driver::read_stored_entries`] has asked for.
     pub(super) fn send_stored_entries(
         &mut self,
         request: &EntriesRequest,

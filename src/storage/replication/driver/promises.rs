@@ -4,10 +4,10 @@ use crate::storage::replication::mistake::{Mistake, is_made};
 use crate::storage::replication::work::Outgoing;
 use std::collections::VecDeque;
 
-/// The rest of some [`Work`](crate::storage::replication::work::Work) of the core.
+/// The part of the core's [`Work`](crate::storage::replication::work::Work) that must wait for an fsync.
 #[derive(Default)]
 pub(super) struct Promise {
-    /// The number of the last work.
+    /// The number of the newest `Work` in it, for `Core::persisted`.
     pub(super) work: u64,
     pub(super) messages: Vec<Outgoing>,
 }
@@ -58,7 +58,8 @@ impl Promises {
         kept
     }
 
-    /// The core starts again. The barriers stay, because the disk may not have the last hard state yet.
+    /// Drops all promises, because a received snapshot has replaced the log. The barriers stay, because the disk may
+    /// not have the last hard state yet.
     pub(super) fn forget(&mut self) {
         self.waiting.iter_mut().for_each(|promise| *promise = Promise::default());
     }

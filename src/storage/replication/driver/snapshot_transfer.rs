@@ -86,7 +86,7 @@ impl Driver {
             // An earlier leader still answers requests. Its parts would restart the download from the new one forever.
             SnapshotMessage::Send(..) if from != self.core.status().leader => {}
             SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
-                // The leader does not know that, and would offer it forever.
+                // This node needs no snapshot. Tell the leader, which would otherwise offer it forever.
                 if self.core.last_durable() >= part.last.number && !is_made(Mistake::IgnoreOldSnapshot) {
                     self.send_in_saved_term(vec![self.core.confirm_entries(from, part.last.number)]);
                 }
@@ -109,17 +109,24 @@ impl Driver {
             Some(Stage::Asked(asked_us)) => now_us - asked_us < REPEAT_US || is_made(Mistake::AskOnce),
             None => false,
         };
+
         match self.download.as_mut().filter(|download| download.from == from) {
             Some(download) if download.next == part && !bytes.is_empty() => {
-                (download.next.number, download.stage) = (part.number + 1, Stage::Writing);
-                let (offset, syncs) = (part.number * PART_BYTES, download.next.number.is_multiple_of(UNSYNCED_PARTS));
+                download.next.number = part.number + 1;
+                download.stage = Stage::Writing;
+
+                let offset = part.number * PART_BYTES;
+                let syncs = download.next.number.is_multiple_of(UNSYNCED_PARTS);
                 self.jobs.push(Job::Download(DownloadJob::Write { bytes, offset, syncs }));
             }
+            // The requested part may still be on its way.
             Some(_) if is_recent => {}
+            // The request or its answer was lost, so ask again.
             Some(download) if (download.next.last, download.next.length) == (part.last, part.length) => {
                 self.continue_download(DownloadOutcome::Continues, now_us);
             }
             _ if now_us < self.next_download_us => {}
+            // The first offer, or one of another leader or snapshot: begin with the first part.
             _ => {
                 self.jobs.push(Job::Download(DownloadJob::Begin(part.length)));
                 self.download =
@@ -132,7 +139,10 @@ impl Driver {
     pub(super) fn continue_download(&mut self, outcome: DownloadOutcome, now_us: i64) {
         let Download { from, next, .. } = self.download.take().expect("each job belongs to the download");
         let stage = match outcome {
-            DownloadOutcome::Failed => return self.next_download_us = now_us + RETRY_US,
+            DownloadOutcome::Failed => {
+                self.next_download_us = now_us + RETRY_US;
+                return;
+            }
             DownloadOutcome::Installed(snapshot, members) => return self.restart_after(snapshot, members, from),
             // Entries have arrived meanwhile. The node may have confirmed some that the snapshot lacks.
             DownloadOutcome::Continues if self.core.has_entry(next.last) => return,
@@ -156,14 +166,20 @@ impl Driver {
         let hard_state = HardState { term: self.hard_state.term, vote: self.hard_state.vote, committed: last.number };
         self.core.install_snapshot(hard_state, last, members);
         self.node.state.set_members(last.number, self.core.members());
+
+        // The old log is gone, so the acknowledgements that wait for its entries must never leave.
         self.last_record = index;
         self.last_records.clear();
         self.promises.forget();
         self.snapshots = vec![snapshot];
+
+        // This makes the engine discard its data, and load the snapshot.
         self.node.state.set_status(self.core.status());
         self.node.state.install_snapshot(Committed::new(last, index));
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
+
         self.send_in_saved_term(vec![self.core.confirm_entries(from, last.number)]);
+
         // Only now, so that an engine which still loads the older files knows why they are gone.
         self.jobs.push(Job::RemoveReplacedFiles);
     }
