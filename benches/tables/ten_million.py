@@ -82,8 +82,10 @@ def three_nodes(count: int) -> Figures:
         with timed(figures, "crash of the leader", nodes):
             old.kill()
             assert cluster.leader(600).ask("DBSIZE") == count + 1
-        cluster.compact(random.Random(0))
-        compact(cluster.leader())
+        # After only one compaction, the follower would get the entries that it has missed.
+        for _ in range(2):
+            cluster.compact(random.Random(0))
+            compact(cluster.leader())
         with timed(figures, "restart of a follower that needs a snapshot", [cluster.leader()]):
             with on_server_core():
                 old.start(nodes)

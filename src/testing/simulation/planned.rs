@@ -64,9 +64,12 @@ pub(super) fn live_through(world: &mut World, past: Past) {
         world.pass(50);
     };
     let compact = |world: &mut World| {
-        write(world);
-        world.compact(leader);
-        world.pass(600);
+        // After only one compaction, a follower could get the entries instead of a snapshot.
+        for _ in 0..2 {
+            write(world);
+            world.compact(leader);
+            world.pass(600);
+        }
     };
     write(world);
     match past {

@@ -108,15 +108,22 @@ fn begin_download(seed: u64) -> (World, NodeId, NodeId) {
     let leader = world.wait_for_leader(None);
     let (follower, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.isolate(follower);
-    for n in 0..100 {
-        assert_eq!(world.ask(leader, "a", &format!("SET key{n} {n:0100}")).as_deref(), Some("+OK"));
+
+    // After only one compaction, the follower would get the entries.
+    for keys in [0..50, 50..100] {
+        for n in keys {
+            assert_eq!(world.ask(leader, "a", &format!("SET key{n} {n:0100}")).as_deref(), Some("+OK"));
+        }
+        world.pass(100);
+        world.compact(leader);
+        world.compact(third);
+        world.pass(500);
     }
-    world.pass(100);
-    world.compact(leader);
-    world.compact(third);
-    world.pass(500);
+
     world.heal();
+    let deadline_us = world.now_us + 10_000_000;
     while world.snapshot_requests < 10 {
+        assert!(world.now_us < deadline_us, "no download begins");
         world.pass(1);
     }
     (world, leader, third)
