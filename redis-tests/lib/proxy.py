@@ -24,18 +24,27 @@ class Proxy(socketserver.ThreadingTCPServer):
     def __init__(self, target, next_budget=lambda: math.inf, delay_s=0):
         self.target, self.next_budget, self.delay_s, self.is_cut = target, next_budget, delay_s, False
         self.port, self.connections, self.cuts = free_port(), 0, 0
+        self.dropped = 0
         self.address = f"127.0.0.1:{self.port}"
         super().__init__(("127.0.0.1", self.port), None)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
+    def drop_silently(self):
+        """Like a firewall that has lost its table: the open connections carry no more bytes, and new ones work."""
+        self.dropped = self.connections
+
     def finish_request(self, near, _address):
         self.connections += 1
+        number = self.connections
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as far:
             for end in (near, far):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             budget = self.next_budget()
             while budget and not self.is_cut:
                 for source in select.select([far, near], [], [], 0.1)[0][:1]:
+                    if number <= self.dropped:
+                        time.sleep(0.1)
+                        continue
                     if not (received := source.recv(min(budget, 4096))):
                         return
                     time.sleep(self.delay_s)

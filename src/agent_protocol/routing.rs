@@ -57,6 +57,8 @@ struct Node {
     /// It has failed or was abandoned since then.
     is_lost: bool,
     is_surveyed: bool,
+    /// See [`Routing::received`].
+    received_bytes: u64,
 }
 
 impl Node {
@@ -97,6 +99,19 @@ impl Routing {
         let silence = Silence { since: now, overtaken_at: None, abandon_at, is_abandoned: false };
         self.nodes.entry(key).or_default().silence.get_or_insert(silence);
         self.decide(now);
+    }
+
+    /// So many bytes have arrived on the connection to `key`. While a leader sends anything, its late answer only means
+    /// that the network is busy, and the same traffic would delay any other node too.
+    pub(crate) fn received(&mut self, key: NodeKey, bytes: u64) {
+        let Some(node) = self.nodes.get_mut(&key) else { return };
+        let has_sent = std::mem::replace(&mut node.received_bytes, bytes) != bytes;
+        if has_sent
+            && node.rank == Some(Rank::Leads)
+            && let Some(silence) = &mut node.silence
+        {
+            silence.overtaken_at = None;
+        }
     }
 
     /// The connection for questions has failed. The links to that node may still work.

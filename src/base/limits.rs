@@ -488,9 +488,11 @@ limits! {
         /// The agent switches to another node if its current node has not responded for this long and the other one
         /// responds.
         const AGENT_SILENCE_MS: i64 = 300;
-        /// The output that a server queues for the shared connection of one agent. Above it, the server reads nothing
-        /// from that agent, and further replies count toward the output buffer limits of their clients.
+        /// The output that each end queues for the shared connection of an agent. Above it, clients take turns, the
+        /// server reads nothing from that agent, and replies count toward the output buffer limits of their clients.
         const AGENT_QUEUED_BYTES_MAX: usize = 128 * KB;
+        /// A server closes a shared connection that has had no channel for this long, because it needs no login.
+        const AGENT_UNUSED_MS_MAX: i64 = 10_000;
     }
 
     "Following a Redis server" {

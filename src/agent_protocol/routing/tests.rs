@@ -33,6 +33,16 @@ fn a_leader_that_only_other_nodes_reach_is_used_through_them() {
 }
 
 #[test]
+fn a_leader_on_a_busy_link_keeps_its_links_until_it_sends_nothing() {
+    let mut routing = asked_cluster();
+    for (at, bytes, abandoned) in [(1001, 10, 0), (1500, 20, 0), (2000, 30, 0), (2500, 30, 1)] {
+        routing.received(0, bytes);
+        (1..3).for_each(|key| routing.answered(key, answer(1, true), Millis(at)));
+        assert_eq!(routing.abandoned().count(), abandoned, "at {at}");
+    }
+}
+
+#[test]
 fn a_frozen_leader_is_left_at_the_first_answer_of_its_successor_and_its_late_answer_is_ignored() {
     let mut routing = asked_cluster();
     routing.answered(1, answer(2, false), Millis(1500));

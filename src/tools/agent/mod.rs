@@ -4,7 +4,7 @@
 //! a task for each client (`connection.rs`), for each listening socket (`listener.rs`) and for each node (`probe.rs`).
 //! `nodes.rs` has what they know about the nodes, and `route.rs` the connection to each. `idle.rs` lets busy clients
 //! reach a new leader first. `http.rs` serves health checks and `metrics.rs`. `upkeep.rs` reloads certificates and
-//! checks that new links work. `stop.rs` ends the connections.
+//! checks that new links work. `replaced.rs` closes dead connections to the nodes, and `stop.rs` those of the clients.
 
 mod connection;
 mod http;
@@ -13,6 +13,7 @@ mod listener;
 mod metrics;
 mod nodes;
 mod probe;
+mod replaced;
 mod route;
 mod stop;
 mod upkeep;

@@ -256,6 +256,9 @@ impl Agent {
         self.nodes.change(|table| {
             let outcome = answer.as_ref().copied().map_err(|error| Refusal::of(error.as_bytes()));
             table.nodes.entry(route.node).and_modify(|node| node.route = route.clone());
+            for (key, node) in &table.nodes {
+                node.route.shared.iter().for_each(|shared| table.routing.received(*key, shared.received_bytes()));
+            }
             table.routing.answered(route.node, outcome, self.clock.now());
             let problem = match answer {
                 Ok(_) => table.routing.is_foreign(route.node).then(|| FOREIGN.to_owned()),

@@ -2,6 +2,7 @@
 //! shows that this connection works, and to which cluster it leads.
 
 use super::Agent;
+use super::replaced::ReplacedConnections;
 use super::route::{NO_SERVER, Route, ask_for_channels, read_more};
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal};
@@ -24,6 +25,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(50);
 /// If a new connection brings no answer for this time, another one replaces it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a shared connection brings no byte for this time after a late question, the probe tries a new one. Its clients
+/// must have reached that one within `--request-timeout`.
+const REACTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct Probe {
     route: Route,
@@ -39,10 +43,18 @@ struct Answer {
 }
 
 pub(super) async fn run(agent: Arc<Agent>, route: Route) {
-    let (mut idle, mut attempts) = (None, 0);
+    let mut idle = None;
+    let mut attempts = 0;
+    let mut replaced = ReplacedConnections::default();
     loop {
+        let asked_at = agent.clock.now();
         match ask(&agent, &route, idle.take(), &mut attempts).await {
             Ok((probe, Answer { leader, members })) => {
+                replaced.note_route(&probe.route);
+                if leader.is_ok() {
+                    replaced.close_dead(&probe.route, asked_at, agent.clock.now());
+                }
+
                 // Behind a load balancer, a new connection may reach a node that has a leader.
                 let is_useful = !leader.as_ref().is_err_and(|it| Refusal::of(it.as_bytes()) == Refusal::Unavailable);
                 if agent.note_answer(&probe.route, leader)
@@ -117,7 +129,7 @@ async fn ask(
     *attempts += 1;
     let attempt = *attempts;
     let open = idle.as_ref().filter(|it| it.route.shared.is_some()).map(|it| (it.route.clone(), it.connector.clone()));
-    let received_frames = || open.as_ref()?.0.shared.as_deref().map(Multiplexer::received_frames);
+    let received_bytes = || open.as_ref()?.0.shared.as_deref().map(Multiplexer::received_bytes);
     let ask_again = async |attempt, has_reacted| {
         if has_reacted
             && let Some((route, connector)) = open.clone()
@@ -143,10 +155,14 @@ async fn ask(
         return outcome;
     }
     agent.nodes.doubt.notify_waiters();
-    let mut frames = None;
+    let mut bytes = None;
     loop {
         *attempts += 1;
-        let has_reacted = std::mem::replace(&mut frames, received_frames()) != frames;
+        let has_reacted = std::mem::replace(&mut bytes, received_bytes()) != bytes;
+        let stays_silent = async {
+            sleep(REACTION_TIMEOUT.max(agent.nodes.patience(route.node))).await;
+            has_reacted && received_bytes() == bytes
+        };
         let next = async {
             let outcome = timeout(ATTEMPT_TIMEOUT, ask_again(*attempts, has_reacted)).await.ok()?;
             if let Err(error) = &outcome {
@@ -157,6 +173,7 @@ async fn ask(
         };
         select! {
             outcome = &mut first => return outcome,
+            true = stays_silent => {}
             answered = next => match answered {
                 Some(answered) => return Ok(answered),
                 None => agent.nodes.note_question(route.node, agent.clock.now()),

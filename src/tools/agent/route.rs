@@ -6,7 +6,7 @@ use crate::agent_protocol::control::{CHANNELS, CHANNELS_ACCEPTED};
 use crate::agent_protocol::frame::Received;
 use crate::agent_protocol::routing::NodeKey;
 use crate::node::net::endpoint::{Socket, Stream};
-use crate::node::net::multiplexer::{Multiplexer, Peer};
+use crate::node::net::multiplexer::{Multiplexer, Peer, limit_kernel_queue};
 use crate::node::net::stream::{close_after_silence, has_left};
 use std::io;
 use std::net::SocketAddr;
@@ -42,6 +42,7 @@ impl Agent {
         let Some(address) = route.address else { return route.socket.connect(tls.as_ref()).await };
         let stream = TcpStream::connect(address).await?;
         close_after_silence(&stream, self.options.connection_timeout)?;
+        limit_kernel_queue(&stream);
         route.socket.open(stream, tls.as_ref()).await
     }
 

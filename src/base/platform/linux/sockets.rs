@@ -20,6 +20,11 @@ pub(crate) fn close_after_silence(socket: &impl AsFd, probe: Duration, timeout: 
     socket.set_tcp_user_timeout(Some(timeout))
 }
 
+/// Makes writes to a TCP socket wait while the kernel has so many bytes that it has not sent yet.
+pub(crate) fn limit_unsent_bytes(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_notsent_lowat(bytes)
+}
+
 /// Whether the peer has closed at least its sending side, even if some of its input is not read yet.
 pub(crate) fn has_peer_closed(socket: &impl AsFd) -> bool {
     poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|count| count > 0)

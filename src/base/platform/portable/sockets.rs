@@ -24,6 +24,10 @@ fn probe_count(probe: Duration, timeout: Duration) -> u32 {
     waits.saturating_sub(1).max(1) as u32
 }
 
+pub(crate) fn limit_unsent_bytes(_: &impl AsFd, _: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(crate) fn has_peer_closed(socket: &impl AsFd) -> bool {
     let mut events = Events::with_capacity(1);
     let polled = Poll::new().and_then(|mut poll| {

@@ -1,6 +1,7 @@
 //! One channel of a multiplexed connection. Any thread may use it, and no method waits or makes a system call.
 
-use super::frame::{DATA_BYTES_MAX, Frame, invalid};
+use super::frame::{Frame, invalid};
+use super::outbox::{TURN_BYTES, WriteKind};
 use super::{ChannelId, Outbox, Peer, Shared, State};
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -29,6 +30,12 @@ pub(super) struct ChannelState {
     granted_bytes: usize,
     /// How many more bytes this side may send.
     credit_bytes: usize,
+    /// The length of the last write, if it had to wait.
+    refused_bytes: usize,
+    /// The channel is in a queue of the outbox.
+    awaits_turn: bool,
+    /// Its next write may pass the channels in that queue.
+    has_turn: bool,
     has_ended: bool,
     resets_on_drop: bool,
     peer_has_ended: bool,
@@ -44,6 +51,9 @@ impl Default for ChannelState {
             input: VecDeque::new(),
             granted_bytes: FIRST_CREDIT_BYTES,
             credit_bytes: FIRST_CREDIT_BYTES,
+            refused_bytes: 0,
+            awaits_turn: false,
+            has_turn: false,
             has_ended: false,
             resets_on_drop: false,
             peer_has_ended: false,
@@ -81,8 +91,12 @@ impl ChannelState {
         Ok(())
     }
 
-    pub(super) fn take_writer_with_credit(&mut self) -> Option<Waker> {
-        self.writer.take_if(|_| self.credit_bytes > 0)
+    /// The channel has left its queue in the outbox. Returns how many bytes it will write.
+    pub(super) fn begin_turn(&mut self, wakers: &mut Vec<Waker>) -> usize {
+        self.awaits_turn = false;
+        self.has_turn = true;
+        wakers.extend(self.writer.take());
+        self.refused_bytes.min(self.credit_bytes).min(TURN_BYTES)
     }
 
     pub(super) fn note_close(&mut self, error: io::ErrorKind, wakers: &mut Vec<Waker>) {
@@ -148,7 +162,7 @@ impl Channel {
         self.with_state(|channel, _| channel.input.len())
     }
 
-    /// Writes as much as the credit allows.
+    /// Writes as much as the credit and the space in the outbox allow.
     ///
     /// # Errors
     /// `WouldBlock` without credit or space; `BrokenPipe` after a normal close, and `ConnectionReset` after a reset.
@@ -160,22 +174,43 @@ impl Channel {
             if let Some(error) = channel.error {
                 return Err(error.into());
             }
-            if channel.credit_bytes == 0 || outbox.is_full() || outbox.is_crowded() && bytes.len() > FIRST_CREDIT_BYTES
-            {
+
+            let space = outbox.space_for(WriteKind::of(bytes.len()), channel.has_turn).min(channel.credit_bytes);
+            if space == 0 {
+                channel.refused_bytes = bytes.len();
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let count = bytes.len().min(channel.credit_bytes).min(DATA_BYTES_MAX);
+
+            let count = bytes.len().min(space);
+            channel.refused_bytes = 0;
+            channel.has_turn = false;
             channel.credit_bytes -= count;
             outbox.push(self.id, Frame::Data(&bytes[..count]));
             Ok(count)
         })
     }
 
-    /// Ready when [`Channel::try_write`] would not return `WouldBlock`.
+    /// Ready when [`Channel::try_write`] would accept the write for which it has returned `WouldBlock`, or would fail.
     pub(crate) fn poll_write_ready(&self, cx: &Context<'_>) -> Poll<()> {
         self.with_state(|channel, outbox| {
-            if channel.credit_bytes > 0 && !outbox.is_crowded() || channel.has_ended || channel.error.is_some() {
+            let kind = WriteKind::of(channel.refused_bytes);
+            let has_credit = channel.credit_bytes > 0;
+            if has_credit && outbox.space_for(kind, channel.has_turn) > 0
+                || channel.has_ended
+                || channel.error.is_some()
+            {
                 return Poll::Ready(());
+            }
+
+            // Without credit, the peer's next grant wakes the writer instead.
+            if has_credit && !channel.awaits_turn {
+                channel.awaits_turn = true;
+                if channel.has_turn {
+                    // Other channels have taken the space that was meant for this one.
+                    outbox.queue(kind).push_front(self.id);
+                } else {
+                    outbox.queue(kind).push_back(self.id);
+                }
             }
             channel.writer = Some(cx.waker().clone());
             Poll::Pending

@@ -5,25 +5,27 @@
 //! fails, so do all its channels. Only the side that has opened the connection opens channels.
 //!
 //! The receiver gives *credit* to each channel, and the sender sends no more bytes than that. So a channel whose reader
-//! is slow stops no other one. `task.rs` reads and writes the socket.
+//! is slow stops no other one. `outbox.rs` shares the bandwidth, and `task.rs` reads and writes the socket.
 
 mod channel;
 mod frame;
+mod outbox;
 mod task;
 
 pub(crate) use channel::Channel;
 
-use super::threads::wake_after_other_tasks;
 use crate::base::limits::AGENT_QUEUED_BYTES_MAX;
+use crate::base::platform::sockets;
 use ahash::AHashMap;
 use channel::ChannelState;
 use frame::Frame;
+use outbox::Outbox;
 use parking_lot::Mutex;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Weak};
-use std::task::Waker;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Notify;
 
 type ChannelId = u64;
 
@@ -52,6 +54,7 @@ impl Peer {
 struct Shared {
     peer: Peer,
     state: Mutex<State>,
+    aborted: Notify,
 }
 
 #[derive(Default)]
@@ -60,46 +63,16 @@ struct State {
     /// The id of the newest channel.
     last_id: ChannelId,
     outbox: Outbox,
-    received_frames: u64,
+    received_bytes: u64,
     /// The [`Multiplexer`] is dropped, or the connection has failed.
     is_closed: bool,
 }
 
-/// The frames that the task has not written yet.
-#[derive(Default)]
-struct Outbox {
-    bytes: Vec<u8>,
-    /// Wakes the task. `None` while the task writes.
-    idle: Option<Waker>,
-    /// Nothing can be written any more.
-    has_failed: bool,
-    /// Credit does not limit `bytes`, because the peer could grant it without reading.
-    is_capped: bool,
-}
-
-impl Outbox {
-    /// The task writes the frame when this thread has run all its tasks that are ready. They can add further frames.
-    fn push(&mut self, id: ChannelId, frame: Frame<'_>) {
-        if self.has_failed {
-            return;
-        }
-        frame.encode(id, &mut self.bytes);
-        self.idle.iter().for_each(wake_after_other_tasks);
-    }
-
-    /// Whether long writes must wait, so that they leave space for the short ones of other channels.
-    fn is_crowded(&self) -> bool {
-        self.is_capped && self.bytes.len() >= AGENT_QUEUED_BYTES_MAX / 4
-    }
-
-    /// Whether all writes must wait. So must the peer's frames, because each can cause an answer.
-    fn is_full(&self) -> bool {
-        self.is_capped && self.bytes.len() >= AGENT_QUEUED_BYTES_MAX
-    }
-
-    fn wake_task(&self) {
-        self.idle.iter().for_each(Waker::wake_by_ref);
-    }
+/// Keeps the kernel's queue for the socket of an agent short. By default it holds megabytes, and each short request
+/// would wait behind them.
+pub(crate) fn limit_kernel_queue(socket: &impl AsFd) {
+    // Only TCP has this option, and the connection also works without it.
+    let _ = sockets::limit_unsent_bytes(socket, AGENT_QUEUED_BYTES_MAX as u32 / 4);
 }
 
 /// Tells whether a connection has bytes to write. Does not keep the connection open.
@@ -122,15 +95,30 @@ impl Multiplexer {
         stream: S,
         accept: A,
     ) -> (Self, impl Future<Output = io::Result<()>> + use<S, A>) {
-        let outbox = Outbox { is_capped: matches!(peer, Peer::Agent { .. }), ..Outbox::default() };
-        let shared = Arc::new(Shared { peer, state: Mutex::new(State { outbox, ..State::default() }) });
+        let outbox = Outbox::new(!matches!(peer, Peer::Node(_)));
+        let state = Mutex::new(State { outbox, ..State::default() });
+        let shared = Arc::new(Shared { peer, state, aborted: Notify::new() });
         (Self(Arc::clone(&shared)), shared.run(stream, accept))
     }
 
     /// Grows while the peer's process runs and is reachable, even if it answers nothing on a channel: its first read
     /// from a new channel grants credit.
-    pub(crate) fn received_frames(&self) -> u64 {
-        self.0.state.lock().received_frames
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.0.state.lock().received_bytes
+    }
+
+    /// False once the connection has ended.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.0.state.lock().is_closed
+    }
+
+    pub(crate) fn has_channels(&self) -> bool {
+        !self.0.state.lock().channels.is_empty()
+    }
+
+    /// Ends the connection as if its socket had failed. The channels can still read what has arrived.
+    pub(crate) fn abort(&self) {
+        self.0.aborted.notify_one();
     }
 
     /// Opens a channel, without waiting for the peer. `None` if the connection has failed.

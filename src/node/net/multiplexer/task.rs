@@ -1,10 +1,13 @@
 //! The task of a multiplexed connection: moves frames between the socket and the channels.
 
 use super::frame::Frame;
+use super::outbox::WriteKind;
 use super::{Channel, Outbox, Peer, Shared, State};
 use crate::agent_protocol::Buffer;
+use crate::base::limits::AGENT_QUEUED_BYTES_MAX;
 use crate::base::shrink::Shrink;
 use crate::node::net::stream::{has_left, is_unreachable, poll_read_with};
+use crate::node::net::threads::wake_after_other_tasks;
 use socket2::SockRef;
 use std::future::{pending, poll_fn};
 use std::io::{self, ErrorKind};
@@ -28,6 +31,23 @@ struct Turn {
     frames: usize,
 }
 
+impl State {
+    /// Gives a turn to as many waiting channels as fit into an empty outbox. Returns their writers. The long writes
+    /// come first, because they would find no space after the short ones.
+    fn begin_turns(&mut self) -> Vec<Waker> {
+        let mut writers = Vec::new();
+        let mut promised_bytes = 0;
+        for kind in [WriteKind::Long, WriteKind::Short] {
+            while promised_bytes < kind.queued_bytes_max()
+                && let Some(id) = self.outbox.queue(kind).pop_front()
+            {
+                promised_bytes += self.channels.get_mut(&id).map_or(0, |channel| channel.begin_turn(&mut writers));
+            }
+        }
+        writers
+    }
+}
+
 impl Shared {
     pub(super) async fn run(
         self: Arc<Self>,
@@ -49,6 +69,7 @@ impl Shared {
             biased;
             written = write => written,
             read = self.read_frames(reader, accept) => read,
+            () = self.aborted.notified() => Err(ErrorKind::ConnectionAborted.into()),
         };
         self.stop_writing();
         let (error, mut wakers) = (self.error_of_channels(&ended), Vec::new());
@@ -72,7 +93,7 @@ impl Shared {
     }
 
     pub(super) fn stop_writing(&self) {
-        self.state.lock().outbox = Outbox { has_failed: true, ..Outbox::default() };
+        self.state.lock().outbox = Outbox::failed();
         if let Peer::Node(socket) = &self.peer {
             // The channels keep the socket open. An error means that it is not connected any more.
             let _ = SockRef::from(socket).shutdown(Shutdown::Write);
@@ -81,9 +102,8 @@ impl Shared {
 
     /// Returns `Ok` when the multiplexer and all channels are dropped.
     async fn write_frames(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
-        let (mut bytes, mut wakers) = (Vec::new(), Vec::new());
-        while poll_fn(|cx| self.poll_output(cx, &mut bytes, &mut wakers)).await {
-            wakers.drain(..).for_each(Waker::wake);
+        let mut bytes = Vec::new();
+        while poll_fn(|cx| self.poll_output(cx, &mut bytes)).await {
             writer.write_all(&bytes).await?;
             writer.flush().await?;
             bytes.clear();
@@ -92,24 +112,37 @@ impl Shared {
         Ok(())
     }
 
-    /// Exchanges the empty buffer `bytes` for the frames. False if there will be no more. Adds the writers that have
-    /// waited for space to `wakers`.
-    fn poll_output(&self, cx: &Context<'_>, bytes: &mut Vec<u8>, wakers: &mut Vec<Waker>) -> Poll<bool> {
-        let State { channels, outbox, is_closed, .. } = &mut *self.state.lock();
-        if outbox.is_crowded() {
-            wakers.extend(channels.values_mut().filter_map(|channel| channel.take_writer_with_credit()));
-        }
-        if !outbox.bytes.is_empty() {
-            std::mem::swap(&mut outbox.bytes, bytes);
-            outbox.idle = None;
-            channels.shrink_if_sparse();
-            return Poll::Ready(true);
-        }
-        if *is_closed && channels.is_empty() {
-            return Poll::Ready(false);
-        }
-        outbox.idle = Some(cx.waker().clone());
-        Poll::Pending
+    /// Exchanges the empty buffer `bytes` for the frames, and lets waiting channels fill the outbox again. False if
+    /// there will be no more frames.
+    fn poll_output(&self, cx: &Context<'_>, bytes: &mut Vec<u8>) -> Poll<bool> {
+        let mut state = self.state.lock();
+        let writers = state.begin_turns();
+
+        let has_frames = if !state.outbox.bytes.is_empty() {
+            std::mem::swap(&mut state.outbox.bytes, bytes);
+            state.outbox.idle = None;
+            state.channels.shrink_if_sparse();
+            Poll::Ready(true)
+        } else if state.is_closed && state.channels.is_empty() {
+            Poll::Ready(false)
+        } else {
+            state.outbox.idle = Some(cx.waker().clone());
+            if state.outbox.has_waiting_channels() {
+                // The channels whose turn has begun may write nothing, and then no frame would wake this task.
+                wake_after_other_tasks(cx.waker());
+            }
+            Poll::Pending
+        };
+
+        drop(state);
+        writers.into_iter().for_each(Waker::wake);
+        has_frames
+    }
+
+    /// Each frame of an agent can cause an answer, so a server reads none while its outbox is full. The agent always
+    /// reads, or both could wait for each other.
+    fn may_read(&self) -> bool {
+        !matches!(self.peer, Peer::Agent { .. }) || self.state.lock().outbox.bytes.len() < AGENT_QUEUED_BYTES_MAX
     }
 
     async fn read_frames(
@@ -119,13 +152,15 @@ impl Shared {
     ) -> io::Result<()> {
         let (mut input, mut turn) = (Buffer::default(), Turn::default());
         loop {
-            poll_fn(|_| if self.state.lock().outbox.is_full() { Poll::Pending } else { Poll::Ready(()) }).await;
+            poll_fn(|_| if self.may_read() { Poll::Ready(()) } else { Poll::Pending }).await;
+            let earlier_bytes = input.len();
             if turn.frames >= FRAMES_PER_TURN {
                 turn.frames = 0;
                 yield_now().await;
             } else if poll_fn(|cx| poll_read_with(&mut reader, cx, |bytes| input.push(bytes))).await?.is_none() {
                 return Ok(());
             }
+            self.state.lock().received_bytes += (input.len() - earlier_bytes) as u64;
             let delivered = self.deliver(&mut input, &mut turn);
             turn.wakers.drain(..).for_each(Waker::wake);
             turn.opened.drain(..).for_each(&mut accept);
@@ -146,7 +181,6 @@ impl Shared {
                 (_, None) => {}
             }
             turn.frames += if frame == Frame::Open { FRAMES_PER_CHANNEL } else { 1 };
-            state.received_frames += 1;
             used += length;
         }
         input.advance(used);

@@ -4,7 +4,7 @@ use super::channel::CREDIT_BYTES_MAX;
 use super::*;
 use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData, WouldBlock};
 use std::future::poll_fn;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
@@ -192,6 +192,47 @@ async fn short_reply_passes_long_ones_that_wait_for_space() {
     assert_eq!(channels[49].1.try_write(b"+OK").ok(), Some(3));
     write(&channels[48].1, b"next").await.expect("space becomes free");
     assert_eq!(read(&channels[48].0, 9).await, Ok(b"next".to_vec()));
+}
+
+#[tokio::test]
+async fn uploads_take_turns_and_a_short_request_passes_them() {
+    const UPLOADS: ChannelId = 40;
+    let (near, mut far) = tokio::io::duplex(1000);
+    let (agent, task) = Multiplexer::new(Peer::Server, near, drop);
+    tokio::spawn(task);
+    let mut grants = Vec::new();
+    for id in 1..=UPLOADS {
+        let mut upload = agent.open().expect("connected");
+        tokio::spawn(async move { upload.write_all(&vec![0; CREDIT_BYTES_MAX]).await });
+        Frame::Credit(CREDIT_BYTES_MAX as u32 - 4096).encode(id, &mut grants);
+    }
+    far.write_all(&grants).await.expect("open");
+
+    let mut input = Vec::new();
+    let mut next_data = async || loop {
+        let Some((id, frame, length)) = Frame::decode(&input).expect("valid") else {
+            far.read_buf(&mut input).await.expect("open");
+            continue;
+        };
+        let is_data = matches!(frame, Frame::Data(_));
+        input.drain(..length);
+        if is_data {
+            return (id, length);
+        }
+    };
+    let mut turns = [0; UPLOADS as usize];
+    for _ in 0..3 * UPLOADS {
+        turns[next_data().await.0 as usize - 1] += 1;
+    }
+    assert!(turns.iter().all(|count| (2..=4).contains(count)), "{turns:?}");
+
+    let short = agent.open().expect("connected");
+    assert_eq!(short.try_write(b"PING").ok(), Some(4));
+    let mut earlier_bytes = 0;
+    while let (..=UPLOADS, length) = next_data().await {
+        earlier_bytes += length;
+    }
+    assert!(earlier_bytes < AGENT_QUEUED_BYTES_MAX, "it has waited for {earlier_bytes} bytes");
 }
 
 #[tokio::test]

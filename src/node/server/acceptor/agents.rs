@@ -3,11 +3,12 @@
 
 use super::{Acceptor, IS_PROTECTED, PROTECTED_MODE};
 use crate::agent_protocol::control::CHANNELS_ACCEPTED;
+use crate::base::limits::AGENT_UNUSED_MS_MAX;
 use crate::base::time::Millis;
 use crate::execution::session::{ClientInfo, SessionFlags};
 use crate::node::net::dispatcher::{MAXCLIENTS_REACHED, NewClient};
 use crate::node::net::limiter::PermitKind;
-use crate::node::net::multiplexer::{Channel, Multiplexer, Peer};
+use crate::node::net::multiplexer::{Channel, Multiplexer, Peer, limit_kernel_queue};
 use crate::node::net::stream::{NewSocket, Writer, split_channel};
 use crate::node::net::tls::ServerConfig;
 use std::io;
@@ -50,15 +51,17 @@ impl Acceptor {
     async fn serve_channels(&self, NewClient { permit, info, flags, socket }: NewClient) -> io::Result<()> {
         let (_file, is_tls) = (permit.share(), socket.is_tls());
         let (reader, writer) = socket.open()?;
+        writer.socket().iter().for_each(limit_kernel_queue);
         let mut stream = join(reader, &writer);
         stream.write_all(CHANNELS_ACCEPTED).await?;
         stream.flush().await?;
         let peer = info.addr.parse().ok();
         let mut origin = Origin { acceptor: self, writer: &writer, info, flags, peer, verified: None };
-        let (_multiplexer, task) = Multiplexer::new(Peer::Agent { is_tls }, stream, |channel| origin.accept(channel));
+        let (multiplexer, task) = Multiplexer::new(Peer::Agent { is_tls }, stream, |channel| origin.accept(channel));
         select! {
             ended = task => ended,
             ended = self.follow_session_timeout(&writer) => ended,
+            () = wait_until_unused(&multiplexer) => Err(io::Error::other("it has no channel")),
         }
     }
 
@@ -75,6 +78,15 @@ impl Acceptor {
             }
             sleep(SETTINGS_PAUSE).await;
         }
+    }
+}
+
+/// A running agent always has a channel for its probe.
+async fn wait_until_unused(multiplexer: &Multiplexer) {
+    let mut unused_s = 0;
+    while unused_s < AGENT_UNUSED_MS_MAX / 1000 {
+        sleep(Duration::from_secs(1)).await;
+        unused_s = if multiplexer.has_channels() { 0 } else { unused_s + 1 };
     }
 }
 
