@@ -76,6 +76,12 @@ pub(crate) struct Hold<'a> {
 pub(crate) enum Control<'a> {
     /// Asks who leads. Only on a connection that is no link.
     Leader,
+    /// Like `Leader`, but the answer may begin with a stamp for all connections of the agent. It counts only committed
+    /// receipts. Only after [`ReplyFlags::SHARES_STAMPS`].
+    Stamp,
+    /// The agent asks for such stamps, so this link needs its own only while a request waits. It has no answer. Only
+    /// after [`ReplyFlags::SHARES_STAMPS`].
+    Quiet,
     /// With options its word is LINK, and the link can move and be drained.
     Attach(Attach, Option<LinkOptions>),
     /// The agent wants to continue through another node. The server ends the link with `Moved`, or ignores this.
@@ -99,6 +105,8 @@ impl<'a> Control<'a> {
         match argv[1..] {
             [b"ACK", number] => Some(Self::Ack(u64::from_le_bytes(number.try_into().ok()?))),
             [b"LEADER"] => Some(Self::Leader),
+            [b"STAMP"] => Some(Self::Stamp),
+            [b"QUIET"] => Some(Self::Quiet),
             [b"ATTACH", fields] => Some(Self::Attach(Attach::parse(fields)?, None)),
             [b"LINK", fields, options] => {
                 Some(Self::Attach(Attach::parse(fields)?, Some(borsh::from_slice(options).ok()?)))
@@ -117,6 +125,8 @@ impl<'a> Control<'a> {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Leader => write_request(out, &[NAME, b"LEADER"]),
+            Self::Stamp => write_request(out, &[NAME, b"STAMP"]),
+            Self::Quiet => write_request(out, &[NAME, b"QUIET"]),
             Self::Move => write_request(out, &[NAME, b"MOVE"]),
             Self::Drain(ms, ids) => write_request(out, &[NAME, b"DRAIN", &encode(ms), ids]),
             Self::Attach(attach, Some(options)) => {

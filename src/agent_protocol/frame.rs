@@ -68,6 +68,8 @@ bitflags::bitflags! {
         const AWAITS_LINKS = 1 << 12;
         /// Of [`Kind::Close`]: the requests that were on their way get the error of the drain.
         const REFUSES = 1 << 13;
+        /// Of [`Kind::Leader`]: the server knows `AGENT STAMP` and `AGENT QUIET`, as those from version 0.6.0 on do.
+        const SHARES_STAMPS = 1 << 14;
     }
 }
 

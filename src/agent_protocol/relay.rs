@@ -14,6 +14,7 @@ mod answers;
 mod library;
 mod requests;
 mod saved_state;
+mod stamps;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,7 @@ use library::Kind;
 use parking_lot::Mutex;
 use requests::Requests;
 use saved_state::SavedState;
+use stamps::Stamps;
 use std::sync::Arc;
 
 /// The errors for requests that have certainly not run. Each includes its line end.
@@ -102,7 +104,7 @@ pub(crate) struct Relay {
     /// See [`Attach`].
     answered: u64,
     sent: u64,
-    stamp: Stamp,
+    stamps: Stamps,
     link: LinkState,
     /// The server of the last link that has served.
     leader: Option<Leader>,
@@ -157,7 +159,7 @@ impl Relay {
             saved,
             answered: 0,
             sent: 0,
-            stamp: Stamp::default(),
+            stamps: Stamps::default(),
             link: LinkState::default(),
             leader: None,
             is_second_leader: false,
@@ -175,6 +177,13 @@ impl Relay {
     /// All connections of an agent must get the same `instances`, before their first request.
     pub(crate) fn share_redisson_instances(&mut self, instances: &Arc<Mutex<RedissonInstances>>) {
         self.requests.library.instances = Arc::clone(instances);
+    }
+
+    /// Takes the newest answer to [`Control::Stamp`]. The caller must pass it before any input of the client, because
+    /// an idle link gets no stamps of its own.
+    pub(crate) fn share_stamp(&mut self, stamp: Stamp) {
+        let sent = if is_made(Mistake::SharedStampFirst) { self.answered } else { self.sent };
+        self.stamps.share(stamp, sent, self.answered);
     }
 
     pub(crate) fn receive_from_client(&mut self, bytes: &[u8], now: Millis) {
@@ -345,7 +354,7 @@ impl Relay {
 /// Decisions.
 impl Relay {
     fn attach(&mut self) {
-        let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamp };
+        let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamps.valid };
         let options = LinkOptions { handover: self.handover(), restores_subscriptions: self.restores_subscriptions };
         Control::Attach(attach, (!self.link.is_plain).then_some(options)).write(self.to_link.end());
     }

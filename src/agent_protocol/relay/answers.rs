@@ -1,6 +1,7 @@
 //! What a [`Relay`] does with the bytes from its link.
 
 use super::{Errors, Phase, Relay};
+use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
 };
@@ -82,7 +83,7 @@ impl Relay {
                 }
             }
             Kind::Message => {}
-            Kind::Stamp => self.stamp = borsh::from_slice(note).ok()?,
+            Kind::Stamp => self.stamps.valid = borsh::from_slice(note).ok()?,
             Kind::Leader if is_attaching && header.flags.contains(ReplyFlags::CONTINUES) => {
                 self.continue_session(borsh::from_slice(note).ok()?, moved?.taken);
             }
@@ -100,6 +101,11 @@ impl Relay {
                 self.give_up(Errors { write: AGENT_STOPS, other: AGENT_STOPS }, CloseReason::Stop);
             }
             Kind::Close => self.phase = Phase::Closed(borsh::from_slice(note).ok()?),
+        }
+
+        // A drain would take this request for the start of a pipeline.
+        if header.flags.contains(ReplyFlags::SHARES_STAMPS) && self.phase == Phase::Serving && !self.is_drained {
+            Control::Quiet.write(self.to_link.end());
         }
         Some(())
     }

@@ -25,6 +25,10 @@ pub(crate) enum Mistake {
     IgnoreHorizon,
     /// ATTACH sends the new stamp before the replies from the receipts.
     StampFirst,
+    /// A connection accepts a shared stamp although it lacks earlier replies.
+    SharedStampFirst,
+    /// A shared stamp counts receipts that are not committed.
+    ShareUncommittedStamp,
     /// ATTACH accepts a row of receipts that lacks replies.
     AcceptGap,
     /// After a leader was deposed, later commits release its replies, though their entries were replaced.

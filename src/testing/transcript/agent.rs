@@ -1,7 +1,8 @@
 //! A client behind an agent: the shipped [`Relay`], and links whose bytes move only when the test says so.
 
 use super::{Stage, split, text};
-use crate::agent_protocol::control::{ConnectionId, write_request};
+use crate::agent_protocol::control::{ConnectionId, Control, write_request};
+use crate::agent_protocol::frame::{Kind, Received, Stamp};
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::base::time::Millis;
 use crate::execution::engine::Flow;
@@ -33,6 +34,18 @@ impl AgentLink {
             sessions: stage.engine.sessions(),
             last_output: None,
         }
+    }
+
+    /// The agent's probe asks for a shared stamp. The answer arrives even if no other node confirms the leadership.
+    pub(crate) fn ask_for_stamp(stage: &mut Stage) -> Option<Stamp> {
+        let mut probe = Self::open(stage);
+        Control::Stamp.write(&mut probe.to_server);
+        probe.serve(stage);
+        probe.to_agent.extend(probe.client.iter().flat_map(|client| client.session.outbox.lock().to_vec()));
+        probe.close(stage);
+
+        let Received::Frame(header, note) = Received::parse(&probe.to_agent) else { return None };
+        (header.kind == Kind::Stamp).then(|| borsh::from_slice(note).expect("a stamp"))
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -141,6 +154,10 @@ impl AgentClient {
         if let Some(link) = &mut self.link {
             link.to_server.extend_from_slice(&std::mem::take(&mut self.relay.to_link));
         }
+    }
+
+    pub(crate) fn share_stamp(&mut self, stage: &mut Stage) {
+        AgentLink::ask_for_stamp(stage).into_iter().for_each(|stamp| self.relay.share_stamp(stamp));
     }
 
     /// Opens a link if the relay needs one.

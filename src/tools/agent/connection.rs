@@ -138,6 +138,7 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         loop {
             let now = self.agent.clock.now();
+            self.relay.share_stamp(*self.agent.stamp.lock());
             // In this order, one pass takes a request to the server, or a reply to the client.
             let steps = [
                 self.poll_client_input(cx, now),

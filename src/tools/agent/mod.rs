@@ -20,6 +20,7 @@ mod upkeep;
 
 pub(crate) use listener::{ListenAddress, Listener};
 
+use crate::agent_protocol::frame::Stamp;
 use crate::agent_protocol::relay::RedissonInstances;
 use crate::base::time::{Clock, Millis};
 use crate::config::{Config, ConfigError, Tls};
@@ -69,6 +70,8 @@ struct Agent {
     /// Set if a node needs TLS.
     connector: Mutex<Option<Connector>>,
     link_check: LinkCheck,
+    /// The newest one that a probe has got, for all connections.
+    stamp: Mutex<Stamp>,
     redisson: Arc<Mutex<RedissonInstances>>,
     /// The ids of the connections that the leader must drain.
     drained: Mutex<Vec<[u8; 16]>>,
@@ -96,6 +99,7 @@ pub(crate) async fn run(
         metrics: Metrics::default(),
         connector: Mutex::new(connector),
         link_check: LinkCheck::default(),
+        stamp: Mutex::default(),
         redisson: Arc::default(),
         drained: Mutex::default(),
     });

@@ -5,7 +5,7 @@ use super::Agent;
 use super::replaced::ReplacedConnections;
 use super::route::{NO_SERVER, Route, ask_for_channels, read_more};
 use crate::agent_protocol::control::Control;
-use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal};
+use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal, ReplyFlags, Stamp};
 use crate::config::ConfigError;
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::multiplexer::Multiplexer;
@@ -34,12 +34,15 @@ struct Probe {
     stream: Box<dyn Stream>,
     /// The certificates with which its connection began.
     connector: Option<Connector>,
+    /// The server that has answered last knows [`Control::Stamp`].
+    asks_for_stamp: bool,
 }
 
 struct Answer {
     /// Or the error of the node.
     leader: Result<Leader, String>,
     members: Option<Vec<Member>>,
+    stamp: Option<Stamp>,
 }
 
 pub(super) async fn run(agent: Arc<Agent>, route: Route) {
@@ -49,7 +52,7 @@ pub(super) async fn run(agent: Arc<Agent>, route: Route) {
     loop {
         let asked_at = agent.clock.now();
         match ask(&agent, &route, idle.take(), &mut attempts).await {
-            Ok((probe, Answer { leader, members })) => {
+            Ok((probe, Answer { leader, members, stamp })) => {
                 replaced.note_route(&probe.route);
                 if leader.is_ok() {
                     replaced.close_dead(&probe.route, asked_at, agent.clock.now());
@@ -57,10 +60,9 @@ pub(super) async fn run(agent: Arc<Agent>, route: Route) {
 
                 // Behind a load balancer, a new connection may reach a node that has a leader.
                 let is_useful = !leader.as_ref().is_err_and(|it| Refusal::of(it.as_bytes()) == Refusal::Unavailable);
-                if agent.note_answer(&probe.route, leader)
-                    && let Some(members) = members
-                {
-                    agent.learn_members(members);
+                if agent.note_answer(&probe.route, leader) {
+                    members.into_iter().for_each(|members| agent.learn_members(members));
+                    stamp.into_iter().for_each(|stamp| *agent.stamp.lock() = stamp);
                 }
                 idle = is_useful.then_some(probe);
             }
@@ -105,7 +107,7 @@ async fn renew(agent: &Arc<Agent>, route: &Route, idle: &mut Option<Probe>, atte
 
 /// Fails if the node would not accept a new socket.
 pub(super) async fn try_new_connection(agent: &Agent, route: &Route) -> io::Result<()> {
-    let probe = Probe { route: route.clone(), stream: agent.open_socket(route).await?, connector: None };
+    let probe = Probe::new(route.clone(), agent.open_socket(route).await?, None);
     match probe.ask().await?.1.leader {
         Err(error) if matches!(Refusal::of(error.as_bytes()), Refusal::Denied | Refusal::Unavailable) => {
             Err(io::Error::other(error[1..].trim_end()))
@@ -134,7 +136,7 @@ async fn ask(
         if has_reacted
             && let Some((route, connector)) = open.clone()
             && let Ok(stream) = agent.connect(&route).await
-            && let Ok(answered) = (Probe { route, stream, connector }).ask().await
+            && let Ok(answered) = Probe::new(route, stream, connector).ask().await
         {
             return Ok(answered);
         }
@@ -212,22 +214,49 @@ async fn ask_on_new_socket(agent: &Arc<Agent>, route: &Route, attempt: usize) ->
         }
         Err(error) if error[1..].starts_with(Refusal::UNKNOWN_REQUEST) => {}
         // The question would get the same error.
-        Err(error) => return Ok((Probe { route, stream, connector }, Answer { leader: Err(error), members: None })),
+        Err(error) => {
+            return Ok((
+                Probe::new(route, stream, connector),
+                Answer { leader: Err(error), members: None, stamp: None },
+            ));
+        }
     }
-    Probe { route, stream, connector }.ask().await
+    Probe::new(route, stream, connector).ask().await
 }
 
 impl Probe {
+    fn new(route: Route, stream: Box<dyn Stream>, connector: Option<Connector>) -> Self {
+        Self { route, stream, connector, asks_for_stamp: false }
+    }
+
     async fn ask(mut self) -> io::Result<(Self, Answer)> {
-        let (mut request, mut input, mut members) = (Vec::new(), Vec::new(), None);
-        Control::Leader.write(&mut request);
+        let mut request = Vec::new();
+        let question = if self.asks_for_stamp { Control::Stamp } else { Control::Leader };
+        question.write(&mut request);
         self.stream.write_all(&request).await?;
         self.stream.flush().await?;
+
+        let mut input = Vec::new();
+        let mut members = None;
+        let mut stamp = None;
         let leader = loop {
             match Received::parse(&input) {
                 Received::Incomplete => read_more(&mut self.stream, &mut input).await?,
+                // A planned failover has moved this channel to an older server. The caller asks on a new one.
+                Received::Error(error)
+                    if self.asks_for_stamp && error[1..].starts_with(Refusal::UNKNOWN_REQUEST.as_bytes()) =>
+                {
+                    return Err(io::ErrorKind::Unsupported.into());
+                }
                 Received::Error(error) => break Err(String::from_utf8_lossy(error).into_owned()),
-                Received::Frame(header, note) if header.kind == Kind::Leader => break Ok(Leader::parse(header, note)?),
+                Received::Frame(header, note) if header.kind == Kind::Leader => {
+                    self.asks_for_stamp = header.flags.contains(ReplyFlags::SHARES_STAMPS);
+                    break Ok(Leader::parse(header, note)?);
+                }
+                Received::Frame(header, note) if header.kind == Kind::Stamp && header.output_bytes == 0 => {
+                    stamp = Some(borsh::from_slice(note)?);
+                    input.drain(..header.frame_bytes());
+                }
                 Received::Frame(header, note) if header.kind == Kind::Members && header.output_bytes == 0 => {
                     members = Some(borsh::from_slice(note)?);
                     input.drain(..header.frame_bytes());
@@ -235,6 +264,6 @@ impl Probe {
                 Received::Frame(..) | Received::Invalid => return Err(io::Error::other(NO_SERVER)),
             }
         };
-        Ok((self, Answer { leader, members }))
+        Ok((self, Answer { leader, members, stamp }))
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn run_on_link(session: &Session, control: &Control<'_>) -> bool {
             link.unlogged.drop_through(*answered);
         }
         Control::Bye if session.is_link() => session.set_flags(SessionFlags::CLIENT_LEFT),
+        Control::Quiet if session.is_link() => session.set_flags(SessionFlags::QUIET),
         _ => return false,
     }
     true
@@ -67,8 +68,13 @@ impl Engine {
                 self.drain_links(ms, ids);
                 return Flow::Next;
             }
-            Some(Control::Leader) => {
+            Some(question @ (Control::Leader | Control::Stamp)) => {
                 let answer = self.describe_leader(client, ReplyFlags::empty());
+                if matches!(question, Control::Stamp)
+                    && let Some(stamp) = self.shared_stamp()
+                {
+                    write_note(&mut client.reply, Kind::Stamp, &stamp);
+                }
                 client.reply.extend(answer);
                 return Flow::Next;
             }
@@ -127,7 +133,7 @@ impl Engine {
         if !leader.must_log_in {
             self.write_members(&client.session, &mut frames);
         }
-        leader.write(flags, &mut frames);
+        leader.write(flags | ReplyFlags::SHARES_STAMPS, &mut frames);
         frames
     }
 

@@ -20,11 +20,12 @@ pub(crate) use replies::write_protocol_error;
 
 use super::Flow;
 use crate::agent_protocol::control::{IdHash, NAME};
-use crate::agent_protocol::frame::{CloseReason, Kind, Member, write_note};
+use crate::agent_protocol::frame::{CloseReason, Kind, Member, Stamp, write_note};
 use crate::base::limits::DISMISSED_LINKS_MAX;
 use crate::base::time::Millis;
 use crate::execution::session::{Client, Session, SessionFlags};
 use crate::protocol::request::Argv;
+use crate::storage::journal::Position;
 use ahash::AHashMap;
 use indexmap::IndexSet;
 use std::collections::VecDeque;
@@ -44,6 +45,11 @@ pub(crate) struct Links {
     counts: VecDeque<(Millis, u64)>,
     /// Some link lacks the history.
     is_stamp_due: bool,
+    /// The history and the version of the members that were last sent to all links.
+    announced: (u64, u64),
+    /// The answer to `AGENT STAMP`, and a newer stamp that replaces it when this position is committed.
+    shared_stamp: Option<Stamp>,
+    next_shared_stamp: Option<(Stamp, Position)>,
     /// Reused for each description of a connection.
     state_buffer: Vec<u8>,
     /// Random for each process.
@@ -88,6 +94,8 @@ impl Links {
         self.open.clear();
         self.dismissed.clear();
         self.counts.clear();
+        self.shared_stamp = None;
+        self.next_shared_stamp = None;
     }
 }
 

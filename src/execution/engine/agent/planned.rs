@@ -26,7 +26,7 @@ impl Engine {
         let waits = |it: &&Arc<Session>| {
             it.attachment() == Attachment::Detached(handover) && !it.has(SessionFlags::KILLED | SessionFlags::LINK_ENDS)
         };
-        let Some(detached) = self.local.links.open.get(&id).filter(waits) else { return false };
+        let Some(detached) = self.local.links.open.get(&id).filter(waits).cloned() else { return false };
         let (own, joining) = (Arc::clone(&client.session), Attachment::Joining(handover, detached.id));
         let join = |it| if it == Attachment::Movable { joining } else { it };
         let has_output = !own.outbox.lock().is_empty();
@@ -38,6 +38,7 @@ impl Engine {
         (shown.addr, shown.laddr) = (new.addr, new.laddr);
         drop(shown);
         let answer = self.describe_leader(client, ReplyFlags::CONTINUES);
+        self.update_link(&detached, self.stamp());
         self.disconnect(client);
         own.outbox.lock().push_raw(&answer, None);
         own.set_flags(SessionFlags::CLOSE_AFTER_REPLY);

@@ -7,6 +7,7 @@ use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
 use crate::config::Config;
+use crate::execution::session::SessionFlags;
 use crate::storage::journal::{Memory, WriteClass};
 use crate::storage::replication::mistake::{Mistake, make};
 use crate::testing::transcript::{AgentClient, AgentLink, Stage, config_of};
@@ -327,6 +328,50 @@ fn old_receipts_are_forgotten_and_an_idle_connection_stays_ahead_of_them() {
     assert_eq!(setup.lose("GET k").replies(), r#""1""#);
     setup.lose("INCR k").pass(2 * RECEIPT_KEPT_MS).assert_closes(CloseReason::NoReceipt);
     setup.stage.assert_replays();
+}
+
+#[test]
+fn an_idle_link_gets_no_stamp_unless_its_agent_is_older() {
+    for is_older in [false, true] {
+        let mut setup = Setup::new(&[]);
+        setup
+            .stage
+            .engine
+            .open_sessions()
+            .iter()
+            .filter(|_| is_older)
+            .for_each(|it| it.clear_flags(SessionFlags::QUIET));
+        setup.pass(1000).replies();
+        let mut writer = AgentClient::new(2);
+        writer.send("INCR n");
+        writer.exchange(&mut setup.stage);
+
+        setup.pass(2 * RECEIPT_KEPT_MS);
+        setup.client.deliver(&mut setup.stage);
+        assert!(setup.stage.engine.replica.state.receipts.horizon() > 0);
+        assert_eq!(setup.client.link.as_ref().map(|link| link.to_agent.is_empty()), Some(!is_older));
+
+        if is_older {
+            setup.client.read(usize::MAX)
+        } else {
+            setup.client.share_stamp(&mut setup.stage)
+        }
+        setup.client.send("INCR n");
+        assert_eq!(setup.cut().replies(), ":2", "the leader knows that the request has not run");
+    }
+}
+
+#[test]
+fn a_pipeline_that_never_empties_accepts_shared_stamps() {
+    let mut setup = Setup::new(&[]);
+    setup.client.send("INCR n");
+    for _ in 0..2 {
+        setup.client.deliver(&mut setup.stage);
+        setup.client.share_stamp(&mut setup.stage);
+        setup.client.send("GET n");
+        setup.client.read(usize::MAX);
+    }
+    assert_eq!(setup.cut().pass(2 * RECEIPT_KEPT_MS).replies(), r#":1; "1"; "1""#);
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! Forgets old receipts, and tells the links of new stamps and members.
 
-use crate::agent_protocol::frame::{Kind, write_note};
+use crate::agent_protocol::frame::{Kind, Stamp, write_note};
 use crate::base::limits::{RECEIPT_KEPT_MS, RECEIPTS_BYTES_MAX, RECEIPTS_MAXMEMORY_DIVISOR};
 use crate::base::shrink::Shrink;
 use crate::execution::engine::Engine;
 use crate::execution::session::{AgentLink, Session, SessionFlags};
 use crate::storage::journal::WriteClass;
+use crate::storage::replication::mistake::{Mistake, is_made};
 
-/// The time between two stamps on a link. They keep an idle or blocked connection ahead of the horizon.
+/// The time between two stamps on a link. They keep its connection ahead of the horizon.
 const STAMP_INTERVAL_MS: i64 = 10_000;
 const _: () = assert!(3 * STAMP_INTERVAL_MS < RECEIPT_KEPT_MS, "a link gets a stamp long before it is the horizon");
 
@@ -56,25 +57,53 @@ impl Engine {
         replica.state.receipts.forget(horizon, |effect| replica.recorder.log_before_command(0, effect));
     }
 
-    /// A stamp follows all replies so far, so the later requests of its link get later receipts.
-    fn send_stamps(&mut self) {
-        self.local.links.is_stamp_due = false;
-        self.update_members();
-        let (stamp, sessions) = (self.stamp(), self.local.links.open.values().cloned().collect::<Vec<_>>());
-        let mut receivers = Vec::new();
-        for session in sessions {
-            let (mut link, mut frames) = (session.link(), Vec::new());
-            if std::mem::replace(&mut link.stamp, stamp) != stamp {
-                write_note(&mut frames, Kind::Stamp, &stamp);
+    /// A stamp that counts only committed receipts; `None` until there is one. It can be one question old, because a
+    /// probe must not wait for the disks.
+    pub(super) fn shared_stamp(&mut self) -> Option<Stamp> {
+        let present = (self.stamp(), self.journal.last());
+        let committed = if is_made(Mistake::ShareUncommittedStamp) { self.journal.last() } else { self.committed() };
+
+        let links = &mut self.local.links;
+        for (stamp, position) in links.next_shared_stamp.take().into_iter().chain([present]) {
+            if position > committed {
+                links.next_shared_stamp = Some((stamp, position));
+                break;
             }
-            self.write_new_members(&session, &mut link, &mut frames);
-            drop(link);
-            if !frames.is_empty() {
-                session.outbox.lock().push_raw(&frames, None);
-                receivers.push(session);
-            }
+            links.shared_stamp = Some(stamp);
         }
+        links.shared_stamp
+    }
+
+    /// Updates the links for which shared stamps are not enough.
+    fn send_stamps(&mut self) {
+        self.update_members();
+        let stamp = self.stamp();
+        let links = &mut self.local.links;
+        links.is_stamp_due = false;
+        let news = (stamp.history, links.members_version);
+        let concerns_all = std::mem::replace(&mut links.announced, news) != news;
+
+        // A shared stamp is useless to a request that waits. A detached session is updated when its link arrives.
+        let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED | SessionFlags::THROTTLED;
+        let is_due =
+            |it: &Session| it.has(waits) || (concerns_all || !it.has(SessionFlags::QUIET)) && !it.is_detached();
+        let sessions = self.local.links.open.values();
+        let receivers = sessions.filter(|it| is_due(it) && self.update_link(it, stamp)).cloned().collect();
         self.local.clients.flush_first(receivers);
+    }
+
+    /// Adds the stamp and the members to the output of a link. Returns false if it has both. The stamp follows all
+    /// replies so far, so the later requests of the link get later receipts.
+    pub(super) fn update_link(&self, session: &Session, stamp: Stamp) -> bool {
+        let mut link = session.link();
+        let mut frames = Vec::new();
+        if std::mem::replace(&mut link.stamp, stamp) != stamp {
+            write_note(&mut frames, Kind::Stamp, &stamp);
+        }
+        self.write_new_members(session, &mut link, &mut frames);
+
+        session.outbox.lock().push_raw(&frames, None);
+        !frames.is_empty()
     }
 
     /// Returns whether the members have changed.

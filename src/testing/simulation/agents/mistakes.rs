@@ -214,6 +214,36 @@ fn a_stamp_follows_the_replies_that_it_covers() {
 }
 
 #[test]
+fn a_shared_stamp_waits_for_the_replies_that_it_covers() {
+    reveals(Mistake::SharedStampFirst, ["", ":2"], |it| {
+        it.lose("INCR k");
+        it.world.on_node(it.node, |stage| it.client.share_stamp(stage));
+        forget_receipts(&mut it.world, it.node);
+        it.replies()
+    });
+}
+
+#[test]
+fn a_shared_stamp_counts_no_receipt_that_a_failover_can_undo() {
+    reveals(Mistake::ShareUncommittedStamp, ["", ":2"], |it| {
+        let mut other = AgentClient::new(2);
+        std::mem::swap(&mut it.client, &mut other);
+        it.replies();
+        other.send("INCR lost; INCR lost");
+        let stamp = it.world.on_node(it.node, |stage| {
+            other.deliver(stage);
+            AgentLink::ask_for_stamp(stage)
+        });
+
+        it.crash_leader().replies();
+        stamp.flatten().into_iter().for_each(|stamp| it.client.relay.share_stamp(stamp));
+        it.lose("INCR k");
+        forget_receipts(&mut it.world, it.node);
+        it.replies()
+    });
+}
+
+#[test]
 fn a_reply_that_no_receipt_has_closes_the_connection() {
     reveals(Mistake::AcceptGap, ["", ":1; :2"], |it| {
         it.ask_directly("SETRANGE long 70000 x");
