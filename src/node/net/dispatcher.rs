@@ -1,4 +1,7 @@
 //! Gives a new connection its session, and passes it to an I/O thread.
+//!
+//! A *session* is what the engine knows of a client: its id, name, user and pending output. A connection usually gets a
+//! new one. After a planned failover it *resumes* the session that the old leader has sent to this node.
 
 use super::connection::Connection;
 use super::leaving::Departure;
@@ -25,7 +28,8 @@ pub(crate) struct NewClient {
 }
 
 impl NewClient {
-    /// A connection that continues without its `session`.
+    /// A socket that outlives its `session` on this node, because it moves to another leader or becomes the shared
+    /// connection of an agent. It keeps its addresses, and the flags that describe the socket.
     pub(crate) fn parted_from(session: &Session, permit: ClientPermit, socket: NewSocket) -> Self {
         Self { permit, info: session.info.lock().clone(), flags: session.flags() & SessionFlags::OF_SOCKET, socket }
     }
@@ -35,6 +39,7 @@ impl NewClient {
 pub(crate) struct Dispatcher {
     pub(crate) shared: Arc<Shared>,
     threads: Vec<Handle>,
+    /// Counts the calls of [`Dispatcher::next_thread`].
     turns: AtomicUsize,
 }
 
@@ -52,55 +57,80 @@ impl Dispatcher {
         &self.threads[self.turns.fetch_add(1, Ordering::Relaxed) % self.threads.len()]
     }
 
-    /// Gives the connection to its I/O thread. After a planned change it has a `resumed` session and a `departure`.
+    /// Gives the connection to its I/O thread. After a planned failover, `resumed` is its client on this node.
+    /// `departure` has the input that was read before and has not run.
     pub(crate) fn start(&self, new: NewClient, resumed: Option<Client>, departure: Departure) {
-        let (NewClient { permit, info, flags, socket }, shared) = (new, &self.shared);
+        let NewClient { permit, info, flags, socket } = new;
+        let ClientInfo { forwarded_to, forwarded_by, .. } = info;
+        let shared = &self.shared;
         tracing::debug!("Accepted {}", info.addr);
-        let (is_new, forwarded) = (resumed.is_none(), (info.forwarded_to, info.forwarded_by));
+
+        let is_resumed = resumed.is_some();
         let mut client = resumed.unwrap_or_else(|| self.new_client(info, &socket));
         let session = Arc::clone(&client.session);
         session.set_flags(flags);
         if departure.resumption.as_ref().is_some_and(|resumption| resumption.is_interrupted) {
+            // The connection has failed on its way here. Its client may still work, so it keeps its session locks.
             session.set_flags(SessionFlags::INTERRUPTED);
         }
         session.activity.set(client.activity(shared.clock.now()));
+
         // In this context, tokio registers the socket with the reactor of the I/O thread.
         let _context = self.threads[session.thread].enter();
         let (reader, writer) = match socket.open() {
             Ok(halves) => halves,
             Err(error) => {
+                // The session is registered, and no connection will remove it. That needs the lock of the engine, for
+                // which only the I/O thread may wait.
                 session.interrupt();
                 let shared = Arc::clone(shared);
                 tokio::spawn(async move { shared.disconnect(&mut client) });
                 return tracing::debug!("Lost a connection: {error}");
             }
         };
-        let mut info = session.info.lock();
-        (info.fd, (info.forwarded_to, info.forwarded_by)) =
-            (writer.socket().map_or(-1, |socket| socket.as_raw_fd()), forwarded);
-        drop(info);
+
+        // A resumed session keeps its other fields, but it has a new socket, and another node may forward it now.
+        let mut shown = session.info.lock();
+        shown.fd = writer.socket().map_or(-1, |socket| socket.as_raw_fd());
+        shown.forwarded_to = forwarded_to;
+        shown.forwarded_by = forwarded_by;
+        drop(shown);
+
+        // A resumed session may have got output while it had no socket. With `full`, its first turn sends that output.
         let link = Arc::new(Link::new(session, writer, permit));
-        // The first turn sends what the session has got while it was detached.
-        link.full.store(!is_new, Ordering::Relaxed);
+        link.full.store(is_resumed, Ordering::Relaxed);
+
+        // Other threads must find the link before the first request runs, because they may have to send its reply.
         shared.add(&link);
         shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
         event_loop::register(shared, Connection::new(Arc::clone(shared), link, reader, client, departure));
     }
 
-    /// Adds a session to the registry.
+    /// Creates a session, and adds it to the registry.
     fn new_client(&self, info: ClientInfo, socket: &NewSocket) -> Client {
-        let (shared, id) = (&self.shared, self.shared.next_id());
+        let shared = &self.shared;
+        let id = shared.next_id();
         let session = Session::new(id, Session::thread_of(id, self.threads.len()), shared.clock.now(), info);
         let client = Client::new(Arc::clone(&session), !shared.atomics.auth_required.load(Ordering::Relaxed));
+
+        // Only a movable session is handed to the next leader. The others close in a failover.
         let cluster = shared.cluster.as_ref().filter(|cluster| cluster.can_move(socket));
-        session.change_attachment(|fixed| if cluster.is_some() { Attachment::Movable } else { fixed });
+        if cluster.is_some() {
+            session.change_attachment(|_| Attachment::Movable);
+        }
         shared.registry.insert(id, Arc::clone(&session));
-        // The engine may have released its clients since this one was routed.
-        let leave = |it| if it == Attachment::Movable { Attachment::Leaving(None) } else { it };
-        if cluster.is_some_and(|cluster| !cluster.leads())
-            && session.change_attachment(leave) == Attachment::Leaving(None)
-        {
-            session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
+
+        // This node may have resigned since the caller chose it. The engine then sends all registered sessions to the
+        // new leader, but may have missed this one. Checking after the registration leaves no gap between the two.
+        if cluster.is_some_and(|cluster| !cluster.leads()) {
+            let attachment = session.change_attachment(|attachment| match attachment {
+                Attachment::Movable => Attachment::Leaving(None),
+                set_by_engine => set_by_engine,
+            });
+            if attachment == Attachment::Leaving(None) {
+                // The I/O thread then gives up the connection before it runs a request.
+                session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
+            }
         }
         client
     }
