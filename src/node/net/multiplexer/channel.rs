@@ -36,8 +36,10 @@ pub(super) struct ChannelState {
     awaits_turn: bool,
     /// Its next write may pass the channels in that queue.
     has_turn: bool,
+    /// This side has sent [`Frame::End`].
     has_ended: bool,
     resets_on_drop: bool,
+    /// The other side has sent it, so a later close is no reset.
     peer_has_ended: bool,
     /// Set once the other side has closed the channel, or the connection has failed.
     error: Option<io::ErrorKind>,
@@ -70,6 +72,7 @@ impl ChannelState {
         match frame {
             Frame::Open => return Err(invalid("the id of an open channel")),
             Frame::Data(data) => {
+                // Credit is the only limit for `input`, so a peer that ignores it loses the connection.
                 let left_bytes = self.granted_bytes.checked_sub(data.len());
                 self.granted_bytes = left_bytes.ok_or_else(|| invalid("more bytes than its credit"))?;
                 self.input.extend(data);
@@ -108,10 +111,15 @@ impl ChannelState {
     fn grant_credit(&mut self, buffer_bytes: usize) -> Option<u32> {
         let wanted_bytes = (2 * buffer_bytes).clamp(FIRST_CREDIT_BYTES, CREDIT_BYTES_MAX);
         let expected_bytes = self.input.len() + self.granted_bytes;
-        (expected_bytes <= wanted_bytes / 2).then(|| {
-            self.granted_bytes += wanted_bytes - expected_bytes;
-            (wanted_bytes - expected_bytes) as u32
-        })
+
+        // Waiting until half is used saves a frame for each short request, and the other half keeps the sender busy.
+        if expected_bytes > wanted_bytes / 2 {
+            return None;
+        }
+
+        let new_bytes = wanted_bytes - expected_bytes;
+        self.granted_bytes += new_bytes;
+        Some(new_bytes as u32)
     }
 }
 
@@ -138,6 +146,7 @@ impl Channel {
     /// Reads available bytes; 0 at the end of the stream. After a reset, the error comes after all bytes.
     pub(crate) fn poll_read(&self, cx: &Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         self.with_state(|channel, outbox| {
+            // Bytes and the end of the stream come before an error, because the peer has sent them earlier.
             if channel.input.is_empty() && !channel.peer_has_ended {
                 if let Some(error) = channel.error {
                     return Poll::Ready(Err(error.into()));
@@ -145,11 +154,14 @@ impl Channel {
                 channel.reader = Some(cx.waker().clone());
                 return Poll::Pending;
             }
+
             let count = channel.input.read(buffer)?;
             if channel.input.is_empty() {
                 // An idle channel needs no buffer.
                 channel.input = VecDeque::new();
             }
+
+            // Only a read grants credit, so a channel that nobody reads stops its sender.
             if let Some(bytes) = channel.grant_credit(buffer.len()) {
                 outbox.push(self.id, Frame::Credit(bytes));
             }
@@ -168,7 +180,9 @@ impl Channel {
     /// `WouldBlock` without credit or space; `BrokenPipe` after a normal close, and `ConnectionReset` after a reset.
     pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         self.with_state(|channel, outbox| {
-            if channel.has_ended || channel.error.is_some() && channel.peer_has_ended {
+            // As with TCP, callers tell a peer that has left from one that has failed by the kind of the error.
+            let was_closed_normally = channel.error.is_some() && channel.peer_has_ended;
+            if channel.has_ended || was_closed_normally {
                 return Err(io::ErrorKind::BrokenPipe.into());
             }
             if let Some(error) = channel.error {
@@ -236,10 +250,13 @@ impl Drop for Channel {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         let channel = state.channels.remove(&self.id).expect("only its drop removes a channel");
+
+        // `End` before `Close` makes it a normal close.
         if !channel.has_ended && !channel.resets_on_drop {
             state.outbox.push(self.id, Frame::End);
         }
         state.outbox.push(self.id, Frame::Close);
+
         // A waker can own another channel, whose drop needs the lock.
         drop(state);
         drop(channel);

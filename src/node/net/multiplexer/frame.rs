@@ -33,6 +33,7 @@ impl<'a> Frame<'a> {
             Self::End => (3, 0, &[]),
             Self::Close => (4, 0, &[]),
         };
+
         to.push(kind);
         to.extend(id.to_le_bytes());
         to.extend(count.to_le_bytes());
@@ -44,7 +45,10 @@ impl<'a> Frame<'a> {
         let Some((&[kind, ref id @ .., a, b, c, d], rest)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
             return Ok(None);
         };
-        let (id, count) = (ChannelId::from_le_bytes(*id), u32::from_le_bytes([a, b, c, d]));
+        let id = ChannelId::from_le_bytes(*id);
+        let count = u32::from_le_bytes([a, b, c, d]);
+
+        // The length is checked before the data arrives, so an incomplete frame takes little memory.
         let frame = match (kind, count as usize) {
             (0, _) => Self::Open,
             (1, length @ ..=DATA_BYTES_MAX) => {

@@ -83,7 +83,9 @@ impl OutputWatch {
     pub(crate) fn has_output(&self) -> Option<bool> {
         let shared = self.0.upgrade()?;
         let outbox = &shared.state.lock().outbox;
-        (!outbox.has_failed).then(|| !outbox.bytes.is_empty() || outbox.idle.is_none())
+
+        // A task that is not idle has taken bytes out of the outbox, and still writes them.
+        (!outbox.has_failed).then(|| !outbox.bytes.is_empty() || outbox.idle_task.is_none())
     }
 }
 
@@ -127,6 +129,8 @@ impl Multiplexer {
         if state.is_closed {
             return None;
         }
+
+        // Ids are never reused, so a late frame for a closed channel cannot reach a new one.
         let id = state.last_id + 1;
         state.outbox.push(id, Frame::Open);
         Some(self.0.add_channel(&mut state, id))

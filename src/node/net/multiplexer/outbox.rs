@@ -40,7 +40,7 @@ impl WriteKind {
 pub(super) struct Outbox {
     pub(super) bytes: Vec<u8>,
     /// Wakes the task. `None` while the task writes.
-    pub(super) idle: Option<Waker>,
+    pub(super) idle_task: Option<Waker>,
     /// Nothing can be written any more.
     pub(super) has_failed: bool,
     is_capped: bool,
@@ -64,7 +64,7 @@ impl Outbox {
         }
 
         frame.encode(id, &mut self.bytes);
-        self.idle.iter().for_each(wake_after_other_tasks);
+        self.idle_task.iter().for_each(wake_after_other_tasks);
     }
 
     /// How many bytes a channel may write now; 0 if it must wait.
@@ -89,6 +89,6 @@ impl Outbox {
     }
 
     pub(super) fn wake_task(&self) {
-        self.idle.iter().for_each(Waker::wake_by_ref);
+        self.idle_task.iter().for_each(Waker::wake_by_ref);
     }
 }
