@@ -6,6 +6,11 @@
 //!    └────────── link lost ─────┴─── (also from Serving)
 //! ```
 //!
+//! A *link* is the channel or socket that carries this connection to a node. Requests are numbered from 1. The first
+//! `answered` have their replies, those up to `sent` may have run, and later ones have not left the agent. A new link
+//! first *attaches*: the leader closes the earlier link, and sends the stored replies (*receipts*) of the requests that
+//! have taken effect. Only then does the relay send the others again, so none runs twice.
+//!
 //! In a planned change, the link ends with the frame `Moved`. The next link then continues its session.
 //!
 //! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
@@ -66,6 +71,7 @@ pub(crate) struct Timeouts {
 pub(crate) enum Phase {
     /// Close it, if there is one, and open another one.
     Detached,
+    /// The relay waits for the receipts, and sends no request of its client.
     Attaching,
     Serving,
     /// The server has no receipts, so the relay only copies bytes.
@@ -101,8 +107,9 @@ pub(crate) struct Relay {
     phase: Phase,
     requests: Requests,
     saved: SavedState,
-    /// See [`Attach`].
+    /// So many requests have their replies.
     answered: u64,
+    /// So many requests were written to any link, and so may have run.
     sent: u64,
     stamps: Stamps,
     link: LinkState,
@@ -110,7 +117,8 @@ pub(crate) struct Relay {
     leader: Option<Leader>,
     /// The last frame, if it has ended a link. Boxed, because it is rare.
     moved: Option<Box<Moved>>,
-    /// No requests could restore the connection when that link ended.
+    /// When the last link that has served ended, the connection had state that no request can restore, such as a
+    /// subscription that must miss no message.
     was_fixed: bool,
     /// The oldest request has reached a second leader.
     is_second_leader: bool,
@@ -136,7 +144,7 @@ struct LinkState {
     /// The relay sends no further request, and detaches as soon as that loses nothing.
     is_leaving: bool,
     has_asked_to_move: bool,
-    /// The server knows no [`LinkOptions`].
+    /// The server has version 0.2.0 and knows no [`LinkOptions`], so it can neither move nor drain the link.
     is_plain: bool,
     /// The relay sends nothing more.
     is_finished: bool,
@@ -202,7 +210,7 @@ impl Relay {
         self.advance(now);
     }
 
-    /// The agent stops, and the server will close the connection when it is at rest. Returns false if that is known.
+    /// The agent stops, and the server will close the connection between two requests. True only for the first call.
     pub(crate) fn drain(&mut self, now: Millis) -> bool {
         let is_new = !std::mem::replace(&mut self.is_drained, true);
         self.advance(now);
@@ -218,6 +226,7 @@ impl Relay {
         debug_assert_eq!(self.phase, Phase::Detached, "a connection has one link at a time");
         self.phase = Phase::Attaching;
         self.attach();
+
         if is_made(Mistake::SendBeforeAttached) && self.sent == 0 {
             self.phase = Phase::Serving;
             self.send_requests();
@@ -228,16 +237,20 @@ impl Relay {
     pub(crate) fn link_lost(&mut self, since: Millis) {
         let link = std::mem::take(&mut self.link);
         self.to_link.clear();
+
+        // A failed attempt to attach does not restart the wait for a leader.
         if self.phase == Phase::Serving {
             self.detached_at = since.max(self.answered_at);
             self.was_fixed = self.saved.flags.contains(ReplyFlags::FIXED);
         }
+
         self.phase = match (self.phase, self.ending) {
             (Phase::Closed(_), _) => self.phase,
-            // Also a client that has left must end its session.
+            // A leader keeps the session. Even a client that has left needs a link, to release its session locks.
             _ if self.handover().is_some() => Phase::Detached,
             (_, Some(reason)) if link.is_finished || self.has_client_left() => Phase::Closed(reason),
             (Phase::Forwarding, _) => Phase::Closed(CloseReason::Unprotected),
+            // The client has a part of a long reply, and no receipt has the rest.
             _ if link.passing_bytes > 0 => Phase::Closed(CloseReason::NoReceipt),
             // With open requests, the client first gets the replies from its receipts.
             _ if self.was_fixed && self.sent == self.answered => Phase::Closed(CloseReason::State),
@@ -248,6 +261,9 @@ impl Relay {
     /// Another node is better than that of the link, or no longer is.
     pub(crate) fn prefer_other_node(&mut self, prefers: bool, now: Millis) {
         self.link.is_leaving = prefers;
+
+        // A link that still attaches carries no request, so dropping it loses nothing. But it may be the one link that
+        // gets a handed-over session, and a client that has left would get no further link.
         if prefers && self.phase == Phase::Attaching && !self.has_client_left() && self.handover().is_none() {
             self.link_lost(now);
         }
@@ -285,6 +301,8 @@ impl Relay {
     /// When the connection stops waiting for a leader; `None` if it has one.
     pub(crate) fn deadline(&self) -> Option<Millis> {
         let closes_at = Millis(self.detached_at.0 + self.timeouts.connection_ms);
+
+        // A request may get an error only if it has certainly not run.
         let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
         self.awaits_leader().then(|| refuses_at.map_or(closes_at, |at| at.min(closes_at)))
     }
@@ -306,13 +324,17 @@ impl Relay {
         let has_space = match self.phase {
             Phase::Closed(_) => false,
             Phase::Forwarding => self.to_link.len() < AGENT_WHOLE_REPLY_BYTES_MAX,
-            // Many clients send a whole pipeline before they read. A blocked client may leave.
+            // Input waits only while replies will make space. A client that does not read them may first want to send
+            // its whole pipeline, and the close of a blocked client must be noticed.
             _ if self.requests.is_full() && self.wants_link_input() && self.blocked_at.is_none() => false,
             _ => !self.is_input_full(),
         };
+
+        // While the agent stops, a client may only complete the request or transaction that it has begun.
         has_space && !self.has_client_left() && (self.ending.is_none() || is_within_request)
     }
 
+    /// A client that does not read stops its link, so that the output limits of the server apply to it.
     pub(crate) fn wants_link_input(&self) -> bool {
         self.to_client.len() < AGENT_WHOLE_REPLY_BYTES_MAX || self.phase == Phase::Attaching
     }
@@ -362,12 +384,16 @@ impl Relay {
     /// Does what has become possible after an event.
     fn advance(&mut self, now: Millis) {
         self.requests.parse(now);
+
+        // This server cannot drain the connection, so the relay ends it.
         if self.is_drained && self.link.is_plain {
             self.ending.get_or_insert(CloseReason::Stop);
         }
+
         match (self.phase, self.ending) {
             (Phase::Serving, _) if !self.link.is_finished => self.serve(now),
             (Phase::Forwarding, Some(_)) => self.link.is_finished = true,
+            // The next link must reach the session that waits on the leader, even if only to end it.
             _ if self.handover().is_some() => {}
             // Only a new client may have closed its sending side and still wait. Any other has given up.
             (Phase::Detached | Phase::Attaching, Some(reason))
@@ -379,39 +405,55 @@ impl Relay {
         }
     }
 
+    /// Sends what the attached link may carry now.
     fn serve(&mut self, now: Millis) {
         if self.link.is_leaving && self.can_leave() {
+            // New requests wait until this link has brought all its replies.
             if self.link.sent != self.answered || self.link.passing_bytes > 0 {
                 return;
             }
             if self.link.is_plain {
                 return self.link_lost(now);
             }
+
+            // The server may ignore this, so requests continue. `Moved` says which of them it has taken.
             self.link.has_asked_to_move = true;
             Control::Move.write(self.to_link.end());
         }
+
         self.send_requests();
-        let is_idle = self.requests.is_empty() && self.link.passing_bytes == 0;
-        if is_idle && (self.requests.error.is_some() || self.is_input_full()) {
+        self.end_if_due();
+    }
+
+    /// Closes the connection, or the sending side of its link, if no further request can follow.
+    fn end_if_due(&mut self) {
+        // As in Redis, the requests before invalid input get their replies first.
+        let has_all_replies = self.requests.is_empty() && self.link.passing_bytes == 0;
+        if has_all_replies && (self.requests.error.is_some() || self.is_input_full()) {
             if let Some(error) = self.requests.error {
                 Encoder::new(self.to_client.end(), false).error(&error.wire_text());
             }
             self.phase = Phase::Closed(CloseReason::Protocol);
             return;
         }
-        let is_at_rest = || is_idle && self.requests.unparsed.is_empty() && !self.is_in_transaction();
+
+        let is_at_rest = || has_all_replies && self.requests.unparsed.is_empty() && !self.is_in_transaction();
         let has_sent_all = match self.ending {
             None if self.saved.flags.contains(ReplyFlags::CLOSES_AT_REST) && is_at_rest() => {
                 self.phase = Phase::Closed(CloseReason::Stop);
                 return;
             }
             None => return,
+            // Beyond the limit for open requests, the client may have left input that must still run.
             Some(CloseReason::Client) => !self.requests.is_full() && self.requests.error.is_none(),
             // Until the replies are there, the connection can still continue on another link.
             Some(_) => is_at_rest(),
         };
+
+        // A blocked request may never end, and must not take a lock or an element for a client that is gone.
         self.link.is_finished = has_sent_all || self.blocked_at.is_some();
         if self.link.is_finished && self.has_client_left() {
+            // Without this, the server assumes that only the agent has failed, and keeps the session locks.
             Control::Bye.write(self.to_link.end());
         }
     }
@@ -425,13 +467,16 @@ impl Relay {
     fn send_requests(&mut self) {
         let last = self.answered + self.requests.len() as u64;
         if self.link.sent < last {
-            // A drain would take it for the start of a pipeline.
+            // `AGENT ACK` lets the server drop old receipts. But a server that drains the connection delays pipelines,
+            // and would take it for the start of one.
             if !self.is_drained {
                 Control::Ack(self.answered).write(self.to_link.end());
             }
+
             let unsent = self.requests.after((self.link.sent - self.answered) as usize);
             unsent.for_each(|request| self.to_link.push(request));
-            (self.link.sent, self.sent) = (last, last);
+            self.link.sent = last;
+            self.sent = last;
         }
     }
 
@@ -446,7 +491,10 @@ impl Relay {
 
     /// Closes the connection. Requests that have certainly not run get an error.
     fn give_up(&mut self, errors: Errors, reason: CloseReason) {
-        if self.sent == self.answered && !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS) {
+        // Replies come in order, so none can follow a request with an unknown outcome.
+        let has_none_run = self.sent == self.answered;
+        let expects_replies = !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS);
+        if has_none_run && expects_replies {
             let error = |argv: Argv<'_>| if (self.may_write)(argv) { errors.write } else { errors.other };
             self.requests.for_each(|argv| self.to_client.push(error(argv)));
         }

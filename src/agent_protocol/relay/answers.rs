@@ -19,6 +19,8 @@ impl Relay {
         {
             input.advance(count);
         }
+
+        // If a frame has ended the link, its remaining bytes must not reach the next one.
         if self.phase != Phase::Detached {
             self.link.input = input;
         }
@@ -32,15 +34,18 @@ impl Relay {
             Phase::Forwarding => self.link.passing_bytes = input.len(),
             Phase::Attaching | Phase::Serving => {}
         }
+
+        // After the header and the note of a frame, its output goes to the client unchanged.
         if self.link.passing_bytes > 0 {
             let count = self.link.passing_bytes.min(input.len());
             self.to_client.push(&input[..count]);
             self.link.passing_bytes -= count;
             return Some(count);
         }
+
         let used = match Received::parse(input) {
             Received::Incomplete => return None,
-            // The client gets no part of it, so that another link can bring the whole.
+            // The client gets no part of an incomplete reply, so that another link can still bring all of it.
             Received::Frame(header, _)
                 if input.len() < header.frame_bytes() && header.output_bytes <= AGENT_WHOLE_REPLY_BYTES_MAX =>
             {
@@ -53,6 +58,7 @@ impl Relay {
             }
             Received::Error(_) | Received::Invalid => None,
         };
+
         if used.is_none() {
             self.phase = Phase::Closed(CloseReason::Protocol);
         }
@@ -63,14 +69,23 @@ impl Relay {
     fn read_frame(&mut self, header: Header, note: &[u8], now: Millis) -> Option<()> {
         self.link.passing_bytes = header.output_bytes;
         let is_attaching = self.phase == Phase::Attaching;
+
+        // While the link attaches, replies come from receipts, and answer requests of earlier links.
         let expects_reply = self.answered < if is_attaching { self.sent } else { self.link.sent };
+
+        // With either frame, the leader has decided whether this link gets the handed-over session. A later link must
+        // not ask for it again, because it could miss output.
         let moved = self.moved.take_if(|_| matches!(header.kind, Kind::Reply | Kind::Leader));
+
         match header.kind {
             Kind::Reply | Kind::Blocked if !expects_reply => return None,
             Kind::Reply => {
                 self.saved.update(self.requests.take_oldest()?, header.flags, note);
                 self.answered += 1;
-                (self.answered_at, self.blocked_at, self.is_second_leader) = (now, None, false);
+                self.answered_at = now;
+                self.blocked_at = None;
+                self.is_second_leader = false;
+
                 self.report.replies += 1;
                 self.report.replies_from_receipts += u64::from(is_attaching);
             }
@@ -79,6 +94,7 @@ impl Relay {
                 self.is_second_leader = false;
                 self.saved.flags |= header.flags & ReplyFlags::FIXED;
                 if !note.is_empty() {
+                    // XREAD with `$` must wait for the same entries if it is sent again.
                     self.requests.replace_oldest(note);
                 }
             }
@@ -91,12 +107,15 @@ impl Relay {
             Kind::Moved => {
                 let is_valid = |moved: &Moved| !is_attaching && (self.answered..=self.link.sent).contains(&moved.taken);
                 let moved = borsh::from_slice(note).ok().filter(is_valid)?;
-                (self.report.has_leader_resigned, self.moved) = (moved.has_resigned, Some(Box::new(moved)));
+
+                self.report.has_leader_resigned = moved.has_resigned;
+                self.moved = Some(Box::new(moved));
                 self.link_lost(now);
             }
             Kind::Leader => {}
             Kind::Members => self.report.members = Some(borsh::from_slice(note).ok()?),
             Kind::Close if header.flags.contains(ReplyFlags::REFUSES) => {
+                // The server guarantees that the unanswered requests have not run.
                 self.sent = self.answered;
                 self.give_up(Errors { write: AGENT_STOPS, other: AGENT_STOPS }, CloseReason::Stop);
             }
@@ -110,29 +129,39 @@ impl Relay {
         Some(())
     }
 
+    /// The server has answered the request to attach with an error.
     fn read_refusal(&mut self, error: &[u8], now: Millis) {
         let refusal = Refusal::of(error);
-        // During a slow script, a server accepts a new client if it knows the request.
+
+        // Version 0.2.0 does not know `AGENT LINK`, so the relay tries `AGENT ATTACH` once. During a slow script that
+        // version answers BUSY, whereas later ones accept a client that has sent nothing.
         let is_unknown =
             error[1..].starts_with(Refusal::UNKNOWN_REQUEST.as_bytes()) || refusal == Refusal::Busy && self.sent == 0;
         let was_plain = std::mem::replace(&mut self.link.is_plain, true);
+
         match refusal {
             _ if is_unknown && !was_plain => self.attach(),
+            // The server has no receipts. A new client can still use it, without protection.
             Refusal::TooOld if self.sent == 0 => {
                 let requests = std::mem::take(&mut self.requests);
                 requests.after(0).chain([&*requests.unparsed]).for_each(|bytes| self.to_link.push(bytes));
                 self.phase = Phase::Forwarding;
             }
             Refusal::TooOld => self.phase = Phase::Closed(CloseReason::DataLoss),
+            // A new client gets the error that it would get directly. One that was served before tries again.
             Refusal::Denied if self.leader.is_none() => self.refuse(error),
             Refusal::Denied | Refusal::Busy | Refusal::Unavailable => self.link_lost(now),
         }
     }
 
-    /// The link has the session of the last one, which lacks only the open transaction.
+    /// The link has the session of the last one, which lacks only the open transaction. The old leader has `taken` so
+    /// many requests and discarded the later ones, so these are sent again.
     fn continue_session(&mut self, leader: Leader, taken: u64) {
-        (self.phase, self.link.sent, self.leader) = (Phase::Serving, taken, Some(leader));
+        self.phase = Phase::Serving;
+        self.link.sent = taken;
+        self.leader = Some(leader);
         self.report.repeated_requests += self.sent - taken;
+
         if self.is_in_transaction() {
             self.saved.write_transaction(0, &mut self.to_link);
         }
@@ -142,25 +171,39 @@ impl Relay {
     fn resume(&mut self, leader: Leader, is_planned: bool, now: Millis) {
         let is_other_leader = self.leader.replace(leader).is_some_and(|before| !before.is_same(&leader));
         let repeated = self.sent - self.answered;
+
+        // A reply from a receipt may also have made the state impossible to restore.
         if self.was_fixed || self.saved.flags.contains(ReplyFlags::FIXED) {
             self.phase = Phase::Closed(CloseReason::State);
-        } else if self.request_deadline().is_some_and(|deadline| deadline <= now) {
+            return;
+        }
+
+        // The client may have given up on its oldest request, and sent it again on another connection.
+        if self.request_deadline().is_some_and(|deadline| deadline <= now) {
             self.sent = self.answered;
-            self.give_up_without_leader();
-        } else if is_other_leader && !is_planned && repeated > 0 && std::mem::replace(&mut self.is_second_leader, true)
-        {
-            // The request may be what ends one leader after the other.
-            self.phase = Phase::Closed(CloseReason::Unrepeatable);
-        } else {
-            (self.phase, self.link.sent) = (Phase::Serving, self.answered);
-            self.report.repeated_requests += repeated;
-            if self.answered == 0 {
-                self.saved.flags.set(ReplyFlags::MUST_LOG_IN, leader.must_log_in);
+            return self.give_up_without_leader();
+        }
+
+        // The request may be what crashes one leader after the other, so it reaches at most two.
+        if is_other_leader && !is_planned && repeated > 0 {
+            if self.is_second_leader {
+                self.phase = Phase::Closed(CloseReason::Unrepeatable);
+                return;
             }
-            if self.sent > 0 {
-                let waited_ms = self.blocked_at.map_or(0, |at| now.since(at).try_into().unwrap_or(u32::MAX));
-                self.saved.write(waited_ms, &mut self.to_link);
-            }
+            self.is_second_leader = true;
+        }
+
+        self.phase = Phase::Serving;
+        self.link.sent = self.answered;
+        self.report.repeated_requests += repeated;
+        if self.answered == 0 {
+            self.saved.flags.set(ReplyFlags::MUST_LOG_IN, leader.must_log_in);
+        }
+
+        // The login and the state go first. `advance` then sends the open requests.
+        if self.sent > 0 {
+            let waited_ms = self.blocked_at.map_or(0, |at| now.since(at).try_into().unwrap_or(u32::MAX));
+            self.saved.write(waited_ms, &mut self.to_link);
         }
     }
 }

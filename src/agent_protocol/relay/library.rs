@@ -57,6 +57,8 @@ impl Library {
             && let Some(id) = args.find(|arg| is_redisson_owner(arg)).and_then(<[u8]>::first_chunk)
         {
             self.has_sent_lock_script = true;
+
+            // A newer instance also sends EVAL, but only after its EVALSHA has got NOSCRIPT.
             let RedissonInstances { newer, has_older } = &mut *self.instances.lock();
             if newer.contains(id) {
                 return;

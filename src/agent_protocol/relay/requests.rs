@@ -74,9 +74,12 @@ impl Requests {
                 Ok(Parsed::Incomplete) => return,
                 Ok(Parsed::Empty { consumed }) => self.unparsed.advance(consumed),
                 Ok(Parsed::Request { consumed }) => {
-                    let (source, args) = (self.parser.source(&self.unparsed), self.parser.args());
+                    let source = self.parser.source(&self.unparsed);
+                    let args = self.parser.args();
                     let name = &source[args[0].clone()];
                     self.library.note_request(name, args[1..].iter().map(|at| &source[at.clone()]));
+
+                    // The server gives `AGENT ..` no number, so the two counts would differ if a client could send it.
                     let bytes = if name == control::NAME { UNKNOWN_COMMAND } else { &self.unparsed[..consumed] };
                     self.open_bytes += bytes.len();
                     self.open.push_back(Request { bytes: bytes.into(), arrived: now });

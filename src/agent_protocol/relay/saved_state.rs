@@ -7,10 +7,11 @@ use memchr::memmem;
 
 #[derive(Default)]
 pub(super) struct SavedState {
-    /// Those of the last reply.
+    /// The flags of the last reply.
     pub(super) flags: ReplyFlags,
+    /// The client's own AUTH, HELLO or RESET. Only the agent keeps it, so that no password reaches the journal.
     login: Box<[u8]>,
-    /// The requests that the server has written.
+    /// The requests that restore the database, name, subscriptions and session locks. The server writes them.
     state: Box<[u8]>,
     /// MULTI and the queued requests.
     transaction: Buffer,
@@ -47,7 +48,7 @@ impl SavedState {
         self.write_transaction(waited_ms, out);
     }
 
-    /// Appends the last part of that.
+    /// Appends the open transaction, and `AGENT RESUME`, after which the server counts requests again.
     pub(super) fn write_transaction(&self, waited_ms: u32, out: &mut Buffer) {
         out.push(&self.transaction);
         Control::Resume(Resume { flags: self.flags, waited_ms }).write(out.end());
