@@ -61,6 +61,21 @@
 //! Only one kind of output does not wait for its commit: the message with which Redisson announces a release. It only
 //! makes the waiters try again, and the replies to these attempts do wait (`execution/engine/subscriptions.rs`).
 //!
+//! # The same request through the agent
+//!
+//! An application usually connects to `holdfast agent`, which adds these steps so that a request survives a failover:
+//!
+//! 1. The agent reads the client's socket (`tools/agent/connection.rs`). The *relay* of that connection numbers the
+//!    request, and keeps it until it has the reply (`agent_protocol/relay.rs`).
+//! 2. The request travels on the client's own *channel* of the one connection that the agent has to the leader
+//!    (`node/net/multiplexer/`). The leader admits each channel like a socket (`node/server/acceptor/agents.rs`), so
+//!    the steps above apply.
+//! 3. `execution/engine/agent/replies.rs` puts the reply into a frame. If the request has changed anything, it also
+//!    adds the reply to the journal entry of that change, as a *receipt*.
+//! 4. The relay passes the reply to the client. If the leader fails before that, the agent finds the next one
+//!    (`tools/agent/probe.rs`), which answers from the receipt. Without a receipt the request has not taken effect, so
+//!    the relay sends it again.
+//!
 //! # Threads
 //!
 //! These are the names that `top -H` and a crash report show. Commands run one at a time, on the thread that holds the
