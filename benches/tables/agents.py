@@ -1,6 +1,7 @@
 """What the agent costs: for a busy client, for one that connects for each request, and for a whole fleet."""
 
 import contextlib
+import sys
 import tempfile
 import time
 
@@ -17,7 +18,7 @@ from markdown import figure, ratio, rounded, table
 from setup import Setup, on_server_core
 
 ROUNDS, SECONDS, CONNECTS = 9, 0.8, 500
-AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 100), 3
+AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 100, 500), 3
 
 
 def busy_client(setup: Setup) -> list[list[str]]:
@@ -59,7 +60,7 @@ def overhead(setup: Setup) -> str:
     return table(["through the agent", "ratio"], [*busy_client(setup), short_connections(setup)])
 
 
-def fleet_row(setup: Setup, pool_size: int) -> list[str]:
+def fleet_row(pool_size: int, failovers: int) -> list[str]:
     count, problems = AGENTS * pool_size, []
     pauses: dict[bool, list[float]] = {False: [], True: []}
     with contextlib.ExitStack() as stack:
@@ -70,7 +71,7 @@ def fleet_row(setup: Setup, pool_size: int) -> list[str]:
         before = resident_bytes(pid := cluster.leader().process.pid)
         clients.connect(pool_size)
         kilobytes = (resident_bytes(pid) - before) / count / 1000
-        for crashes in [False, True] * len(setup.rounds(FAILOVERS)):
+        for crashes in [False, True] * failovers:
             cluster.wait_for_followers()
             old = cluster.leader()
             with clients.working():
@@ -94,4 +95,9 @@ def fleet_row(setup: Setup, pool_size: int) -> list[str]:
 def fleet(setup: Setup) -> str:
     head = ["connections", "planned failover: pause, ms", "crash: pause, ms", "errors, closes and lost leases",
             "KB per connection on the leader"]
-    return table(head, [fleet_row(setup, pool_size) for pool_size in POOL_SIZES])
+    return table(head, [fleet_row(pool_size, len(setup.rounds(FAILOVERS))) for pool_size in POOL_SIZES])
+
+
+if __name__ == "__main__":
+    # One row, without the other servers: redis-tests/lib/python benches/tables/agents.py CONNECTIONS FAILOVERS
+    print(*fleet_row(int(sys.argv[1]) // AGENTS, int(sys.argv[2])), sep=" | ")
