@@ -17,11 +17,10 @@ limits! {
         /// A node must confirm the announcement within this time and four round trips. Otherwise its clients may lose
         /// their connections.
         const ANNOUNCEMENT_MS_MAX: i64 = 1000;
-        /// New requests wait this long until the earlier ones are committed, and as long until their replies are sent.
-        /// Then the change fails, and the old leader runs the requests.
-        const LAST_REPLIES_MS_MAX: i64 = 500;
-        /// The corresponding timeout while the successor receives the state of all connections.
-        const EXPORT_MS_MAX: i64 = 2000;
+        /// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile
+        /// it commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise
+        /// the change fails, and the old leader runs the requests.
+        const HOLD_MS_MAX: i64 = 1000;
         /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor
         /// that is not elected gives up earlier, so this matters only if no node leads.
         const ELECTION_MS_MAX: i64 = 2000;
@@ -119,7 +118,7 @@ const CLIENT_RETRY_MS_MIN: i64 = 500;
 const PROMISED_STOP_MS: i64 = 5000;
 
 const _: () = {
-    let held_ms = 2 * LAST_REPLIES_MS_MAX + EXPORT_MS_MAX + ELECTION_MS_MAX;
+    let held_ms = HOLD_MS_MAX + ELECTION_MS_MAX;
     assert!(held_ms <= RELEASE_MS_MAX, "followers keep their connections while the old leader holds requests");
     assert!(HANDOVER_BLOCKED_MS_MAX <= HANDOVER_MS_MAX);
 

@@ -10,9 +10,10 @@
 //! ```
 //!
 //! If a step fails, this node continues to lead, runs the requests that have waited, and chooses another successor.
+//! All attempts share [`HOLD_MS_MAX`] for the three steps before the election.
 
 use super::candidate::{Candidate, Readiness, best};
-use super::timeline::{BEST_SUCCESSOR_MS_MAX, LAST_REPLIES_MS_MAX, REPLY_PAUSE_MS, RETRY_PAUSE_MS, after};
+use super::timeline::{BEST_SUCCESSOR_MS_MAX, HOLD_MS_MAX, REPLY_PAUSE_MS, RETRY_PAUSE_MS, after};
 use crate::base::limits::NODE_LAG_ENTRIES_MAX;
 use crate::base::time::Millis;
 use crate::storage::journal::{NodeId, PeerStatus};
@@ -31,7 +32,7 @@ pub(crate) trait Host {
     fn hold_requests(&mut self) -> bool;
     /// Whether all entries of this node are committed.
     fn has_committed_all(&self) -> bool;
-    /// Whether some output is not sent yet to a client that reads.
+    /// Whether some output is not sent yet to a client that reads. The links of agents do not count.
     fn owes_output(&self) -> bool;
     /// Ends the leadership in favour of `successor`. False while a reply waits for the log.
     fn resign(&mut self, successor: NodeId) -> bool;
@@ -48,8 +49,8 @@ pub(crate) enum Step {
     AskReadiness(Vec<NodeId>),
     /// Announces the change to all nodes. It fails if this successor does not answer.
     Announce(NodeId),
-    /// Sends the clients to this successor, and waits until it has them.
-    HandOver(NodeId),
+    /// Sends the clients to this successor, and waits until it has them. It fails at this deadline.
+    HandOver(NodeId, Millis),
     /// Waits until any node leads.
     AwaitElection,
     /// The transfer has ended, with this new leader.
@@ -95,7 +96,10 @@ enum State {
         successor: NodeId,
         deadline: Millis,
     },
-    HandingOver(NodeId),
+    HandingOver {
+        successor: NodeId,
+        deadline: Millis,
+    },
     Replying {
         successor: NodeId,
         deadline: Millis,
@@ -115,6 +119,8 @@ pub(crate) struct Transfer {
     /// The end of the wait for the best successor, once another one is ready.
     compromise_at: Option<Millis>,
     holds_requests: bool,
+    /// What the earlier attempts have left of [`HOLD_MS_MAX`].
+    hold_ms_left: i64,
 }
 
 impl Transfer {
@@ -126,12 +132,20 @@ impl Transfer {
             deadline,
             compromise_at: None,
             holds_requests: false,
+            hold_ms_left: HOLD_MS_MAX,
         }
     }
 
     /// Takes the outcome of the last step, at first [`Outcome::Done`], and returns the next step. The caller must
     /// continue until [`Step::End`].
     pub(crate) fn next(&mut self, host: &mut impl Host, outcome: Outcome, now: Millis) -> Step {
+        if let State::Committing { deadline, .. }
+        | State::HandingOver { deadline, .. }
+        | State::Replying { deadline, .. } = self.state
+        {
+            self.hold_ms_left = deadline.since(now);
+        }
+
         let step = match (self.state, outcome) {
             (State::Choosing, Outcome::Readiness(answers)) => self.choose(host, &answers, now),
             (State::Choosing, _) => self.ask(host),
@@ -140,11 +154,9 @@ impl Transfer {
             // The other nodes expect the change only for a few seconds.
             (State::Busy(successor), _) => self.enter(State::Announcing(successor), Step::Announce(successor)),
             (State::Committing { successor, deadline }, _) => self.hand_over(host, successor, deadline, now),
-            (State::HandingOver(successor), Outcome::Done) => {
-                self.resign(host, successor, after(now, LAST_REPLIES_MS_MAX), now)
-            }
-            (State::Replying { successor, deadline }, _) => self.resign(host, successor, deadline, now),
-            (State::HandingOver(successor) | State::Electing(successor), _) => self.release(host, successor),
+            (State::HandingOver { successor, deadline }, Outcome::Done)
+            | (State::Replying { successor, deadline }, _) => self.resign(host, successor, deadline, now),
+            (State::HandingOver { successor, .. } | State::Electing(successor), _) => self.release(host, successor),
         };
         let may_take_long = matches!(step, Step::AskReadiness(_) | Step::Announce(_) | Step::End(_));
         assert!(!(self.holds_requests && may_take_long), "requests wait only while a successor takes over");
@@ -200,7 +212,7 @@ impl Transfer {
     fn hold(&mut self, host: &mut impl Host, successor: NodeId, now: Millis) -> Step {
         self.holds_requests = host.hold_requests();
         if self.holds_requests {
-            self.hand_over(host, successor, after(now, LAST_REPLIES_MS_MAX), now)
+            self.hand_over(host, successor, after(now, self.hold_ms_left), now)
         } else {
             self.enter(State::Busy(successor), self.retry(host, TransferError::Busy, now))
         }
@@ -208,12 +220,12 @@ impl Transfer {
 
     /// The handover names the Raft entry with the last change of the data, so it waits until that one is committed.
     fn hand_over(&mut self, host: &mut impl Host, successor: NodeId, deadline: Millis, now: Millis) -> Step {
-        if host.has_committed_all() {
-            self.enter(State::HandingOver(successor), Step::HandOver(successor))
-        } else if now < deadline {
-            self.enter(State::Committing { successor, deadline }, Step::Sleep(REPLY_PAUSE_MS))
-        } else {
+        if now >= deadline {
             self.release(host, successor)
+        } else if host.has_committed_all() {
+            self.enter(State::HandingOver { successor, deadline }, Step::HandOver(successor, deadline))
+        } else {
+            self.enter(State::Committing { successor, deadline }, Step::Sleep(REPLY_PAUSE_MS))
         }
     }
 
@@ -240,7 +252,11 @@ impl Transfer {
 
     fn try_another(&mut self, host: &impl Host, failed: NodeId) -> Step {
         self.failed.push(failed);
-        if self.target.is_some() { Step::End(Err(TransferError::NotElected)) } else { self.ask(host) }
+        if self.target.is_some() || self.hold_ms_left <= 0 {
+            Step::End(Err(TransferError::NotElected))
+        } else {
+            self.ask(host)
+        }
     }
 }
 

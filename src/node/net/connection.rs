@@ -119,6 +119,9 @@ impl Connection {
         if !self.is_at_rest() && self.poll_requests(cx).is_pending() && !self.is_at_rest() {
             return Poll::Pending;
         }
+
+        // Set first, so that the engine sees it if it cancels a handover after the next check.
+        self.session().set_flags(SessionFlags::WOKEN);
         if self.session().try_fix() || self.session().has(SessionFlags::KILLED) || self.session().releases_socket() {
             return Poll::Ready(());
         }

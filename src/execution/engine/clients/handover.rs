@@ -128,8 +128,10 @@ impl Clients {
                 Attachment::PassedOn(earlier) => Attachment::Detached(earlier),
                 other => other,
             });
-            // The connection may have waited to close.
-            self.wake(&session, now);
+            if session.has(SessionFlags::WOKEN) {
+                // The connection may have waited to close.
+                self.wake(&session, now);
+            }
         }
     }
 

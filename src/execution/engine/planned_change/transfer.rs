@@ -240,12 +240,13 @@ impl Engine {
             self.local.clients.flush_first(waiting);
             return;
         }
+
+        waiting.iter().for_each(|session| self.wake(session));
         if std::mem::take(&mut self.local.handovers.is_exported) {
             self.local.clients.cancel_export(self.replica.now);
             // The other node still has the handover. After this entry, it does not fit any more.
             self.log_transfer_time();
         }
-        waiting.iter().for_each(|session| self.wake(session));
         self.local.timer.request(self.replica.now);
     }
 

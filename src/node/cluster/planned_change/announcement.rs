@@ -11,7 +11,7 @@
 use super::switching::SwitchTimes;
 use crate::base::time::{Clock, Millis};
 use crate::execution::engine::Handover;
-use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, EXPORT_MS_MAX, after, duration};
+use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, after, duration};
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{Cluster, PeerStream, Purpose};
 use crate::node::net::Shared;
@@ -167,10 +167,7 @@ impl Announcement {
             unused_id: shared.next_id(),
             switch_ms: self.switch_times.iter().map(|(_, ms)| *ms).max().unwrap_or(0),
         };
-        let confirmed = async {
-            send(&mut successor, &clients).await?;
-            receive(&mut successor).await
-        };
-        timeout(duration(EXPORT_MS_MAX), confirmed).await?
+        send(&mut successor, &clients).await?;
+        receive(&mut successor).await
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::select;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 impl Cluster {
     /// Makes another node the leader: `to`, or the best one. Returns the new leader.
@@ -47,10 +47,12 @@ impl Cluster {
                     let announced = self.announce_transfer(successor).await;
                     self.outcome(successor, announced.map(|announcement| host.announcement = announcement))
                 }
-                Step::HandOver(successor) => {
+                Step::HandOver(successor, deadline) => {
                     tracing::info!("Transferring the leadership to node {}", self.name(successor));
                     self.keep_out_of_handover(shared);
-                    self.outcome(successor, host.announcement.hand_over_clients(shared).await)
+                    let time_left = duration(deadline.since(self.clock.now()));
+                    let sent = timeout(time_left, host.announcement.hand_over_clients(shared)).await;
+                    self.outcome(successor, sent.unwrap_or_else(|ended| Err(ended.into())))
                 }
                 Step::AwaitElection => self.await_election().await,
                 Step::End(result) => break result?,

@@ -10,7 +10,7 @@ use crate::execution::planned_change::candidate::{Candidate, Readiness};
 use crate::execution::planned_change::drain::Progress;
 use crate::execution::planned_change::stop::{self, AnnouncedStops, Stop};
 use crate::execution::planned_change::timeline::{
-    ANNOUNCEMENT_MS_MAX, DRAIN_PAUSE_MS, ELECTION_MS_MAX, EXPORT_MS_MAX, READINESS_MS_MAX, after, millis,
+    ANNOUNCEMENT_MS_MAX, DRAIN_PAUSE_MS, ELECTION_MS_MAX, READINESS_MS_MAX, after, millis,
 };
 use crate::execution::planned_change::timeouts::Timeouts;
 use crate::execution::planned_change::transfer::{self, Host as _, Outcome, Transfer};
@@ -128,12 +128,12 @@ impl World {
             }
             Step::Announce(successor) if self.answers(id, successor) => (0, Outcome::Done),
             Step::Announce(_) => (ANNOUNCEMENT_MS_MAX, Outcome::Failed),
-            Step::HandOver(successor) => match self.server(id).stage.export_clients() {
+            Step::HandOver(successor, deadline) => match self.server(id).stage.export_clients() {
                 Some(clients) if self.answers(id, successor) => {
                     self.server(successor).stage.expect_clients(&clients);
                     (0, Outcome::Done)
                 }
-                Some(_) => (EXPORT_MS_MAX, Outcome::Failed),
+                Some(_) => (deadline.since(now), Outcome::Failed),
                 None => (0, Outcome::Failed),
             },
             Step::AwaitElection => {
