@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 
 import pytest
 from agent import faults
@@ -70,3 +71,24 @@ def test_rolling_upgrade_from_servers_without_channels(old_agents):
             cluster.wait_for_level(releases.LEVEL)
         assert fleet.problems == []
         wait_until("only old agents use sockets", lambda: (open_files(cluster.leader()) > 4 * POOL_SIZE) == old_agents)
+
+
+@pytest.mark.parametrize("old_agents", [False, True])
+def test_idle_clients_move_between_this_version_and_one_that_copies_none(old_agents):
+    old = releases.program("0.5.0")
+    program = old if old_agents else BINARY
+    with SecureCluster([old, BINARY, BINARY]) as cluster, fleet_of(cluster, 4, *PATIENT, binary=program) as fleet:
+        cluster.wait_for_level(releases.LEVELS["0.5.0"])
+        fleet.connect(POOL_SIZE)
+        idle = fleet.enter_context(fleet.agents[0].connect())
+        *_, number = idle.ask_all([["AUTH", PASSWORD], ["CLIENT", "ID"]])
+        with fleet.working():
+            for node in cluster.nodes * 2:
+                cluster.lead(node)
+                # The agent's next question reaches this leader.
+                time.sleep(1.5)
+                assert idle.ask("CLIENT", "ID") == number
+            with faults.kill(cluster, cluster.leader()):
+                wait_for_links(cluster, fleet)
+        assert fleet.problems == []
+        assert not any("AGENT" in agent.log() for agent in fleet.agents)

@@ -7,7 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lib import releases
+from lib import BINARY, releases
 from lib.agent import PATIENT, Agent
 from lib.downloads import install
 from lib.network import isolate
@@ -93,6 +93,30 @@ def test_clients_leave_a_connection_that_was_silently_dropped():
         assert server.ask("LRANGE", "list", 0, -1) == [b"b"]
         assert holder.ask("LOCK", "job", "me", "SESSION", "XX") == token
         wait_until("the log names the cause", lambda: DEAD in agent.log())
+
+
+@pytest.mark.parametrize("old", ["none", "agent", "server"])
+def test_idle_client_stays_ahead_of_forgotten_receipts(old):
+    programs = {name: releases.program("0.5.0") if name == old else BINARY for name in ("agent", "server")}
+    with (Server("--maxmemory", "64mb", binary=programs["server"]) as server, Proxy(server.port) as proxy,
+          Agent([proxy], *PATIENT, binary=programs["agent"]) as agent, agent.connect(LIMIT_S) as idle):
+        idle.ask("PING")
+        time.sleep(2)
+        # These receipts exceed their share of `maxmemory`, so the server forgets some.
+        server.ask("SET", "large", "x" * 60_000)
+        for _ in range(100):
+            with agent.connect() as writer:
+                writer.socket.sendall(b"GET large\r\nINCR other\r\n")
+                assert writer.reply() and writer.reply()
+        time.sleep(4)
+
+        proxy.drop_silently()
+        idle.send("INCR", "n")
+        time.sleep(0.2)
+        proxy.is_cut = True
+        time.sleep(0.5)
+        proxy.is_cut = False
+        assert idle.reply() == 1
 
 
 def test_stalled_server_keeps_its_connection(server):

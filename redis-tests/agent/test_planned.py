@@ -239,3 +239,21 @@ def test_connection_state_survives_planned_failovers(client):
                         next(row, None)
         with client.check("planned changes close no client of the agent"):
             assert not agent.closed(), agent.closed()
+
+
+@pytest.mark.gate
+def test_next_leader_knows_idle_clients_at_once(cluster, agent):
+    with contextlib.ExitStack() as stack:
+        killed, *others = (stack.enter_context(agent.connect(LIMIT_S)) for _ in range(300))
+        for each in killed, *others:
+            each.socket.sendall(b"CLIENT SETNAME pool\r\nCLIENT ID\r\n")
+        numbers = [each.reply() and each.reply() for each in [killed, *others]]
+        old = cluster.leader()
+        cluster.lead(leader := cluster.followers()[0])
+        assert leader.ask("CLIENT", "LIST", "ID", *numbers).count(b" name=pool ") == len(numbers)
+        wait_until("they were copied before the pause", lambda: "Sent 300 idle connections" in old.log())
+
+        assert leader.ask("CLIENT", "KILL", "ID", numbers[0]) == 1
+        assert killed.socket.recv(1) == b""
+        leader.ask("CONFIG", "SET", "timeout", 1)
+        assert all(each.socket.recv(1) == b"" for each in others)

@@ -270,6 +270,11 @@ impl Relay {
         self.advance(now);
     }
 
+    /// The caller has delayed the next link of an [idle](Relay::is_idle) client until `now`, although a node served.
+    pub(crate) fn restart_wait(&mut self, now: Millis) {
+        self.detached_at = now;
+    }
+
     /// Must be called at [`Relay::deadline`].
     pub(crate) fn check_time(&mut self, now: Millis) {
         if self.deadline().is_some_and(|deadline| deadline <= now) {

@@ -23,7 +23,7 @@ mod text;
 
 pub(crate) use agent::{AgentClient, AgentLink, request_bytes};
 pub(crate) use busy::WhenSlow;
-pub(crate) use handover::MovingConnection;
+pub(crate) use handover::{IdleClients, MovingConnection};
 pub(crate) use scratch::Scratch;
 pub(crate) use text::split;
 

@@ -1,8 +1,8 @@
 //! [`Stamps`]: the newest stamp that a connection may name when it opens a link.
 //!
 //! The stamp promises that the receipts of all unanswered requests are newer. If that were false, a leader that has
-//! forgotten such a receipt would run its request again. A stamp on the link follows all earlier replies, so it is valid
-//! at once. A *shared* stamp comes from the agent's probe and can overtake replies, so it must wait for them.
+//! forgotten such a receipt would run its request again. A stamp on the link follows all earlier replies, so it is
+//! valid at once. A *shared* stamp comes from the agent's probe and can overtake replies, so it must wait for them.
 
 use crate::agent_protocol::frame::Stamp;
 

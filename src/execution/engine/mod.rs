@@ -105,7 +105,7 @@ pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
 pub(crate) use persistence::Purpose;
-pub(crate) use planned_change::Handover;
+pub(crate) use planned_change::{CopiedSession, Handover, IdleCopy};
 #[cfg(test)]
 pub(crate) use quota::limit_allocator;
 pub(crate) use quota::request_bytes;

@@ -17,6 +17,9 @@ limits! {
         /// A node must confirm the announcement within this time and four round trips. Otherwise its clients may lose
         /// their connections.
         const ANNOUNCEMENT_MS_MAX: i64 = 1000;
+        /// While it still serves, the leader sends the idle connections of agents to its successor for up to this long.
+        /// The rest follow while requests wait.
+        const COPY_MS_MAX: i64 = 1500;
         /// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile
         /// it commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise
         /// the change fails, and the old leader runs the requests.
@@ -108,6 +111,9 @@ pub(crate) const REPLY_PAUSE_MS: i64 = 1;
 pub(crate) const DRAIN_PAUSE_MS: i64 = 10;
 /// The pause before a node asks for the drain again, because the leader changes.
 pub(crate) const DRAIN_RETRY_PAUSE_MS: i64 = 200;
+/// The old leader ends the links of idle clients over this time, or over the shorter one if it stops.
+pub(crate) const IDLE_LINKS_MS: i64 = 2500;
+pub(crate) const STOP_IDLE_LINKS_MS: i64 = 700;
 /// How often the leader checks whether another node is better.
 pub(crate) const PLACEMENT_PAUSE_MS: i64 = 1000;
 
@@ -119,7 +125,10 @@ const PROMISED_STOP_MS: i64 = 5000;
 
 const _: () = {
     let held_ms = HOLD_MS_MAX + ELECTION_MS_MAX;
-    assert!(held_ms <= RELEASE_MS_MAX, "followers keep their connections while the old leader holds requests");
+    assert!(
+        COPY_MS_MAX + held_ms <= RELEASE_MS_MAX,
+        "followers keep their connections while the old leader holds requests"
+    );
     assert!(HANDOVER_BLOCKED_MS_MAX <= HANDOVER_MS_MAX);
 
     assert!(SENTINEL_SWITCH_MS_MAX < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
@@ -127,12 +136,13 @@ const _: () = {
     assert!(SENTINEL_FIRST_POLL_MS_MAX <= SENTINEL_POLL_MS_MAX);
     let chosen_ms = SENTINEL_SWITCH_MS_MAX + READINESS_MS_MAX + BEST_SUCCESSOR_MS_MAX;
     assert!(chosen_ms < STOP_TRANSFER_MS_MAX, "a node that has just begun to lead can still choose a successor");
-    assert!(chosen_ms + ANNOUNCEMENT_MS_MAX + held_ms <= millis(FAILOVER_TIMEOUT), "one attempt fits");
+    assert!(chosen_ms + ANNOUNCEMENT_MS_MAX + COPY_MS_MAX + held_ms <= millis(FAILOVER_TIMEOUT), "one attempt fits");
 
     assert!(STOP_MS_MAX < BETTER_NODE_MS_MIN, "a node that stops has ended before it would lead again");
     assert!(BETTER_NODE_MS_MIN < MOVE_COOLDOWN_MS && MOVE_COOLDOWN_MS < FAILOVER_COOLDOWN_MS);
 
     assert!(STOP_TRANSFER_MS_MAX < STOP_MOVE_MS_MAX, "connections move after the transfer");
+    assert!(COPY_MS_MAX + HOLD_MS_MAX + STOP_IDLE_LINKS_MS <= STOP_MOVE_MS_MAX, "idle links end before the drain");
     assert!(SENTINEL_SWITCH_MS_MAX < STOP_MOVE_MS_MAX, "clients of Sentinel switch before the drain");
     assert!(STOP_MOVE_MS_MAX + DRAIN_RETRY_PAUSE_MS + DRAIN_MS_MAX <= STOP_DRAIN_MS_MAX, "a whole drain fits");
     assert!(STOP_DRAIN_MS_MAX < STOP_MS_MAX, "clients get their last replies after the drain");

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Choosing    it serves its clients, until another node has almost all entries
-//! Announcing  it tells all nodes, so that they keep their connections open
+//! Announcing  it tells all nodes, so that they keep their connections open, and copies idle clients to the successor
 //! Committing  it holds all requests, and waits until its entries are committed
 //! HandingOver it sends its clients to the successor
 //! Replying    it sends its last replies, and then resigns
@@ -47,7 +47,7 @@ pub(crate) enum Step {
     Sleep(i64),
     /// Asks all these nodes at once for their [`Readiness`].
     AskReadiness(Vec<NodeId>),
-    /// Announces the change to all nodes. It fails if this successor does not answer.
+    /// Announces the change to all nodes, and copies the idle clients to this successor. It fails if that is silent.
     Announce(NodeId),
     /// Sends the clients to this successor, and waits until it has them. It fails at this deadline.
     HandOver(NodeId, Millis),

@@ -70,6 +70,15 @@ impl Session {
         self.kept_watches.lock().take().map_or_else(WatchedKeys::default, |watched| *watched)
     }
 
+    /// Makes the session part of a handover, if it can continue on another node. Returns the new attachment.
+    pub(crate) fn hand_over(&self, id: HandoverId) -> Attachment {
+        self.change_attachment(|attachment| match attachment {
+            Attachment::Movable => Attachment::HandedOver(id),
+            Attachment::Detached(earlier) => Attachment::PassedOn(earlier),
+            other => other,
+        })
+    }
+
     /// Keeps the session out of all handovers. False if it is part of one already.
     pub(crate) fn try_fix(&self) -> bool {
         self.change_attachment(|it| if it == Attachment::Movable { Attachment::Fixed } else { it }) == Attachment::Fixed

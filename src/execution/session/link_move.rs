@@ -41,8 +41,12 @@ impl Session {
             Attachment::PassedOn(_) => true,
             _ => return None,
         };
-        let link = self.is_link().then(|| self.link())?;
-        Some(HandedLink {
+        self.is_link().then(|| self.describe_link(needs_replies))
+    }
+
+    pub(crate) fn describe_link(&self, needs_replies: bool) -> HandedLink {
+        let link = self.link();
+        HandedLink {
             id: link.id,
             confirmed: link.confirmed,
             last: link.unlogged.last(),
@@ -54,7 +58,7 @@ impl Session {
             has_hidden_login: link.has_hidden_login,
             flags: link.flags,
             db: link.db,
-        })
+        }
     }
 
     pub(crate) fn import_link(&self, handed: HandedLink) {
@@ -104,6 +108,11 @@ impl Session {
         let output = self.is_link().then(|| self.link().last_output.take())??;
         self.clear_flags(SessionFlags::LINK_ENDS | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::OF_SOCKET);
         Some(*output)
+    }
+
+    /// Whether the link has ended, but its client waits for nothing. The engine does not wake such a connection.
+    pub(crate) fn is_idle_ended_link(&self) -> bool {
+        self.has(SessionFlags::COPIED) && self.has(SessionFlags::LINK_ENDS)
     }
 
     /// Whether the socket of an agent must part from this session: its link ends, or it joins another session.

@@ -97,6 +97,8 @@ bitflags::bitflags! {
 impl SessionFlags {
     /// Those that stay with the socket when it parts from its session.
     pub(crate) const OF_SOCKET: Self = Self::LOCAL.union(Self::UNIX_SOCKET).union(Self::TLS);
+    /// The session is idle, and the handover only confirms the copy that the successor already has.
+    pub(crate) const COPIED: Self = Self::from_bits_retain(1 << 26);
     /// The agent has sent `AGENT QUIET`.
     pub(crate) const QUIET: Self = Self::from_bits_retain(1 << 27);
     /// The socket of the link must end after [`Session::take_last_output`]. The outbox belongs to the next link.
@@ -109,7 +111,7 @@ impl SessionFlags {
     pub(crate) const USER_CHOSEN: Self = Self::from_bits_retain(1 << 31);
 }
 
-const _: () = assert!(SessionFlags::all().bits() < SessionFlags::QUIET.bits(), "each flag has its own bit");
+const _: () = assert!(SessionFlags::all().bits() < SessionFlags::COPIED.bits(), "each flag has its own bit");
 
 /// The shared half of a connection.
 pub struct Session {

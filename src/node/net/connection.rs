@@ -117,7 +117,8 @@ impl Connection {
             self.closing = true;
         }
         if !self.is_at_rest() && self.poll_requests(cx).is_pending() && !self.is_at_rest() {
-            return Poll::Pending;
+            // The link may have ended while its request waited for the lock of the engine.
+            return if self.session().is_idle_ended_link() { Poll::Ready(()) } else { Poll::Pending };
         }
 
         // Set first, so that the engine sees it if it cancels a handover after the next check.

@@ -141,6 +141,10 @@ impl Shared {
         }
     }
 
+    pub(crate) fn io_threads(&self) -> usize {
+        self.event_loops.len()
+    }
+
     pub(crate) fn event_loop(&self, thread: usize) -> &EventLoop {
         &self.event_loops[thread]
     }
@@ -194,7 +198,12 @@ impl Shared {
 
     /// All connections. The caller must drop them soon, because none can leave for another leader before.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
-        self.links.iter().map(|link| Arc::clone(&link)).collect()
+        self.map_links(|link| Some(Arc::clone(link)))
+    }
+
+    /// Collects the results of `map` for all connections.
+    pub(crate) fn map_links<T>(&self, map: impl Fn(&Arc<Link>) -> Option<T>) -> Vec<T> {
+        self.links.iter().filter_map(|link| map(&link)).collect()
     }
 
     /// `None` if the connection is closed.

@@ -29,6 +29,8 @@ pub(crate) enum Mistake {
     SharedStampFirst,
     /// A shared stamp counts receipts that are not committed.
     ShareUncommittedStamp,
+    /// A handover confirms the copy of a session that has run a request since.
+    ConfirmOutdatedCopy,
     /// ATTACH accepts a row of receipts that lacks replies.
     AcceptGap,
     /// After a leader was deposed, later commits release its replies, though their entries were replaced.

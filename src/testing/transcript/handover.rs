@@ -2,6 +2,7 @@
 
 use super::Stage;
 use super::connections::Connection;
+use crate::execution::engine::{CopiedSession, Handover, IdleCopy};
 use crate::execution::session::{Attachment, ResumeError, Resumption, Session, SessionFlags};
 use crate::storage::journal::Ticket;
 use crate::storage::replication::FeatureLevel;
@@ -14,6 +15,13 @@ pub(crate) struct MovingConnection {
     resumption: Option<Resumption>,
     pending: VecDeque<Vec<Vec<u8>>>,
     bytes: Vec<u8>,
+}
+
+/// The idle sessions that a leader has sent ahead of its handover.
+#[derive(Default)]
+pub(crate) struct IdleClients {
+    copied: Vec<CopiedSession>,
+    pub(crate) copies: Vec<IdleCopy>,
 }
 
 impl Stage {
@@ -35,16 +43,21 @@ impl Stage {
         names
     }
 
-    /// The greatest id of a client, and the handover, which must be the end of its message.
-    pub(crate) fn export_clients(&mut self) -> Option<Vec<u8>> {
-        Some(
-            borsh::to_vec(&(self.connections.next_id, self.engine.export_clients(FeatureLevel::SUPPORTED)?))
-                .expect("in memory"),
-        )
+    pub(crate) fn copy_idle_clients(&self) -> IdleClients {
+        let mut copied = Vec::new();
+        let copies = self.engine.copy_idle_sessions(&self.engine.open_sessions(), &mut copied);
+        IdleClients { copied, copies }
+    }
+
+    /// The copies, the greatest id of a client, and the handover, which must be the end of its message.
+    pub(crate) fn export_clients(&mut self, idle: &IdleClients) -> Option<Vec<u8>> {
+        let handover = self.engine.export_clients(FeatureLevel::SUPPORTED, &idle.copied)?;
+        Some(borsh::to_vec(&(&idle.copies, self.connections.next_id, handover)).expect("in memory"))
     }
 
     pub(crate) fn expect_clients(&mut self, bytes: &[u8]) {
-        let (id, handover) = borsh::from_slice(bytes).expect("a handover");
+        let (copies, id, mut handover): (Vec<IdleCopy>, _, Handover) = borsh::from_slice(bytes).expect("a handover");
+        handover.copies = copies.into_iter().map(|copy| copy.into_session(1)).collect();
         self.engine.expect_clients(handover, FeatureLevel::SUPPORTED);
         self.connections.next_id = self.connections.next_id.max(id);
     }

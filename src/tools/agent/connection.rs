@@ -9,7 +9,6 @@ use crate::agent_protocol::control::ConnectionId;
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::base::time::Millis;
-use crate::execution::planned_change::timeline::duration;
 use crate::node::net::endpoint::Stream;
 use crate::node::net::stream::{has_left, poll_read_with};
 use rand::TryRngCore;
@@ -127,8 +126,12 @@ impl Connection {
         let Some(route) = &self.route else { return };
         self.is_abandoned = view.abandoned.iter().any(|(node, _)| *node == route.node);
         let has_better = view.best.as_ref().is_some_and(|best| best != route);
+        // An earlier leader ends idle links itself, when they delay no other client.
+        let ends_soon = self.relay.leader().is_some_and(|it| (1..view.term).contains(&it.term))
+            && self.relay.phase() == Phase::Serving
+            && self.relay.is_idle();
         match &self.link {
-            LinkState::Open { .. } => self.relay.prefer_other_node(has_better, now),
+            LinkState::Open { .. } => self.relay.prefer_other_node(has_better && !ends_soon, now),
             _ if has_better || self.is_abandoned => self.link = LinkState::None,
             _ => {}
         }
@@ -179,11 +182,8 @@ impl Connection {
         match (&mut self.link, self.relay.phase()) {
             (_, Phase::Closed(_)) => {}
             (LinkState::None, _) => {
-                let Some(route) = self.agent.nodes.best() else {
-                    self.turn = None;
-                    return Poll::Pending;
-                };
                 ready!(self.poll_turn(cx, now));
+                let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
                 (self.route, self.is_abandoned) = (Some(route.clone()), false);
                 self.link =
@@ -233,13 +233,22 @@ impl Connection {
         Poll::Ready(())
     }
 
-    /// Ready when the client may open a link.
+    /// Pending while an idle client waits for its turn.
     fn poll_turn(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
-        let Some(deadline) = self.relay.deadline().filter(|_| self.relay.is_idle()) else {
+        if self.awaits_turn() {
+            self.relay.restart_wait(now);
+        }
+        if !self.agent.nodes.has_best() || !self.relay.is_idle() {
             self.turn = None;
             return Poll::Ready(());
-        };
-        self.turn.get_or_insert_with(|| IdleTurn::new(&self.agent, duration(deadline.since(now)))).poll(cx)
+        }
+
+        self.turn.get_or_insert_with(|| IdleTurn::new(&self.agent)).poll(cx)
+    }
+
+    /// A node serves meanwhile, so this time does not count for `--connection-timeout`.
+    fn awaits_turn(&self) -> bool {
+        matches!(self.turn, Some(IdleTurn::Waiting(_)))
     }
 
     /// A socket of its own may have reached another server than the probe. No request has been written to it yet.
@@ -280,6 +289,10 @@ impl Connection {
 
     /// One timer serves the deadline of the relay and the check for late replies. A request does not move it.
     fn poll_timer(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        if self.awaits_turn() {
+            return Poll::Pending;
+        }
+
         let late_at = self.relay.waiting_since().map(|since| Millis(since.0 + LATE_MS));
         let check_at = late_at.map(|at| if at > now { at } else { Millis(now.0 + LATE_MS) });
         if let Some(due) = self.relay.deadline().into_iter().chain(check_at).min()

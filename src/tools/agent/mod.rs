@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stop::Signals;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep};
 use upkeep::LinkCheck;
@@ -70,6 +71,7 @@ struct Agent {
     /// Set if a node needs TLS.
     connector: Mutex<Option<Connector>>,
     link_check: LinkCheck,
+    idle_clients: UnboundedSender<idle::IdleClient>,
     /// The newest one that a probe has got, for all connections.
     stamp: Mutex<Stamp>,
     redisson: Arc<Mutex<RedissonInstances>>,
@@ -92,6 +94,7 @@ pub(crate) async fn run(
 ) -> Result<(), StartError> {
     prepare_process().map_err(|error| StartError::Other(format!("cannot start: {error}")))?;
     let mut signals = Signals::new().map_err(|error| StartError::Other(format!("cannot receive signals: {error}")))?;
+    let (idle_clients, idle_queue) = unbounded_channel();
     let agent = Arc::new(Agent {
         nodes: Nodes::new(&options),
         options,
@@ -99,6 +102,7 @@ pub(crate) async fn run(
         metrics: Metrics::default(),
         connector: Mutex::new(connector),
         link_check: LinkCheck::default(),
+        idle_clients,
         stamp: Mutex::default(),
         redisson: Arc::default(),
         drained: Mutex::default(),
@@ -106,6 +110,7 @@ pub(crate) async fn run(
     let mut listeners = listen(&agent, inherited).await.map_err(StartError::Other)?;
     agent.start_probes();
     upkeep::start(&agent);
+    tokio::spawn(idle::give_turns(Arc::clone(&agent), idle_queue));
     let manager = std::env::var_os("NOTIFY_SOCKET").map(PathBuf::from);
     supervisor::notify(manager.as_deref(), supervisor::READY);
     tokio::select! {

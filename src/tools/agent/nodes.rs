@@ -26,6 +26,8 @@ const FOREIGN: &str =
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct View {
     pub(super) best: Option<Route>,
+    /// That of the newest leader.
+    pub(super) term: u64,
     /// See [`Routing::abandoned`].
     pub(super) abandoned: Vec<(NodeKey, Millis)>,
     pub(super) stage: Stage,
@@ -156,7 +158,8 @@ impl Nodes {
             self.leader_lost.notify_waiters();
         }
         let has_changed = self.view.send_if_modified(|view| {
-            let next = View { best, abandoned: table.routing.abandoned().collect(), ..*view };
+            let term = table.routing.leader().map_or(0, |leader| leader.term);
+            let next = View { best, term, abandoned: table.routing.abandoned().collect(), ..*view };
             std::mem::replace(view, next) != *view
         });
         if has_changed {

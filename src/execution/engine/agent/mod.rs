@@ -70,6 +70,10 @@ impl Links {
         self.describe_cluster = Some(Box::new(describe));
     }
 
+    pub(super) fn reserve(&mut self, links: usize) {
+        self.open.reserve(links);
+    }
+
     /// A link has ended. Its client may still work, unless the agent has said otherwise.
     pub(super) fn remove(&mut self, session: &Arc<Session>) {
         if !session.has(SessionFlags::CLIENT_LEFT | SessionFlags::UNREACHABLE) {

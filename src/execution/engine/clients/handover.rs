@@ -67,6 +67,25 @@ impl HandedSession {
         self.monitors
     }
 
+    pub(in crate::execution::engine) fn to_session(&self, io_threads: usize) -> Arc<Session> {
+        let info = ClientInfo {
+            addr: self.addr.clone(),
+            laddr: self.laddr.clone(),
+            fd: -1,
+            name: self.name.clone(),
+            lib_name: self.lib_name.clone(),
+            lib_ver: self.lib_ver.clone(),
+            user: self.user.as_deref().map(Arc::from),
+            prefixes: self.tracker.as_ref().map_or(0, |tracker| tracker.prefixes.len()),
+            ..ClientInfo::default()
+        };
+        let thread = Session::thread_of(self.id, io_threads.max(1));
+        let session = Session::new(self.id, thread, Millis(self.created_ms), info);
+        session.set_flags(SessionFlags::from_bits_truncate(self.flags) & HANDED_FLAGS);
+        session.outbox.lock().push(&self.output, None);
+        session
+    }
+
     fn subscriptions(&self) -> impl Iterator<Item = (Kind, &[u8])> {
         let by_kind = KINDS.into_iter().zip(&self.subscriptions);
         by_kind.flat_map(|(kind, names)| names.iter().map(move |name| (kind, &name[..])))
@@ -76,35 +95,39 @@ impl HandedSession {
 /// The old leader.
 impl Clients {
     /// Describes the sessions that can continue on another node. Their connections stay open for now.
-    /// Those of links are included only `with_links`.
+    /// Those of links are included only `with_links`, and those with a confirmed copy are omitted.
     pub(in crate::execution::engine) fn export(
         &self,
         id: HandoverId,
         waiters: &Waiters,
         with_links: bool,
-    ) -> Vec<HandedSession> {
-        let can_move = |session: &&Arc<Session>| !session.is_link() || with_links && session.can_move_link();
-        self.open().iter().filter(can_move).filter_map(|session| self.export_session(session, id, waiters)).collect()
+    ) -> Vec<(Arc<Session>, HandedSession)> {
+        let can_move = |session: &Session| !session.is_link() || with_links && session.can_move_link();
+        let sessions = self.open_where(|session| !session.has(SessionFlags::COPIED) && can_move(session));
+        sessions.iter().filter_map(|it| Some((Arc::clone(it), self.export_session(it, id, waiters)?))).collect()
     }
 
     /// `None` if the connection cannot continue on another node.
     fn export_session(&self, session: &Session, id: HandoverId, waiters: &Waiters) -> Option<HandedSession> {
         let migrates = session.has(SessionFlags::BLOCKED) && waiters.get(session.id).is_none();
-        let must_close = migrates || session.has(SessionFlags::SYNC_STREAM | SessionFlags::CLOSE_AFTER_REPLY);
-        let (handover, output) = match session.change_attachment(|attachment| match attachment {
-            Attachment::Movable if must_close => Attachment::Fixed,
-            Attachment::Movable => Attachment::HandedOver(id),
-            Attachment::Detached(earlier) => Attachment::PassedOn(earlier),
-            other => other,
-        }) {
+        if migrates || session.has(SessionFlags::SYNC_STREAM | SessionFlags::CLOSE_AFTER_REPLY) {
+            session.try_fix();
+        }
+
+        let (handover, output) = match session.hand_over(id) {
             Attachment::HandedOver(id) => (id, Vec::new()),
             Attachment::PassedOn(earlier) => (earlier, session.outbox.lock().to_vec()),
             _ => return None,
         };
+        Some(HandedSession { handover, output, ..self.describe_for_handover(session) })
+    }
+
+    /// The result names no handover, and has no output.
+    pub(in crate::execution::engine) fn describe_for_handover(&self, session: &Session) -> HandedSession {
         let ClientInfo { addr, laddr, name, lib_name, lib_ver, user, .. } = session.info.lock().clone();
-        Some(HandedSession {
+        HandedSession {
             id: session.id,
-            handover,
+            handover: 0,
             created_ms: session.created.0,
             flags: (session.flags() & HANDED_FLAGS).bits(),
             addr,
@@ -116,13 +139,14 @@ impl Clients {
             subscriptions: KINDS.map(|kind| self.pubsub.names(kind, session.id).iter().map(|it| it.to_vec()).collect()),
             tracker: self.tracking.tracker(session.id).cloned(),
             monitors: session.has(SessionFlags::MONITOR),
-            output,
-        })
+            output: Vec::new(),
+        }
     }
 
     /// Undoes [`Clients::export`], because no other node has led.
     pub(in crate::execution::engine) fn cancel_export(&mut self, now: Millis) {
         for session in self.open() {
+            session.clear_flags(SessionFlags::COPIED);
             session.change_attachment(|attachment| match attachment {
                 Attachment::HandedOver(_) => Attachment::Movable,
                 Attachment::PassedOn(earlier) => Attachment::Detached(earlier),
@@ -137,7 +161,7 @@ impl Clients {
 
     /// Makes the connections leave for the next leader.
     pub(in crate::execution::engine) fn complete_export(&self) {
-        for session in self.open() {
+        for session in self.sessions.iter().filter(|session| !session.has(SessionFlags::KILLED)) {
             let attachment = session.change_attachment(|attachment| match attachment {
                 Attachment::HandedOver(id) => Attachment::Leaving(Some(id)),
                 // It was accepted after the export.
@@ -201,22 +225,7 @@ impl Clients {
         {
             return None;
         }
-        let info = ClientInfo {
-            addr: handed.addr.clone(),
-            laddr: handed.laddr.clone(),
-            fd: -1,
-            name: handed.name.clone(),
-            lib_name: handed.lib_name.clone(),
-            lib_ver: handed.lib_ver.clone(),
-            user: handed.user.as_deref().map(Arc::from),
-            prefixes: handed.tracker.as_ref().map_or(0, |tracker| tracker.prefixes.len()),
-            ..ClientInfo::default()
-        };
-        let thread = Session::thread_of(handed.id, io_threads.max(1));
-        let session = Session::new(handed.id, thread, Millis(handed.created_ms), info);
-        session.set_flags(SessionFlags::from_bits_truncate(handed.flags) & HANDED_FLAGS);
-        session.outbox.lock().push(&handed.output, None);
-        Some(session)
+        Some(handed.to_session(io_threads))
     }
 
     /// Registers the result of [`Clients::prepare_import`] as a detached session.
@@ -227,7 +236,17 @@ impl Clients {
         if let Some(tracker) = handed.tracker {
             self.tracking.import(session.id, tracker);
         }
-        session.change_attachment(|_| Attachment::Detached(handed.handover));
+        self.register_detached(session, handed.handover, now);
+    }
+
+    /// Registers a session of the old leader, whose connection will name `handover`.
+    pub(in crate::execution::engine) fn register_detached(
+        &mut self,
+        session: &Arc<Session>,
+        handover: HandoverId,
+        now: Millis,
+    ) {
+        session.change_attachment(|_| Attachment::Detached(handover));
         self.sessions.insert(session.id, Arc::clone(session));
         self.await_connection(session, now);
     }

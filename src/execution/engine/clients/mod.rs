@@ -85,8 +85,12 @@ impl Clients {
 
     /// All connections except those that are being closed, oldest first.
     pub(crate) fn open(&self) -> Vec<Arc<Session>> {
-        let mut sessions: Vec<_> = self.sessions.iter().map(|session| Arc::clone(&session)).collect();
-        sessions.retain(|session| !session.has(SessionFlags::KILLED));
+        self.open_where(|_| true)
+    }
+
+    fn open_where(&self, is_wanted: impl Fn(&Session) -> bool) -> Vec<Arc<Session>> {
+        let wanted = self.sessions.iter().filter(|session| !session.has(SessionFlags::KILLED) && is_wanted(session));
+        let mut sessions: Vec<_> = wanted.map(|session| Arc::clone(&session)).collect();
         sessions.sort_unstable_by_key(|session| session.id);
         sessions
     }
@@ -209,7 +213,7 @@ impl Clients {
                 session.outbox.lock().drop_all();
             }
         }
-        self.ready.extend(sessions.iter().cloned());
+        self.ready.extend(sessions.iter().filter(|session| !session.is_idle_ended_link()).cloned());
         self.forget_unattached();
         self.watchers.clear();
         self.tracking = Tracking::default();

@@ -13,11 +13,12 @@
 //! whatever order the connections arrive. A handover is not part of the log. Without it, the connections close, as
 //! after a crash.
 
+use super::CopiedSession;
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;
-use crate::execution::session::{Client, HandedLink, Muted, Session, SessionFlags, WatchedKey};
+use crate::execution::session::{Client, HandedLink, HandoverId, Muted, Session, SessionFlags, WatchedKey};
 use crate::lock::queue::{HandedClaim, HandedPlace};
 use crate::lock::sessions::HandedLock;
 use crate::lock::view::clients::HandedHolds;
@@ -46,6 +47,9 @@ pub(crate) struct Handover {
     /// The blocked commands, oldest first.
     waits: Vec<HandedWait>,
     additions: Additions,
+    /// On the successor: the idle sessions that have arrived before, in order.
+    #[borsh(skip)]
+    pub(crate) copies: Vec<Arc<Session>>,
 }
 
 /// What later feature levels have added. A handover is the end of its message, so empty lists at its end are omitted.
@@ -58,15 +62,18 @@ struct Additions {
     links: Vec<(ClientId, HandedLink)>,
     /// From feature level 5 on: the keys of the clients whose watches are all unbroken.
     watches: Vec<(ClientId, Vec<WatchedKey>)>,
+    /// From feature level 7 on: the result of [`CopiedSession::confirm`] for each of [`Handover::copies`].
+    confirmations: Vec<Option<HandoverId>>,
 }
 
 impl BorshSerialize for Additions {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
-        match (&self.places[..], &self.holds[..], &self.links[..], &self.watches[..]) {
-            ([], [], [], []) => Ok(()),
-            (places, [], [], []) => places.serialize(writer),
-            (places, holds, [], []) => (places, holds).serialize(writer),
-            (places, holds, links, []) => (places, holds, links).serialize(writer),
+        match (&self.places[..], &self.holds[..], &self.links[..], &self.watches[..], &self.confirmations[..]) {
+            ([], [], [], [], []) => Ok(()),
+            (places, [], [], [], []) => places.serialize(writer),
+            (places, holds, [], [], []) => (places, holds).serialize(writer),
+            (places, holds, links, [], []) => (places, holds, links).serialize(writer),
+            (places, holds, links, watches, []) => (places, holds, links, watches).serialize(writer),
             all => all.serialize(writer),
         }
     }
@@ -79,6 +86,7 @@ impl BorshDeserialize for Additions {
             holds: read_unless_missing(reader)?,
             links: read_unless_missing(reader)?,
             watches: read_unless_missing(reader)?,
+            confirmations: read_unless_missing(reader)?,
         })
     }
 }
@@ -146,12 +154,12 @@ impl Handovers {
     }
 
     fn drop_expected(&mut self, why: &str) {
-        let Some((Handover { term, sessions, .. }, _)) = self.expected.take() else { return };
+        let Some((Handover { term, sessions, additions, .. }, _)) = self.expected.take() else { return };
         self.dropped += 1;
         tracing::warn!(
             "Dropped the handover of {} connections from the leader of term {term}: {why}. They close, unless that \
              leader continues",
-            sessions.len()
+            sessions.len() + additions.confirmations.iter().flatten().count()
         );
     }
 }
@@ -189,19 +197,26 @@ impl Engine {
 
     /// Describes all clients for the next leader, whose program supports `level`. Their connections then stay open
     /// until [`Engine::end_transfer`]. `None` if this server has lost its leadership since [`Engine::hold_requests`].
-    pub(crate) fn export_clients(&mut self, level: FeatureLevel) -> Option<Handover> {
+    /// The next leader already has the sessions that were `copied`.
+    pub(crate) fn export_clients(&mut self, level: FeatureLevel, copied: &[CopiedSession]) -> Option<Handover> {
         if !self.leads() || !self.local.pause.is_transferring() {
             return None;
         }
         self.local.handovers.is_exported = true;
-        let (id, waiters) = (self.local.random.random(), &self.local.waiters);
+
+        let id = self.local.random.random();
+        let waiters = &self.local.waiters;
+        let confirmations = copied.iter().map(|session| session.confirm(id)).collect();
+        let sessions = self.local.clients.export(id, waiters, self.replica.state.feature_level >= FeatureLevel::FOUR);
+        let links = sessions.iter().filter_map(|(session, _)| Some((session.id, session.export_link()?))).collect();
+
         let has_claims = self.replica.state.feature_level >= FeatureLevel::TWO;
         let has_watches = self.replica.state.feature_level >= FeatureLevel::FIVE;
         let holds = self.local.observers.iter().flat_map(|observer| observer.export_holds(self));
         Some(Handover {
             term: self.replica.term(),
             entry: *Numbering::with_peer(level).current_entries(&*self.journal).end(),
-            sessions: self.local.clients.export(id, waiters, self.replica.state.feature_level >= FeatureLevel::FOUR),
+            sessions: sessions.into_iter().map(|(_, handed)| handed).collect(),
             session_locks: self.replica.state.export_session_locks(),
             plain_places: if has_claims { Vec::new() } else { waiters.locks().export_plain() },
             waits: waiters.export(),
@@ -212,9 +227,11 @@ impl Engine {
                 } else {
                     Vec::new()
                 },
-                links: self.open_sessions().iter().filter_map(|it| Some((it.id, it.export_link()?))).collect(),
+                links,
                 watches: if has_watches { self.local.clients.export_watches() } else { Vec::new() },
+                confirmations,
             },
+            copies: Vec::new(),
         })
     }
 
@@ -279,6 +296,7 @@ impl Engine {
         let imported =
             prepared.into_iter().filter_map(|(it, handed)| self.import_session(it, links.remove(&handed.id()), handed));
         let sessions: BTreeMap<ClientId, _> = imported.map(|session| (session.id, session)).collect();
+        self.import_idle_sessions(handover.copies, handover.additions.confirmations);
         // This server does not know which keys the clients cache.
         self.local.clients.invalidate_all();
         self.finish_command();

@@ -4,14 +4,17 @@
 //! leader       connects to all nodes at once
 //! each node    the clients of its Sentinel port that will switch by themselves
 //! leader       its successor, from feature level 4
+//! leader       only to its successor, from feature level 7: lists of idle clients, and an empty list
+//! successor    an empty message, when it has them
 //! leader       only to its successor, while no request runs: its clients
 //! successor    an empty message, when it has them
 //! ```
 
 use super::switching::SwitchTimes;
 use crate::base::time::{Clock, Millis};
-use crate::execution::engine::Handover;
-use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, after, duration};
+use crate::execution::engine::{CopiedSession, Handover, IdleCopy};
+use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, COPY_MS_MAX, after, duration};
+use crate::execution::session::Session;
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{Cluster, PeerStream, Purpose};
 use crate::node::net::Shared;
@@ -24,7 +27,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use tokio::task::yield_now;
 use tokio::time::timeout;
+
+/// Copying so many sessions locks the engine for less than a millisecond.
+const COPIES_PER_MESSAGE: usize = 256;
 
 /// What this node has learned from announcements.
 pub(in crate::node::cluster) struct Announcements {
@@ -76,6 +83,8 @@ pub(super) struct Announcement {
     successor: Option<PeerStream>,
     /// Of all nodes.
     pub(super) switch_times: SwitchTimes,
+    /// The idle sessions that the successor has got.
+    copied: Vec<CopiedSession>,
 }
 
 #[derive(BorshSerialize, BorshDeserialize)]
@@ -91,10 +100,14 @@ impl Cluster {
     ///
     /// # Errors
     /// The successor does not answer.
-    pub(super) async fn announce_transfer(self: &Arc<Self>, successor: NodeId) -> io::Result<Announcement> {
+    pub(super) async fn announce_transfer(
+        self: &Arc<Self>,
+        successor: NodeId,
+        shared: &Shared,
+    ) -> io::Result<Announcement> {
         self.planned.announcements.note(self.node);
         let mut announcement =
-            Announcement { successor: None, switch_times: self.planned.switching_clients.switch_times() };
+            Announcement { switch_times: self.planned.switching_clients.switch_times(), ..Announcement::default() };
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
         self.connect_to_successor(successor);
         let mut answers = JoinSet::new();
@@ -115,6 +128,9 @@ impl Cluster {
                 Err(error) => tracing::debug!("Cannot announce the change to node {}: {error}", self.name(node)),
             }
         }
+
+        let limit = duration(COPY_MS_MAX + ANNOUNCEMENT_MS_MAX);
+        timeout(limit, announcement.copy_idle_clients(shared, &self.planned.announcements.clock)).await??;
         Ok(announcement)
     }
 
@@ -146,7 +162,10 @@ impl Cluster {
                     return Ok(());
                 }
             }
-            let Clients { unused_id, switch_ms, handover } = receive(&mut stream).await?;
+
+            let copies = receive_idle_clients(&mut stream, &shared).await?;
+            let Clients { unused_id, switch_ms, mut handover } = receive(&mut stream).await?;
+            handover.copies = copies;
             *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
             shared.skip_ids_below(unused_id);
             shared.with_engine(|engine| engine.expect_clients(handover, stream.peer_level()));
@@ -156,12 +175,59 @@ impl Cluster {
     }
 }
 
+/// The other side of [`Announcement::copy_idle_clients`].
+async fn receive_idle_clients(leader: &mut PeerStream, shared: &Shared) -> io::Result<Vec<Arc<Session>>> {
+    let mut sessions = Vec::new();
+    if leader.peer_level() < FeatureLevel::SEVEN {
+        return Ok(sessions);
+    }
+
+    loop {
+        let copies: Vec<IdleCopy> = receive(leader).await?;
+        if copies.is_empty() {
+            return send(leader, &()).await.map(|()| sessions);
+        }
+        sessions.extend(copies.into_iter().map(|copy| copy.into_session(shared.io_threads())));
+    }
+}
+
 impl Announcement {
+    /// Sends the idle clients of agents to the successor while requests still run. Omitting some only makes the
+    /// handover larger.
+    async fn copy_idle_clients(&mut self, shared: &Shared, clock: &Clock) -> io::Result<()> {
+        let Some(successor) = self.successor.as_mut().filter(|it| it.peer_level() >= FeatureLevel::SEVEN) else {
+            return Ok(());
+        };
+
+        let deadline = after(clock.now(), COPY_MS_MAX);
+        let sessions: Vec<_> = shared.registry.iter().filter(|it| it.is_link()).map(|it| Arc::clone(&it)).collect();
+        for sessions in sessions.chunks(COPIES_PER_MESSAGE) {
+            if clock.now() >= deadline {
+                break;
+            }
+
+            let mut copies = Vec::new();
+            shared.try_with_engine(|engine| copies = engine.copy_idle_sessions(sessions, &mut self.copied));
+            if !copies.is_empty() {
+                send(successor, &copies).await?;
+            }
+            yield_now().await;
+        }
+
+        if !self.copied.is_empty() {
+            tracing::info!("Sent {} idle connections of agents ahead to the next leader", self.copied.len());
+        }
+
+        // Without the answer, the handover could wait behind the copies.
+        send(successor, &Vec::<IdleCopy>::new()).await?;
+        receive(successor).await
+    }
+
     /// Sends the clients of this node to its successor. The engine must hold all requests.
     pub(super) async fn hand_over_clients(&mut self, shared: &Shared) -> io::Result<()> {
         let Some(mut successor) = self.successor.take() else { return Ok(()) };
         let mut handover = None;
-        shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level()));
+        shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level(), &self.copied));
         let clients = Clients {
             handover: handover.ok_or_else(|| io::Error::other("this node no longer leads"))?,
             unused_id: shared.next_id(),

@@ -9,13 +9,15 @@
 //! old leader   a `Departure`, with all input that it has not executed
 //! ```
 
-use crate::execution::planned_change::timeline::{HANDOVER_MS_MAX, duration};
+use crate::execution::planned_change::timeline::{HANDOVER_MS_MAX, IDLE_LINKS_MS, STOP_IDLE_LINKS_MS, duration};
 use crate::execution::session::SessionFlags;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::forwarding::{MovingClient, read_more, read_until_end, route};
+use crate::node::net::Shared;
 use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::frames::LAST_FRAME;
 use crate::node::net::leaving::{Departure, LeavingConnection};
+use crate::node::net::link::Link;
 use crate::node::net::stream::{NewSocket, Reader, Writer, has_left};
 use std::future::pending;
 use std::io;
@@ -24,7 +26,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::select;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// The connections whose requests are on their way to a leader.
 pub(in crate::node::cluster) struct MovingClients {
@@ -74,13 +76,36 @@ pub(crate) async fn route_leaving(dispatcher: Arc<Dispatcher>, cluster: Arc<Clus
             match timeout(duration(HANDOVER_MS_MAX), connection.leave()).await.unwrap_or_else(|ended| Err(ended.into()))
             {
                 Ok(Some((client, departure))) => {
-                    route(MovingClient { client, departure, moving }, &dispatcher, &cluster).await;
+                    // Boxed, so that the task of a link that only ends is small.
+                    Box::pin(route(MovingClient { client, departure, moving }, &dispatcher, &cluster)).await;
                 }
                 Ok(None) => {}
                 Err(error) => tracing::debug!("Lost a connection on its way to the new leader: {error}"),
             }
         });
     }
+}
+
+/// Starts a task that makes idle links leave, a few at a time. If all left at once, the clients that wait for a reply
+/// would queue behind them, here and in their agents. A link whose client sends a request leaves by itself.
+pub(super) fn end_idle_links(shared: &Shared, is_stopping: bool) {
+    const PAUSE_MS: i64 = 10;
+    const BATCH_MIN: usize = 32;
+
+    // Weak, because no link can leave while another thread has it.
+    let agent_of = |link: &Link| if let Writer::Channel(channel) = &link.writer { channel.connection_key() } else { 0 };
+    let mut links =
+        shared.map_links(|link| link.session.is_idle_ended_link().then(|| (agent_of(link), Arc::downgrade(link))));
+
+    tokio::spawn(async move {
+        // The links of one agent share a packet and a wake-up.
+        links.sort_unstable_by_key(|(agent, _)| *agent);
+        let batches = if is_stopping { STOP_IDLE_LINKS_MS } else { IDLE_LINKS_MS } / PAUSE_MS;
+        for batch in links.chunks(BATCH_MIN.max(links.len() / batches as usize)) {
+            sleep(duration(PAUSE_MS)).await;
+            batch.iter().filter_map(|(_, link)| link.upgrade()).for_each(|link| link.wake());
+        }
+    });
 }
 
 impl Departure {

@@ -1,6 +1,7 @@
 //! Runs a [`Transfer`]: after FAILOVER, before the process that leads ends, and if another node is better.
 
 use super::announcement::Announcement;
+use super::departure::end_idle_links;
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::planned_change::timeline::{RETRY_PAUSE_MS, after, duration, millis};
@@ -44,7 +45,7 @@ impl Cluster {
                 }
                 Step::AskReadiness(nodes) => Outcome::Readiness(self.ask_readiness(nodes).await),
                 Step::Announce(successor) => {
-                    let announced = self.announce_transfer(successor).await;
+                    let announced = self.announce_transfer(successor, shared).await;
                     self.outcome(successor, announced.map(|announcement| host.announcement = announcement))
                 }
                 Step::HandOver(successor, deadline) => {
@@ -154,6 +155,7 @@ impl Host for OldLeader<'_> {
             engine.end_transfer();
             engine.leads()
         });
+        end_idle_links(self.shared, self.cluster.planned.is_stopping.load(Ordering::Relaxed));
         if leads {
             self.cluster.planned.switching_clients.set_delays(&[]);
         }

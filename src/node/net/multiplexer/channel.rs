@@ -138,6 +138,11 @@ impl Channel {
         if let Peer::Node(socket) = &self.shared.peer { Some(socket.as_fd()) } else { None }
     }
 
+    /// The same for all channels of one connection.
+    pub(crate) fn connection_key(&self) -> usize {
+        Arc::as_ptr(&self.shared).addr()
+    }
+
     /// Whether it comes from an agent that uses TLS.
     pub(crate) fn is_tls(&self) -> bool {
         matches!(self.shared.peer, Peer::Agent { is_tls: true })

@@ -111,11 +111,9 @@ impl Origin<'_> {
         let Some(mut permit) = acceptor.shared.limiter.acquire_permit(PermitKind::Channel) else {
             return refuse("maxclients is reached", MAXCLIENTS_REACHED);
         };
-        let addr = match self.peer.map(|peer| permit.reserve_address(peer.ip())) {
-            Some(Some(address)) => address.to_string(),
-            Some(None) => return refuse("all ports of its IP address are in use", MAXCLIENTS_REACHED),
-            None => self.info.addr.clone(),
-        };
+        // Behind a load balancer, a fleet can have more clients than one IP address has ports.
+        let own_address = self.peer.and_then(|peer| permit.reserve_address(peer.ip()));
+        let addr = own_address.map_or_else(|| self.info.addr.clone(), |address| address.to_string());
         let info = ClientInfo { addr, laddr: self.info.laddr.clone(), ..ClientInfo::default() };
         let (reader, writer) = split_channel(channel);
         let client = NewClient { permit, info, flags: self.flags, socket: NewSocket::Open(reader, writer) };

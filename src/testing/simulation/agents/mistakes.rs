@@ -77,9 +77,16 @@ impl Schedule {
 
     /// A planned change. The connections of [`Schedule::watch`] have not arrived when it returns.
     fn fail_over(&mut self) -> &mut Self {
+        self.fail_over_with(|_| ())
+    }
+
+    /// Calls `meanwhile` after the idle clients are copied.
+    fn fail_over_with(&mut self, meanwhile: fn(&mut Self)) -> &mut Self {
         self.world.move_us = 1_000_000..1_000_001;
         self.world.transfer_leadership(self.node, self.node % 3 + 1);
-        self.world.pass(300);
+        self.world.pass(5);
+        meanwhile(self);
+        self.world.pass(295);
         self.world.on_node(self.node, |stage| self.client.link.iter_mut().for_each(|link| link.serve(stage)));
         self.client.read(usize::MAX);
         self.node = self.node % 3 + 1;
@@ -229,6 +236,7 @@ fn a_shared_stamp_counts_no_receipt_that_a_failover_can_undo() {
         let mut other = AgentClient::new(2);
         std::mem::swap(&mut it.client, &mut other);
         it.replies();
+        it.world.lost = Some((it.node, APPEND));
         other.send("INCR lost; INCR lost");
         let stamp = it.world.on_node(it.node, |stage| {
             other.deliver(stage);
@@ -249,6 +257,51 @@ fn a_reply_that_no_receipt_has_closes_the_connection() {
         it.ask_directly("SETRANGE long 70000 x");
         it.lose("GET long; INCR k").crash_leader().replies()
     });
+}
+
+#[test]
+fn an_idle_session_outlasts_two_planned_changes() {
+    let mut it = Schedule::new();
+    it.ask("SELECT 1; INCR k");
+    let id = it.ask("CLIENT ID");
+    assert_eq!(it.fail_over().fail_over().ask("CLIENT ID; INCR k"), format!("{id}; :2"));
+    assert_eq!(it.lose("INCR k").crash_leader().replies(), ":3");
+}
+
+#[test]
+fn a_request_after_the_copy_of_its_session_reaches_the_next_leader() {
+    reveals(Mistake::ConfirmOutdatedCopy, ["+OK; :1", "+OK; :2"], |it| {
+        it.ask("INCR k");
+        it.fail_over_with(|it| {
+            it.client.send("SELECT 1");
+            (0..20).for_each(|_| {
+                it.world.on_node(it.node, |stage| it.client.deliver(stage));
+                it.world.pass(1);
+            });
+        });
+        it.ask("INCR k")
+    });
+}
+
+#[test]
+fn a_failed_planned_change_holds_requests_for_one_second() {
+    let mut it = Schedule::new();
+    let successor = it.node % 3 + 1;
+    it.world.transfer_leadership(it.node, successor);
+    it.world.pass(5);
+    it.world.crash(successor, 0.0);
+
+    let holds = |_: &i64| {
+        it.world.pass(10);
+        it.world.on_node(it.node, |stage| stage.engine.runs_requests()) == Some(false)
+    };
+    let held_ms = 10 * (0..400).filter(holds).count();
+    assert!((990..=1010).contains(&held_ms), "{held_ms} ms");
+
+    let id = it.ask("CLIENT ID");
+    it.world.restart_after(successor, 0);
+    it.world.pass(2000);
+    assert_eq!(it.fail_over().ask("CLIENT ID"), id, "the next attempt hands the idle session over");
 }
 
 #[test]

@@ -219,6 +219,7 @@ impl Workload {
         let serve = |stage: &mut Stage| {
             if stage.engine.runs_requests() {
                 client.connect(stage);
+                client.share_stamp(stage);
                 if refills {
                     let mut other = AgentLink::open(stage);
                     other.to_server = request_bytes(&format!("{REFILL} l{}", program.id));

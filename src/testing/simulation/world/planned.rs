@@ -17,12 +17,17 @@ use crate::execution::planned_change::transfer::{self, Host as _, Outcome, Trans
 use crate::execution::session::SessionFlags;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
+use crate::testing::transcript::IdleClients;
 use rand::Rng;
+
+/// The time for each idle client. It is long, so that some of them send a request before the handover.
+const COPY_MS: i64 = 40;
 
 /// The planned changes of one process.
 #[derive(Default)]
 pub(super) struct Planned {
     transfer: Option<Transfer>,
+    idle_clients: IdleClients,
     stop: Option<Stop>,
     /// The stop has begun the transfer, and continues after it.
     stop_awaits_transfer: bool,
@@ -126,9 +131,13 @@ impl World {
                 });
                 (if silent.is_empty() { 0 } else { READINESS_MS_MAX }, Outcome::Readiness(answers.collect()))
             }
-            Step::Announce(successor) if self.answers(id, successor) => (0, Outcome::Done),
+            Step::Announce(successor) if self.answers(id, successor) => {
+                let Server { planned, stage, .. } = self.server(id);
+                planned.idle_clients = stage.copy_idle_clients();
+                (planned.idle_clients.copies.len() as i64 * COPY_MS, Outcome::Done)
+            }
             Step::Announce(_) => (ANNOUNCEMENT_MS_MAX, Outcome::Failed),
-            Step::HandOver(successor, deadline) => match self.server(id).stage.export_clients() {
+            Step::HandOver(successor, deadline) => match self.export_clients(id) {
                 Some(clients) if self.answers(id, successor) => {
                     self.server(successor).stage.expect_clients(&clients);
                     (0, Outcome::Done)
@@ -149,6 +158,11 @@ impl World {
             }
         };
         self.continue_after(ms, id, Continuation::Transfer(outcome));
+    }
+
+    fn export_clients(&mut self, id: NodeId) -> Option<Vec<u8>> {
+        let Server { planned, stage, .. } = self.server(id);
+        stage.export_clients(&planned.idle_clients)
     }
 
     fn continue_stop(&mut self, id: NodeId, has_succeeded: bool) {
