@@ -23,7 +23,7 @@ def redis():
         yield server
 
 
-def use_unsafe_lock(server, key="job:1"):
+def use_unsafe_lock(server, key="lock:1"):
     with server.connect() as connection:
         connection.ask_all([("SETNX", key, "secret"), ("EXPIRE", key, 600), ("EXPIRE", key, 600), ("DEL", key)] * 3)
 
@@ -50,7 +50,7 @@ def test_remedies_work_and_pass_the_audit(redis):
             replies = [redis.ask(*(word.replace("token", by) for word in remedies[step])) for step, by in steps]
             assert replies == [b"OK", None, None, 1, 1]
         report = audit.finish()
-    assert [(lock["holds"], lock["lease-ms"], lock["findings"]) for lock in report["locks"]] == [(3, 30_000, [])]
+    assert [(lock["holds"], lock["lease-ms"], lock["findings"]) for lock in report["locks"]] == [(3, 600_000, [])]
 
 
 @gate
@@ -58,19 +58,30 @@ def test_reads_a_capture_of_redis_cli_and_shows_no_value(redis, tmp_path):
     file = tmp_path / "capture"
     with file.open("w") as output, running(["redis-cli", "-p", redis.port, "monitor"], stdout=output):
         wait_until("redis-cli is connected", file.read_text)
-        use_unsafe_lock(redis, "job:\x1b[2J\n\x9b")
+        use_unsafe_lock(redis, "lock:\x1b[2J\n\x9b")
         wait_until("the capture is complete", lambda: file.read_text().count("\n") == 13)
     text = file.read_text() + f'{time.time():.6f} [0 a:1] "json.set" "a" "secret"\n1700000000.0 [0 a:1] "SE'
     piped = run("--file", "-", input=text)
     assert piped.returncode == 1
-    assert all(part in piped.stdout for part in (r"job:\u{1b}[2J\n", "lacks JSON.SET (1 call)", "skipped 1 line."))
+    assert all(part in piped.stdout for part in (r"lock:\u{1b}[2J\n", "lacks JSON.SET (1 call)", "skipped 1 line."))
     for output in (piped.stdout, run("--file", "-", "--json", input=text).stdout):
         assert "secret" not in output
         assert output.replace("\n", "").isprintable()
     for encoding in ("utf-8-sig", "utf-16"):
         file.write_text(text, encoding, newline="\r\n")
         assert run("--file", file).stdout == piped.stdout
-    assert run("--file", file, "--exclude", "job:*").returncode == 0
+    assert run("--file", file, "--exclude", "lock:*").returncode == 0
+
+
+@gate
+def test_likely_lock_fails_the_audit_only_when_it_is_confirmed():
+    capture = '1700000000.000000 [0 a:1] "SETNX" "job:mail" "1"\n1700000000.000000 [0 a:1] "DEL" "job:mail"\n' * 3
+    for options, code, text in [([], 0, "Confirm it with --lock-names"), ([], 0, "Example: job:*,"),
+                                (["--show-keys"], 0, "Example: job:mail,"),
+                                (["--lock-names", "job:*"], 1, "Example: job:mail,")]:
+        done = run("--file", "-", *options, input=capture)
+        assert done.returncode == code
+        assert text in done.stdout
 
 
 @gate
@@ -104,6 +115,8 @@ def test_warns_of_eviction_replicas_and_shards(redis):
         assert "audit its primary" in run("--url", replica.address).stderr
     with start_server("redis-7.0", "--cluster-enabled", "yes") as shard:
         assert warnings_of(shard) == {"one-shard"}
+        with start_server("redis-7.0", "--cluster-enabled", "yes") as other:
+            assert "one audit for each primary" in run("--url", f"{shard.address},{other.address}").stderr
 
 
 def test_any_node_of_holdfast_shows_the_traffic_of_the_leader(cluster):

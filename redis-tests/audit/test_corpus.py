@@ -113,6 +113,7 @@ def audit_row(server, row):
                                   "valkey-9.1", "holdfast"])
 def test_finds_the_labelled_mistakes_and_no_others(kind):
     labelled, found, listed = set(), set(), set()
+    likely = set()
     with start_server(kind) as server:
         for row in ROWS:
             mistakes = set(row["mistakes"].replace("constant", "constant-owner").split()) - {"-", "no-renewal"}
@@ -121,8 +122,12 @@ def test_finds_the_labelled_mistakes_and_no_others(kind):
             labelled |= {(row["id"], mistake) for mistake in mistakes}
             found |= {(row["id"], mistake) for mistake in findings(report)}
             listed |= {row["id"] for _ in report["locks"]}
+            likely |= {row["id"] for lock in report["locks"] if lock["certainty"] == "likely"}
+            assert not (row["id"] in likely and report["certain"])
     print(f"found {len(found & labelled)} of {len(labelled)} mistakes; missed {sorted(labelled - found)}")
     assert found <= labelled
-    assert len(found) >= 0.85 * len(labelled)
+    assert {name for name, _ in labelled - found} == {"magento"}
+    # These have no lock's name, and their releases compare no owner.
+    assert likely == {"n8n", "util-5", "stock-demo"}
     # Magento's lock is a counter in the hash of a session.
     assert listed == {row["id"] for row in ROWS if row["group"] != "not a lock"} - {"magento"}

@@ -37,6 +37,14 @@ impl Usage {
         }
     }
 
+    /// Adds the uses of another name.
+    pub(crate) fn absorb(&mut self, other: Self) {
+        self.0 = std::array::from_fn(|at| self.0[at] + other.0[at]);
+        if self.0.iter().any(|count| *count >= HALVING_COUNT) {
+            self.0 = self.0.map(|count| count / 2);
+        }
+    }
+
     pub(crate) fn total(self) -> u32 {
         self.0.iter().sum()
     }

@@ -4,6 +4,7 @@ use super::line::Line;
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::base::time::Millis;
 use crate::lock::libraries::redisson::is_redisson_owner;
+use crate::lock::view::values::may_identify_holder;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A value that may name a holder. The audit keeps only its hash, so it cannot print stored data.
@@ -11,6 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) struct Owner {
     pub(super) id: OwnerId,
     pub(super) form: Form,
+    /// False for a value such as a job id or a one-time code, whose comparison does not prove a lock.
+    pub(super) may_identify_holder: bool,
 }
 
 pub(super) type OwnerId = [u8; 8];
@@ -47,7 +50,7 @@ impl Owner {
         } else {
             Form::Token
         };
-        Self { id: owner_id(value), form }
+        Self { id: owner_id(value), form, may_identify_holder: may_identify_holder(value) }
     }
 }
 
@@ -76,8 +79,8 @@ pub(super) enum Action<'a> {
     Attempt(Owner, Ttl),
     /// A script with these arguments has checked the key, and then stored an owner.
     Store(Owner, Ttl, &'a [OwnerId]),
-    /// A script with these arguments has failed to take the lock.
-    Refusal(&'a [OwnerId]),
+    /// A script with these arguments has failed to take the lock. In a hash, it has looked for this owner.
+    Refusal(&'a [OwnerId], Option<Owner>),
     /// Asks whether one of these owners holds the lock.
     Check(&'a [OwnerId]),
     /// A script that releases or renews locks has found none of these owners.

@@ -1,5 +1,6 @@
 //! Who has touched which key, and when.
 
+use super::action::Owner;
 use crate::base::limits::SHOWN_NAME_BYTES_MAX;
 use crate::base::time::Millis;
 use crate::tools::cli::entry::shown;
@@ -38,6 +39,11 @@ pub(super) struct Holder {
     pub(super) client: Client,
     /// Whether this client is known to have got the lock. Its release may prove that after it has become a successor.
     pub(super) is_sure: Rc<Cell<bool>>,
+    /// Whether the report counts its hold. Until a key has been seen free, it may as well refuse every attempt.
+    pub(super) is_counted: bool,
+    /// See [`Owner::may_identify_holder`].
+    pub(super) is_identified: bool,
+    pub(super) has_renewed: bool,
 }
 
 pub(super) struct Event<'a> {
@@ -47,6 +53,19 @@ pub(super) struct Event<'a> {
     pub(super) client: &'a Client,
     /// Whether it is part of a transaction or a script.
     pub(super) is_atomic: bool,
+    pub(super) role: KeyRole,
+    /// The only argument of a script that looks like a token.
+    pub(super) token: Option<Owner>,
+}
+
+/// How a request refers to a key. The scripts of a job queue also check and delete keys on the side.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyRole {
+    /// A key of a command, or the first key of a script.
+    Main,
+    Further,
+    /// A script has built the key by itself.
+    Computed,
 }
 
 /// An event for the report.
@@ -58,11 +77,13 @@ pub(super) struct Example {
     pub(super) client: Client,
     /// Sentences with further facts.
     pub(super) detail: Option<String>,
+    /// Whether a late holder had renewed its lease.
+    pub(super) has_renewed: bool,
 }
 
 impl Event<'_> {
     pub(super) fn example(&self, detail: Option<String>) -> Example {
         let key = self.key[..self.key.len().min(SHOWN_NAME_BYTES_MAX)].into();
-        Example { time: self.time, db: self.db, key, client: self.client.clone(), detail }
+        Example { time: self.time, db: self.db, key, client: self.client.clone(), detail, has_renewed: false }
     }
 }

@@ -1,17 +1,12 @@
-//! The mistakes that the audit finds, and their remedies. Each remedy works on Redis, Valkey and holdfast.
+//! The mistakes that the audit finds.
 
 use super::event::Example;
-
-const ACQUIRE: &str = "SET key token NX PX 30000";
-const RELEASE: &str =
-    r#"EVAL "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])" 1 key token"#;
-const RENEW: &str =
-    r#"EVAL "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PEXPIRE', KEYS[1], 30000)" 1 key token"#;
 
 /// Worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
     Overlap,
+    NeverReleased,
     DelAfterFailure,
     OutlivedLease,
     NoTtl,
@@ -36,6 +31,10 @@ impl Rule {
     pub(super) fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Overlap => ("overlap", "A second client got the lock before the first one had released it."),
+            Self::NeverReleased => (
+                "never-released",
+                "The key is wanted but never released. Unless it is a leader lock or a throttle, it may be stuck.",
+            ),
             Self::DelAfterFailure => {
                 ("del-after-failure", "A client releases after a failed attempt, which deletes the holder's lock.")
             }
@@ -53,24 +52,6 @@ impl Rule {
                 ("constant-owner", "All holders store the same value, so no check tells them apart.")
             }
             Self::NearLease => ("near-lease", "The work takes most of a lease that is never renewed."),
-        }
-    }
-
-    /// The advice, and the corrected command.
-    pub(super) fn remedy(self, is_redisson: bool) -> (&'static str, &'static str) {
-        match self {
-            Self::Overlap | Self::OutlivedLease | Self::NearLease if is_redisson => {
-                ("Pass no leaseTime, so that the watchdog renews the lock, or use a longer lease", "lock.lock()")
-            }
-            Self::Overlap | Self::OutlivedLease | Self::NearLease => {
-                ("Use a longer lease, or renew it during the work and stop if that fails", RENEW)
-            }
-            Self::PlainDel if is_redisson => ("Release only your own hold, instead of forcing it", "lock.unlock()"),
-            Self::DelAfterFailure => ("Release only after a successful attempt, and only your own token", RELEASE),
-            Self::NoTtl | Self::TwoStep => ("Take the lock and set its TTL in one command", ACQUIRE),
-            Self::PlainDel | Self::GetThenDel => ("Compare your token and delete the key in one step", RELEASE),
-            Self::BlindRenewal => ("Compare your token and renew the lease in one step", RENEW),
-            Self::ConstantOwner => ("Store a new random token for each hold, such as a UUID", ACQUIRE),
         }
     }
 }

@@ -4,7 +4,8 @@
 //! deadline. Such a hold is not *sure*, so it proves no overlap. If a script disagrees with the model, it is right.
 
 use super::action::{Action, Form, Guard, Owner, OwnerId, Ttl};
-use super::event::{Event, Example, Holder};
+use super::demand::Demand;
+use super::event::{Event, Example, Holder, KeyRole};
 use super::finding::Rule;
 use super::row::Row;
 use super::suspects::Suspects;
@@ -20,7 +21,7 @@ const EDGE_MS: i64 = 2;
 const CLOSE_PERCENT: i64 = 75;
 
 struct Hold {
-    /// `None` if only a renewal has revealed the hold.
+    /// `None` if a script has revealed the hold, but not which argument is its owner.
     owner: Option<Owner>,
     holder: Holder,
     since: Millis,
@@ -60,21 +61,43 @@ pub(super) struct Key {
     pub(super) row: usize,
     hold: Option<Hold>,
     vacancy: Vacancy,
+    /// Whether a release has shown that the key is not stuck since before the audit.
+    was_released: bool,
+    demand: Demand,
     is_watched: bool,
     suspects: Option<Box<Suspects>>,
 }
 
 impl Key {
     pub(super) fn new(row: usize, untouched_since: Millis) -> Self {
-        Self { row, hold: None, vacancy: Vacancy::UntouchedSince(untouched_since), is_watched: false, suspects: None }
+        Self {
+            row,
+            hold: None,
+            vacancy: Vacancy::UntouchedSince(untouched_since),
+            was_released: false,
+            demand: Demand::default(),
+            is_watched: false,
+            suspects: None,
+        }
     }
 
     pub(super) fn is_held(&self) -> bool {
         self.hold.is_some()
     }
 
-    pub(super) fn untimed_grant(&self) -> Option<&Example> {
-        if let Lease::Missing(grant) = &self.hold.as_ref()?.lease { Some(grant) } else { None }
+    /// Notes a key that looks stuck, or that still has no TTL, after the traffic from `start` to `end`.
+    pub(super) fn finish(&self, row: &mut Row, start: Millis, end: Millis) {
+        /// Until then, an EXPIRE may still follow.
+        const GRACE_MS: i64 = 1000;
+
+        let may_be_lock = row.evidence().is_certain() || self.demand.is_contended() && !row.is_data();
+        if let Some(attempt) = self.demand.lasting(start, end).filter(|_| may_be_lock) {
+            row.note(Rule::NeverReleased, false, || attempt);
+        } else if let Some(Hold { lease: Lease::Missing(grant), .. }) = &self.hold
+            && end.since(grant.time) > GRACE_MS
+        {
+            row.note(Rule::NoTtl, false, || *grant.clone());
+        }
     }
 
     fn is_held_by(&self, owners: &[OwnerId]) -> bool {
@@ -100,7 +123,7 @@ impl Visit<'_> {
         match action {
             Action::Attempt(owner, ttl) => self.attempt(owner, ttl),
             Action::Store(owner, ttl, arguments) => self.store(owner, ttl, arguments),
-            Action::Refusal(owners) => self.erase_lost(owners),
+            Action::Refusal(owners, field) => self.refuse(owners, field),
             Action::Check(owners) | Action::Mismatch(owners) if !self.key.is_held_by(owners) => self.come_back(owners),
             // Some libraries release after each failed attempt, so this one has probably failed.
             Action::Mismatch(_) => self.retract_unsure_hold(),
@@ -111,7 +134,8 @@ impl Visit<'_> {
             Action::TakeOver(owner) => self.grant(owner, Ttl::None, false),
             Action::Enter { owner, ttl, is_shared } => self.enter(owner, ttl, is_shared),
             Action::Leave(owner) if self.key.is_held_by(&[owner]) => self.end_hold(Use::Release),
-            Action::Leave(_) | Action::Check(_) => {}
+            Action::Leave(_) => self.key.demand = Demand::default(),
+            Action::Check(_) => {}
             Action::Read => self.read(),
             Action::Watch => self.key.is_watched = true,
             Action::Increment => {
@@ -123,7 +147,9 @@ impl Visit<'_> {
             }
             Action::Overwrite(..) | Action::Consume => {
                 self.row.count(Use::Data);
-                (self.key.hold, self.key.vacancy) = (None, Vacancy::UntouchedSince(self.event.time));
+                self.key.hold = None;
+                self.key.vacancy = Vacancy::UntouchedSince(self.event.time);
+                self.key.demand = Demand::default();
             }
         }
     }
@@ -134,7 +160,9 @@ impl Visit<'_> {
             Vacancy::FreeSince(free_since) if !is_shared => asked_at.max(free_since),
             _ => asked_at,
         };
+        self.row.grants += 1;
         self.row.holds += 1;
+        self.row.count(Use::CheckedRelease);
         self.row.count_duration(self.event.time.since(since));
     }
 
@@ -149,7 +177,21 @@ impl Visit<'_> {
     }
 
     fn holder(&self, is_sure: bool) -> Holder {
-        Holder { client: self.event.client.clone(), is_sure: Rc::new(is_sure.into()) }
+        Holder {
+            client: self.event.client.clone(),
+            is_sure: Rc::new(is_sure.into()),
+            is_counted: false,
+            is_identified: false,
+            has_renewed: false,
+        }
+    }
+
+    /// Counts the present hold, now that the traffic has shown that it exists.
+    fn count_hold(&mut self) {
+        if let Some(hold) = self.key.hold.as_mut().filter(|hold| !hold.holder.is_counted) {
+            hold.holder.is_counted = true;
+            self.row.holds += 1;
+        }
     }
 
     fn note(&mut self, rule: Rule) {
@@ -167,9 +209,10 @@ impl Visit<'_> {
 
     /// Ends the hold without its holder, who may return.
     fn lose(&mut self, lost_at: Millis, is_sure: bool) {
-        let Some(Hold { owner: Some(owner), holder, since, lease, .. }) = self.key.hold.take() else { return };
+        let Some(Hold { owner: Some(owner), mut holder, since, lease, .. }) = self.key.hold.take() else { return };
         let Lease::Until { length_ms: lease_ms, .. } = lease else { return };
         holder.is_sure.update(|was_sure| was_sure && is_sure);
+        holder.is_identified = owner.may_identify_holder;
         let grant = Grant { owner: owner.id.into(), client: holder, at: since };
         let hold = LostHold { grant, is_shared: false, lease_ms, lost_at };
         self.key.suspects.get_or_insert_default().lost(hold.clone());
@@ -182,18 +225,34 @@ impl Visit<'_> {
     }
 
     fn retract_unsure_hold(&mut self) {
-        if self.key.hold.take_if(|hold| !hold.holder.is_sure.get()).is_some() {
-            self.row.retract_hold();
+        if let Some(hold) = self.key.hold.take_if(|hold| !hold.holder.is_sure.get()) {
+            self.row.retract_grant(hold.holder.is_counted);
+            self.key.demand.collisions += 1;
             self.key.vacancy = Vacancy::UntouchedSince(self.event.time);
+        }
+    }
+
+    fn refuse(&mut self, owners: &[OwnerId], field: Option<Owner>) {
+        self.erase_lost(owners);
+
+        // A script without arguments, such as one that only asks for the TTL, has no owner to store.
+        if self.event.role == KeyRole::Main && !owners.is_empty() && !self.key.is_held_by(owners) {
+            self.row.has_lock_format |= field.is_some_and(|owner| owner.form == Form::Redisson);
+            self.row.refusals += 1;
+            self.key.demand.add(self.event);
         }
     }
 
     fn attempt(&mut self, owner: Owner, ttl: Ttl) {
         let now = self.event.time;
+        self.key.demand.add(self.event);
+        self.row.count_asked_lease(ttl);
+
         if let Some(hold) = &self.key.hold {
             // A holder would not try again.
             hold.holder.is_sure.update(|was_sure| was_sure && hold.owner != Some(owner));
             self.row.refusals += 1;
+            self.key.demand.collisions += 1;
             self.key.suspects.get_or_insert_default().refused(self.event);
             return self.erase_lost(&[owner.id]);
         }
@@ -211,6 +270,8 @@ impl Visit<'_> {
         self.lose(self.event.time, false);
         self.grant(owner, ttl, true);
         self.key.hold.as_mut().expect("it was just granted").is_stored = true;
+        self.key.demand = Demand::default();
+        self.count_hold();
     }
 
     fn grant(&mut self, owner: Owner, ttl: Ttl, is_sure: bool) {
@@ -218,10 +279,13 @@ impl Visit<'_> {
         self.succeed(owner.id, &hold.holder);
         self.key.hold = Some(hold);
         self.row.count_grant(owner, self.event);
+        if self.key.was_released {
+            self.count_hold();
+        }
     }
 
     fn new_hold(&mut self, owner: Option<Owner>, ttl: Ttl, is_sure: bool) -> Hold {
-        self.row.holds += 1;
+        self.row.grants += 1;
         self.row.count_lease(ttl);
         self.row.has_lock_format |= owner.is_some_and(|owner| owner.form == Form::Redisson);
         let (holder, lease) = (self.holder(is_sure), Lease::new(ttl, self.event));
@@ -237,6 +301,7 @@ impl Visit<'_> {
     }
 
     fn set_ttl(&mut self, ttl: Ttl) {
+        self.row.count_asked_lease(ttl);
         if let Some(hold) = self.key.hold.as_mut().filter(|_| ttl != Ttl::Kept) {
             hold.lease = Lease::new(ttl, self.event);
         }
@@ -277,10 +342,12 @@ impl Visit<'_> {
         if let Some(owner) = owner.filter(|owner| is_blind && !self.key.is_held_by(&[owner.id])) {
             self.come_back(&[owner.id]);
         }
-        let Some(hold) = &self.key.hold else {
-            self.key.hold = (is_proven && ttl != Ttl::Kept).then(|| self.new_hold(owner, ttl, true));
-            return;
-        };
+        if is_proven && ttl != Ttl::Kept {
+            self.reveal_holder(owner.or(self.event.token), ttl);
+        }
+        self.count_hold();
+
+        let Some(hold) = &mut self.key.hold else { return };
         if matches!((&hold.lease, ttl), (Lease::Missing(_), Ttl::Ms(_))) {
             if !(hold.is_in_transaction && self.event.is_atomic) {
                 self.note(Rule::TwoStep);
@@ -288,10 +355,33 @@ impl Visit<'_> {
             self.row.count_lease(ttl);
             return self.set_ttl(ttl);
         }
+
+        match (&hold.lease, ttl) {
+            // A holder that shortens its lease has finished, and leaves the key to expire.
+            (Lease::Until { deadline, .. }, Ttl::Ms(ms)) if ms + EDGE_MS < deadline.since(self.event.time) => {
+                self.key.demand = Demand::default();
+            }
+            _ => hold.holder.has_renewed = true,
+        }
         if is_blind {
             self.note(Rule::BlindRenewal);
         }
         self.prolong(owner, ttl);
+    }
+
+    /// A renewal has passed its check, so its sender holds the lock, perhaps since before the audit.
+    fn reveal_holder(&mut self, owner: Option<Owner>, ttl: Ttl) {
+        let holder = self.holder(true);
+        match &mut self.key.hold {
+            None => self.key.hold = Some(self.new_hold(owner, ttl, true)),
+            // The model had given the lock to a client that was refused, such as a standby.
+            Some(hold) if hold.owner.is_none() && !hold.holder.is_counted => {
+                hold.holder.is_sure.set(false);
+                hold.holder = holder;
+                hold.owner = owner;
+            }
+            Some(_) => {}
+        }
     }
 
     fn prolong(&mut self, owner: Option<Owner>, ttl: Ttl) {
@@ -307,10 +397,24 @@ impl Visit<'_> {
 
     fn release(&mut self, guard: Guard<'_>) {
         if self.is_blind(guard) {
-            self.delete();
-        } else if self.passes(guard) {
-            self.end_hold(Use::Release);
+            return self.delete();
         }
+
+        let how = if self.compares_owner(guard) { Use::CheckedRelease } else { Use::Release };
+        if self.passes(guard) {
+            self.end_hold(how);
+        }
+    }
+
+    /// Whether the request names both the key and its holder, as only the release of a lock does.
+    fn compares_owner(&self, guard: Guard<'_>) -> bool {
+        let Some(owner) = self.key.hold.as_ref().and_then(|hold| hold.owner) else { return false };
+        let names_owner = match guard {
+            Guard::IfOwner(id) => id == owner.id,
+            Guard::Passed(ids) => ids.contains(&owner.id),
+            Guard::None | Guard::Hidden => false,
+        };
+        names_owner && owner.may_identify_holder && self.event.role != KeyRole::Computed
     }
 
     /// A DEL that checks no owner.
@@ -332,7 +436,7 @@ impl Visit<'_> {
             self.note(rule);
         }
         if let Some(late) = late {
-            self.note_late(&late, false);
+            self.note_late(&late, Use::Release, false);
         }
         self.end_hold(if is_data { Use::Data } else { Use::Release });
     }
@@ -345,12 +449,16 @@ impl Visit<'_> {
             && begins_release
             && let Some(late) = suspects.returned(self.event, holder)
         {
-            self.note_late(&late, false);
+            self.note_late(&late, Use::Release, false);
         }
     }
 
     fn end_hold(&mut self, how: Use) {
         self.key.vacancy = Vacancy::FreeSince(self.event.time);
+        self.key.was_released = true;
+        self.key.demand = Demand::default();
+        self.count_hold();
+
         let Some(hold) = self.key.hold.take() else { return };
         let held_ms = self.event.time.since(hold.since);
         self.row.count(how);
@@ -369,25 +477,36 @@ impl Visit<'_> {
         let now = self.event.time;
         if let Some(late) = self.lost.returned(self.event.db as usize, self.event.key, any_of(owners), now) {
             let are_sure = late.successor.iter().chain([&late.hold.grant]).all(|grant| grant.client.is_sure.get());
-            self.note_late(&late, are_sure && now.since(late.hold.lost_at) >= EDGE_MS);
+            let how = if late.hold.grant.client.is_identified { Use::CheckedRelease } else { Use::Release };
+            self.note_late(&late, how, are_sure && now.since(late.hold.lost_at) >= EDGE_MS);
         }
     }
 
-    fn note_late(&mut self, late: &LateHolder<Holder>, is_proven: bool) {
-        self.row.count(Use::Release);
+    fn note_late(&mut self, late: &LateHolder<Holder>, how: Use, is_proven: bool) {
+        let Holder { is_counted, has_renewed, .. } = late.hold.grant.client;
+        self.row.holds += u64::from(!is_counted);
+        self.row.count(how);
         self.row.count_duration(late.took_ms());
+        self.key.demand = Demand::default();
+
         let rule = if late.successor.is_some() { Rule::Overlap } else { Rule::OutlivedLease };
         self.row.note(rule, is_proven, || {
-            let mut detail = describe_hold(late.took_ms(), late.hold.lease_ms);
+            let mut detail = if has_renewed {
+                let pause = exact_duration(late.since_renewal_ms().unwrap_or(late.took_ms()));
+                let lease = exact_duration(late.hold.lease_ms);
+                format!("The holder returned {pause} after its last renewal, and its lease was {lease}.")
+            } else {
+                describe_hold(late.took_ms(), late.hold.lease_ms)
+            };
             if let Some((next, overlap_ms)) = late.successor.as_ref().zip(late.overlap_ms()) {
                 detail +=
                     &format!(" {} had acquired the lock {} earlier.", next.client.client, exact_duration(overlap_ms));
             }
-            self.event.example(Some(detail))
+            Example { has_renewed, ..self.event.example(Some(detail)) }
         });
     }
 }
 
 fn describe_hold(held_ms: i64, lease_ms: i64) -> String {
-    format!("It came back after {}, and its lease was {}.", exact_duration(held_ms), exact_duration(lease_ms))
+    format!("The holder returned after {}, and its lease was {}.", exact_duration(held_ms), exact_duration(lease_ms))
 }

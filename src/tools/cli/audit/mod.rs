@@ -3,10 +3,13 @@
 //! 1. **Input:** `source` delivers the bytes of a `server` or a capture, and `reader` turns them into each `line`.
 //! 2. **Meaning:** `traffic` turns a command or a whole `script` into an `action`, and an `event` that names its key.
 //! 3. **Rules:** MONITOR has no replies, so `model` follows each `key` that may be a lock, in a bounded `table`.
-//!    [`crate::lock::overlap`] proves overlaps, and `suspects` guesses where a request names no owner.
-//! 4. **Result:** `names` has a `row` for each name, which decides on each `finding` of the `report`.
+//!    [`crate::lock::overlap`] proves overlaps, and `suspects` guesses where a request names no owner. `demand`
+//!    notices a key that is never released.
+//! 4. **Result:** `names` has a `row` for each name, which decides on each `finding` of the `report`. Each has a
+//!    `remedy`.
 
 mod action;
+mod demand;
 mod event;
 mod finding;
 mod key;
@@ -14,6 +17,7 @@ mod line;
 mod model;
 mod names;
 mod reader;
+mod remedy;
 mod report;
 mod row;
 mod script;
@@ -31,6 +35,7 @@ use super::entry::exact_duration;
 use super::outcome::{Exit, Outcome};
 use super::signals::Signals;
 use super::system::{Uptime, now};
+use names::Names;
 use nix::sys::signal::Signal::SIGCONT;
 use reader::Reader;
 use report::Report;
@@ -61,9 +66,15 @@ pub(super) struct AuditArguments {
     /// Read the output of `redis-cli monitor` from this file instead of a server, or from standard input with -
     #[arg(long)]
     file: Option<PathBuf>,
-    /// Leave out the lock names that match this pattern, such as 'cache:*'. You can repeat it
+    /// Treat the keys that match this pattern as certain locks, such as 'jobs:*', besides '*lock*'. You can repeat it
+    #[arg(long, value_name = "PATTERN")]
+    lock_names: Vec<String>,
+    /// Leave out the keys and names that match this pattern, such as 'cache:*'. You can repeat it
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    /// Print whole keys, even those that may be data and contain a secret
+    #[arg(long)]
+    show_keys: bool,
     /// Print the report as JSON
     #[arg(long)]
     json: bool,
@@ -90,7 +101,7 @@ pub(super) async fn run(arguments: AuditArguments) -> Result<Outcome, Outcome> {
         console::note(format_args!("watching for {time}; press Ctrl-C to get the report earlier"));
         (Source::Server(connection), Some(duration), warnings)
     };
-    let mut audit = Audit::default();
+    let mut audit = Audit::new(Names::new(&arguments.lock_names, &arguments.exclude));
     warnings.extend(audit.watch(source, duration, &mut signals).await?);
     audit.finish();
     if arguments.file.is_some() && audit.reader.commands == 0 {
@@ -99,18 +110,23 @@ pub(super) async fn run(arguments: AuditArguments) -> Result<Outcome, Outcome> {
             audit.reader.skipped
         )));
     }
-    let report = Report::new(&audit.reader, &audit.traffic, &arguments.exclude, warnings);
+    let report = Report::new(&audit.reader, &audit.traffic, arguments.show_keys, warnings);
     let code = u8::from(report.count_findings(true) > 0);
     Ok(Outcome { code, ..Outcome::done(arguments.json, &report.to_json(), &report) })
 }
 
-#[derive(Default)]
 struct Audit {
     reader: Reader,
     traffic: Traffic,
 }
 
 impl Audit {
+    fn new(names: Names) -> Self {
+        let mut traffic = Traffic::default();
+        traffic.model.names = names;
+        Self { reader: Reader::default(), traffic }
+    }
+
     /// Reads the source and closes it. Returns a warning if the audit has ended early.
     async fn watch(
         &mut self,
@@ -161,6 +177,8 @@ impl Audit {
     fn finish(&mut self) {
         let is_cut_off = self.reader.skip_rest();
         self.traffic.end_script(!is_cut_off);
-        self.traffic.model.finish(self.reader.period.unwrap_or_default().1);
+
+        let (start, end) = self.reader.period.unwrap_or_default();
+        self.traffic.model.finish(start, end);
     }
 }

@@ -1,8 +1,7 @@
 //! [`Model`]: the keys that may be locks. It stands in for the replies, which MONITOR does not show.
 
 use super::action::{Action, Form, Guard, OwnerId, Ttl};
-use super::event::{Event, Holder};
-use super::finding::Rule;
+use super::event::{Event, Holder, KeyRole};
 use super::key::{Key, Visit};
 use super::names::Names;
 use super::table::Table;
@@ -45,7 +44,7 @@ impl Model {
     pub(super) fn apply(&mut self, event: &Event<'_>, action: Action<'_>) {
         let id = key_id(event);
         if !self.keys.contains(id) {
-            if !may_begin_hold(event, action) {
+            if !may_reveal_lock(event, action) || self.names.excludes(event.key) {
                 return;
             }
             if self.keys.make_room(|key| key.is_held() && self.names.rows[key.row].is_listed()) {
@@ -53,7 +52,7 @@ impl Model {
             }
         }
         let known_since = self.complete_since.unwrap_or(event.time);
-        let key = self.keys.use_or_insert(id, || Key::new(self.names.row_of(event.key), known_since));
+        let key = self.keys.use_or_insert(id, || Key::new(self.names.add_key(event.key), known_since));
         let mut visit = Visit { row: &mut self.names.rows[key.row], key, lost: &mut self.lost, event };
         let hold_id = |owner: OwnerId| xxh3_64_with_seed(&owner, id);
         match action {
@@ -71,16 +70,11 @@ impl Model {
         visit.apply(action);
     }
 
-    /// Counts the holds that still have no TTL at the `end` of the traffic.
-    pub(super) fn finish(&mut self, end: Millis) {
-        /// Until then, an EXPIRE may still follow.
-        const GRACE_MS: i64 = 1000;
+    /// Judges the state of each key after the traffic from `start` to `end`.
+    pub(super) fn finish(&mut self, start: Millis, end: Millis) {
         for key in self.keys.values() {
-            if let Some(example) = key.untimed_grant().filter(|grant| end.since(grant.time) > GRACE_MS) {
-                self.names.rows[key.row].note(Rule::NoTtl, false, || example.clone());
-            }
+            key.finish(&mut self.names.rows[key.row], start, end);
         }
-        self.names.merge_rare_names();
     }
 }
 
@@ -89,10 +83,11 @@ fn key_id(event: &Event<'_>) -> u64 {
 }
 
 /// Other traffic, such as that of a cache, costs one lookup and no memory.
-fn may_begin_hold(event: &Event<'_>, action: Action<'_>) -> bool {
+fn may_reveal_lock(event: &Event<'_>, action: Action<'_>) -> bool {
     match action {
         Action::Attempt(owner, _) | Action::Store(owner, Ttl::Ms(_), _) => owner.form != Form::Data,
         Action::Enter { .. } | Action::Watch => true,
+        Action::Refusal(..) => event.role == KeyRole::Main,
         Action::Renew(.., guard) => !matches!(guard, Guard::None),
         Action::Increment | Action::Store(..) => has_word_lock(event.key),
         _ => false,

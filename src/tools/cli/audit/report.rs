@@ -1,12 +1,14 @@
 //! The result of an audit, as text or as JSON.
 
-use super::finding::Finding;
+use super::finding::{Finding, Rule};
 use super::reader::Reader;
+use super::remedy::remedy;
 use super::row::Row;
 use super::server::Warning;
 use super::traffic::Traffic;
-use crate::base::glob;
 use crate::base::time::local_date;
+use crate::lock::usage::Evidence;
+use crate::lock::view::stats::naming::{Name, label_of};
 use crate::tools::cli::columns::Align::{Left, Right};
 use crate::tools::cli::columns::{Column, table};
 use crate::tools::cli::entry::{exact_duration, shown};
@@ -17,32 +19,27 @@ use std::fmt;
 pub(super) struct Report<'a> {
     reader: &'a Reader,
     /// Worst first.
-    locks: Vec<Lock<'a>>,
+    locks: Vec<Lock>,
     missing_commands: Vec<(String, u64)>,
     warnings: Vec<Warning>,
 }
 
-struct Lock<'a> {
-    name: &'a [u8],
-    row: &'a Row,
+/// Its name and its examples are safe to print.
+struct Lock {
+    name: Name,
+    row: Row,
     findings: Vec<Finding>,
+    is_shortened: bool,
 }
 
 impl<'a> Report<'a> {
-    /// Omits the names that match an `excluded` pattern.
-    pub(super) fn new(
-        reader: &'a Reader,
-        traffic: &'a Traffic,
-        excluded: &[String],
-        mut warnings: Vec<Warning>,
-    ) -> Self {
+    pub(super) fn new(reader: &'a Reader, traffic: &Traffic, shows_keys: bool, mut warnings: Vec<Warning>) -> Self {
         let model = &traffic.model;
-        let is_excluded = |name: &[u8]| excluded.iter().any(|pattern| glob::matches(pattern.as_bytes(), name));
-        let listed = model.names.rows.iter().filter(|(name, row)| row.is_listed() && !is_excluded(name));
-        let mut locks: Vec<_> = listed.map(|(name, row)| Lock { name, row, findings: row.findings() }).collect();
-        locks.sort_by_key(|lock| {
+        let listed = model.names.merged().filter(|(_, row)| row.is_listed());
+        let mut locks: Vec<_> = listed.map(|(name, row)| Lock::new(name, row, shows_keys)).collect();
+        locks.sort_by_cached_key(|lock| {
             let worst = lock.findings.first().map(|finding| (!finding.is_certain, finding.rule));
-            (worst.is_none(), worst, Reverse(lock.row.holds), lock.name)
+            (worst.is_none(), worst, Reverse(lock.row.holds), lock.name.clone())
         });
         if model.has_forgotten_holds || model.names.is_full() {
             let text = "There were too many keys or names to follow all of them, so findings may be missing.";
@@ -70,6 +67,29 @@ impl<'a> Report<'a> {
         }
     }
 
+    /// What the reader can do next.
+    fn notes(&self) -> impl Iterator<Item = &'static str> {
+        let rules = self.locks.iter().flat_map(|lock| &lock.findings).map(|finding| finding.rule);
+        let lacks_check = |rule| matches!(rule, Rule::PlainDel | Rule::GetThenDel | Rule::BlindRenewal);
+        let notes = [
+            (
+                self.locks.iter().any(|lock| !lock.row.evidence().is_certain()),
+                "A likely lock may be a cache or a token. Confirm it with --lock-names PATTERN.",
+            ),
+            (rules.clone().next().is_some(), "To leave out keys that work as intended, pass --exclude PATTERN."),
+            (
+                self.locks.iter().any(|lock| lock.is_shortened),
+                "Keys without a lock's name or format are shortened, because they may be secrets. See --show-keys.",
+            ),
+            (
+                rules.clone().any(lacks_check),
+                "If a library sends the unchecked commands, turn on its owner check (safeUpdate in ShedLock). If it \
+                 has none, make the lease much longer than the work.",
+            ),
+        ];
+        notes.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+    }
+
     pub(super) fn to_json(&self) -> Value {
         let missing = self.missing_commands.iter().map(|(name, calls)| json!({ "command": name, "calls": calls }));
         let warnings = self.warnings.iter().map(|(id, text)| json!({ "id": id, "text": text }));
@@ -82,6 +102,7 @@ impl<'a> Report<'a> {
             "period-ms": self.period_ms(),
             "locks": self.locks.iter().map(Lock::to_json).collect::<Value>(),
             "missing-commands": missing.collect::<Value>(),
+            "notes": self.notes().collect::<Value>(),
             "warnings": warnings.collect::<Value>(),
         })
     }
@@ -95,6 +116,7 @@ impl fmt::Display for Report<'_> {
         for lock in &self.locks {
             lock.findings.iter().try_for_each(|finding| lock.write_finding(finding, out))?;
         }
+        self.notes().try_for_each(|text| writeln!(out, "Note: {text}"))?;
         self.warnings.iter().try_for_each(|(_, text)| writeln!(out, "Warning: {text}"))?;
         let (commands, skipped) = (counted(self.reader.commands, "command"), counted(self.reader.skipped, "line"));
         writeln!(out, "Read {commands} from {} of traffic, and skipped {skipped}.", exact_duration(self.period_ms()))?;
@@ -108,24 +130,41 @@ impl fmt::Display for Report<'_> {
     }
 }
 
-type Cell = fn(&Lock<'_>) -> Option<String>;
+type Cell = fn(&Lock) -> Option<String>;
 
-const COLUMNS: [Column<Cell>; 5] = [
-    ("NAME", Left, |lock| Some(shown(lock.name) + if lock.row.is_lock() { "" } else { " (perhaps a lock)" })),
+const COLUMNS: [Column<Cell>; 8] = [
+    ("NAME", Left, |lock| Some(shown(&lock.name))),
+    ("LOCK", Left, |lock| Some(certainty(lock.row.evidence().is_certain()).to_owned())),
     ("HOLDS", Right, |lock| Some(lock.row.holds.to_string())),
+    ("RELEASES", Right, |lock| Some(lock.row.releases.to_string())),
+    ("REFUSALS", Right, |lock| Some(lock.row.refusals.to_string())),
     ("LEASE", Right, |lock| lock.row.lease_ms.map(exact_duration)),
     ("LONGEST-HOLD", Right, |lock| lock.row.longest_hold_ms.map(exact_duration)),
     ("FINDINGS", Left, |lock| {
-        let ids: indexmap::IndexSet<_> = lock.findings.iter().map(|finding| finding.rule.describe().0).collect();
-        (!ids.is_empty()).then(|| Vec::from_iter(ids).join(", "))
+        let describe = |it: &Finding| format!("{} ({})", it.rule.describe().0, certainty(it.is_certain));
+        (!lock.findings.is_empty()).then(|| Vec::from_iter(lock.findings.iter().map(describe)).join(", "))
     }),
 ];
 
-impl Lock<'_> {
+impl Lock {
+    fn new(name: Name, row: Row, shows_keys: bool) -> Self {
+        let evidence = if shows_keys { Evidence::Declared } else { row.evidence() };
+        let mut findings = row.findings();
+        for finding in findings.iter_mut().filter(|it| !(it.rule == Rule::Overlap && it.is_certain)) {
+            finding.example.key = evidence.shown_key(&finding.example.key).into();
+        }
+
+        // A name keeps the parts of a token that have no digit.
+        let is_shortened = evidence != Evidence::Declared;
+        Self { name: if is_shortened { label_of(&name) } else { name }, row, findings, is_shortened }
+    }
+
     fn write_finding(&self, finding: &Finding, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Finding { rule, count, example, .. } = finding;
-        let ((id, problem), (advice, command)) = (rule.describe(), rule.remedy(self.row.has_lock_format));
-        writeln!(out, "{}  {id} ({}, {})", shown(self.name), certainty(finding), counted(*count, "time"))?;
+        let (id, problem) = rule.describe();
+        let (advice, command) = remedy(finding, &self.row);
+
+        writeln!(out, "{}  {id} ({}, {})", shown(&self.name), certainty(finding.is_certain), counted(*count, "time"))?;
         writeln!(out, "  {problem}")?;
         let time = format!("{}.{:03}", local_date(example.time.0).unwrap_or_default(), example.time.0 % 1000);
         let db = if example.db == 0 { String::new() } else { format!(" in database {}", example.db) };
@@ -137,10 +176,12 @@ impl Lock<'_> {
     fn to_json(&self) -> Value {
         let findings = self.findings.iter().map(|finding| {
             let Finding { rule, count, example, .. } = finding;
-            let ((id, problem), (advice, command)) = (rule.describe(), rule.remedy(self.row.has_lock_format));
+            let (id, problem) = rule.describe();
+            let (advice, command) = remedy(finding, &self.row);
+
             json!({
                 "id": id,
-                "certainty": certainty(finding),
+                "certainty": certainty(finding.is_certain),
                 "count": count,
                 "problem": problem,
                 "example": {
@@ -155,9 +196,12 @@ impl Lock<'_> {
             })
         });
         json!({
-            "name": shown(self.name),
+            "name": shown(&self.name),
             "recognised": self.row.is_lock(),
+            "certainty": certainty(self.row.evidence().is_certain()),
             "holds": self.row.holds,
+        "releases": self.row.releases,
+        "refusals": self.row.refusals,
             "lease-ms": self.row.lease_ms,
             "longest-hold-ms": self.row.longest_hold_ms,
             "findings": findings.collect::<Value>(),
@@ -165,8 +209,8 @@ impl Lock<'_> {
     }
 }
 
-fn certainty(finding: &Finding) -> &'static str {
-    if finding.is_certain { "certain" } else { "likely" }
+fn certainty(is_certain: bool) -> &'static str {
+    if is_certain { "certain" } else { "likely" }
 }
 
 fn counted(count: u64, noun: &str) -> String {

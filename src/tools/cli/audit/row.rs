@@ -1,27 +1,33 @@
 //! [`Row`]: what the audit has seen of one name, and its verdict.
 
 use super::action::{Form, Owner, OwnerId, Ttl};
-use super::event::{Event, Example};
+use super::event::{Client, Event, Example};
 use super::finding::{Finding, Rule};
-use crate::lock::has_word_lock;
-use crate::lock::usage::{Usage, Use};
+use crate::lock::usage::{Evidence, Usage, Use};
 
 /// A pattern that is rarer than this, and not the usual one, may be an operator who repairs a lock by hand.
 const PATTERN_COUNT_MIN: u64 = 3;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Row {
     pub(super) has_lock_name: bool,
     /// Redisson or LOCK uses it.
     pub(super) has_lock_format: bool,
     pub(super) is_renewed: bool,
+    pub(super) keys: u64,
+    /// The attempts that succeed in the model.
+    pub(super) grants: u64,
+    /// The grants that the traffic has confirmed.
     pub(super) holds: u64,
+    pub(super) releases: u64,
     pub(super) refusals: u64,
     /// The shortest lease of a grant.
     pub(super) lease_ms: Option<i64>,
+    /// The longest lease that an attempt or a renewal has asked for.
+    pub(super) longest_lease_ms: Option<i64>,
     pub(super) longest_hold_ms: Option<i64>,
     usage: Usage,
-    releases: u64,
+    has_checked_release: bool,
     data_uses: u64,
     /// Grants that have turned out to be refusals, and that `usage` still counts.
     retracted: u64,
@@ -33,7 +39,7 @@ pub(super) struct Row {
     noted: Vec<Finding>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 enum Owners {
     #[default]
     None,
@@ -45,14 +51,47 @@ enum Owners {
     Several,
 }
 
+impl Owners {
+    fn add(&mut self, owner: Owner, client: &Client, example: impl FnOnce() -> Example) {
+        match self {
+            Self::None => *self = Self::One { owner, first: Box::new(example()), has_several_hosts: false },
+            Self::One { owner: known, first, has_several_hosts } if *known == owner => {
+                *has_several_hosts |= !first.client.shares_host(client);
+            }
+            _ => *self = Self::Several,
+        }
+    }
+
+    fn absorb(&mut self, other: &Self) {
+        match other {
+            Self::None => {}
+            Self::One { owner, first, .. } => self.add(*owner, &first.client, || *first.clone()),
+            Self::Several => *self = Self::Several,
+        }
+    }
+}
+
+/// How the keys of a name are used. Only rows of one style are merged, so that a lock does not make the data beside it
+/// certain, and the data do not hide the lock.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Style {
+    LockFormat,
+    Data { has_lock_name: bool },
+    LeftToExpire { has_lock_name: bool },
+    LockName,
+    CheckedRelease,
+    Other,
+}
+
 impl Row {
-    pub(super) fn new(name: &[u8]) -> Self {
-        Self { has_lock_name: has_word_lock(name), ..Self::default() }
+    pub(super) fn new(has_lock_name: bool) -> Self {
+        Self { has_lock_name, ..Self::default() }
     }
 
     pub(super) fn count(&mut self, what: Use) {
         self.usage.count(what);
-        self.releases += u64::from(what == Use::Release);
+        self.releases += u64::from(matches!(what, Use::Release | Use::CheckedRelease));
+        self.has_checked_release |= what == Use::CheckedRelease;
         self.data_uses += u64::from(what == Use::Data);
     }
 
@@ -63,19 +102,13 @@ impl Row {
         }
         // An owner of Redisson is a thread, so it has only one hold of a key at a time.
         self.reuses_owners |= owner.form != Form::Redisson && self.released.contains(&owner.id);
-        match &mut self.owners {
-            Owners::None => {
-                self.owners = Owners::One { owner, first: Box::new(event.example(None)), has_several_hosts: false };
-            }
-            Owners::One { owner: known, first, has_several_hosts } if *known == owner => {
-                *has_several_hosts |= !first.client.shares_host(event.client);
-            }
-            _ => self.owners = Owners::Several,
-        }
+        self.owners.add(owner, event.client, || event.example(None));
     }
 
-    pub(super) fn retract_hold(&mut self) {
-        self.holds -= 1;
+    pub(super) fn retract_grant(&mut self, was_counted: bool) {
+        self.grants -= 1;
+        self.holds -= u64::from(was_counted);
+        self.refusals += 1;
         self.retracted += 1;
     }
 
@@ -85,7 +118,14 @@ impl Row {
         }
     }
 
+    pub(super) fn count_asked_lease(&mut self, ttl: Ttl) {
+        if let Ttl::Ms(ms) = ttl {
+            self.longest_lease_ms = self.longest_lease_ms.max(Some(ms));
+        }
+    }
+
     pub(super) fn count_lease(&mut self, ttl: Ttl) {
+        self.count_asked_lease(ttl);
         if let Ttl::Ms(ms) = ttl {
             self.lease_ms = Some(ms.min(self.lease_ms.unwrap_or(ms)));
         }
@@ -104,17 +144,51 @@ impl Row {
         self.count_of(rule) > 0
     }
 
-    /// Adds the figures and findings of a rare name. Whether this name is a lock does not change.
-    pub(super) fn absorb(&mut self, other: Self) {
-        self.holds += other.holds;
-        self.releases += other.releases;
-        self.longest_hold_ms = self.longest_hold_ms.max(other.longest_hold_ms);
-        for Finding { rule, is_certain, count, example } in other.noted {
-            add_finding(&mut self.noted, (rule, is_certain), count, || example);
+    pub(super) fn style(&self) -> Style {
+        /// With fewer grants, the holders may simply not have finished yet.
+        const GRANTS_MIN: u64 = 3;
+
+        let has_lock_name = self.has_lock_name;
+        match self {
+            _ if self.has_lock_format => Style::LockFormat,
+            _ if self.is_data() => Style::Data { has_lock_name },
+            _ if self.grants >= GRANTS_MIN && !self.is_mostly_released() => Style::LeftToExpire { has_lock_name },
+            _ if has_lock_name => Style::LockName,
+            _ if self.has_checked_release => Style::CheckedRelease,
+            _ => Style::Other,
         }
     }
 
-    /// Whether the name is recognised as a lock. With `lock` in the name, one release is enough.
+    /// Adds the figures and findings of a name with the same style.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        self.grants += other.grants;
+        self.holds += other.holds;
+        self.releases += other.releases;
+        self.refusals += other.refusals;
+        self.data_uses += other.data_uses;
+        self.usage.absorb(other.usage);
+
+        self.lease_ms = self.lease_ms.into_iter().chain(other.lease_ms).min();
+        self.longest_lease_ms = self.longest_lease_ms.max(other.longest_lease_ms);
+        self.longest_hold_ms = self.longest_hold_ms.max(other.longest_hold_ms);
+
+        self.is_renewed |= other.is_renewed;
+        self.reuses_owners |= other.reuses_owners;
+        self.owners.absorb(&other.owners);
+        for Finding { rule, is_certain, count, example } in &other.noted {
+            add_finding(&mut self.noted, (*rule, *is_certain), *count, || example.clone());
+        }
+    }
+
+    pub(super) fn evidence(&self) -> Evidence {
+        Evidence::of(self.has_lock_format || self.has_lock_name, self.usage)
+    }
+
+    pub(super) fn is_data(&self) -> bool {
+        self.data_uses > 0 && !self.usage.is_lock()
+    }
+
+    /// Whether clients use the name like a lock. With the name of a lock, one release is enough.
     pub(super) fn is_lock(&self) -> bool {
         self.has_lock_format
             || self.usage.is_lock()
@@ -124,14 +198,17 @@ impl Row {
     /// Whether the name is a lock, or may be one.
     pub(super) fn is_listed(&self) -> bool {
         let signs = [self.has_lock_name, self.data_uses == 0, self.is_mostly_released()];
-        self.is_lock() || self.holds > 0 && signs.into_iter().filter(|sign| *sign).count() >= 2
+        self.is_lock()
+            || self.has_noted(Rule::NeverReleased)
+            || self.grants > 0 && signs.into_iter().filter(|sign| *sign).count() >= 2
     }
 
     /// Worst first.
     pub(super) fn findings(&self) -> Vec<Finding> {
+        let is_certain_lock = self.is_lock() && self.evidence().is_certain();
         let mut findings = Vec::from_iter(self.constant_owner());
         for noted in self.noted.iter().filter(|noted| self.is_reported(noted)) {
-            let kind = (noted.rule, noted.is_certain && self.is_lock() && self.is_conclusive(noted));
+            let kind = (noted.rule, noted.is_certain && is_certain_lock && self.is_conclusive(noted));
             add_finding(&mut findings, kind, noted.count, || noted.example.clone());
         }
         findings.sort_by_key(|finding| (!finding.is_certain, finding.rule));
@@ -139,7 +216,7 @@ impl Row {
     }
 
     fn is_mostly_released(&self) -> bool {
-        self.releases > 0 && 2 * self.releases >= self.holds
+        self.releases > 0 && 2 * self.releases >= self.grants
     }
 
     fn count_of(&self, rule: Rule) -> u64 {

@@ -1,7 +1,7 @@
 //! What a script has done to each key. MONITOR shows no result, but the commands of the script show its branch.
 
 use super::action::{Action, Form, Guard, Owner, OwnerId, Ttl, action_of, owner_id, split_keys};
-use super::event::{Client, Event};
+use super::event::{Client, Event, KeyRole};
 use super::line::Line;
 use crate::base::limits::{AUDIT_SCRIPT_KEYS_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
@@ -55,7 +55,10 @@ pub(super) struct Scripts {
     purposes: AHashMap<u64, Purpose>,
     /// The id, the client and the time of the script that is running.
     running: Option<(u64, Client, Millis)>,
+    /// The hashes of its first keys.
+    keys: Vec<u64>,
     arguments: Vec<OwnerId>,
+    token: Option<Owner>,
     /// Whether it has read any key, because a lock may keep its owner in a second one.
     has_read: bool,
     steps: IndexMap<(u32, SmallVec<[u8; 64]>), Steps, RandomState>,
@@ -65,11 +68,13 @@ impl Scripts {
     /// Takes the line of EVAL, EVALSHA or FCALL. `has_source` tells the first from the others.
     pub(super) fn begin(&mut self, line: &Line<'_>, has_source: bool) {
         let [_, script, rest @ ..] = &line.words[..] else { return };
-        let Some((_, arguments)) = split_keys(rest) else { return };
+        let Some((keys, arguments)) = split_keys(rest) else { return };
         let digest = has_source.then(|| sha1_smol::Sha1::from(script).digest().to_string());
         let id = xxh3_64(digest.as_ref().map_or(script, String::as_bytes));
         self.running = Some((id, Client::new(line.client), line.time));
         self.arguments.extend(arguments.iter().copied().map(owner_id));
+        self.keys.extend(keys.iter().copied().take(AUDIT_SCRIPT_KEYS_MAX).map(xxh3_64));
+        self.token = only_token(arguments);
     }
 
     /// Takes a command of the running script.
@@ -103,7 +108,14 @@ impl Scripts {
                 Action::Release(_) | Action::Renew(..) => purpose.or(Some(Purpose::ReleaseOrRenew)),
                 _ => purpose,
             };
-            apply(&Event { time, db: *db, key, client: &client, is_atomic: true }, action);
+
+            let hash = xxh3_64(key);
+            let role = match self.keys.iter().position(|declared| *declared == hash) {
+                Some(0) => KeyRole::Main,
+                Some(_) => KeyRole::Further,
+                None => KeyRole::Computed,
+            };
+            apply(&Event { time, db: *db, key, client: &client, is_atomic: true, role, token: self.token }, action);
         }
         if let Some(purpose) = purpose.filter(|_| purpose != known) {
             if self.purposes.len() == PURPOSES_MAX {
@@ -112,9 +124,17 @@ impl Scripts {
             self.purposes.insert(id, purpose);
         }
         self.has_read = false;
+        self.keys.clear();
         self.arguments.clear();
         self.steps.clear();
     }
+}
+
+/// The argument that is neither a word nor a number, such as a lease; `None` unless there is exactly one.
+fn only_token(arguments: &[&[u8]]) -> Option<Owner> {
+    let texts = arguments.iter().filter(|text| !text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.')));
+    let mut tokens = texts.map(|text| Owner::new(text)).filter(|it| matches!(it.form, Form::Token | Form::Redisson));
+    tokens.next().filter(|_| tokens.next().is_none())
 }
 
 /// Redisson's scripts also write keys beside the lock, which would look like unsafe locks themselves.
@@ -164,9 +184,9 @@ impl Steps {
                 (Some(ttl), _) if tests_owner || !self.is_read => Action::Renew(self.field, ttl, guard),
                 (Some(ttl), _) => Action::Extend(ttl),
                 (None, _) if !self.is_read => return None,
-                (None, Some(Purpose::Acquire)) => Action::Refusal(owners),
-                (None, _) if self.reads_ttl => Action::Refusal(owners),
-                (None, None) if self.tests_existence => Action::Refusal(owners),
+                (None, Some(Purpose::Acquire)) => Action::Refusal(owners, self.field),
+                (None, _) if self.reads_ttl => Action::Refusal(owners, self.field),
+                (None, None) if self.tests_existence => Action::Refusal(owners, self.field),
                 (None, None) => Action::Check(owners),
                 (None, Some(Purpose::ReleaseOrRenew)) => Action::Mismatch(owners),
             },

@@ -16,7 +16,15 @@ pub(super) type Warning = (&'static str, String);
 /// Returns a connection on which the lines of MONITOR follow.
 pub(super) async fn monitor(servers: &Servers) -> Result<(Connection, Vec<Warning>), Outcome> {
     let mut client = Client::new(servers)?.without_database();
-    client.compare_addresses(CLI_SURVEY_TIME).await?;
+    if client.compare_addresses(CLI_SURVEY_TIME).await.is_err() {
+        let (addresses, _) = client.into_parts();
+        return Err(Exit::Usage.because(format_args!(
+            "an audit watches one server, but {} lead to several. Run one audit for each primary, also on a Redis \
+             Cluster",
+            Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ")
+        )));
+    }
+
     let info = text(&ask(&mut client, &["INFO"]).await?.unwrap_or(OwnedFrame::Null));
     // Unlike INFO, this needs no permission.
     let hello = ask(&mut client, &["HELLO", "2"]).await?.unwrap_or(OwnedFrame::Null);

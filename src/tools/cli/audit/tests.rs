@@ -1,6 +1,6 @@
 //! The rules, on captures with exact times. `redis-tests/audit` has real servers and libraries.
 
-use super::{Audit, Report};
+use super::{Audit, Names, Report};
 use crate::base::limits::{AUDIT_FAMILY_MEMBERS_MAX, AUDIT_KEYS_MAX};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -8,8 +8,9 @@ use serde_json::Value;
 
 /// Requests are separated by `;`. Each has the milliseconds since the one before, a client and a command. The commands
 /// of a script follow after `|`. `$A` is a token, and `@A` an owner of Redisson.
-fn report(requests: &str) -> Value {
-    let (mut audit, mut ms) = (Audit::default(), 1_700_000_000_000_i64);
+fn report_with(names: Names, requests: &str) -> Value {
+    let mut audit = Audit::new(names);
+    let mut ms = 1_700_000_000_000_i64;
     let requests = requests.replace('$', "token-12345-").replace('@', "abcdefab-e29b-41d4-a716-abcdefabcdef:1");
     for request in requests.split_terminator(';') {
         let [pause, mut client, commands] = request.trim().splitn(3, ' ').collect::<Vec<_>>()[..] else { continue };
@@ -21,14 +22,19 @@ fn report(requests: &str) -> Value {
         }
     }
     audit.finish();
-    Report::new(&audit.reader, &audit.traffic, &[], Vec::new()).to_json()
+    Report::new(&audit.reader, &audit.traffic, false, Vec::new()).to_json()
 }
 
-/// `expected` has the ids of the findings, with `?` after a likely one.
+fn report(requests: &str) -> Value {
+    report_with(Names::default(), requests)
+}
+
+/// `expected` has the ids of the findings, with `?` after a likely one. `k` has the name of a lock.
 #[track_caller]
 fn assert_finds(requests: &str, expected: &str) {
     let list = |value: &Value| value.as_array().expect("a list").clone();
-    let findings = list(&report(requests)["locks"]).into_iter().flat_map(|lock| list(&lock["findings"]));
+    let report = report_with(Names::new(&["k".to_owned()], &[]), requests);
+    let findings = list(&report["locks"]).into_iter().flat_map(|lock| list(&lock["findings"]));
     let mark = |finding: &Value| if finding["certainty"] == "certain" { "" } else { "?" };
     let ids: Vec<_> = findings.map(|it| format!("{}{}", it["id"].as_str().expect("an id"), mark(&it))).collect();
     assert_eq!(ids.join(" "), expected, "{requests}");
@@ -148,6 +154,135 @@ fn keys_with_random_words_share_a_name() {
     let locks = &report(&requests)["locks"];
     assert_eq!([&locks[0]["name"], &locks[1]["name"]], ["user:*", "jobs:*"]);
     assert_eq!(locks[0]["holds"], 2 * AUDIT_FAMILY_MEMBERS_MAX);
+}
+
+#[test]
+fn one_mistake_is_one_finding_whatever_the_words_in_its_keys() {
+    let words = ["red", "green", "blue", "pink", "grey", "white", "brown", "gold", "订单", "库存"];
+    let slugs = words.iter().flat_map(|first| words[..8].iter().map(move |second| format!("{first}-{second}")));
+    for ids in [Vec::from_iter(slugs), words.repeat(5).into_iter().map(str::to_owned).collect()] {
+        let hold = |id| format!("1 a:1 SET lock:post:{id} ${id} NX EX 9; 1 a:1 DEL lock:post:{id};");
+        let requests: String = ids.iter().map(hold).collect();
+        assert_finds(&requests, "plain-del");
+
+        let lock = &report(&requests)["locks"][0];
+        assert_eq!(lock["name"], "lock:post:*");
+        assert_eq!(lock["holds"], ids.len());
+    }
+
+    let cache = words.map(|word| format!("1 a:1 SET app:{word} {word} NX EX 9; 1 a:1 DEL app:{word};")).concat();
+    let locks = "1 a:1 SET app:cron $A NX EX 9; 1 a:1 DELIFEQ app:cron $A; 1 a:1 SET app:lock $A NX EX 9;".repeat(20);
+    assert_finds(&(cache + &locks), "plain-del?");
+}
+
+#[test]
+fn unnamed_lock_is_certain_only_if_its_releases_compare_an_owner() {
+    for (value, release, expected) in [
+        ("$A", "DEL job", "likely"),
+        ("$A", "DELIFEQ job $A", "certain"),
+        ("$A", "EVAL s 1 job $A | GET job | DEL job", "certain"),
+        ("$A", "EVAL s 1 job | GET job | DEL job", "likely"),
+        ("$A", "EVAL s 1 queue $A | GET job | DEL job", "likely"),
+        ("481516", "EVAL s 1 job 481516 | GET job | DEL job", "likely"),
+    ] {
+        let report = report(&format!("1 a:1 SETNX job {value}; 1 a:1 {release};").repeat(3));
+        assert_eq!(report["locks"][0]["certainty"], expected, "{release}");
+        assert_eq!(report["certain"], u8::from(expected == "certain"), "{release}");
+    }
+}
+
+#[test]
+fn key_that_may_be_a_secret_is_whole_only_in_a_proved_overlap() {
+    let report_of = |requests: &str| report(&requests.replace(" k", " reset:secret"));
+    for requests in ["1 a:1 SETNX k 1; 1 a:1 DEL k;", "1 a:1 SETNX k $A; 1 a:1 DELIFEQ k $A;", "5000 a:1 SETNX k 1;"] {
+        let report = report_of(&requests.repeat(3));
+        assert_eq!(report["locks"][0]["findings"][0]["example"]["key"], "reset:*");
+        assert!(!report["locks"].to_string().contains("secret"), "{report}");
+    }
+
+    let report = report_of(&[KNOWN, TAKE, TAKE_LATER, FAILED_RELEASE].concat());
+    assert_eq!(report["locks"][0]["findings"][0]["example"]["key"], "reset:secret");
+}
+
+#[test]
+fn exclusion_matches_keys_and_names() {
+    let java_key = r"\xac\xed\x00\x05t\x00\x06lock:7";
+    let hold = |key| format!("1 a:1 SETNX {key} 1; 1 a:1 DEL {key};");
+    for (key, pattern, listed) in [
+        (":1:unread:77", ":1:unread:*", 0),
+        (":1:unread:77", r":\*:unread:\*", 0),
+        (":1:unread:77", ":2:unread:*", 1),
+        (java_key, "lock:*", 0),
+    ] {
+        let report = report_with(Names::new(&[], &[pattern.to_owned()]), &hold(key));
+        assert_eq!(report["locks"].as_array().map(Vec::len), Some(listed), "{pattern}");
+    }
+    assert_eq!(report(&hold(java_key))["locks"][0]["findings"][0]["example"]["key"], "lock:7 (Java-serialized)");
+}
+
+#[test]
+fn key_that_is_wanted_and_never_released_is_found_without_invented_holds() {
+    let redisson = "1000 b:1 EVALSHA take 1 job 3000 @B | exists job | hexists job @B | pttl job;";
+    let watchdog = "0 a:1 EVALSHA renew 1 job 3000 @A | hexists job @A | pexpire job 3000;";
+    for (step, holds, refusals) in [
+        ("1000 b:1 SET lock $B NX PX 4500;", 0, 48),
+        ("1000 b:1 SET lock $B NX PX 500;", 0, 0),
+        ("1000 b:1 SETNX job $B;", 0, 59),
+        ("1000 b:1 SET lock '$B' NX PX 4500; 1 b:1 EVALSHA free 1 lock $B | GET lock;", 0, 48),
+        ("1000 b:1 SET job $B NX EX 9; 1 b:1 DELIFEQ job $C;", 0, 60),
+        (redisson, 0, 60),
+        (&[redisson, watchdog].concat(), 1, 60),
+    ] {
+        assert_finds(&step.repeat(60), "never-released?");
+        let lock = &report(&step.repeat(60))["locks"][0];
+        assert_eq!([&lock["holds"], &lock["releases"], &lock["refusals"]], [holds, 0, refusals], "{step}");
+    }
+}
+
+#[test]
+fn key_is_not_stuck_if_it_is_released_unwanted_or_data() {
+    let poll = "1000 b:1 SET k $B NX EX 600;";
+    for (step, end) in [
+        (poll, "1 a:1 EVAL s 1 k $A | GET k | DEL k"),
+        (poll, "200000 a:1 PING"),
+        ("10 b:1 SET k $B NX EX 600;", ""),
+        ("1000 a:1 EVAL s 1 k $A | GET k | EXPIRE k 9;", ""),
+        ("1000 a:1 EVAL s 1 queue $A | EXISTS k;", ""),
+        ("1000 a:1 GET page; 0 a:1 SET page text NX PX 900;", ""),
+        ("1000 a:1 SET rate 0 NX EX 600; 0 a:1 INCR rate;", ""),
+    ] {
+        assert_finds(&(step.repeat(60) + end), "");
+    }
+}
+
+#[test]
+fn leader_from_before_the_audit_is_known_by_its_renewals() {
+    let renewals = "50 a:1 EVALSHA renew 1 lock $A 100 | GET lock | PEXPIRE lock 100;".repeat(20);
+    let standby = "150 b:1 SET lock $B NX PX 100;";
+    for start in ["", standby] {
+        let requests = [start, &renewals, standby, "10 a:1 EVALSHA renew 1 lock $A 100 | GET lock"].concat();
+        assert_finds(&requests, "overlap");
+        assert_finds(&[start, &renewals, standby, "10 c:1 EVALSHA renew 1 lock $C 100 | GET lock"].concat(), "");
+
+        let finding = report(&requests)["locks"][0]["findings"][0].to_string();
+        assert!(finding.contains("160ms after its last renewal") && finding.contains("renewals paused"), "{finding}");
+    }
+}
+
+#[test]
+fn corrected_command_keeps_the_lease_and_the_way_of_waiting() {
+    let redisson = "EVAL take 1 lock @A | exists lock | hincrby lock @A 1 | pexpire lock 50000";
+    for (requests, expected) in [
+        ("SETNX lock $A; 0 a:1 EXPIRE lock 600", "NX PX 600000"),
+        ("SETNX lock $A", "NX PX <lease-ms>"),
+        ("SET lock $A NX EX 60; 9 a:1 EXPIRE lock 300", "KEYS[1], 300000)"),
+        (redisson, "tryLock(wait, lease, unit) -> tryLock(wait, unit)"),
+        (redisson, "setLockWatchdogTimeout(50000)"),
+    ] {
+        let report = report(&format!("0 a:1 {requests}; 45000 a:1 EVAL free 1 lock $A @A | GET lock | DEL lock"));
+        let command = report["locks"][0]["findings"][0]["command"].to_string();
+        assert!(command.contains(expected), "{command}");
+    }
 }
 
 fn any_request() -> impl Strategy<Value = String> {

@@ -1,7 +1,7 @@
 //! [`Traffic`]: follows scripts and transactions, passes each action to the model, and notes unknown commands.
 
 use super::action::{Action, action_of, owner_id};
-use super::event::{Client, Event};
+use super::event::{Client, Event, KeyRole};
 use super::line::{Line, SCRIPT};
 use super::model::Model;
 use super::script::Scripts;
@@ -82,7 +82,9 @@ impl Traffic {
     fn apply(&mut self, line: &Line<'_>, client_id: u64, action: Action<'_>, keys: &[&[u8]]) {
         let (client, is_atomic) = (&Client::new(line.client), self.transactions.contains(client_id));
         for key in keys {
-            self.model.apply(&Event { time: line.time, db: line.db, key, client, is_atomic }, action);
+            let event =
+                Event { time: line.time, db: line.db, key, client, is_atomic, role: KeyRole::Main, token: None };
+            self.model.apply(&event, action);
         }
     }
 
