@@ -179,10 +179,11 @@ class Downloads:
         self._once(folder, package, make)
         return folder / "usr" / "bin" / package
 
-    def php_with_predis(self):
-        """Returns the command that runs a PHP program which uses Debian's Predis."""
+    def php_with_predis(self, *packages):
+        """Returns the command that runs a PHP program which uses Debian's Predis, and its other `packages`."""
         install("php:php-cli")
-        folder, command = self.home / "predis", "apt-get download php-predis && dpkg -x *.deb ."
+        folder = self.home / "predis"
+        command = f"apt-get download php-predis {' '.join(packages)} && for deb in *.deb; do dpkg -x $deb .; done"
         self._once(folder, command, lambda: self.fetch(["sh", "-c", command], cwd=folder))
         return ["php", "-d", f"include_path={folder}/usr/share/php", "-d", "display_errors=stderr"]
 
