@@ -6,9 +6,10 @@ use super::founding::{Announced, Answer, Decision, Membership, Statement, decide
 use super::node_file::NodeFile;
 use super::peers::read_frame;
 use super::{Cluster, Purpose, list};
-use crate::config::{Config, ConfigError, NodeAddress};
+use crate::config::{Config, NodeAddress};
 use crate::execution::engine::EarlierData;
 use crate::node::net::Shared;
+use crate::node::net::tls::Side;
 use crate::storage::replication::NodeHandle;
 use std::collections::BTreeSet;
 use std::io;
@@ -44,7 +45,7 @@ pub(super) fn first_statement(config: &Config, file: &NodeFile) -> Statement {
 
 /// Why the cluster port of another node cannot be used, and what to check.
 pub(super) fn explain(error: &io::Error, port: u16) -> String {
-    let why = ConfigError::reason(error);
+    let why = Side::Node.explain(error);
     match error.kind() {
         io::ErrorKind::ConnectionRefused => format!(
             "{why}. Check that holdfast is running there with the option `cluster-nodes`, that its `bind` includes \
@@ -54,9 +55,6 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
         io::ErrorKind::UnexpectedEof => {
             "it closes the connection. Its log may say why. Check that `tls-cluster` is the same on all nodes"
                 .to_owned()
-        }
-        _ if why.contains("UnsupportedCertificate") => {
-            format!("{why}. The certificate of each node needs the extended key usages serverAuth and clientAuth")
         }
         _ => why,
     }

@@ -6,11 +6,10 @@ use super::replaced::ReplacedConnections;
 use super::route::{NO_SERVER, Route, ask_for_channels, read_more};
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal, ReplyFlags, Stamp};
-use crate::config::ConfigError;
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::multiplexer::Multiplexer;
 use crate::node::net::resolver::socket_addresses;
-use crate::node::net::tls::Connector;
+use crate::node::net::tls::{Connector, Side};
 use std::future::pending;
 use std::io;
 use std::pin::pin;
@@ -66,7 +65,7 @@ pub(super) async fn run(agent: Arc<Agent>, route: Route) {
                 }
                 idle = is_useful.then_some(probe);
             }
-            Err(error) => agent.nodes.note_failure(route.node, ConfigError::reason(&error), agent.clock.now()),
+            Err(error) => agent.nodes.note_failure(route.node, Side::Client.explain(&error), agent.clock.now()),
         }
         let has_failed = idle.is_none();
         select! {
@@ -168,7 +167,7 @@ async fn ask(
         let next = async {
             let outcome = timeout(ATTEMPT_TIMEOUT, ask_again(*attempts, has_reacted)).await.ok()?;
             if let Err(error) = &outcome {
-                agent.nodes.note_failure(route.node, ConfigError::reason(error), agent.clock.now());
+                agent.nodes.note_failure(route.node, Side::Client.explain(error), agent.clock.now());
                 pause(agent, true).await;
             }
             outcome.ok()

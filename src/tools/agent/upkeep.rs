@@ -2,8 +2,7 @@
 
 use super::route::Route;
 use super::{Agent, probe};
-use crate::config::ConfigError;
-use crate::node::net::tls::{Connector, Renewal};
+use crate::node::net::tls::{Connector, Renewal, Side};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +30,7 @@ impl LinkCheck {
 
 impl Agent {
     pub(super) fn note_link_failure(&self, route: &Route, error: &io::Error) {
-        tracing::warn!(limited = true, "A link to {} has failed: {}", route.socket, ConfigError::reason(error));
+        tracing::warn!(limited = true, "A link to {} has failed: {}", route.socket, Side::Client.explain(error));
     }
 }
 
@@ -56,7 +55,7 @@ async fn check_links(agent: Arc<Agent>) {
         let tried = timeout(agent.options.request_timeout, probe::try_new_connection(&agent, &route)).await;
         let error = tried.unwrap_or_else(|ended| Err(ended.into())).err();
         let is_best = agent.nodes.best().as_ref() == Some(&route);
-        let problem = error.filter(|_| is_best).map(|it| format!("{}: {}", route.socket, ConfigError::reason(&it)));
+        let problem = error.filter(|_| is_best).map(|it| format!("{}: {}", route.socket, Side::Client.explain(&it)));
         match &problem {
             _ if problem == logged => {}
             Some(problem) => tracing::warn!("Cannot serve new clients through {problem}"),

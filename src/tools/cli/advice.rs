@@ -1,4 +1,4 @@
-//! The next step after a failure. rustls and the system name what they saw, but not what the user must change.
+//! The next step after a failure. The system names what it saw, but not what the user must change.
 
 use super::address::Address;
 use super::connection::Failure;
@@ -26,15 +26,8 @@ pub(super) fn without_leader(reports: &str) -> &'static str {
 type Hint = (&'static [&'static str], &'static str);
 
 const WITH_TLS: &[Hint] = &[
-    (&["InvalidContentType"], "this port has no TLS: write redis://, or use the server's `tls-port`"),
     (&["no reply", "handshake eof"], "if this port has no TLS, write redis://"),
-    (
-        &["UnknownIssuer", "BadSignature"],
-        "pass the certificate authority (CA) of the server's certificate with --cacert",
-    ),
-    (&["CertificateRequired"], "the server needs a client certificate: give --cert and --key"),
-    (&["fatal alert", "reset", "Broken pipe", "closed"], "check that the server accepts the certificate in --cert"),
-    (&["not valid for name"], "use a host name that is listed in the certificate"),
+    (&["reset", "Broken pipe", "closed"], "check that the server accepts the certificate in --cert"),
 ];
 const WITHOUT_TLS: &[Hint] =
     &[(&["closed the connection", "reset", "not in the Redis protocol"], "if this port has TLS, write rediss://")];

@@ -1,9 +1,8 @@
 //! One connection to a server, in RESP2. It has no timeouts, and repeats nothing.
 
 use super::address::Address;
-use crate::config::ConfigError;
 use crate::node::net::endpoint::Stream;
-use crate::node::net::tls::Connector;
+use crate::node::net::tls::{Connector, Side};
 use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::extend_encode_borrowed;
@@ -29,14 +28,14 @@ pub(super) enum Failure {
 
 impl Failure {
     fn unreachable(error: io::Error) -> Self {
-        Self::Unreachable(ConfigError::reason(&error))
+        Self::Unreachable(Side::Client.explain(&error))
     }
 
     fn of_transfer(error: io::Error) -> Self {
         match error.kind() {
             // In TLS 1.3, a client learns only after the handshake that the server refuses its certificate.
             io::ErrorKind::InvalidData => Self::unreachable(error),
-            _ => Self::Interrupted(ConfigError::reason(&error)),
+            _ => Self::Interrupted(Side::Client.explain(&error)),
         }
     }
 

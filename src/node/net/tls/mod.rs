@@ -1,10 +1,11 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
 //! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
 //! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes. `expiry`
-//! reads how long the own certificate is valid, and `renewal` notices a new one.
+//! reads how long the own certificate is valid, and `renewal` notices a new one. `errors` explains a failure.
 
 mod certificates;
 mod connector;
+mod errors;
 mod expiry;
 mod https;
 mod pacing;
@@ -15,6 +16,7 @@ mod source;
 
 use certificates::server_config;
 pub(crate) use connector::Connector;
+pub(crate) use errors::Side;
 pub(crate) use expiry::expiry_s;
 pub(crate) use https::PortTls;
 use pacing::YieldingReader;

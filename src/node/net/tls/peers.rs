@@ -4,6 +4,7 @@
 //! very session.
 
 use super::certificates::{client_config, server_config};
+use super::errors::tls_error;
 use crate::config::{ClientCerts, Config, Tls};
 use rustls::pki_types::ServerName;
 use std::io;
@@ -78,6 +79,5 @@ pub(crate) fn session_key(stream: &TlsStream<TcpStream>) -> io::Result<[u8; 32]>
 /// Whether a read has failed because a record was damaged on its way.
 pub(crate) fn is_damaged(error: &io::Error) -> bool {
     use rustls::Error::{DecryptError, InvalidMessage, PeerSentOversizedRecord};
-    let why = error.get_ref().and_then(|why| why.downcast_ref());
-    matches!(why, Some(DecryptError | InvalidMessage(_) | PeerSentOversizedRecord))
+    matches!(tls_error(error), Some(DecryptError | InvalidMessage(_) | PeerSentOversizedRecord))
 }

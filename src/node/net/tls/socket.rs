@@ -4,7 +4,7 @@
 //! same lock, so records are sent in the order in which they were encrypted. Bytes that the socket does not accept stay
 //! in the session and count as written. The next write, from any thread, starts with them.
 
-use super::ServerConfig;
+use super::{ServerConfig, Side};
 use crate::base::limits::TLS_HANDSHAKE_BYTES_MAX;
 use crate::node::net::tcp_io;
 use parking_lot::Mutex;
@@ -163,6 +163,7 @@ impl TlsReader {
     }
 
     fn log_error(&self, error: &io::Error) {
+        let error = Side::Server.explain(error);
         let peer = self.half.peer_addr().map_or_else(|_| "unknown".to_owned(), |addr| addr.to_string());
         if self.session.lock().is_handshaking() {
             tracing::warn!(limited = true, "Error accepting a client connection: {error} (addr={peer})");

@@ -3,7 +3,7 @@
 use crate::base::limits::{SOURCE_CONNECT_TIMEOUT, SOURCE_TIMEOUT};
 use crate::config::{SourceLogin, Tls};
 use crate::execution::engine::LinkId;
-use crate::node::net::tls::connect_to_source;
+use crate::node::net::tls::{Side, connect_to_source};
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -50,7 +50,8 @@ impl Connection {
         socket.set_write_timeout(Some(SOURCE_TIMEOUT))?;
         let stream: Box<dyn Duplex> = if route.login.uses_tls {
             let stream = connect_to_source(socket.try_clone()?, &route.host, &route.tls, route.login.checks_name);
-            Box::new(stream.map_err(|error| io::Error::other(format!("the TLS handshake failed: {error}")))?)
+            let failed = |error| io::Error::other(format!("the TLS handshake failed: {}", Side::Node.explain(&error)));
+            Box::new(stream.map_err(failed)?)
         } else {
             Box::new(socket.try_clone()?)
         };

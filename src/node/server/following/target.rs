@@ -3,6 +3,7 @@
 use crate::database::exchange::SourceBatch;
 use crate::execution::engine::{Engine, LinkId, Stored};
 use crate::node::net::Shared;
+use crate::node::net::tls::Side;
 use std::io;
 use std::sync::Arc;
 use std::thread::sleep;
@@ -25,7 +26,7 @@ pub(super) enum Interruption {
 
 impl From<io::Error> for Interruption {
     fn from(error: io::Error) -> Self {
-        Self::Failed(error.to_string())
+        Self::Failed(Side::Node.explain(&error))
     }
 }
 
