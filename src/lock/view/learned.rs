@@ -16,8 +16,8 @@ pub(crate) struct LearnedNames {
     usages: IndexMap<u64, Usage, ahash::RandomState>,
     cache: ShapeCache,
     has_changed: bool,
-    /// The keys that the running request has deleted: the index of each usage, and a hash of the value.
-    unjudged: Vec<(usize, u64)>,
+    /// The keys that the running request has deleted: the index of each usage, and hashes of the key and value.
+    unjudged: Vec<(usize, [u64; 2])>,
 }
 
 impl LearnedNames {
@@ -37,23 +37,25 @@ impl LearnedNames {
             // A known lock saves the comparison in each of its cycles.
             self.count_at(index, Use::CheckedRelease);
         } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
-            self.unjudged.push((index, xxh3_64(owner)));
+            self.unjudged.push((index, [key, owner].map(xxh3_64)));
         }
     }
 
-    /// That request has ended. It has compared the owners that are among its arguments.
+    /// That request has ended. It has released a lock if it names both the key and its owner. A job queue also compares
+    /// the id of a finished job with keys that its script builds, but these are not locks.
     #[inline]
-    pub(crate) fn judge_releases(&mut self, args: &[&[u8]]) {
+    pub(crate) fn judge_releases(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
         if !self.unjudged.is_empty() {
-            self.count_unjudged(args);
+            self.count_unjudged(keys, args);
         }
     }
 
     #[cold]
-    fn count_unjudged(&mut self, args: &[&[u8]]) {
-        let named: AHashSet<u64> = args.iter().map(|arg| xxh3_64(arg)).collect();
-        for (index, owner) in std::mem::take(&mut self.unjudged) {
-            self.count_at(index, if named.contains(&owner) { Use::CheckedRelease } else { Use::Release });
+    fn count_unjudged(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
+        let named: AHashSet<u64> = keys.iter().chain(args).map(|arg| xxh3_64(arg)).collect();
+        for (index, hashes) in std::mem::take(&mut self.unjudged) {
+            let is_checked = hashes.iter().all(|hash| named.contains(hash));
+            self.count_at(index, if is_checked { Use::CheckedRelease } else { Use::Release });
         }
     }
 

@@ -42,7 +42,7 @@ impl DbHandle<'_> {
         self.recorder.lock_records.is_comparing = false;
 
         if let Some(observation) = &mut self.recorder.observation {
-            observation.names.judge_releases(&[owner]);
+            observation.names.judge_releases(&[key], &[owner]);
         }
         existed
     }

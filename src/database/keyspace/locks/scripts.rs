@@ -38,7 +38,7 @@ impl DbHandle<'_> {
         }
 
         let observation = self.recorder.observed_mut();
-        observation.names.judge_releases(args);
+        observation.names.judge_releases(keys, args);
         if !observation.lost_holds().is_empty() {
             self.match_lost_holds(name, keys, args, trace);
         }

@@ -39,6 +39,8 @@ fn other_releases_make_a_likely_lock_until_lock_names_confirms_it() {
         ("DEL #", OWNER),
         ("DELEX # IFNE x", OWNER),
         ("EVAL \"return redis.call('del', KEYS[1])\" 1 # x", OWNER),
+        // The script of a job queue, which finds the key for deduplication by itself.
+        ("EVAL \"return redis.call('get', '#') == ARGV[1] and redis.call('del', '#')\" 1 queue @", OWNER),
         // A one-time code.
         (&format!("EVAL \"{RELEASE}\" 1 # @"), "493817"),
     ] {
