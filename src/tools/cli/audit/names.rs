@@ -85,7 +85,7 @@ impl Names {
         let mut branches = AHashMap::<(Name, Style), AHashSet<Name>>::new();
         for (name, row, _) in rows.clone().filter(|(.., may_merge)| *may_merge) {
             let mut branch = name.clone();
-            for family in families(name) {
+            for family in wider_names(name) {
                 branches.entry((family.clone(), row.style())).or_default().insert(branch);
                 branch = family;
             }
@@ -95,9 +95,12 @@ impl Names {
         for (name, row, may_merge) in rows {
             let stands_for_data = |family: &Name| {
                 let has_word = family.iter().any(|byte| !byte.is_ascii_punctuation());
-                branches[&(family.clone(), row.style())].len() >= if has_word { WORDS_MIN } else { FIRST_WORDS_MIN }
+                let words = branches.get(&(family.clone(), row.style())).map_or(0, |words| words.len());
+                // Among very many words, some are shared by a few keys.
+                let is_rare = may_merge || row.keys <= (words / WORDS_MIN) as u64;
+                is_rare && words >= if has_word { WORDS_MIN } else { FIRST_WORDS_MIN }
             };
-            let widest = families(name).filter(|family| may_merge && stands_for_data(family)).last();
+            let widest = wider_names(name).into_iter().rfind(stands_for_data);
             let id = (widest.unwrap_or_else(|| name.clone()), row.style());
             merged.entry(id).and_modify(|family| family.absorb(row)).or_insert_with(|| row.clone());
         }
@@ -115,6 +118,17 @@ impl Names {
         self.members.resize(self.rows.len(), 0);
         index
     }
+}
+
+/// Like [`families`], but the data may also begin with an id, so `post:*` is a family of `post:*-tips`.
+fn wider_names(name: &[u8]) -> Vec<Name> {
+    /// No name contains this byte, so it can stand for an id.
+    const ID: u8 = 0;
+
+    let swap = |text: &[u8], old, new| -> Name { text.iter().map(|it| if *it == old { new } else { *it }).collect() };
+    let mut names: Vec<_> = families(&swap(name, b'*', ID)).map(|family| swap(&family, ID, b'*')).collect();
+    names.dedup();
+    names
 }
 
 /// A pattern may also describe the text of a key that Java has serialized.

@@ -158,7 +158,7 @@ fn keys_with_random_words_share_a_name() {
 
 #[test]
 fn one_mistake_is_one_finding_whatever_the_words_in_its_keys() {
-    let words = ["red", "green", "blue", "pink", "grey", "white", "brown", "gold", "订单", "库存"];
+    let words = ["red", "green", "blue", "pink", "grey", "white", "brown", "10", "订单", "库存"];
     let slugs = words.iter().flat_map(|first| words[..8].iter().map(move |second| format!("{first}-{second}")));
     for ids in [Vec::from_iter(slugs), words.repeat(5).into_iter().map(str::to_owned).collect()] {
         let hold = |id| format!("1 a:1 SET lock:post:{id} ${id} NX EX 9; 1 a:1 DEL lock:post:{id};");
