@@ -45,7 +45,7 @@ def test_long_wait_gets_a_warning(locks, caplog, monkeypatch):
             await asyncio.to_thread(wait_until, lambda: "job: still waiting" in caplog.text)
             assert task.cancel()
 
-    monkeypatch.setattr("holdfast_lock._waiter._LONG_WAIT_S", 0)
+    monkeypatch.setattr("holdfast_lock._waiter._LONG_WAIT_WARNING_S", 0)
     asyncio.run(main())
 
 
