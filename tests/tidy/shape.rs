@@ -60,12 +60,13 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[&[("src/a.rs", "// ééééééééé 123456789 123456789 123456789 123456789 123456789 123456789 12345678")]],
     },
     Rule {
-        name: "A function has at most 70 lines, transcripts not counted",
-        why: "it fits on a screen, and its parts are functions with names",
+        name: "A function has at most 70 lines of code",
+        why: "its parts are functions with names; comments and blank lines do not count, because they help the reader",
         check: |tree| function_lengths(tree, FUNCTION_LINES_MAX, LONG_FUNCTIONS),
         bad: &[&[("src/a.rs", concat!("fn f() {\n", ten!(ten!("    g();\n")), "}\n"))]],
         good: &[
             &[("src/a.rs", concat!("fn f() {\n", ten!("    g();\n"), "}\n"))],
+            &[("src/a.rs", concat!("fn f() {\n", ten!(ten!("\n    // Why.\n")), "}\n"))],
             &[("src/a.rs", concat!("fn f() {\n    check(r#\"", ten!(ten!("A: PING\n")), "\"#)\n}\n"))],
         ],
     },
@@ -174,9 +175,8 @@ fn ratchet(what: &str, lines: usize, most: usize, listed: usize) -> Option<Strin
     Some(format!("{what}: {advice}"))
 }
 
-/// The name, line number and length of each function with a body. Lines inside of strings do not count.
+/// The name, line number and length of each function with a body. Only lines with code count.
 fn functions(file: &File) -> Vec<(&str, usize, usize)> {
-    let is_data = |(text, prose): &(&str, &str)| prose.trim().is_empty() && !text.trim().is_empty();
     let mut found = Vec::new();
     let mut names = words(&file.code).peekable();
     while let Some((at, word)) = names.next() {
@@ -186,7 +186,7 @@ fn functions(file: &File) -> Vec<(&str, usize, usize)> {
             continue;
         }
         let body = at..item_end(&file.code, at);
-        let lines = file.text[body.clone()].lines().zip(file.prose[body].lines()).filter(|pair| !is_data(pair));
+        let lines = file.code[body].lines().filter(|line| !line.trim().is_empty());
         found.push((name, line_of(&file.code, at), lines.count()));
     }
     found
