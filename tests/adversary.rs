@@ -20,12 +20,21 @@ pub(crate) fn wait_until_busy(connection: &mut Connection) {
 }
 
 #[test]
+#[should_panic(expected = "the server has crashed")]
+fn crash_that_a_test_does_not_notice_fails_it() {
+    let server = Server::start(&["--enable-debug-command", "yes"]);
+    let mut client = server.connect();
+    client.send("DEBUG PANIC");
+    assert!(client.is_closed_within(Duration::from_secs(30)));
+}
+
+#[test]
 fn panic_in_a_thread_aborts_the_process() {
     let mut server = Server::start(&["--enable-debug-command", "yes", "--io-threads", "2"]);
     let mut other = server.connect();
     assert_eq!(other.ask("PING"), "+PONG");
     server.connect().send("DEBUG PANIC");
-    let status = server.end_within(Duration::from_secs(10)).expect("the server ends");
+    let status = server.crash_within(Duration::from_secs(10)).expect("the server ends");
     assert_eq!(status.signal(), Some(nix::libc::SIGABRT));
     assert!(other.is_closed_within(Duration::from_secs(10)));
 }

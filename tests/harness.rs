@@ -6,15 +6,18 @@ use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// A running server. Dropping it kills the process.
+/// A running server. Dropping it kills the process, and fails the test if the server has crashed.
 pub(crate) struct Server {
     child: Child,
+    /// Whether the test has got the exit status.
+    is_end_known: bool,
     /// The TCP port on 127.0.0.1.
     pub port: u16,
 }
@@ -40,7 +43,7 @@ impl Server {
 
     /// Starts a server with `command`, and does not wait: it may end before it listens.
     pub(crate) fn launch(port: u16, command: &mut Command) -> Self {
-        Self { child: command.spawn().expect("the binary starts"), port }
+        Self { child: command.spawn().expect("the binary starts"), is_end_known: false, port }
     }
 
     /// A raw connection.
@@ -54,12 +57,18 @@ impl Server {
         client.get_connection().expect("the server accepts")
     }
 
-    /// The exit status of the server; `None` if it still runs after `wait`.
-    pub(crate) fn end_within(&mut self, wait: Duration) -> Option<std::process::ExitStatus> {
+    /// The exit status of the server; `None` if it still runs after `wait`. A crash fails the test.
+    pub(crate) fn end_within(&mut self, wait: Duration) -> Option<ExitStatus> {
+        self.crash_within(wait).inspect(|status| assert!(!is_crash(*status), "the server has crashed: {status}"))
+    }
+
+    /// Like [`Server::end_within`], for a test that makes the server crash.
+    pub(crate) fn crash_within(&mut self, wait: Duration) -> Option<ExitStatus> {
         let deadline = Instant::now() + wait;
         loop {
             let status = self.child.try_wait().expect("a child process");
             if status.is_some() || Instant::now() > deadline {
+                self.is_end_known = status.is_some();
                 return status;
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -86,8 +95,20 @@ impl Drop for Server {
     fn drop(&mut self) {
         // Fails if the process has ended.
         let _ = self.child.kill();
-        let _ = self.child.wait();
+        let status = self.child.wait().expect("a child process");
+
+        // The other nodes of a cluster hide a dead one, so the test itself may not have noticed.
+        if !self.is_end_known && !std::thread::panicking() {
+            assert!(!is_crash(status) && status.code() != Some(1), "the server has crashed: {status}");
+        }
     }
+}
+
+/// Whether the process has panicked, or has got a signal that only a defect causes.
+fn is_crash(status: ExitStatus) -> bool {
+    const PANIC_CODE: i32 = 101;
+    let signals = [Signal::SIGABRT, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGSEGV];
+    status.code() == Some(PANIC_CODE) || signals.iter().any(|signal| status.signal() == Some(*signal as i32))
 }
 
 /// A temporary directory. Dropping it removes the directory.

@@ -42,7 +42,7 @@ fn log_after_sigabrt(name: &str, before: impl FnOnce(&Server)) -> String {
     let mut server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
     before(&server);
     send_signal(server.pid(), Signal::SIGABRT);
-    let status = server.end_within(SOON).expect("it ends");
+    let status = server.crash_within(SOON).expect("it ends");
     assert_eq!(status.signal(), Some(Signal::SIGABRT as i32));
     std::fs::read_to_string(dir.path().join("log")).expect("a log")
 }

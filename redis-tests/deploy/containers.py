@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from lib import evidence
+from lib import crashes, evidence
 from lib.image import output
 from lib.nodes import ip
 from lib.waiting import wait_until
@@ -99,6 +99,7 @@ class Container:
                 ["setpriv", "--pdeathsig", "KILL", "nsenter", f"--net=/run/netns/{self.network}", "unshare", "--mount",
                  "sh", "-ec", "\n".join(map(shlex.join, script))], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         evidence.keep_log(f"container {self.address}", self.log_file)
+        crashes.watch(f"container {self.address}", self.log_file, self.process)
         machine.containers.append(self)
 
     def as_user(self, command):

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lib import ROOT, THIRD_PARTY, evidence
+from lib import ROOT, THIRD_PARTY, crashes, evidence
 from lib.harness import Client
 from lib.network import isolate
 from lib.packages import SOURCES, packages
@@ -111,6 +111,7 @@ class Reader:
             self.shell("stop")
             for log in self.folder.glob("*.log"):
                 evidence.keep_log(log.stem, log)
+                crashes.watch(log.stem, log)
 
     def run(self, *command):
         done = subprocess.run([str(word) for word in command], cwd=self.folder, stdout=subprocess.PIPE,

@@ -7,10 +7,11 @@ import random
 import shlex
 import shutil
 import signal
+import threading
 
 import pytest
 
-from lib import BINARY, ROOT, SEED, SIZE, evidence
+from lib import BINARY, ROOT, SEED, SIZE, crashes, evidence
 from lib.processes import Worker, children
 
 RESULTS = ROOT / "target" / "test-results"
@@ -26,6 +27,7 @@ def pytest_configure():
     # Fixtures clean up after SIGTERM, as after Ctrl-C.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+    threading.excepthook = crashes.report_thread
 
 
 def pytest_report_header():
@@ -40,6 +42,15 @@ def pytest_runtest_protocol(item):
         return (yield)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown():
+    """A server can also crash while its fixture stops it."""
+    try:
+        return (yield)
+    finally:
+        crashes.check()
+
+
 @pytest.fixture(autouse=True)
 def end_leftover_processes():
     """Kills what a test has started and left running, except for processes with a session of their own."""
@@ -52,13 +63,16 @@ def end_leftover_processes():
 
 
 def pytest_pyfunc_call(pyfuncitem):
-    """A test also fails if one of the checks of its `client` has failed."""
+    """A test also fails if one of the checks of its `client` has failed, or if something has crashed."""
     test, fixtures = pyfuncitem.obj, pyfuncitem.funcargs
 
     def call():
         __tracebackhide__ = True
-        with fixtures.get("client", contextlib.nullcontext()):
-            test(**{name: fixtures[name] for name in inspect.signature(test).parameters})
+        try:
+            with fixtures.get("client", contextlib.nullcontext()):
+                test(**{name: fixtures[name] for name in inspect.signature(test).parameters})
+        finally:
+            crashes.check()
 
     def call_and_save():
         try:

@@ -14,6 +14,7 @@ import time
 import traceback
 from pathlib import Path
 
+from lib import crashes
 from lib.waiting import LIMIT_S
 
 # The cluster port and the Sentinel port of a node are its port plus these numbers.
@@ -117,7 +118,10 @@ class Worker:
 
 
 def _run(sender, work, arguments):
+    crashes.forget()
     try:
-        sender.send((True, work(*arguments)))
+        result = work(*arguments)
+        crashes.check()
+        sender.send((True, result))
     except Exception:  # noqa: BLE001 - `result` raises it
         sender.send((False, traceback.format_exc()))

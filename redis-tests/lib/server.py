@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from lib import BINARY, evidence
+from lib import BINARY, crashes, evidence
 from lib.processes import bound, children, free_port, stop
 from lib.resp import Connection, ErrorReply
 from lib.waiting import LIMIT_S, wait_until
@@ -33,6 +33,10 @@ class ServerProcess:
     def address(self):
         return f"{self.host}:{self.port}"
 
+    @property
+    def title(self):
+        return f"{type(self).__name__} {self.address}"
+
     def arguments(self):
         return ["--port", self.port, "--dir", self.directory, "--save", ""]
 
@@ -42,9 +46,11 @@ class ServerProcess:
         if self.wrapper:
             command = bound(*self.wrapper, *command)
         with self.log_file.open("ab") as log:
+            offset = log.tell()
             self.process = subprocess.Popen(command, stdin=stdin, stdout=log, stderr=log,
                                             env={**os.environ, **self.environment})
-        evidence.keep_log(f"{type(self).__name__} {self.address}", self.log_file)
+        evidence.keep_log(self.title, self.log_file)
+        crashes.watch(self.title, self.log_file, self.process, offset)
 
     def connect(self, timeout=LIMIT_S):
         return Connection(self.port, self.host, timeout)
@@ -58,6 +64,7 @@ class ServerProcess:
         return self.process is not None and self.process.poll() is None
 
     def kill(self):
+        crashes.poll(self.title, self.process)
         if self.wrapper and self.runs():
             for child in children(self.process.pid):
                 os.kill(child, signal.SIGKILL)
@@ -66,6 +73,7 @@ class ServerProcess:
 
     def terminate(self, timeout=20):
         """Ends the process as a service manager does."""
+        crashes.poll(self.title, self.process)
         self.process.terminate()
         self.process.wait(timeout)
 
@@ -123,6 +131,7 @@ class Server(ServerProcess):
 
     def __exit__(self, *_):
         if self.process:
+            crashes.poll(self.title, self.process)
             stop(self.process)
         if self.is_temporary:
             shutil.rmtree(self.directory, ignore_errors=True)

@@ -33,5 +33,26 @@ def test_failure_saves_its_evidence_and_can_be_repeated(tmp_path, test):
     shutil.rmtree(folder)
 
 
+def test_crash_fails_the_test(tmp_path):
+    output = run("redis-tests/run runner/crashing.py", tmp_path).stdout
+    for folder in re.findall(r"(?m)^ +evidence: (.*)", output):
+        shutil.rmtree(ROOT / folder)
+
+    causes = {}
+    for case in ElementTree.parse(tmp_path / "junit.xml").iter("testcase"):
+        text = "".join(problem.get("message") for problem in case.findall("failure") + case.findall("error"))
+        causes[case.get("name")] = text and re.search("panicked|SIGILL|fatal error|ZeroDivisionError", text)[0]
+    assert causes == {
+        "test_kill": "",
+        "test_leader_that_restarts": "panicked",
+        "test_teardown": "panicked",
+        "test_server_of_a_child_process": "panicked",
+        "test_agent": "SIGILL",
+        "test_fatal_error": "fatal error",
+        "test_thread": "ZeroDivisionError",
+        "test_thread_of_a_child_process": "ZeroDivisionError",
+    }
+
+
 def test_selection_that_matches_nothing_fails(tmp_path):
     assert run("redis-tests/run tls -k mistyped", tmp_path).returncode == pytest.ExitCode.NO_TESTS_COLLECTED
