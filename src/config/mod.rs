@@ -41,6 +41,7 @@ mod title;
 mod transition;
 mod value;
 mod variables;
+mod watchdog;
 
 use crate::protocol::reply::{before_nul, quoting};
 use std::collections::BTreeSet;

@@ -30,5 +30,6 @@ pub(crate) struct PrivateSettings {
     pub(crate) source_tls: SourceTls,
     pub(crate) lock_queue_durable: bool,
     pub(crate) lock_shared_tokens: bool,
+    pub(crate) lock_watchdog: Vec<(Vec<u8>, i64)>,
     pub(crate) lock_names_exclude: Vec<u8>,
 }

@@ -67,6 +67,8 @@ pub(super) enum Kind {
     OomScores,
     Events,
     Percentiles,
+    /// Pairs of a key pattern and a time.
+    Watchdog,
 }
 
 pub(super) const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
@@ -75,7 +77,10 @@ impl Kind {
     /// Whether a value may be several words.
     pub(super) fn is_multi(&self) -> bool {
         use Kind::*;
-        matches!(self, ShutdownOptions | Bind | Nodes | ReplicaOf | Save | OutputLimits | OomScores | Percentiles)
+        matches!(
+            self,
+            ShutdownOptions | Bind | Nodes | ReplicaOf | Save | OutputLimits | OomScores | Percentiles | Watchdog
+        )
     }
 
     /// The words of a value that was given as one: multi-word kinds split at each single space, as CONFIG SET does.
@@ -100,6 +105,7 @@ impl Kind {
             Kind::OutputLimits => parse_output_limits(words, current),
             Kind::OomScores => parse_oom_scores(words),
             Kind::Percentiles => parse_percentiles(words),
+            Kind::Watchdog => super::watchdog::parse(words),
             _ => match words {
                 [word] => self.parse_one(word, current),
                 _ => Err("wrong number of arguments".into()),

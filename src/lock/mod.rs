@@ -38,6 +38,8 @@
 //! 5. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
 //!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
 //! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
+//! 7. **The watchdog** (`watchdog/`) keeps the locks that an operator has listed past their deadline, until their
+//!    holder is gone or a maximum has passed.
 //!
 //! # Invariants
 //!
@@ -74,6 +76,7 @@ pub(crate) mod shared;
 pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod view;
+pub(crate) mod watchdog;
 
 pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
 pub use libraries::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};

@@ -11,21 +11,23 @@ use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 /// The command that created a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Any other command, a script, or a file of Redis.
+    /// Any other command, or a file of Redis.
     #[default]
     Unknown,
     /// `SET .. NX` or SETNX. Such a string can be a lock without a deadline.
     Nx,
     /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this mark.
     Plain,
+    /// A script, from feature level 7. Only the watchdog uses this mark, and the view takes it for `Unknown`.
+    Script,
 }
 
 impl Origin {
     /// The word in images, and after the value in the effect SET; `None` for a key without a mark. `PLAIN` needs
-    /// feature level 2.
+    /// feature level 2. The mark of a script has an effect of its own.
     pub(crate) fn word(self) -> Option<&'static [u8]> {
         match self {
-            Self::Unknown => None,
+            Self::Unknown | Self::Script => None,
             Self::Nx => Some(b"NX"),
             Self::Plain => Some(b"PLAIN"),
         }

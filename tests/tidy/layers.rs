@@ -70,7 +70,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "keyspace",
         ],
     ),
-    ("replica", &["time", "value", "journal", "replication", "keyspace", "command"]),
+    ("replica", &["time", "value", "lock", "journal", "replication", "keyspace", "command"]),
     ("exchange", &["number", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
     ("status", &["time"]),
     ("pubsub", &["glob", "shrink", "request", "lock"]),

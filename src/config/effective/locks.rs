@@ -3,6 +3,7 @@
 use crate::config::settings::Settings;
 use crate::config::table::{Row, int, row, text, yes_no};
 use crate::config::value::{Kind, Value};
+use crate::config::watchdog;
 
 pub(super) const LOCKS: &[Row] = &[
     row("lock-session-timeout", "10", Kind::Seconds)
@@ -14,6 +15,15 @@ pub(super) const LOCKS: &[Row] = &[
              a connection from its next `LOCK`, but on a follower only to new connections, and a lower one only to \
              agents that connect later. After a restart or a \
              failover it applies to all locks, but never shortens a lease. Only in holdfast.",
+        ),
+    row("lock-watchdog", "", Kind::Watchdog)
+        .replicated()
+        .needs_level(7)
+        .private(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
+        .about(
+            "Case-sensitive key patterns, each followed by a time in `ms`, `s`, `m`, `h` or `d`, such as \
+             `orders:* 5m stock:* 30s`. A matching lock outlives its lease while its holder is connected, by at most \
+             that time. The first matching pattern applies. Only in holdfast.",
         ),
     yes_no("lock-queue-durable", "yes")
         .replicated()

@@ -121,6 +121,7 @@ mod table_rows {
             "source-password",
             "source-tls",
             "lock-session-timeout",
+            "lock-watchdog",
             "lock-queue-durable",
             "lock-shared-tokens",
             "lua-memory-limit",

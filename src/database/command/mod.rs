@@ -43,7 +43,9 @@ pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_wi
 
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
-use crate::database::keyspace::{DbHandle, Garbage, LibraryChange, Recorder, ScriptChange, SettingChange, State};
+use crate::database::keyspace::{
+    DbHandle, Garbage, LibraryChange, Recorder, SCRIPTED_EFFECT, ScriptChange, SettingChange, State,
+};
 use crate::protocol::reply::{Sink, Tree};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Entry;
@@ -176,6 +178,10 @@ pub(crate) fn apply_effects<'a>(
             continue;
         }
         if state.receipts.apply(&argv) {
+            continue;
+        }
+        if let [SCRIPTED_EFFECT, key] = argv[..] {
+            state.mark_scripted(db, key);
             continue;
         }
         if let [packed_keys::EFFECT, records] = argv[..] {

@@ -33,6 +33,7 @@ bitflags::bitflags! {
         const STRING = 1;
         const HASH = 1 << 1;
         const NX = 1 << 2;
+        /// Together with `NX`: a script has created the string.
         const PLAIN = 1 << 3;
         const DEADLINE = 1 << 4;
         const WALL = 1 << 5;
@@ -87,8 +88,8 @@ impl PackedKeys {
         match value {
             Some(Value::String(string)) => {
                 flags |= Flags::STRING;
-                flags.set(Flags::NX, origin == Origin::Nx);
-                flags.set(Flags::PLAIN, origin == Origin::Plain);
+                flags.set(Flags::NX, matches!(origin, Origin::Nx | Origin::Script));
+                flags.set(Flags::PLAIN, matches!(origin, Origin::Plain | Origin::Script));
                 self.push_bytes(string.bytes(&mut IntBuffer::new()));
             }
             Some(Value::Hash(hash)) => {
@@ -183,6 +184,7 @@ pub(super) fn reserve(state: &mut State, db: usize, count: &[u8]) -> Option<()> 
 impl Flags {
     fn origin(self) -> Origin {
         match self {
+            _ if self.contains(Self::STRING | Self::NX | Self::PLAIN) => Origin::Script,
             _ if self.contains(Self::STRING | Self::NX) => Origin::Nx,
             _ if self.contains(Self::STRING | Self::PLAIN) => Origin::Plain,
             _ => Origin::Unknown,

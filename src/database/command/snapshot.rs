@@ -9,7 +9,7 @@ use super::string::LONGEST;
 use crate::base::number::format_double;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Scalar, Value};
-use crate::database::keyspace::{LibraryChange, ScriptChange, Source, State, StoredScript, Token};
+use crate::database::keyspace::{LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token};
 use crate::lock::Origin;
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
@@ -156,7 +156,11 @@ impl Packer {
         token: Option<Token>,
         mut take: impl FnMut(Entry),
     ) {
-        let origin = if origin == Origin::Plain && self.level < FeatureLevel::TWO { Origin::Unknown } else { origin };
+        let origin = match origin {
+            Origin::Plain if self.level < FeatureLevel::TWO => Origin::Unknown,
+            Origin::Script if self.level < FeatureLevel::SEVEN => Origin::Unknown,
+            _ => origin,
+        };
         let mut take_if_full = |effects: &mut Effects| {
             if effects.as_bytes().len() >= ENTRY_BYTES {
                 take(Entry { at: self.at, effects: std::mem::take(effects) });
@@ -169,6 +173,9 @@ impl Packer {
         let is_packed = self.packed.is_some() && packed_keys::fits(value);
         if !is_packed {
             push_value(key, value, origin, &mut push);
+            if origin == Origin::Script {
+                push(&[SCRIPTED_EFFECT, key]);
+            }
         }
         let Some(packed) = &mut self.packed else {
             deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));

@@ -12,6 +12,7 @@ use crate::data_types::value::Value;
 use crate::lock::Origin;
 use crate::lock::tokens::Tokens;
 use crate::lock::view::lease_info::LeaseInfo;
+use crate::lock::watchdog::WatchedHolds;
 use rand::rngs::SmallRng;
 use std::collections::BTreeSet;
 
@@ -79,6 +80,8 @@ pub struct Db {
     pub(super) unlisted_nx_count: usize,
     pub(super) contention: Contention,
     pub(super) tokens: Tokens,
+    /// `None` until a script creates a string, or the watchdog has a lock.
+    pub(super) watched: Option<Box<WatchedHolds>>,
     /// The handles of the locks of [registries](crate::lock::libraries::registry).
     pub(super) registry_locks: BTreeSet<u32>,
     /// The progress of a snapshot scan that has not finished this database.
@@ -101,6 +104,7 @@ impl Db {
             unlisted_nx_count: 0,
             contention: Contention::default(),
             tokens: Tokens::default(),
+            watched: None,
             registry_locks: BTreeSet::new(),
             snapshot: None,
         }
@@ -179,7 +183,7 @@ impl Db {
         self.items[handle].deadline(self.wall_offset_ms)
     }
 
-    /// Whether the stored deadline of an item has passed. A session may keep the item nevertheless.
+    /// Whether the stored deadline of an item has passed. A session or the watchdog may keep the item nevertheless.
     #[inline]
     pub(super) fn is_expired(&self, handle: u32, now: Millis) -> bool {
         self.deadline(handle).is_some_and(|deadline| deadline.passed(now))
@@ -203,6 +207,14 @@ impl Db {
         let at = deadline.at.0.saturating_add(offset_ms).max(0) as u64;
         wheel.reschedule(&mut self.items, handle, at);
         after_deadline(wheel.wake_for(at), offset_ms)
+    }
+
+    /// The deadline that the watchdog may have extended is replaced or removed.
+    #[inline]
+    pub(super) fn end_extension(&mut self, handle: u32) {
+        if let Some(watched) = &mut self.watched {
+            watched.end_extension(handle);
+        }
     }
 
     fn remove_timer(&mut self, handle: u32) {
@@ -234,6 +246,7 @@ impl Db {
             return false;
         }
         self.remove_timer(handle);
+        self.end_extension(handle);
         self.volatile -= 1;
         self.long_expiring_key_bytes -= self.long_key_bytes(handle);
         debug_assert!(
@@ -259,7 +272,8 @@ impl Db {
         let next = |wheel: &Wheel, offset_ms| wheel.next_deadline().map(|at| after_deadline(at, offset_ms));
         let wall = self.wall_wheel.as_ref().and_then(|wheel| next(wheel, self.wall_offset_ms));
         let fields = self.field_expiry.as_ref().and_then(|expiry| expiry.next_deadline(self.wall_offset_ms));
-        next(&self.wheel, 0).into_iter().chain(wall).chain(fields).min()
+        let extensions = self.watched.as_ref().and_then(|watched| watched.next_timer());
+        next(&self.wheel, 0).into_iter().chain(wall).chain(fields).chain(extensions).min()
     }
 
     pub(super) fn handles(&self) -> impl Iterator<Item = u32> + '_ {

@@ -58,16 +58,18 @@ impl DbHandle<'_> {
         self.recorder.touch(hash);
         let db = &self.state.dbs[self.db];
         let found = db.find(hash, key);
+        let has_field_deadlines = db.field_expiry.is_some();
         if let Some(handle) = found
             && self.recorder.mode == RecorderMode::Executing
-            && self.state.is_expired(self.db, handle, self.now)
+            && db.is_expired(handle, self.now)
+            && !self.outlives_deadline(handle)
         {
             if !self.recorder.keeps_expired() {
                 self.expire(handle);
             }
             return (hash, None);
         }
-        if db.field_expiry.is_some() {
+        if has_field_deadlines {
             return (hash, found.filter(|&handle| self.hide_expired_fields(handle)));
         }
         (hash, found)
@@ -98,7 +100,9 @@ impl DbHandle<'_> {
         if let Some(deadline) = self.state.deadline(self.db, handle) {
             assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
             // A key lives through the millisecond of its deadline.
-            self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
+            if !self.state.dbs[self.db].was_extended(handle) {
+                self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
+            }
         }
         let end = self.end_of_lease(handle);
         let Item { key, value, .. } = self.remove_item(hash, handle, end);
@@ -136,7 +140,7 @@ impl DbHandle<'_> {
     /// the key rather than its value (TTL, TYPE, EXISTS).
     pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
-        Some((self.state.dbs[self.db].visible_value(handle), self.state.deadline(self.db, handle)))
+        Some((self.state.dbs[self.db].visible_value(handle), self.visible_deadline(handle)))
     }
 
     /// [`DbHandle::read`] for a command that works on one type.
@@ -209,11 +213,17 @@ impl DbHandle<'_> {
                 if origin != Origin::Unknown {
                     self.db_mut().items[handle].lease.set_origin(origin);
                 }
+                match by {
+                    Origin::Nx => self.watch_grant(handle),
+                    Origin::Script => self.mark_scripted(handle, key),
+                    Origin::Unknown | Origin::Plain => {}
+                }
                 (handle, origin != Origin::Unknown)
             }
             Some(handle) => {
                 self.capture_before_change(handle);
                 self.remove_item_token(handle);
+                self.watch_change(handle);
                 let item = &self.db_mut().items[handle];
                 let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
                 let has_new_origin = self.before_replacing(handle, &value, by, loses_deadline);
@@ -242,8 +252,11 @@ impl DbHandle<'_> {
     pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         self.capture_before_change(handle);
         self.update_lease(handle, deadline, by);
-        let wake = self.db_mut().set_deadline(handle, deadline);
-        self.recorder.next_wakeup = Some(self.recorder.next_wakeup.map_or(wake, |next_wakeup| next_wakeup.min(wake)));
+
+        let db = self.db_mut();
+        db.end_extension(handle);
+        let wake = db.set_deadline(handle, deadline);
+        self.recorder.wake_at(wake);
     }
 
     /// Removes and returns the value, without an event. The caller calls [`DbHandle::changed`].
@@ -308,7 +321,7 @@ impl DbHandle<'_> {
     /// The deadline: `None` if the key does not exist, `Some(None)` if it is persistent.
     pub fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
         let (_, found) = self.find(key);
-        found.map(|handle| self.state.deadline(self.db, handle))
+        found.map(|handle| self.visible_deadline(handle))
     }
 
     /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
@@ -316,6 +329,7 @@ impl DbHandle<'_> {
     pub fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
         let (_, found) = self.find(key);
         if let Some(handle) = found {
+            self.watch_deadline(handle);
             self.set_item_deadline(handle, deadline, Renewer::Anyone);
         }
         found.is_some()
@@ -510,7 +524,7 @@ impl DbHandle<'_> {
             self.recorder.log(self.db, &[b"SWAPDB", a.to_string().as_bytes(), b.to_string().as_bytes()]);
             for (from, to) in [(a, b), (b, a)] {
                 while let Some(handle) = self.state.dbs[from].pop_due(self.now) {
-                    if !self.state.is_expired(from, handle, self.now) {
+                    if self.state.db_handle(self.recorder, from, self.now).outlives_timer(handle) {
                         continue;
                     }
                     self.recorder.record(

@@ -33,7 +33,7 @@ pub use cluster_settings::{ClusterSettings, SettingChange, Texts};
 pub use db::{Db, Garbage};
 pub use db_handle::{DbHandle, NewDeadline};
 pub use libraries::{Libraries, LibraryChange};
-pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart};
+pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart, SCRIPTED_EFFECT};
 pub use locks::{HeldLock, LockCursor};
 pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
 pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};

@@ -15,6 +15,7 @@ use crate::lock::LockName;
 use crate::lock::overlap::LateHolder;
 use crate::lock::view::activity::{Histogram, LockActivity};
 use crate::lock::view::observation::{Grantee, Observation};
+use crate::lock::watchdog::Holders;
 use crate::storage::journal::{Effects, Position};
 use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
@@ -161,6 +162,8 @@ pub(crate) struct LockRecords {
     pub(crate) is_revoking: bool,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
+    /// The locks of Redisson that the running command has freed after the watchdog had extended them.
+    pub(crate) freed_extended_locks: Vec<Box<[u8]>>,
     /// The shared holds of which the running command has removed a part.
     pub(crate) broken_holds: Vec<super::BrokenHold>,
 }
@@ -224,6 +227,10 @@ pub struct Recorder {
     pub(crate) lock_records: LockRecords,
     /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
     pub(crate) observation: Option<Box<Observation>>,
+    /// Who is connected, so that a grant can record its holder. `None` until the watchdog is turned on.
+    pub(crate) holders: Option<Box<Holders>>,
+    /// See [`Recorder::log_after_command`].
+    later_effects: Effects,
     pub(crate) settings: RecorderSettings,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
@@ -287,6 +294,8 @@ impl Recorder {
             locks: LockActivity::default(),
             lock_records: LockRecords::default(),
             observation: None,
+            holders: None,
+            later_effects: Effects::default(),
             settings: RecorderSettings::default(),
             seen: Position::default(),
             written: SmallVec::new(),
@@ -350,6 +359,24 @@ impl Recorder {
         }
     }
 
+    /// Like [`Recorder::log_before_command`], for an effect that must follow those of the running command.
+    pub(super) fn log_after_command(&mut self, db: usize, argv: &[&[u8]]) {
+        if self.is_recording() && self.mode == RecorderMode::Executing {
+            self.later_effects.push(db, argv);
+        }
+    }
+
+    #[cold]
+    fn append_later_effects(&mut self) {
+        std::mem::take(&mut self.later_effects).borrowed().for_each(|(db, argv)| self.effects.push(db, &argv));
+    }
+
+    /// Makes the engine run its timers at this time, or earlier.
+    #[inline]
+    pub(super) fn wake_at(&mut self, at: Millis) {
+        self.next_wakeup = Some(self.next_wakeup.map_or(at, |next_wakeup| next_wakeup.min(at)));
+    }
+
     /// Must be called before each command, also for scripts. Pass the result to [`Recorder::end_command`].
     pub fn begin_command(&mut self) -> u64 {
         debug_assert!(self.is_recording() || self.effects.is_empty(), "effects without positions");
@@ -363,6 +390,9 @@ impl Recorder {
         if self.is_recording() && self.dirty != dirty_before && !self.is_logged && self.mode == RecorderMode::Executing
         {
             self.effects.push(db, argv);
+        }
+        if !self.later_effects.is_empty() {
+            self.append_later_effects();
         }
         self.is_logged = false;
     }

@@ -9,10 +9,11 @@
 use super::db::{Db, Garbage};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
-use crate::base::time::Deadline;
+use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Token;
+use crate::lock::watchdog::Rules;
 use crate::lock::{HoldId, Origin};
 
 /// A key as it was when the snapshot began.
@@ -35,6 +36,8 @@ pub struct SnapshotItem {
 pub(crate) struct CapturedItem {
     item: SnapshotItem,
     pub(crate) origin: Origin,
+    /// The watchdog may keep the key until then.
+    pub(crate) watchdog_limit: Option<Millis>,
 }
 
 impl std::ops::Deref for CapturedItem {
@@ -58,17 +61,32 @@ pub(super) struct SnapshotScan {
     flushed_dbs: Vec<Db>,
 }
 
-/// The sessions, and the present index of a database; `None` for an emptied one, whose items belong to no session.
-type Holders<'a> = Option<(&'a Sessions, usize)>;
+/// What keeps the items of a database past their deadlines.
+#[derive(Clone, Copy)]
+struct Holders<'a> {
+    sessions: &'a Sessions,
+    watchdog: &'a Rules,
+    /// The present index of the database; `None` for an emptied one, whose items belong to no session.
+    db: Option<usize>,
+}
 
 impl Db {
     fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> CapturedItem {
         let item = &self.items[handle];
-        let seen = |stored| holders.map_or(stored, |(sessions, db)| sessions.deadline(HoldId::new(db, handle), stored));
+        let seen = |stored| holders.db.map_or(stored, |db| holders.sessions.deadline(HoldId::new(db, handle), stored));
         let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
         let token = self.tokens.get(handle);
-        let (key, value, origin) = (item.key.as_bytes().into(), item.value.clone(), item.lease.origin());
-        CapturedItem { item: SnapshotItem { db: snapshot.db, key, value, deadline, token }, origin }
+        CapturedItem {
+            item: SnapshotItem {
+                db: snapshot.db,
+                key: item.key.as_bytes().into(),
+                value: item.value.clone(),
+                deadline,
+                token,
+            },
+            origin: self.origin(handle),
+            watchdog_limit: self.watchdog_limit(handle, holders.watchdog),
+        }
     }
 
     /// Copies an item that is about to change, if the scan still has to visit it.
@@ -132,9 +150,10 @@ impl State {
         garbage: &mut Vec<Garbage>,
     ) -> bool {
         let Some(scan) = &mut self.snapshot_scan else { return false };
+        let holders = Holders { sessions: &self.sessions, watchdog: &self.watchdog, db: None };
         out.append(&mut scan.captured);
         if let Some(mut db) = scan.flushed_dbs.pop() {
-            if db.scan_snapshot(count, out, None) {
+            if db.scan_snapshot(count, out, holders) {
                 scan.flushed_dbs.push(db);
             } else {
                 garbage.push(Garbage::Db(Box::new(db)));
@@ -142,7 +161,7 @@ impl State {
             return true;
         }
         match self.dbs.iter_mut().enumerate().find(|(_, db)| db.snapshot.is_some()) {
-            Some((index, db)) => drop(db.scan_snapshot(count, out, Some((&self.sessions, index)))),
+            Some((index, db)) => drop(db.scan_snapshot(count, out, Holders { db: Some(index), ..holders })),
             None => self.snapshot_scan = None,
         }
         self.snapshot_scan.is_some()
@@ -158,8 +177,9 @@ impl State {
     /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
     #[cold]
     pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
+        let holders = Holders { sessions: &self.sessions, watchdog: &self.watchdog, db: Some(db) };
         if let (Some(captured), Some(scan)) =
-            (self.dbs[db].capture_before_change(handle, Some((&self.sessions, db))), &mut self.snapshot_scan)
+            (self.dbs[db].capture_before_change(handle, holders), &mut self.snapshot_scan)
         {
             scan.captured.push(captured);
         }

@@ -13,11 +13,11 @@ use super::source::Source;
 use super::{Origin, Receipts, Token};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::HoldId;
 use crate::lock::claim::StoredPlaces;
 use crate::lock::libraries::registry::FreedLocks;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Tokens;
+use crate::lock::watchdog::Rules;
 use crate::storage::replication::FeatureLevel;
 use ahash::RandomState;
 use smallvec::SmallVec;
@@ -44,6 +44,8 @@ pub struct State {
     pub(crate) freed_locks: FreedLocks,
     /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
     pub(crate) sessions: Sessions,
+    /// The active rules of `lock-watchdog`. They are here because they decide whether a key has expired.
+    pub(super) watchdog: Rules,
     /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
     pub(crate) has_shared_holds: bool,
     /// The places of owners that have waited for a lock for some time.
@@ -77,6 +79,7 @@ impl State {
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
             sessions: Sessions::default(),
+            watchdog: Rules::default(),
             has_shared_holds: false,
             places: StoredPlaces::default(),
             scripts: Scripts::default(),
@@ -164,7 +167,7 @@ impl State {
     }
 
     /// Deletes one expired key, the earliest of its timer wheel first, or else some expired fields of one hash. Returns
-    /// false if no timer is due. The timer of a lock that a session holds only leaves the wheel.
+    /// false if no timer is due. The timer of a lock that a session or the watchdog keeps only leaves the wheel.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
         // Not each key of a mass expiry may visit all databases. But the others must not wait for its end, so
         // each millisecond begins with the next one.
@@ -172,9 +175,14 @@ impl State {
         for db in (first..self.dbs.len()).chain(0..first) {
             if let Some(handle) = self.dbs[db].pop_due(now) {
                 self.last_expiry = (now, db);
-                if !self.sessions.keeps(HoldId::new(db, handle), now) {
-                    self.db_handle(recorder, db, now).expire(handle);
+                let mut keys = self.db_handle(recorder, db, now);
+                if !keys.outlives_timer(handle) {
+                    keys.expire(handle);
                 }
+                return true;
+            }
+            if self.dbs[db].relink_due_extension(now) {
+                self.last_expiry = (now, db);
                 return true;
             }
             if let Some(handle) = self.dbs[db].pop_due_hash(now) {
@@ -259,7 +267,7 @@ impl State {
     pub(crate) fn all_with_marks(&self) -> impl Iterator<Item = MarkedItem<'_>> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
             db.items.iter().map(move |(handle, item)| {
-                let key = (index, item.key.as_bytes(), item.lease.origin());
+                let key = (index, item.key.as_bytes(), db.origin(handle));
                 (key, &item.value, self.deadline(index, handle), db.tokens.get(handle))
             })
         })

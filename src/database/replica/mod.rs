@@ -14,7 +14,9 @@ use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
 use crate::database::command::{KeyFormat, Packer, apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, State};
+use crate::lock::watchdog::Rules;
 use crate::storage::journal::Entry;
+use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use std::sync::Arc;
 
@@ -48,6 +50,8 @@ pub struct Replica {
     pub newest_entry: Millis,
     /// The setting `lock-session-timeout`.
     session_timeout_ms: i64,
+    /// The setting `lock-watchdog`.
+    pub(crate) watchdog: Rules,
     role: Role,
     term: u64,
     /// When this server began to lead in `term`.
@@ -67,6 +71,7 @@ impl Replica {
             now,
             newest_entry: now,
             session_timeout_ms: 0,
+            watchdog: Rules::default(),
             role: Role::Leader,
             term: 0,
             promoted: now,
@@ -95,6 +100,7 @@ impl Replica {
         assert!(!self.leads() && term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
         self.recorder.settings.is_replicated = true;
+        self.update_watchdog();
         // A cluster without entries has no time yet.
         if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
             self.clock.continue_from(self.now);
@@ -174,6 +180,16 @@ impl Replica {
         self.advance_to(self.now.0 * 1000);
     }
 
+    /// Applies the setting `lock-watchdog`, after a change of that setting, of the feature level, or of the whole State.
+    /// Below level 7 it has no effect, because the next leader might end the extended locks.
+    pub(crate) fn update_watchdog(&mut self) {
+        let is_active = !self.watchdog.is_empty() && self.recorder.usable_level(&self.state) >= FeatureLevel::SEVEN;
+        self.state.set_watchdog_rules(if is_active { self.watchdog.clone() } else { Rules::default() });
+        if is_active {
+            self.recorder.holders.get_or_insert_default();
+        }
+    }
+
     /// Gives each session lock a whole lease, in which its owner can take it again. Keeps a longer lease, because
     /// `lock-session-timeout` may have been longer when the owner got its token. No effect on a follower.
     pub(crate) fn restart_session_locks(&mut self) {
@@ -237,6 +253,7 @@ impl Replica {
             self.now = last;
         }
         self.state = fresh;
+        self.update_watchdog();
         Ok(())
     }
 

@@ -26,11 +26,19 @@ pub(crate) struct NodeSettings {
     adopted: Option<u64>,
     /// Why the feature level of the cluster does not rise.
     pub(super) level_obstacle: String,
+    /// Whether the log has said that the feature level is too low for `lock-watchdog`.
+    pub(super) is_watchdog_inactive: bool,
 }
 
 impl NodeSettings {
     pub(super) fn new(config: Config, users: Arc<Users>) -> Self {
-        Self { config, users, adopted: None, level_obstacle: "the leader has not asked all nodes yet".to_owned() }
+        Self {
+            config,
+            users,
+            adopted: None,
+            level_obstacle: "the leader has not asked all nodes yet".to_owned(),
+            is_watchdog_inactive: false,
+        }
     }
 
     pub(super) fn state_replaced(&mut self) {
@@ -75,6 +83,9 @@ impl Engine {
 
     /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.
     pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
+        if config.private().lock_watchdog != self.local.config.private().lock_watchdog {
+            self.replica.state.confirm_expiries(self.replica.now);
+        }
         self.set_config(config);
         if self.replica.term() == 0 {
             return;
@@ -216,6 +227,7 @@ impl Engine {
         } else if level > current {
             self.replica.read_clock();
             self.replica.state.feature_level = level;
+            self.replica.update_watchdog();
             self.replica.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
             self.finish_command();
             tracing::info!("The cluster rises to feature level {level}. Versions with a lower level cannot join it");

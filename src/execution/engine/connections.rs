@@ -9,6 +9,7 @@ use super::waiters::Waiters;
 use crate::base::time::Millis;
 use crate::execution::session::{Client, Session, SessionFlags};
 use crate::lock::sessions::Ending;
+use crate::lock::watchdog::Holders;
 use crate::protocol::request::{Argv, ClientId};
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ impl Engine {
         if client.session.is_link() {
             self.local.links.remove(&client.session);
         }
+        self.disconnect_holder(&client.session, false);
         self.remove_client(&client.session, self.replica.clock.now());
         client.session.unaccount(&self.local.atomics.client_bytes);
         if self.local.clients.running() == 0 && self.replica.state.sessions.has_ended() && self.leads() {
@@ -49,6 +51,7 @@ impl Engine {
     /// has closed the socket.
     pub(crate) fn kill(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::KILLED | SessionFlags::DISMISSED);
+        self.disconnect_holder(session, true);
         self.remove_client(session, self.replica.clock.now());
         self.wake(session);
     }
@@ -71,9 +74,10 @@ impl Engine {
     }
 
     /// Closes all connections. Replies that are not sent yet are discarded, or with `after_replies` sent. Session locks
-    /// stay for one lease.
+    /// stay for one lease, and the locks of the watchdog are in doubt.
     pub(super) fn close_connections(&mut self, after_replies: bool) {
         self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
+        self.replica.recorder.holders.iter_mut().for_each(|holders| **holders = Holders::default());
         self.local.waiters = Waiters::default();
         self.local.links.clear();
         for session in self.local.clients.close_all(after_replies) {

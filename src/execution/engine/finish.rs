@@ -47,6 +47,9 @@ impl Engine {
             let keys = std::mem::take(&mut self.replica.recorder.lock_records.freed_registry_locks);
             keys.iter().for_each(|key| self.local.announce_registry_lock(key));
         }
+        if !self.replica.recorder.lock_records.freed_extended_locks.is_empty() {
+            self.wake_fair_waiters();
+        }
         #[cfg(test)]
         self.assert_lock_invariants();
         self.local.clients.end_invalidations(self.replica.recorder.ticket());

@@ -105,7 +105,7 @@ impl<'a> Handshake<'a> {
             ));
         }
         if let Some(name) = self.name {
-            client.session.info.lock().name = name.to_vec();
+            client.session.set_name(name);
         }
         if let Some(resp3) = self.resp3 {
             client.speak_resp3(resp3);

@@ -242,6 +242,7 @@ impl Engine {
             // The request may contain a Unix time.
             self.apply_wall_clock_step();
         }
+        self.identify_holder(&client.session);
         let reply_bytes_max = self.local.clients.begin_request(client);
         self.has_just_appended = false;
         // The reply does not depend on keys that timers have changed since the last request.
@@ -317,6 +318,8 @@ impl Engine {
             let end = client.reply.len();
             self.local.clients.end_request(&mut client.reply, end);
         }
+        // The turn may have changed the name, and may be the last one.
+        self.identify_holder(&client.session);
         client.session.activity.set(client.activity(now));
         self.storage().throttle_client(client);
         let ticket =

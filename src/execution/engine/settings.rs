@@ -7,6 +7,7 @@ use crate::data_types::value::EncodingLimits;
 use crate::data_types::value::stream::BlockLimits;
 use crate::database::replica::Replica;
 use crate::lock::LockNames;
+use crate::lock::watchdog::Rules;
 use crate::storage::replication::LevelSupport;
 use std::ops::Deref;
 
@@ -48,6 +49,8 @@ impl Local {
         replica.recorder.settings.sparse_hyperloglog_bytes_max = config.private().hll_sparse_max_bytes;
         replica.recorder.settings.stream_blocks = block_limits(config);
         replica.set_session_timeout(config.lock_session_timeout_ms);
+        replica.watchdog = Rules::new(&config.private().lock_watchdog);
+        replica.update_watchdog();
         replica.limits = encoding_limits(config);
         self.scripts.apply_config(config);
         self.atomics.set(config);

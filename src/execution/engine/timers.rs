@@ -115,6 +115,7 @@ impl Engine {
             self.local.persistence.next_timer(),
             observers,
             self.replica.state.sessions.next_timer(),
+            self.replica.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
         ]
         .into_iter()
         .flatten()
@@ -164,6 +165,7 @@ impl Engine {
             self.evict_clients(None);
             self.limit_tracking_table();
             self.tend_links();
+            self.tend_watchdog();
             self.log_time_if_idle();
         }
     }

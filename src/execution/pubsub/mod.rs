@@ -297,6 +297,12 @@ impl<S> PubSub<S> {
         })
     }
 
+    /// The names of those [`PubSub::redisson_channels`] that begin with `prefix`.
+    pub(crate) fn redisson_channels_with(&self, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let names = self.redisson_channels.range(Name::from(prefix)..).map(|name| &**name);
+        names.take_while(move |name| name.starts_with(prefix))
+    }
+
     /// Whether a client of Redisson may wait for a lock.
     #[inline]
     pub fn has_lock_channels(&self) -> bool {

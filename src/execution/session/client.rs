@@ -139,8 +139,8 @@ impl Client {
                 | SessionFlags::NO_EVICT
                 | SessionFlags::NO_TOUCH,
         );
+        self.session.set_name(b"");
         let mut info = self.session.info.lock();
-        info.name.clear();
         [info.subscriptions, info.patterns, info.shard_subscriptions, info.prefixes] = [0; 4];
     }
 

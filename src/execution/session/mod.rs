@@ -93,8 +93,10 @@ bitflags::bitflags! {
     }
 }
 
-/// The flags that only the link of an agent needs.
+/// The flags that are not public. Most are for the link of an agent.
 impl SessionFlags {
+    /// The watchdog knows the connection with its present name.
+    pub(crate) const IDENTIFIED: Self = Self::from_bits_retain(1 << 25);
     /// Those that stay with the socket when it parts from its session.
     pub(crate) const OF_SOCKET: Self = Self::LOCAL.union(Self::UNIX_SOCKET).union(Self::TLS);
     /// The session is idle, and the handover only confirms the copy that the successor already has.
@@ -111,7 +113,7 @@ impl SessionFlags {
     pub(crate) const USER_CHOSEN: Self = Self::from_bits_retain(1 << 31);
 }
 
-const _: () = assert!(SessionFlags::all().bits() < SessionFlags::COPIED.bits(), "each flag has its own bit");
+const _: () = assert!(SessionFlags::all().bits() < SessionFlags::IDENTIFIED.bits(), "each flag has its own bit");
 
 /// The shared half of a connection.
 pub struct Session {
@@ -173,6 +175,11 @@ impl Session {
     /// See [`ClientInfo::forwarded_to`].
     pub fn forwarded_to(&self) -> Option<IpAddr> {
         self.info.lock().forwarded_to
+    }
+
+    pub(crate) fn set_name(&self, name: &[u8]) {
+        self.info.lock().name = name.to_vec();
+        self.clear_flags(SessionFlags::IDENTIFIED);
     }
 
     /// The address of the client; `None` on a Unix socket.

@@ -97,7 +97,7 @@ impl LeaseInfo {
 
     pub(crate) fn set_origin(&mut self, origin: Origin) {
         let bits = match origin {
-            Origin::Unknown => 0,
+            Origin::Unknown | Origin::Script => 0,
             Origin::Nx => NX,
             Origin::Plain => PLAIN,
         };

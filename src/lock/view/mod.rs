@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod attempts;
 pub(crate) mod clients;
+pub(crate) mod extensions;
 pub(crate) mod fair_order;
 pub(crate) mod history;
 pub(crate) mod learned;

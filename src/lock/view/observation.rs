@@ -5,6 +5,7 @@
 
 use super::activity::EndDetails;
 use super::attempts::Refusals;
+use super::extensions::ExtensionCounts;
 use super::history::{EndedHold, Ring};
 use super::learned::{LearnedNames, LearnedScripts};
 use super::stats::LockStats;
@@ -23,6 +24,8 @@ pub(crate) struct Grantee {
     pub(crate) has_lock_format: bool,
     /// The last deadline that a client gave that key. The server may have deleted it later.
     pub(crate) deadline: Millis,
+    /// Whether a rule of the watchdog would have extended that key.
+    pub(crate) suits_watchdog: bool,
 }
 
 /// The tables behind LOCKS and the metrics. The keyspace reports events, and the view reads the results.
@@ -31,6 +34,7 @@ pub(crate) struct Observation {
     pub(crate) stats: LockStats,
     pub(crate) names: LearnedNames,
     pub(crate) scripts: LearnedScripts,
+    pub(crate) extensions: ExtensionCounts,
     pub(crate) mixed_tokens: MixedTokens,
     /// The history of short holds that their holders have released. They are too frequent for an event each.
     pub(crate) fast_holds: Ring<()>,

@@ -111,8 +111,10 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
         let stood_still = now.since(last_check) > CHECK_INTERVAL.as_millis() as i64 + STANDSTILL_MS;
         last_check = now;
         let mut limits = None;
+        let mut holders = Vec::new();
         shared.with_engine(|engine| {
             engine.tick();
+            holders = engine.take_keepalive_requests();
             limits = Some(engine.config().client_output_buffer_limit);
             if let Some(cluster) = &cluster {
                 cluster.follow_level(engine);
@@ -121,6 +123,7 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
             }
         });
         let Some(limits) = limits else { continue };
+        holders.into_iter().filter_map(|id| shared.link(id)).for_each(|link| link.shorten_keepalive(&shared));
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
                 if breaks_limit(&shared, &link, &limits, now, stood_still) {

@@ -88,6 +88,10 @@ pub(crate) enum Mistake {
     ExitBeforeLastReply,
     /// A node that stops closes its connections without telling the leader why.
     StopUnannounced,
+    /// The maximum of the watchdog counts from the time at which a leader last found the lease expired.
+    RestartMaximum,
+    /// The journal does not say that a script has created a string.
+    ForgetScriptedOrigin,
 }
 
 /// Whether the test that runs in this thread makes the mistake.

@@ -9,7 +9,7 @@ use crate::storage::replication::MemberChange;
 use crate::storage::replication::mistake::{Mistake, make};
 
 /// Plays `schedule` without the mistake and with it.
-fn reveals(mistake: Mistake, schedule: impl Fn(&mut World) + std::panic::RefUnwindSafe) {
+pub(super) fn reveals(mistake: Mistake, schedule: impl Fn(&mut World) + std::panic::RefUnwindSafe) {
     for seed in 0..3 {
         make(None);
         schedule(&mut World::new(seed));

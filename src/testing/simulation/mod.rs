@@ -8,6 +8,7 @@
 //! `planned.rs` changes the leader and stops nodes after such faults, with clients that never connect again.
 //! `stalls.rs` has slow links and disks, with the default election timeout.
 //! `zones.rs` checks what may happen while a commit is on its way.
+//! `watchdog.rs` has holders that work past their leases.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
@@ -31,6 +32,7 @@ mod settings;
 mod snapshots;
 mod stalls;
 mod transfers;
+mod watchdog;
 mod workload;
 mod world;
 mod zones;

@@ -38,6 +38,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
             super::agents::play(seed);
             super::modes::play(seed);
             super::planned::play(seed);
+            super::watchdog::play(&mut super::World::new(seed));
             play(seed)
         });
         let mut results = results.lock();

@@ -112,7 +112,8 @@ fn copy(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Err(CommandError::SameObject);
     }
     let source = cx.keys.read(from).is_some();
-    let deadline = cx.keys.deadline(from).flatten();
+    // Without an extension by the watchdog, which a follower would not repeat.
+    let deadline = cx.keys.state.deadline_of(here, from);
     cx.keys.db = there;
     let free = source && (!cx.keys.exists(to) || replace);
     cx.keys.db = here;

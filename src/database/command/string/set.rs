@@ -284,6 +284,7 @@ fn unconditional(cx: &DataContext<'_>) -> Origin {
 /// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself. The
 /// effect names the origin if that has changed.
 pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+    let by = if cx.scripted && by == Origin::Unknown { Origin::Script } else { by };
     let keys = &mut cx.keys;
     let has_new_origin = keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
     keys.changed(key, SET_EVENT);

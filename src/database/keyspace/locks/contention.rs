@@ -139,6 +139,7 @@ impl State {
         db.find(hash, key).is_some_and(|handle| {
             let item = &db.items[handle];
             item.lease.is_candidate()
+                && !db.was_extended(handle)
                 && (!item.lease.is_lock() || db.contention.is_promoted(handle))
                 && !item.is_known_lock(&recorder.locks.names, &recorder.observed().names)
                 && (item.lease.origin() == Origin::Nx || !is_registry_lock(key, &item.value))
@@ -157,6 +158,7 @@ impl State {
         let (hash, db) = (self.hash(key), &mut self.dbs[db]);
         if let Some(handle) = db.find(hash, key)
             && db.contention.promoted.remove(&handle)
+            && !db.was_extended(handle)
             && !db.items[handle].is_known_lock(&recorder.locks.names, &recorder.observed().names)
         {
             db.set_lock(handle, false);

@@ -339,7 +339,8 @@ impl DbHandle<'_> {
         // A snapshot that is being written must still get the item.
         self.capture_before_change(handle);
 
-        // In this order, because the end of the hold erases the mark of a scripted candidate.
+        // In this order, because the end of the hold erases the marks of a lock and of a scripted candidate.
+        self.unwatch(handle, end);
         if end == HoldEnd::Released {
             self.count_use(handle, Use::Release);
         }

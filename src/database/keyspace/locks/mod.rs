@@ -15,9 +15,11 @@ mod scan;
 mod scripts;
 mod session_holds;
 mod shared_holds;
+mod watchdog;
 
 pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
+pub(crate) use origin::SCRIPTED_EFFECT;
 pub use scan::{HeldLock, LockCursor};
 pub(super) use scripts::ScriptTrace;
 pub(crate) use session_holds::DetachedSessions;

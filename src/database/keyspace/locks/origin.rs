@@ -4,19 +4,55 @@
 //! lock keeps it.
 
 use crate::data_types::value::Value;
-use crate::database::keyspace::{DbHandle, HoldEnd, State};
+use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
+use crate::lock::{NAME_BYTES_MAX, is_auxiliary_string};
 use crate::lock::{Origin, has_default_name};
 use crate::storage::replication::FeatureLevel;
+use crate::storage::replication::mistake::{Mistake, is_made};
+
+/// `SCRIPTED key` follows the effect with which a script has created a string.
+pub(crate) const SCRIPTED_EFFECT: &[u8] = b"SCRIPTED";
+
+impl Db {
+    pub(in crate::database::keyspace) fn origin(&self, handle: u32) -> Origin {
+        let is_scripted = self.watched.as_ref().is_some_and(|watched| watched.is_scripted(handle));
+        if is_scripted { Origin::Script } else { self.items[handle].lease.origin() }
+    }
+}
 
 impl State {
+    /// Applies [`SCRIPTED_EFFECT`].
+    pub(crate) fn mark_scripted(&mut self, db: usize, key: &[u8]) {
+        if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
+            self.dbs[db].watched_mut().mark_scripted(handle);
+        }
+    }
+
     /// The origin of a key; [`Origin::Unknown`] if it is missing.
     pub(crate) fn origin(&self, db: usize, key: &[u8]) -> Origin {
         let handle = self.dbs[db].find(self.hash(key), key);
-        handle.map_or(Origin::Unknown, |handle| self.dbs[db].items[handle].lease.origin())
+        handle.map_or(Origin::Unknown, |handle| self.dbs[db].origin(handle))
     }
 }
 
 impl DbHandle<'_> {
+    /// A script has created a string. The mark is stored even while the watchdog is off, because it may be turned on
+    /// before the lease ends.
+    pub(in crate::database::keyspace) fn mark_scripted(&mut self, handle: u32, key: &[u8]) {
+        if is_auxiliary_string(key)
+            || key.len() > NAME_BYTES_MAX
+            || self.recorder.usable_level(self.state) < FeatureLevel::SEVEN
+        {
+            return;
+        }
+
+        self.state.dbs[self.db].watched_mut().mark_scripted(handle);
+        if !is_made(Mistake::ForgetScriptedOrigin) {
+            self.recorder.log_after_command(self.db, &[SCRIPTED_EFFECT, key]);
+        }
+        self.watch_grant(handle);
+    }
+
     /// Sets the origin of a string as an image states it. Does nothing for other keys.
     pub(crate) fn restore_origin(&mut self, key: &[u8], origin: Origin) {
         if origin != Origin::Unknown
@@ -63,6 +99,11 @@ impl DbHandle<'_> {
         let old = item.lease.origin();
         let has_owner = item.lease.is_lock() || old == Origin::Nx;
         let is_same = has_owner && item.value == *value;
+        let is_scripted = self.state.dbs[self.db].origin(handle) == Origin::Script;
+        // As for `SET .. NX`, a plain SET of the same value is a renewal.
+        let by = if is_scripted && item.value == *value { Origin::Unknown } else { by };
+        let loses_mark = is_scripted && (by == Origin::Plain || !matches!(value, Value::String(_)));
+
         let new = match value {
             Value::String(_) => self.next_origin(item.key.as_bytes(), old, by, is_same),
             _ => Origin::Unknown,
@@ -71,6 +112,9 @@ impl DbHandle<'_> {
             self.end_hold(handle, HoldEnd::Released);
             self.state.dbs[self.db].items[handle].lease.set_origin(new);
         }
-        new != old
+        if loses_mark {
+            self.state.dbs[self.db].watched_mut().unmark_scripted(handle);
+        }
+        new != old || loses_mark
     }
 }

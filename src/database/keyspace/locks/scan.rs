@@ -190,7 +190,9 @@ impl Db {
     fn recheck_lock(&mut self, handle: u32, names: &LockNames, learned: &LearnedNames, now: Millis) {
         let Some(item) = self.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { return };
         item.lease.limit_age(now);
-        let is_lock = item.is_known_lock(names, learned) || self.contention.is_promoted(handle);
+        let is_lock = item.is_known_lock(names, learned)
+            || self.contention.is_promoted(handle)
+            || !names.excludes(self.items[handle].key.as_bytes()) && self.was_extended(handle);
         self.set_lock(handle, is_lock);
     }
 }

@@ -3,8 +3,8 @@
 //! Such an item stores a deadline like any other, usually that of its last LOCK. All readers see the lease of its
 //! sessions if that is longer. When the stored deadline passes, the timer leaves the wheel, and the item stays.
 //!
-//! Invariant: only an item that a session holds has a deadline without a linked timer. So an item that leaves its
-//! sessions first gets their lease as its own deadline.
+//! Invariant: only an item that a session or the watchdog keeps has a deadline without a linked timer. So an item that
+//! leaves its sessions first gets their lease as its own deadline.
 
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};
@@ -17,7 +17,7 @@ use crate::protocol::request::ClientId;
 pub(crate) struct DetachedSessions(Sessions, Vec<(HoldId, LockName, u64)>);
 
 impl State {
-    /// The deadline of an item as all readers see it.
+    /// The deadline of an item, with the lease of its sessions but without an extension by the watchdog.
     #[inline]
     pub(in crate::database::keyspace) fn deadline(&self, db: usize, handle: u32) -> Option<Deadline> {
         Some(self.sessions.deadline(HoldId::new(db, handle), self.dbs[db].deadline(handle)?))
@@ -31,7 +31,9 @@ impl State {
     /// Whether an item counts as missing.
     #[inline]
     pub(in crate::database::keyspace) fn is_expired(&self, db: usize, handle: u32, now: Millis) -> bool {
-        self.dbs[db].is_expired(handle, now) && !self.sessions.keeps(HoldId::new(db, handle), now)
+        self.dbs[db].is_expired(handle, now)
+            && !self.sessions.keeps(HoldId::new(db, handle), now)
+            && !self.is_extended(db, handle, now)
     }
 
     /// The database, key and token of each lock that lasts as long as a connection (LOCK .. SESSION), even if its owner

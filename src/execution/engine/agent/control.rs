@@ -55,6 +55,9 @@ impl Engine {
         // The answer must wait until the other nodes have confirmed that this one still leads.
         self.has_just_appended = false;
         let is_link = client.session.is_link();
+        if !is_link {
+            self.ignore_probe(&client.session);
+        }
         let is_restoring = is_link && client.session.link().is_restoring;
         let error = match control {
             Some(Control::Hold(hold)) if is_restoring => return self.restore_hold(client, hold),
@@ -158,6 +161,7 @@ impl Engine {
                 answer.extend_from_slice(frames);
                 write_note(&mut answer, Kind::Stamp, &stamp);
                 answer.extend(leader);
+                client.session.clear_flags(SessionFlags::IDENTIFIED);
                 client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
                 debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");

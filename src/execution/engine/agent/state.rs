@@ -176,7 +176,7 @@ pub(super) fn end_restoring_request(client: &mut Client, flow: Flow, reply: &mut
         client.session.clear_flags(SessionFlags::USER_CHOSEN);
         // The login may be a HELLO whose other options the client has changed since.
         client.speak_resp3(false);
-        client.session.info.lock().name.clear();
+        client.session.set_name(b"");
     }
     if has_failed { close(reply, CloseReason::State) } else { flow }
 }

@@ -261,9 +261,12 @@ impl Engine {
 
     /// Ends the sessions, places and turns whose time has passed, serves the next owners, and looks for deadlocks.
     pub(in crate::execution::engine) fn run_lock_timers(&mut self) {
-        let (now, has_resumed) = (self.replica.now, self.local.pause.take_has_resumed());
+        let now = self.replica.now;
+        let is_paused = self.local.pause.take_has_resumed() || self.local.pause.runs(now);
+        self.run_watchdog_timer(is_paused);
+
         let replica = &mut self.replica;
-        replica.state.sessions.run_timers(now, has_resumed || self.local.pause.runs(now));
+        replica.state.sessions.run_timers(now, is_paused);
         self.local.waiters.locks_mut().run_timers(now, |db, key| replica.db_handle(db).peek(key).is_none());
         self.resume_locks();
         self.continue_deadlock_search();

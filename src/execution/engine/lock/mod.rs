@@ -15,6 +15,7 @@ mod revoke;
 #[cfg(test)]
 mod tests;
 mod wakeups;
+mod watchdog;
 
 pub(super) use check::check_queued_locks;
 pub(super) use deadlocks::DeadlockSearch;

@@ -226,6 +226,7 @@ impl Engine {
             return Err(CommandError::Text("ERR Error trying to load the RDB dump"));
         }
         self.replica.state.keep_unsaved_data(before);
+        self.replica.update_watchdog();
         self.replica.find_locks();
         tracing::warn!("DB reloaded by DEBUG RELOAD");
         if flushes {

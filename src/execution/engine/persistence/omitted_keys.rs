@@ -5,7 +5,7 @@
 
 use super::Storage;
 use crate::base::time::{Deadline, Millis};
-use crate::database::keyspace::SnapshotItem;
+use crate::database::keyspace::CapturedItem;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// The last snapshot that has omitted keys.
@@ -25,8 +25,9 @@ pub(super) struct OmittedKeys {
 }
 
 impl OmittedKeys {
-    pub(super) fn contains(&self, key: &SnapshotItem) -> bool {
+    pub(super) fn contains(&self, key: &CapturedItem) -> bool {
         key.deadline.is_some_and(|deadline| deadline.passed(self.expired_at))
+            && key.watchdog_limit < Some(self.expired_at)
     }
 }
 

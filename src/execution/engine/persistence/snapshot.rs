@@ -171,7 +171,9 @@ impl Storage<'_> {
     /// Replaces State, and returns the old one. The running snapshot first scans all its remaining keys at once.
     pub(super) fn replace_state(&mut self, state: State) -> State {
         self.finish_snapshot_scan();
-        std::mem::replace(&mut self.replica.state, state)
+        let before = std::mem::replace(&mut self.replica.state, state);
+        self.replica.update_watchdog();
+        before
     }
 
     /// Drops State, because the journal will rebuild it, and the running snapshot with it. Returns the sessions.

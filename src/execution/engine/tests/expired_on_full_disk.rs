@@ -117,3 +117,13 @@ fn compaction_begins_after_a_large_value_has_expired() {
     assert!(stage.engine.journal.wait_until_durable());
     compact(&mut stage);
 }
+
+#[test]
+fn compaction_keeps_a_lock_that_the_watchdog_extends() {
+    let mut stage = fill_disk("CONFIG SET lock-watchdog 'held 5s'\nB: SET held A NX PX 500", "SET", "PX 1000");
+    stage.advance(2000);
+    compact(&mut stage);
+    stage.engine.reload_log().expect("a sound log");
+    stage.advance(3000);
+    assert_eq!(request(&mut stage, "PTTL held"), ":500");
+}

@@ -69,7 +69,7 @@ const SETNAME: ServerCommand = ServerCommand::engine(
     },
     |cx, out| {
         check_name(cx.args[2], "Client names")?;
-        cx.client.session.info.lock().name = cx.args[2].to_vec();
+        cx.client.session.set_name(cx.args[2]);
         out.status("OK");
         Ok(Flow::Next)
     },

@@ -13,6 +13,8 @@ pub(super) struct LateReport {
     pub(super) late: LateHolder<Grantee>,
     pub(super) client: Option<ClientLabel>,
     pub(super) next_client: Option<ClientLabel>,
+    /// The command that turns on the watchdog, if that would have prevented an overlap.
+    pub(super) watchdog_command: Option<String>,
 }
 
 impl LateReport {
@@ -40,7 +42,10 @@ impl LateReport {
         let name = |client: &Option<ClientLabel>| client.as_ref().map_or("a client".into(), ClientLabel::to_string);
         let client = name(&self.client);
         let next = name(&self.next_client);
-        let remedy = self.remedy();
+        let remedy = match &self.watchdog_command {
+            Some(command) => format!("{}. Or let the server extend it: {command}", self.remedy()),
+            None => self.remedy(),
+        };
         let lease = seconds(self.late.hold.lease_ms);
         let took = seconds(self.late.took_ms());
         match self.late.overlap_ms().map(seconds) {
@@ -76,6 +81,7 @@ impl LateReport {
                 ("next-client-name", Reply::Bulk(name)),
             ]);
         }
+        fields.extend(self.watchdog_command.as_ref().map(|command| ("watchdog-command", text(command))));
         fields
     }
 }

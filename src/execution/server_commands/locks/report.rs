@@ -66,6 +66,9 @@ impl LockView<'_> {
         } else if hold.is_some_and(|lock| lock.lease.is_lock()) && !self.evidence(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
+        if let Some((past_ms, left_ms)) = self.engine.replica.state.extension_ms(db, key, now) {
+            pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
+        }
         pairs.extend(self.stuck(db, key).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
     }

@@ -6,6 +6,7 @@ use crate::database::keyspace::{BOUNDS_MS, Histogram};
 use crate::database::quota::Levels;
 use crate::execution::server_commands::{DeadlockCounts, LockMetrics};
 use crate::execution::status::{ClusterStatus, NodeStatus, OwnStatus};
+use crate::lock::view::extensions::ExtensionCounts;
 use crate::lock::view::fair_order::fair_order;
 use crate::lock::view::stats::{Counts, label_text};
 use prometheus_client::collector::Collector;
@@ -25,6 +26,7 @@ type Labels = [(&'static str, String); 5];
 pub(super) struct Figures {
     pub(super) server: LockMetrics,
     pub(super) by_name: Vec<(String, Counts)>,
+    pub(super) extensions: ExtensionCounts,
     pub(super) levels: Levels,
     pub(super) deadlocks: DeadlockCounts,
     pub(super) cluster: ClusterStatus,
@@ -226,6 +228,14 @@ impl Writer<'_> {
         )
     }
 
+    fn extensions(&mut self, counts: &ExtensionCounts) -> fmt::Result {
+        let help = "Holds that lock-watchdog kept past their lease, counted when they end";
+        let mut family = self.0.encode_descriptor("lock_extensions", help, None, MetricType::Counter)?;
+        counts.series().try_for_each(|(name, end, count)| {
+            ConstCounter::new(count).encode(family.encode_family(&[("name", name), ("end", end)])?)
+        })
+    }
+
     fn durations(&mut self, name: &str, help: &str, durations: &Histogram) -> fmt::Result {
         let bounds = BOUNDS_MS.iter().map(|bound| *bound as f64 / 1000.0).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = bounds.zip(durations.counts).collect();
@@ -253,6 +263,7 @@ impl Collector for Metrics {
         let help = "Expired leases of locks acquired with LOCK or Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
         out.by_name(&self.figures.by_name)?;
+        out.extensions(&self.figures.extensions)?;
         let help = "Probable deadlocks that are still unresolved; 0 on followers";
         out.write("deadlocks", help, &ConstGauge::new(deadlocks.lasting as i64))?;
         let help = "Deadlocks detected, both probable ones and those that ended with a DEADLOCK error";

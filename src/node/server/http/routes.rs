@@ -247,6 +247,7 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
     Figures {
         server: lock_metrics(engine),
         by_name: lock_totals(engine),
+        extensions: engine.replica.recorder.observed().extensions.clone(),
         levels: engine.quota_levels(),
         deadlocks: deadlock_counts(engine),
         dropped_handovers: engine.dropped_handovers(),

@@ -60,18 +60,21 @@ pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
     })
 }
 
-/// Says which of these locks or names may be stuck, and which are only likely locks. These are messages, so that the
-/// columns stay the same for scripts.
+/// Says which of these locks or names may be stuck, are past their lease, or are only likely locks. These are messages,
+/// so that the columns stay the same for scripts.
 fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     const LISTED_MAX: usize = 5;
     let list = |mark: &str, describe: fn(&Entry<'_>) -> Option<String>| {
-        let all: IndexSet<_> = rows.iter().filter(|row| row.number(mark) == Some(1)).filter_map(describe).collect();
+        let all: IndexSet<_> = rows.iter().filter(|row| row.number(mark) > Some(0)).filter_map(describe).collect();
         let rest = (all.len() > LISTED_MAX).then(|| format!("and {} more", all.len() - LISTED_MAX));
         (!all.is_empty()).then(|| all.into_iter().take(LISTED_MAX).chain(rest).collect::<Vec<_>>().join(", "))
     };
 
     if let Some(keys) = list("stuck", |row| row.text("key")) {
         outcome = outcome.with_message(format_args!("possibly stuck: {keys}"));
+    }
+    if let Some(keys) = list("past-lease-ms", |row| row.text("key")) {
+        outcome = outcome.with_message(format_args!("past the lease, and kept by the watchdog: {keys}"));
     }
     if let Some(names) = list("likely", |row| row.bytes("key").map(|key| shown(&name_of(key))).or(row.text("name"))) {
         outcome = outcome.with_message(format_args!(

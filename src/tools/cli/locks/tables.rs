@@ -63,9 +63,13 @@ pub(super) fn overlaps(holds: &[Entry<'_>]) -> String {
         let [time, key, remedy] = [hold.number("returned-at").and_then(local_date), KEY.2(*hold), hold.text("remedy")]
             .map(Option::unwrap_or_default);
         let db = hold.number("db").filter(|db| *db != 0).map_or(String::new(), |db| format!(" in database {db}"));
+        // The server has quoted the command, and further escapes would change it.
+        let command =
+            hold.bytes("watchdog-command").map(|it| String::from_utf8_lossy(it).replace(char::is_control, "?"));
+        let offer = command.map_or(String::new(), |command| format!("  Or let the server extend it: {command}\n"));
         format!(
             "{time}  {key}{db} had an overlap of {overlap}\n  {first} had not released it when {next} acquired it.\n  \
-             The lease was {lease}, and the first holder returned after {took}.\n  {remedy}.\n"
+             The lease was {lease}, and the first holder returned after {took}.\n  {remedy}.\n{offer}"
         )
     };
     if holds.is_empty() {

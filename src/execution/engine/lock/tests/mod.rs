@@ -13,6 +13,7 @@ mod session;
 mod several_keys;
 mod shared;
 mod wakeups;
+mod watchdog;
 
 use crate::config::Config;
 use crate::execution::session::SessionFlags;

@@ -119,3 +119,23 @@ fn only_unnamed_locks_whose_releases_compare_no_owner_are_likely() {
         patterns(true).into_iter().filter(|lock| ask(&mut lock.after(3), "A", "LOCKS LIST").contains("likely"));
     assert_eq!(likely.map(|lock| lock.id).collect::<Vec<_>>(), ["n8n", "util-5", "stock-demo"]);
 }
+
+/// The work takes five leases, and another client keeps trying.
+#[test]
+fn watchdog_gives_no_covered_lock_a_second_holder() {
+    let is_lost = |lock: &Pattern, rules: &str| {
+        let mut stage = Stage::with_options(&["--lock-watchdog", rules]);
+        send(&mut stage, "B", &["CLIENT SETNAME waiter"]);
+        lock.take(&mut stage, "A", 1, 1);
+        (0..4).any(|_| {
+            stage.advance(75_000);
+            let is_free = ask(&mut stage, "B", &format!("EXISTS {}", lock.key(1))) == ":0";
+            lock.take(&mut stage, "B", 1, 2);
+            is_free
+        })
+    };
+    for lock in patterns(true) {
+        let has_ttl = ["PX", "EX", "Redisson"].iter().any(|word| lock.acquire.contains(word));
+        assert_eq!((is_lost(&lock, ""), is_lost(&lock, "* 5m")), (has_ttl, false), "{}", lock.id);
+    }
+}

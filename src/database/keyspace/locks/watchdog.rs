@@ -1,0 +1,243 @@
+//! The items that the [watchdog](crate::lock::watchdog) keeps past their deadline.
+//!
+//! When the timer of such an item fires, it leaves the wheel, and an extension says how long the item stays. After that
+//! time the timer returns to the wheel, and the same decision is made again. So there is only one way to expire.
+
+use crate::base::time::{Deadline, Millis};
+use crate::data_types::value::Value;
+use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
+use crate::lock::view::stats::naming::shorten_key;
+use crate::lock::watchdog::{ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
+use crate::lock::{HoldId, quoted};
+use crate::storage::replication::mistake::{Mistake, is_made};
+
+impl Db {
+    pub(super) fn watched_mut(&mut self) -> &mut WatchedHolds {
+        self.watched.get_or_insert_default()
+    }
+
+    /// Whether a rule that matches the item would extend it.
+    pub(super) fn suits_watchdog(&self, handle: u32) -> bool {
+        let item = &self.items[handle];
+        covers(item.key.as_bytes(), &item.value, self.origin(handle))
+    }
+
+    pub(in crate::database::keyspace) fn was_extended(&self, handle: u32) -> bool {
+        self.watched.as_ref().is_some_and(|watched| watched.was_extended(handle))
+    }
+
+    fn is_holder_gone(&self, handle: u32) -> bool {
+        self.watched.as_ref().is_some_and(|watched| watched.is_holder_gone(handle))
+    }
+
+    fn lease_end(&self, handle: u32) -> Option<Millis> {
+        let extension = self.watched.as_ref().and_then(|watched| watched.extension(handle));
+        extension.map(|it| it.lease_end).or_else(|| Some(self.deadline(handle)?.at))
+    }
+
+    /// The last millisecond of an item, unless its holder leaves; `None` if it ends with its lease.
+    pub(in crate::database::keyspace) fn watchdog_limit(&self, handle: u32, rules: &Rules) -> Option<Millis> {
+        let rule = rules.find(self.items[handle].key.as_bytes())?;
+        let limit = Millis(self.lease_end(handle)?.0.saturating_add(rule.maximum_ms));
+        (self.suits_watchdog(handle) && !self.is_holder_gone(handle)).then_some(limit)
+    }
+
+    /// Returns the timer of one extension that has passed to the wheel. False if there is none.
+    pub(in crate::database::keyspace) fn relink_due_extension(&mut self, now: Millis) -> bool {
+        let handle = self.watched.as_mut().and_then(|watched| watched.pop_due(now));
+        handle.map(|handle| self.relink(handle)).is_some()
+    }
+
+    fn relink(&mut self, handle: u32) {
+        let deadline = self.deadline(handle).expect("an extension ends when its key loses the deadline");
+        self.set_deadline(handle, deadline);
+    }
+}
+
+impl State {
+    /// Whether the watchdog keeps an item whose deadline has passed.
+    #[inline(never)]
+    pub(super) fn is_extended(&self, db: usize, handle: u32, now: Millis) -> bool {
+        let db = &self.dbs[db];
+        let extension = db.watched.as_ref().and_then(|watched| watched.extension(handle));
+        extension.is_some_and(|it| now <= it.until) || db.watchdog_limit(handle, &self.watchdog) >= Some(now)
+    }
+
+    /// The time since the lease of `key` has ended, and the time until its maximum; `None` unless it is extended now.
+    pub(crate) fn extension_ms(&self, db: usize, key: &[u8], now: Millis) -> Option<(i64, i64)> {
+        let db = &self.dbs[db];
+        let handle = db.find(self.hash(key), key).filter(|handle| db.is_expired(*handle, now))?;
+        let limit = db.watchdog_limit(handle, &self.watchdog).filter(|limit| now <= *limit)?;
+        Some((now.since(db.lease_end(handle)?), limit.since(now)))
+    }
+
+    pub(crate) fn watchdog_rules(&self) -> &Rules {
+        &self.watchdog
+    }
+
+    pub(crate) fn set_watchdog_rules(&mut self, rules: Rules) {
+        if self.watchdog != rules {
+            self.watchdog = rules;
+            self.dbs.iter_mut().filter_map(|db| db.watched.as_mut()).for_each(|watched| watched.review(false));
+        }
+    }
+
+    /// Some holders are gone: their extended locks count as expired from now on.
+    pub(crate) fn end_abandoned_extensions(&mut self) {
+        self.dbs.iter_mut().filter_map(|db| db.watched.as_mut()).for_each(|watched| watched.review(true));
+    }
+
+    /// Keeps a new rule from reviving the keys that have expired but are not deleted yet. Clients have seen them as
+    /// missing, and the snapshot on a full disk may have omitted them.
+    pub(crate) fn confirm_expiries(&mut self, now: Millis) {
+        for db in 0..self.dbs.len() {
+            while self.dbs[db].relink_due_extension(now) {}
+            let due: Vec<_> = std::iter::from_fn(|| self.dbs[db].pop_due(now)).collect();
+
+            for handle in due {
+                if self.is_expired(db, handle, now) && self.dbs[db].suits_watchdog(handle) {
+                    self.dbs[db].watched_mut().set_holder(handle, Presence::gone());
+                }
+                self.dbs[db].relink(handle);
+            }
+        }
+    }
+}
+
+/// Extensions.
+impl DbHandle<'_> {
+    /// The timer of an item has left the wheel. Returns whether a session or the watchdog keeps the item.
+    pub(in crate::database::keyspace) fn outlives_timer(&mut self, handle: u32) -> bool {
+        if self.state.sessions.keeps(HoldId::new(self.db, handle), self.now) {
+            return true;
+        }
+
+        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.watchdog);
+        let Some(limit) = limit.filter(|limit| self.now <= *limit) else { return false };
+        self.extend_until(handle, limit);
+        true
+    }
+
+    /// A command has found an item whose deadline has passed. Returns whether a session or the watchdog keeps it.
+    ///
+    /// The answer stays the same for this millisecond, and so for a whole script. That matters because Redisson's
+    /// release of a write lock continues with the hash after it has removed the owner, when it is no lock any more.
+    #[cold]
+    pub(in crate::database::keyspace) fn outlives_deadline(&mut self, handle: u32) -> bool {
+        if self.state.sessions.keeps(HoldId::new(self.db, handle), self.now) {
+            return true;
+        }
+
+        let is_extended = self.state.is_extended(self.db, handle, self.now);
+        if is_extended {
+            self.extend_until(handle, self.now);
+        }
+        is_extended
+    }
+
+    fn extend_until(&mut self, handle: u32, until: Millis) {
+        let db = &mut self.state.dbs[self.db];
+        let lease_end = db.lease_end(handle).expect("its deadline has passed");
+        let lease_end = if is_made(Mistake::RestartMaximum) { self.now } else { lease_end };
+        db.watched_mut().extend(handle, lease_end, until);
+        self.recorder.wake_at(Millis(until.0 + 1));
+
+        // LOCKS must show the extension, even if nothing else suggests that the key is a lock.
+        let item = &db.items[handle];
+        if item.lease.has_begun() && !self.recorder.locks.names.excludes(item.key.as_bytes()) {
+            db.set_lock(handle, true);
+        }
+    }
+
+    /// The deadline that commands see of an item that they have found.
+    #[inline]
+    pub(in crate::database::keyspace) fn visible_deadline(&self, handle: u32) -> Option<Deadline> {
+        let deadline = self.state.deadline(self.db, handle)?;
+        if !deadline.passed(self.now) || self.recorder.mode == RecorderMode::Applying {
+            return Some(deadline);
+        }
+
+        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.watchdog).unwrap_or(self.now);
+        let soon = Millis(self.now.0 + self.recorder.elapsed_ms + VISIBLE_TTL_MS);
+        Some(Deadline { at: limit.min(soon), wall: false })
+    }
+}
+
+/// Holders.
+impl DbHandle<'_> {
+    /// The running command has created a key that may be a lock.
+    #[inline]
+    pub(in crate::database::keyspace) fn watch_grant(&mut self, handle: u32) {
+        let Some(holders) = &mut self.recorder.holders else { return };
+        let db = &mut self.state.dbs[self.db];
+        if self.recorder.mode == RecorderMode::Executing
+            && self.state.watchdog.find(db.items[handle].key.as_bytes()).is_some()
+            && let Some(presence) = holders.grant(self.recorder.author)
+        {
+            db.watched_mut().set_holder(handle, presence);
+        }
+    }
+
+    /// The running command stores another value or deadline in an item.
+    #[inline]
+    pub(in crate::database::keyspace) fn watch_change(&mut self, handle: u32) {
+        let Some(watched) = &mut self.state.dbs[self.db].watched else { return };
+        let holders = self.recorder.holders.as_ref().filter(|_| self.recorder.mode == RecorderMode::Executing);
+        watched.check_author(handle, |presence| holders.is_some_and(|it| it.is_holder(self.recorder.author, presence)));
+    }
+
+    /// A command such as PEXPIRE is about to set the deadline of an item.
+    #[inline]
+    pub(in crate::database::keyspace) fn watch_deadline(&mut self, handle: u32) {
+        // Redisson's script creates the hash, and then gives it the first deadline.
+        let is_new_hash = |db: &Db| matches!(db.items[handle].value, Value::Hash(_)) && db.deadline(handle).is_none();
+        if self.recorder.holders.is_some() && self.recorder.is_scripted && is_new_hash(&self.state.dbs[self.db]) {
+            self.watch_grant(handle);
+        } else {
+            self.watch_change(handle);
+        }
+    }
+
+    /// An item is about to be deleted.
+    #[inline]
+    pub(super) fn unwatch(&mut self, handle: u32, end: HoldEnd) {
+        let Some(watched) = &self.state.dbs[self.db].watched else { return };
+        if watched.was_extended(handle) && self.recorder.observation.is_some() {
+            self.report_extension(handle, end);
+        }
+        self.state.dbs[self.db].watched_mut().remove(handle);
+    }
+
+    #[cold]
+    fn report_extension(&mut self, handle: u32, end: HoldEnd) {
+        let db = &self.state.dbs[self.db];
+        let key = db.items[handle].key.as_bytes();
+        if matches!(db.items[handle].value, Value::Hash(_)) {
+            self.recorder.lock_records.freed_extended_locks.push(key.into());
+        }
+
+        // Without a rule, an operator has ended the extension.
+        let Some(rule @ Rule { pattern, .. }) = self.state.watchdog.find(key) else { return };
+        let end = match end {
+            HoldEnd::Expired if db.is_holder_gone(handle) => ExtensionEnd::HolderGone,
+            HoldEnd::Expired if db.suits_watchdog(handle) => ExtensionEnd::MaximumReached,
+            _ => ExtensionEnd::Released,
+        };
+
+        // A key that is not certainly a lock may be a secret, so only the operator's pattern names it.
+        let evidence = self.state.evidence(self.db, key, self.recorder);
+        let is_named = evidence.is_certain() && pattern.starts_with(b"*");
+        let name = if is_named { shorten_key(key) } else { pattern[..].into() };
+        self.recorder.observed_mut().extensions.count(&name, end);
+
+        if end == ExtensionEnd::MaximumReached {
+            let key = if evidence.is_certain() { quoted(&evidence.shown_key(key)) } else { quoted(pattern) };
+            tracing::warn!(
+                limited = true,
+                "Lock {key} was not released, and has reached the maximum of the lock-watchdog rule '{}'. If such keys \
+                 are meant to expire, narrow the pattern. If the work takes longer, raise the maximum",
+                rule.text()
+            );
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Transcripts of `lock-watchdog`. The connection `A` is the holder, and `B` is another process on its host.
+
+use crate::execution::session::SessionFlags;
+use crate::storage::journal::Memory;
+use crate::testing::transcript::{BEGINNING, Stage, check_with, config_of};
+
+const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
+const TAKE: &str = "A: SET k a NX PX 2000\nA= +OK";
+
+fn after(text: &str) -> Stage {
+    let mut stage = Stage::with_journal(config_of(&["--lock-watchdog", "k*", "10s"]), Box::new(Memory::keeping()));
+    stage.play("A: CLIENT SETNAME a\nA= +OK\nB: CLIENT SETNAME b\nB= +OK");
+    stage.play(text);
+    stage
+}
+
+fn script(body: &str) -> String {
+    format!("A: EVAL \"local r = redis.call {body}\" 1 k {OWNER}\nA= nil")
+}
+
+/// Asserts that the timer deletes `k` right after this time since the start.
+#[track_caller]
+fn assert_lasts(mut stage: Stage, ms: i64) -> Stage {
+    stage.advance(BEGINNING.0 + ms - stage.clock.now().0);
+    assert!(stage.engine.replica.state.live_value(0, b"k", stage.clock.now()).is_some(), "it has ended early");
+    stage.assert_replays();
+    stage.assert_reloads();
+
+    stage.advance(1);
+    assert!(stage.engine.replica.state.value(0, b"k").is_none(), "it lasts too long");
+    stage
+}
+
+fn ends(stage: &Stage) -> Vec<(&str, &str, u64)> {
+    stage.engine.replica.recorder.observed().extensions.series().filter(|(.., count)| *count > 0).collect()
+}
+
+#[test]
+fn watchdog_keeps_locks_until_their_maximum_and_no_other_keys() {
+    let hash = |mode: &str| script(&format!("r('hset', 'k', {mode} ARGV[1], 1) r('pexpire', 'k', 2000)"));
+    let scripted = script("r('set', 'k', 'a', 'px', 2000)");
+    for take in [
+        TAKE,
+        "A: SETNX k a\nA: PEXPIRE k 2000",
+        &scripted,
+        &format!("{scripted}\nA: PSETEX k 2000 a"),
+        &script("r('msetnx', 'j', 'a', 'k', 'a') r('pexpire', 'k', 2000)"),
+        &script("r('incr', 'k') r('pexpire', 'k', 2000)"),
+        &hash(""),
+        &hash("'mode', 'write',"),
+    ] {
+        assert_eq!(ends(&assert_lasts(after(take), 12_000)), [("k*", "maximum_reached", 1)], "{take}");
+        assert_lasts(after(&format!("{take}\nA.close")), 2000);
+    }
+    for other in [
+        "A: SET k a PX 2000",
+        "A: LOCK k a PX 2000",
+        &format!("B: SET k a\n{}", script("r('pexpire', 'k', 2000)")),
+        &format!("{TAKE}\nA: SET k data KEEPTTL"),
+        &format!("{scripted}\nA: SET k data PX 2000"),
+        &format!("{scripted}\nA: DEL k\nA: SET k a PX 2000"),
+        &hash("'mode', 'read',"),
+        &script("r('hset', 'k', 'visits', 1) r('pexpire', 'k', 2000)"),
+    ] {
+        assert_eq!(ends(&assert_lasts(after(other), 2000)), [], "{other}");
+    }
+
+    let mut stage = after("B: CONFIG SET lock-watchdog '[^K]* 1m'\nB= +OK\nB: SET K a NX PX 1\nB= +OK");
+    stage.play(&script("r('set', 'redisson_unlock_latch:{k}:1', 1, 'px', 1)"));
+    stage.play(&script("r('set', '{k}:' .. ARGV[1] .. ':rwlock_timeout:1', 1, 'px', 1)"));
+    stage.play("advance 2\nB: DBSIZE\nB= :0");
+}
+
+#[test]
+fn extended_lock_works_like_any_other() {
+    let mut stage = after(TAKE);
+    stage.play(
+        r#"
+        A: WATCH k
+        A= +OK
+        advance 5000
+        B: SET k b NX
+        B= nil
+        B: PTTL k
+        B= :1000
+        B: LOCKS LIST
+        B~ [["key", "k", .*"past-lease-ms", :3000, "watchdog-left-ms", :7000
+        B: COPY k copy
+        B= :1
+        A: MULTI
+        A= +OK
+        A: PEXPIRE k 100
+        A= +QUEUED
+        A: EXEC
+        A= [:1]
+        advance 9800
+        B: PTTL k
+        B= :300
+        A: UNLOCK k a
+        A= :1
+        "#,
+    );
+    stage.assert_replays();
+    assert_eq!(ends(&stage), [("k*", "released", 1)]);
+}
+
+#[test]
+fn write_lock_is_released_or_downgraded_past_its_lease() {
+    let take = |reader| {
+        script(&format!("r('hset', 'k', 'mode', 'write', ARGV[1] .. ':write', 1{reader}) r('pexpire', 'k', 2000)"))
+    };
+    let release = script(
+        "r('hdel', 'k', ARGV[1] .. ':write') if r('hlen', 'k') == 1 then r('del', 'k') else r('hset', 'k', 'mode', 'read') end",
+    );
+    after(&format!("{}\nadvance 5000\n{release}\nB: EXISTS k\nB= :0", take("")));
+    assert_lasts(after(&format!("{}\nadvance 5000\n{release}", take(", ARGV[1], 1"))), 5000);
+}
+
+#[test]
+fn lock_ends_a_second_after_the_last_connection_of_its_holder() {
+    let mut stage = after(&format!("{TAKE}\nA.close\nadvance 999\nC: CLIENT SETNAME a\nadvance 4001\nC.close"));
+    stage.play("B: LOCK k b PX 1000 BLOCK 0\nadvance 999\nB! nothing\nadvance 1\nB~ :");
+    assert_eq!(ends(&stage), [("k*", "holder_gone", 1)]);
+
+    // A process that starts later is another holder.
+    assert_lasts(after(&format!("{TAKE}\nA.close\nadvance 1000\nC: CLIENT SETNAME a")), 2000);
+    for rename in ["CLIENT SETNAME other", "RESET"] {
+        assert_lasts(after(&format!("{TAKE}\nA: {rename}\nadvance 5000\nA.close")), 5999);
+    }
+    assert_lasts(after("C: SET k a NX PX 2000\nprobe: AGENT LEADER\nC.close"), 2000);
+}
+
+#[test]
+fn silent_connection_counts_only_for_its_host() {
+    for (addr, ms) in [("127.0.0.1:1", 12_000), ("127.0.0.2:1", 2000)] {
+        let mut stage = after("C: SET k a NX PX 2000");
+        let info = crate::execution::session::ClientInfo { addr: addr.to_owned(), ..Default::default() };
+        stage.engine.sessions().insert(99, crate::execution::session::Session::new(99, 0, BEGINNING, info));
+        stage.close("C");
+        let mut stage = assert_lasts(stage, ms);
+        assert_eq!(stage.engine.take_keepalive_requests().contains(&99), ms > 2000);
+    }
+}
+
+#[test]
+fn lock_in_doubt_stays_until_its_maximum() {
+    let doubts: [fn(&mut Stage); 6] = [
+        |stage| stage.play("B: PEXPIRE k 2000"),
+        |stage| stage.play("B: GETSET k b\nA: PEXPIRE k 2000"),
+        |stage| stage.play("B: CLIENT KILL ID 1"),
+        |stage| stage.engine.open_sessions()[0].interrupt(),
+        |stage| stage.engine.close_connections(false),
+        |stage| {
+            stage.advance(5000);
+            stage.engine.rebuild().expect("a sound journal");
+        },
+    ];
+    for doubt in doubts {
+        let mut stage = after(&script("r('set', 'k', 'a', 'px', 2000)"));
+        doubt(&mut stage);
+        stage.play("A.close\nB.close");
+        assert_lasts(stage, 12_000);
+    }
+}
+
+#[test]
+fn unreachable_holder_has_the_session_timeout() {
+    let mut stage = after(TAKE);
+    stage.engine.open_sessions()[0].set_flags(SessionFlags::UNREACHABLE);
+    stage.close("A");
+    assert_lasts(stage, 10_999);
+}
+
+#[test]
+fn new_rules_apply_to_held_locks_but_revive_none() {
+    let set = |rules| format!("B: CONFIG SET lock-watchdog '{rules}'\nB= +OK");
+    assert_lasts(after(&format!("{}\n{TAKE}\n{}\nA.close", set(""), set("k 3s * 1h"))), 5000);
+    for (rules, ms) in [("k 4s", 6000), ("? 1m", 62_000)] {
+        assert_lasts(after(&format!("{TAKE}\nadvance 5000\n{}", set(rules))), ms);
+    }
+    after(&format!("{TAKE}\nadvance 5000\n{}\nadvance 0\nB: DBSIZE\nB= :0", set("")));
+    after(&format!("{TAKE}\nA: CLIENT PAUSE 60000 WRITE\nadvance 13000\n{}\nB: GET k\nB= nil", set("k 1h")));
+}
+
+#[test]
+fn neither_the_wall_clock_nor_swapdb_moves_the_maximum() {
+    let mut stage = after(&format!("A: SET k a NX PXAT {}\nadvance 5000", BEGINNING.0 + 2000));
+    stage.clock.step_wall_us(3_600_000_000);
+    stage.play("B: WATCH k\nB: SWAPDB 0 1\nB: SWAPDB 0 1");
+    assert_lasts(stage, 12_000);
+}
+
+#[test]
+fn end_of_an_extended_fair_lock_wakes_waiters_that_have_left_the_queue() {
+    let mut stage = after(&script("r('hset', 'k', ARGV[1], 1) r('pexpire', 'k', 2000)"));
+    stage.play(&format!("B: SUBSCRIBE redisson_lock__channel:{{k}}:{OWNER}1\nB~ [\"subscribe\""));
+    stage.play("advance 5000\nB! nothing\nA: DEL k\nB~ [\"message\", .*\"0\"]");
+}
+
+#[test]
+fn option_needs_valid_rules_and_feature_level_7() {
+    for bad in ["k", "k 30", "5m k", "k 0s", "k -1s", "k 1s j", "k 999d", "k nans"] {
+        after(&format!("A: CONFIG SET lock-watchdog '{bad}'\nA~ -ERR .*for example 'orders:* 5m stock:* 30s'"));
+    }
+    let options = ["--lock-watchdog", "k* 10s", "--cluster-feature-level-max", "6"];
+    check_with(&options, &format!("{TAKE}\nadvance 2001\nA: GET k\nA= nil"));
+}

@@ -1,0 +1,133 @@
+//! Tells the [watchdog](crate::lock::watchdog) which holders are connected.
+//!
+//! I/O threads accept connections without the engine. So the engine identifies a connection at its first request, and
+//! searches for silent ones before it declares any holder gone.
+
+use crate::base::time::Millis;
+use crate::execution::engine::Engine;
+use crate::execution::session::{Session, SessionFlags};
+use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::wakeups::Wakeup;
+use crate::lock::watchdog::{Holders, Identity};
+use crate::protocol::request::ClientId;
+use crate::storage::replication::FeatureLevel;
+
+/// The connections that are known already, or that count for no holder.
+const SKIPPED: SessionFlags = SessionFlags::IDENTIFIED
+    .union(SessionFlags::NOT_LOGGED_IN)
+    .union(SessionFlags::KILLED)
+    .union(SessionFlags::CLOSE_AFTER_REPLY);
+
+fn identify(holders: &mut Holders, session: &Session) {
+    // The flag comes first, so that a change of the name on another thread clears it again.
+    session.set_flags(SessionFlags::IDENTIFIED);
+    let name = session.info.lock().name.clone();
+    holders.identify(session.id, Some(Identity { host: session.ip(), name }));
+}
+
+impl Engine {
+    /// Counts a connection for the holder with its present name.
+    #[inline(always)]
+    pub(in crate::execution::engine) fn identify_holder(&mut self, session: &Session) {
+        if self.replica.recorder.holders.is_some() && !session.has(SKIPPED) {
+            self.change_holder(session, identify);
+        }
+    }
+
+    /// The probe of an agent has the host of its clients, but must not keep the locks of those without a name.
+    pub(in crate::execution::engine) fn ignore_probe(&mut self, session: &Session) {
+        session.set_flags(SessionFlags::IDENTIFIED);
+        self.change_holder(session, |holders, session| holders.identify(session.id, None));
+    }
+
+    #[cold]
+    fn change_holder(&mut self, session: &Session, change: fn(&mut Holders, &Session)) {
+        // The server's own requests have no connection, so nothing would report their end.
+        if let Some(holders) = &mut self.replica.recorder.holders
+            && self.local.clients.sessions().contains_key(&session.id)
+        {
+            change(holders, session);
+            self.local.timer.request_any(holders.next_timer());
+        }
+    }
+
+    fn identify_silent_connections(&mut self) {
+        let Some(holders) = &mut self.replica.recorder.holders else { return };
+        for session in self.local.clients.sessions().iter().filter(|session| !session.has(SKIPPED)) {
+            identify(holders, &session);
+        }
+    }
+
+    /// A connection has ended. If the server `has_closed` it, that says nothing about its process.
+    pub(in crate::execution::engine) fn disconnect_holder(&mut self, session: &Session, has_closed: bool) {
+        let Some(holders) = &mut self.replica.recorder.holders else { return };
+        let now = self.replica.clock.now();
+        let left_at = if has_closed || session.has(SessionFlags::INTERRUPTED) {
+            None
+        } else if session.has(SessionFlags::UNREACHABLE) {
+            // As for a session lock: the kernel can give up before the timeout has passed.
+            Some(now.max(Millis(session.last_active().0 + self.local.config.lock_session_timeout_ms)))
+        } else {
+            Some(now)
+        };
+
+        holders.disconnect(session.id, left_at);
+        self.local.timer.request_any(holders.next_timer());
+    }
+
+    /// Ends the holders that have not reconnected. `is_paused`: CLIENT PAUSE may have kept them from doing so.
+    pub(super) fn run_watchdog_timer(&mut self, is_paused: bool) {
+        let now = self.replica.now;
+        let Some(holders) = &mut self.replica.recorder.holders else { return };
+        if is_paused {
+            holders.postpone(now);
+        }
+        if holders.next_timer().is_none_or(|at| at > now) {
+            return;
+        }
+
+        self.identify_silent_connections();
+        self.replica.recorder.holders.iter_mut().for_each(|holders| holders.end_absent(now));
+        self.replica.state.end_abandoned_extensions();
+    }
+
+    /// Runs once a second. Finds silent connections, which need the short keepalive too, and logs whether the feature
+    /// level keeps the watchdog off.
+    pub(in crate::execution::engine) fn tend_watchdog(&mut self) {
+        let holders = self.replica.recorder.holders.as_ref();
+        if holders.is_some_and(|it| it.connection_count() != self.local.clients.sessions().len()) {
+            self.identify_silent_connections();
+        }
+
+        let is_set = !self.replica.watchdog.is_empty();
+        let is_inactive = is_set && self.replica.state.watchdog_rules().is_empty();
+        let was_inactive = std::mem::replace(&mut self.local.node_settings.is_watchdog_inactive, is_inactive);
+        if is_inactive && !was_inactive {
+            let level = self.replica.recorder.usable_level(&self.replica.state);
+            tracing::warn!(
+                "lock-watchdog is inactive, because it needs feature level {} and the level is {level}. It starts when \
+                 all nodes run version 0.6.0 or later without a lower cluster-feature-level-max",
+                FeatureLevel::SEVEN
+            );
+        } else if was_inactive && !is_inactive && is_set {
+            tracing::info!("lock-watchdog is active");
+        }
+    }
+
+    /// See [`Holders::take_keepalive_requests`].
+    pub(crate) fn take_keepalive_requests(&mut self) -> Vec<ClientId> {
+        self.replica.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
+    }
+
+    /// Wakes all waiters of the fair locks that have ended after an extension. Redisson drops waiters from its queue
+    /// some time after the expiry that it has expected, and would never send them a message.
+    #[cold]
+    pub(in crate::execution::engine) fn wake_fair_waiters(&mut self) {
+        for key in std::mem::take(&mut self.replica.recorder.lock_records.freed_extended_locks) {
+            let prefix = [&Awaited::Lock.redisson_channel(&key), &b":"[..]].concat();
+            let channels = self.local.clients.pubsub().redisson_channels_with(&prefix);
+            let wakeups: Vec<Wakeup> = channels.map(|channel| (channel.to_vec(), &b"0"[..])).collect();
+            self.local.send_wakeups(&wakeups);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! [`WatchedHolds`]: what the watchdog knows about the keys of one database, by their handles.
+
+use super::Presence;
+use crate::base::shrink::Shrink;
+use crate::base::time::Millis;
+use ahash::AHashMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time that a hold spends past one lease.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Extension {
+    /// In server time, so that a later step of the wall clock does not move the maximum.
+    pub(crate) lease_end: Millis,
+    /// The hold lasts through this millisecond, unless the watchdog is asked again before.
+    pub(crate) until: Millis,
+}
+
+/// The holders and the extensions of locks, and the marks of the strings that scripts have created.
+#[derive(Default)]
+pub(crate) struct WatchedHolds {
+    /// One bit for each handle. Only this part is in the journal.
+    scripted: Vec<u64>,
+    /// A hold that is missing here is in doubt.
+    holders: AHashMap<u32, Presence>,
+    /// The holds that have outlived a lease; `None` after a renewal.
+    extensions: BTreeMap<u32, Option<Extension>>,
+    /// [`Extension::until`] of each hold whose timer is not in the timer wheel.
+    timers: BTreeSet<(Millis, u32)>,
+}
+
+impl WatchedHolds {
+    pub(crate) fn is_scripted(&self, handle: u32) -> bool {
+        self.scripted.get(handle as usize / 64).is_some_and(|word| word >> (handle % 64) & 1 != 0)
+    }
+
+    pub(crate) fn mark_scripted(&mut self, handle: u32) {
+        let at = handle as usize / 64;
+        self.scripted.resize(self.scripted.len().max(at + 1), 0);
+        self.scripted[at] |= 1 << (handle % 64);
+    }
+
+    #[inline]
+    pub(crate) fn unmark_scripted(&mut self, handle: u32) {
+        if let Some(word) = self.scripted.get_mut(handle as usize / 64) {
+            *word &= !(1 << (handle % 64));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn set_holder(&mut self, handle: u32, holder: Presence) {
+        self.holders.insert(handle, holder);
+    }
+
+    pub(crate) fn is_holder_gone(&self, handle: u32) -> bool {
+        self.holders.get(&handle).is_some_and(Presence::is_gone)
+    }
+
+    /// A client has changed a lock. Unless it is the holder, either of them may work now, so the lock is in doubt.
+    pub(crate) fn check_author(&mut self, handle: u32, is_holder: impl FnOnce(&Presence) -> bool) {
+        if self.holders.get(&handle).is_some_and(|presence| !is_holder(presence)) {
+            self.holders.remove(&handle);
+        }
+    }
+
+    pub(crate) fn extension(&self, handle: u32) -> Option<Extension> {
+        *self.extensions.get(&handle)?
+    }
+
+    /// Whether the hold has outlived any of its leases.
+    #[inline]
+    pub(crate) fn was_extended(&self, handle: u32) -> bool {
+        !self.extensions.is_empty() && self.extensions.contains_key(&handle)
+    }
+
+    pub(crate) fn extend(&mut self, handle: u32, lease_end: Millis, until: Millis) {
+        self.end_extension(handle);
+        self.extensions.insert(handle, Some(Extension { lease_end, until }));
+        self.timers.insert((until, handle));
+    }
+
+    /// The key has got another deadline, or has lost it.
+    #[inline]
+    pub(crate) fn end_extension(&mut self, handle: u32) {
+        if let Some(extension) = self.extensions.get_mut(&handle).and_then(Option::take) {
+            self.timers.remove(&(extension.until, handle));
+        }
+    }
+
+    /// The key was deleted, so the next one may get its handle.
+    #[inline]
+    pub(crate) fn remove(&mut self, handle: u32) {
+        self.unmark_scripted(handle);
+        if !self.holders.is_empty() && self.holders.remove(&handle).is_some() {
+            self.holders.shrink_if_sparse();
+        }
+        if self.was_extended(handle) {
+            self.end_extension(handle);
+            self.extensions.remove(&handle);
+        }
+    }
+
+    /// Withdraws the time that extensions have been given, so that each is decided again: all of them, or those whose
+    /// holder is gone.
+    pub(crate) fn review(&mut self, only_gone: bool) {
+        let handles = self.extensions.keys().copied().filter(|handle| !only_gone || self.is_holder_gone(*handle));
+        for handle in handles.collect::<Vec<_>>() {
+            if let Some(Extension { lease_end, .. }) = self.extension(handle) {
+                self.extend(handle, lease_end, lease_end);
+            }
+        }
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Millis> {
+        self.timers.first().map(|(until, _)| Millis(until.0 + 1))
+    }
+
+    /// A hold whose [`Extension::until`] has passed. The caller must put its timer into the wheel again.
+    pub(crate) fn pop_due(&mut self, now: Millis) -> Option<u32> {
+        self.next_timer().filter(|at| *at <= now)?;
+        self.timers.pop_first().map(|(_, handle)| handle)
+    }
+}
