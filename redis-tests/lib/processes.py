@@ -33,12 +33,13 @@ def free_port():
     while True:
         port = next(unused_ports)
         with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
-            for offset in (0, CLUSTER_OFFSET, SENTINEL_OFFSET):
-                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
+            # The reservation comes first, because a trial bind could make the server of another run fail.
             fcntl.lockf(reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             reserved_ports.append(port)
             if len(reserved_ports) > RESERVED_PORTS_MAX:
                 fcntl.lockf(reservations, fcntl.LOCK_UN, 1, reserved_ports.pop(0))
+            for offset in (0, CLUSTER_OFFSET, SENTINEL_OFFSET):
+                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
             return port
 
 
