@@ -98,6 +98,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.2.0/single",
         "tests/old-data/0.3.0/single",
         "tests/old-data/0.4.0/single",
+        "tests/old-data/0.5.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -122,10 +123,11 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.2.0/level-3",
         "tests/old-data/0.3.0/level-4",
         "tests/old-data/0.4.0/level-5",
+        "tests/old-data/0.5.0/level-6",
     ];
     for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [recorded_level, 6] {
+        for level in [recorded_level, 7] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
