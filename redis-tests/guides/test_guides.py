@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from lib import ROOT, THIRD_PARTY, crashes, evidence
 from lib.harness import Client
+from lib.jvm import redisson_class_path
 from lib.network import isolate
 from lib.packages import SOURCES, packages
 from lib.prometheus import RULES
@@ -165,7 +166,7 @@ def tools():
     # Fills the cache of the compiler, as there is no network later.
     status, out = client.go(GO_MODULE, "build", "-o", os.devnull, ".")
     assert status == 0, out
-    return (packages.python(), packages.node_project(), client.jar("org.redisson:redisson-all:4.7.0"),
+    return (packages.python(), packages.node_project(), redisson_class_path(),
             client.debian("prometheus").with_name("promtool"))
 
 

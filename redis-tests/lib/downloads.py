@@ -198,13 +198,6 @@ class Downloads:
                    lambda: self.fetch(["mvn", "-B", "-q", f"-Dout={folder}", "process-classes"], cwd=project))
         return folder
 
-    def jar(self, artifact):
-        """Returns the jar of a Maven artifact, `group:name:version`, without its dependencies."""
-        folder = self.home / "jar"
-        self._once(folder, artifact, lambda: self.fetch(
-            ["mvn", "-B", "-q", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"]))
-        return next(folder.glob("*.jar"))
-
     def patch(self, path, old, new):
         """Replaces `old` in a downloaded file. It is an error if the file does not contain `old`."""
         text = path.read_text()
