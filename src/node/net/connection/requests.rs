@@ -8,7 +8,7 @@ use crate::execution::engine::{Flow, Turn};
 use crate::execution::planned_change::drain::delay_drained_batch;
 use crate::execution::session::SessionFlags;
 use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
-use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A turn ends after this much time, or this many bytes of requests, so that one client cannot block the others.
@@ -128,12 +128,7 @@ impl Connection {
                 Ok(Parsed::Empty { consumed }) => consumed,
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
-                    // `collect` would copy all 16 elements.
-                    let mut argv = SmallVec::<[&[u8]; 16]>::new();
-                    argv.extend(self.parser.args().iter().map(|at| &source[at.clone()]));
-                    let flow = turn.execute(&mut self.client, &argv);
-                    drop(argv);
-                    match flow {
+                    match with_words(source, self.parser.args(), |argv| turn.execute(&mut self.client, argv)) {
                         Flow::Next => consumed,
                         Flow::Blocked => return (Stopped::Suspended, used + consumed),
                         Flow::Paused => break,
@@ -178,9 +173,9 @@ impl Connection {
                 Ok(Parsed::Empty { consumed }) => used += consumed,
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
-                    let argv: SmallVec<[&[u8]; 16]> = self.parser.args().iter().map(|at| &source[at.clone()]).collect();
-                    let flow = self.shared.busy_handler.execute(&mut self.client, &argv, &mut reply);
-                    drop(argv);
+                    let flow = with_words(source, self.parser.args(), |argv| {
+                        self.shared.busy_handler.execute(&mut self.client, argv, &mut reply)
+                    });
                     let Some(flow) = flow else {
                         // The script has ended. The same request is parsed again and runs on the engine.
                         self.parser = Parser::new();
@@ -215,4 +210,22 @@ impl Connection {
         self.queue_replies(unsent);
         (stopped, used)
     }
+}
+
+/// Calls `run` with the words of a request. A plain array needs fewer instructions than a `SmallVec`.
+#[inline(always)]
+fn with_words<T>(source: &[u8], ranges: &[Range<usize>], run: impl FnOnce(&[&[u8]]) -> T) -> T {
+    let mut few: [&[u8]; 12] = [&[]; _];
+    let mut many;
+    let words = if ranges.len() <= few.len() {
+        &mut few[..ranges.len()]
+    } else {
+        many = vec![&[][..]; ranges.len()];
+        &mut many[..]
+    };
+
+    for (word, range) in words.iter_mut().zip(ranges) {
+        *word = &source[range.clone()];
+    }
+    run(words)
 }
