@@ -293,6 +293,8 @@
 //!   short wait costs no entry.
 //! - The sessions of LOCK .. SESSION are in State, although no journal contains them: the keyspace asks them before it
 //!   lets a key expire. So an idle session lock needs no timer.
+//! - The watchdog works in the same way: a key keeps its client's deadline, and the keyspace asks the watchdog after
+//!   that has passed. So an extension needs no entry, and each leader finds the same maximum (`lock/watchdog/`).
 //! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.

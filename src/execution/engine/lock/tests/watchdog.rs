@@ -110,7 +110,8 @@ fn write_lock_is_released_or_downgraded_past_its_lease() {
         script(&format!("r('hset', 'k', 'mode', 'write', ARGV[1] .. ':write', 1{reader}) r('pexpire', 'k', 2000)"))
     };
     let release = script(
-        "r('hdel', 'k', ARGV[1] .. ':write') if r('hlen', 'k') == 1 then r('del', 'k') else r('hset', 'k', 'mode', 'read') end",
+        "r('hdel', 'k', ARGV[1] .. ':write') if r('hlen', 'k') == 1 then r('del', 'k') \
+         else r('hset', 'k', 'mode', 'read') end",
     );
     after(&format!("{}\nadvance 5000\n{release}\nB: EXISTS k\nB= :0", take("")));
     assert_lasts(after(&format!("{}\nadvance 5000\n{release}", take(", ARGV[1], 1"))), 5000);
