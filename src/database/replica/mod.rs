@@ -180,7 +180,7 @@ impl Replica {
         self.advance_to(self.now.0 * 1000);
     }
 
-    /// Applies the setting `lock-watchdog`, after a change of that setting, of the feature level, or of the whole State.
+    /// Applies `lock-watchdog`, after a change of that setting, of the feature level, or of the whole State.
     /// Below level 7 it has no effect, because the next leader might end the extended locks.
     pub(crate) fn update_watchdog(&mut self) {
         let is_active = !self.watchdog.is_empty() && self.recorder.usable_level(&self.state) >= FeatureLevel::SEVEN;

@@ -16,13 +16,8 @@ pub(in crate::lock) const UUID_BYTES: usize = 36;
 
 /// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
 pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
-    redisson_name_parts(prefix, key).concat()
-}
-
-/// [`redisson_name`] without an allocation.
-fn redisson_name_parts<'a>(prefix: &'a str, key: &'a [u8]) -> [&'a [u8]; 5] {
     let (open, close): (&[u8], &[u8]) = if key.contains(&b'{') { (b"", b"") } else { (b"{", b"}") };
-    [prefix.as_bytes(), b":", open, key, close]
+    [prefix.as_bytes(), b":", open, key, close].concat()
 }
 
 /// The keys for which [`redisson_name`] may have returned `channel`. The channel of a fair lock also ends with the
@@ -59,13 +54,19 @@ pub(in crate::lock) fn without_owner(name: &[u8]) -> Option<&[u8]> {
 
 /// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.
 pub(crate) fn token_counter(key: &[u8]) -> SmallVec<[u8; 128]> {
-    let parts = redisson_name_parts(TOKEN_COUNTER_PREFIX, key);
-    let mut counter = SmallVec::from_elem(0, parts.iter().map(|part| part.len()).sum());
-    parts.iter().fold(&mut counter[..], |rest, part| {
-        let (target, rest) = rest.split_at_mut(part.len());
-        target.copy_from_slice(part);
-        rest
-    });
+    // Each grant of LOCK needs this name. Parts of a constant length are copied without a call.
+    let braces = usize::from(!key.contains(&b'{'));
+    let colon = TOKEN_COUNTER_PREFIX.len();
+    let len = colon + 1 + key.len() + 2 * braces;
+    let mut counter = SmallVec::from_buf_and_len([b'}'; 128], len.min(128));
+    if len > counter.len() {
+        counter.resize(len, b'}');
+    }
+
+    let bytes = &mut counter[..];
+    bytes[..colon].copy_from_slice(TOKEN_COUNTER_PREFIX.as_bytes());
+    bytes[colon..colon + 2].copy_from_slice(b":{");
+    bytes[colon + 1 + braces..len - braces].copy_from_slice(key);
     counter
 }
 
@@ -109,6 +110,18 @@ pub(in crate::lock) fn is_of_multi_lock(hash: &Hash, (field, value): (&[u8], Sca
         Some(owner) => hash.contains(&[field, b":", owner, COUNT].concat()),
         None => {
             field.strip_suffix(COUNT).or_else(|| field.strip_suffix(b":expire_time")).and_then(without_owner).is_some()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_counter_is_named_like_other_keys_of_a_lock() {
+        for key in (0..200).flat_map(|len| [vec![b'k'; len], vec![b'{'; len]]) {
+            assert_eq!(token_counter(&key)[..], redisson_name(TOKEN_COUNTER_PREFIX, &key));
         }
     }
 }
