@@ -15,13 +15,14 @@ use tokio::time::{sleep, timeout};
 
 /// For a random time between this and its double, the new leader gets only the clients that wait.
 const HEAD_START_MS: u32 = 400;
-/// The links of a batch share their packets and wake-ups, which cost more than the links themselves.
-const BATCH_MIN: usize = 32;
-/// A large agent has larger batches, so that it needs no more round trips than a small one.
-const BATCHES_MAX: usize = 16;
+/// The smallest batch has one in so many connections, so that a large agent needs no more round trips than a small one.
+const BATCHES_MAX: usize = 64;
+/// While the leader answers promptly, batches grow by up to this factor. Their links share packets and wake-ups.
+const GROWTH_MAX: usize = 8;
 /// The next batch begins after this time, even if a node has not accepted all links.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE_MS_MAX: i64 = 300;
+const PAUSE_MS_MIN: i64 = 30;
+const PAUSE_MS_MAX: i64 = 100;
 
 /// A batch ends when all these are dropped.
 type BatchMember = watch::Receiver<()>;
@@ -55,17 +56,22 @@ pub(super) async fn give_turns(agent: Arc<Agent>, mut queue: mpsc::UnboundedRece
         let jitter_ms = OsRng.try_next_u32().unwrap_or(0) % HEAD_START_MS;
         sleep(duration((HEAD_START_MS + jitter_ms).into())).await;
 
-        let batch_size = BATCH_MIN.max(agent.metrics.connections.get() as usize / BATCHES_MAX);
+        let size_min = 1 + agent.metrics.connections.get() as usize / BATCHES_MAX;
+        let mut size = size_min;
         let mut clients = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())).peekable();
         while clients.peek().is_some() {
             let start = agent.clock.now();
             let batch = watch::Sender::new(());
             // A client that has sent a request meanwhile no longer waits.
-            clients.by_ref().take(batch_size).for_each(|client| drop(client.send(batch.subscribe())));
+            clients.by_ref().take(size).for_each(|client| drop(client.send(batch.subscribe())));
             let _ = timeout(BATCH_TIMEOUT, batch.closed()).await;
 
-            // The busier the leader is, the more time it gets for other work.
-            sleep(duration((2 * agent.clock.now().since(start)).min(PAUSE_MS_MAX))).await;
+            // A client with a request queues behind the batches of all agents, so a busy leader gets smaller and fewer.
+            let elapsed_ms = agent.clock.now().since(start);
+            let is_prompt =
+                agent.nodes.best().is_some_and(|it| duration(2 * elapsed_ms) < agent.nodes.patience(it.node));
+            size = if is_prompt { size * 2 } else { size / 2 }.clamp(size_min, GROWTH_MAX * size_min);
+            sleep(duration((2 * elapsed_ms).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX))).await;
         }
     }
 }
