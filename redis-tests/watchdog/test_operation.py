@@ -15,7 +15,7 @@ from lib.server import Server
 from lib.waiting import wait_until
 
 OPTION = ("--lock-watchdog", "job:* 10m")
-SCRIPTED_SET = "return redis.call('set', KEYS[1], 'a', 'px', 100)"
+SCRIPTED_SET = "return redis.call('set', KEYS[1], 'owner-a', 'px', 100)"
 
 
 def holdfast(server, *words):
@@ -27,7 +27,7 @@ def test_overlap_offers_a_command_whose_effect_is_visible():
     http_port = free_port()
     with Server("--http-port", http_port, "--lock-watchdog", "pwreset:* 1s") as server, server.connect() as slow:
         slow.ask("SET", "pwreset:secret", "user", "NX", "PX", 50)
-        slow.ask("SET", "cart:7", "owner-a", "NX", "PX", 50)
+        slow.ask("EVAL", SCRIPTED_SET, 1, "cart:7")
         wait_until("the lease expires", lambda: server.ask("SET", "cart:7", "owner-b", "NX", "PX", 600_000))
         assert slow.ask("DELIFEQ", "cart:7", "owner-a") == 0
 

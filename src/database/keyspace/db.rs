@@ -170,6 +170,9 @@ impl Db {
     pub(super) fn remove(&mut self, hash: u64, handle: u32) -> Item {
         self.clear_deadline(handle);
         self.tokens.remove(handle);
+        if let Some(watched) = &mut self.watched {
+            watched.remove(handle);
+        }
         if let Some(expiry) = &mut self.field_expiry {
             expiry.remove(handle);
         }

@@ -54,6 +54,12 @@ struct Holder {
     has_taken_lock: bool,
 }
 
+impl Holder {
+    fn await_return(&mut self, left_at: Millis) {
+        self.gone_at = self.gone_at.max(Millis(left_at.0 + RECONNECT_MS));
+    }
+}
+
 #[derive(Default)]
 struct Connection {
     /// `None` if the connection is no sign of an application, such as the probe of an agent.
@@ -79,7 +85,7 @@ pub(crate) struct Holders {
 /// Events.
 impl Holders {
     /// A connection is new, or has changed its name.
-    pub(crate) fn identify(&mut self, client: ClientId, identity: Option<Identity>) {
+    pub(crate) fn identify(&mut self, client: ClientId, identity: Option<Identity>, now: Millis) {
         let holder = identity.map(|identity| self.join(client, identity));
         let connection = self.connections.entry(client).or_default();
         if connection.holder == holder {
@@ -90,7 +96,12 @@ impl Holders {
         let returns = connection.former.take_if(|former| Some(*former) == holder).is_some();
         let had_taken_lock = std::mem::replace(&mut connection.has_taken_lock, returns);
         if !had_taken_lock {
-            before.into_iter().for_each(|id| self.leave(client, id));
+            let Some(id) = before else { return };
+            // Each connection begins without a name, so only a name that it gives up was a sign of that holder.
+            if !self.holder_mut(id).identity.name.is_empty() {
+                self.holder_mut(id).await_return(now);
+            }
+            self.leave(client, id);
         } else if let Some(oldest) = std::mem::replace(&mut connection.former, before) {
             // A connection cannot count for any number of names, but its process may still hold these locks.
             self.holder_mut(oldest).presence = Presence::default();
@@ -120,7 +131,7 @@ impl Holders {
         for id in connection.holder.into_iter().chain(connection.former) {
             let holder = self.holder_mut(id);
             match left_at {
-                Some(at) => holder.gone_at = holder.gone_at.max(Millis(at.0 + RECONNECT_MS)),
+                Some(at) => holder.await_return(at),
                 None => holder.presence = Presence::default(),
             }
             self.leave(client, id);

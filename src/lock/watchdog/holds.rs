@@ -40,13 +40,6 @@ impl WatchedHolds {
     }
 
     #[inline]
-    pub(crate) fn unmark_scripted(&mut self, handle: u32) {
-        if let Some(word) = self.scripted.get_mut(handle as usize / 64) {
-            *word &= !(1 << (handle % 64));
-        }
-    }
-
-    #[inline]
     pub(crate) fn set_holder(&mut self, handle: u32, holder: Presence) {
         self.holders.insert(handle, holder);
     }
@@ -86,10 +79,12 @@ impl WatchedHolds {
         }
     }
 
-    /// The key was deleted, so the next one may get its handle.
+    /// The key was deleted, or is no lock any more.
     #[inline]
     pub(crate) fn remove(&mut self, handle: u32) {
-        self.unmark_scripted(handle);
+        if let Some(word) = self.scripted.get_mut(handle as usize / 64) {
+            *word &= !(1 << (handle % 64));
+        }
         if !self.holders.is_empty() && self.holders.remove(&handle).is_some() {
             self.holders.shrink_if_sparse();
         }

@@ -340,7 +340,7 @@ impl DbHandle<'_> {
         self.capture_before_change(handle);
 
         // In this order, because the end of the hold erases the marks of a lock and of a scripted candidate.
-        self.unwatch(handle, end);
+        self.count_extension(handle, end);
         if end == HoldEnd::Released {
             self.count_use(handle, Use::Release);
         }

@@ -108,12 +108,12 @@ impl DbHandle<'_> {
             Value::String(_) => self.next_origin(item.key.as_bytes(), old, by, is_same),
             _ => Origin::Unknown,
         };
+        if loses_mark || old == Origin::Nx && new != old {
+            self.unwatch(handle);
+        }
         if new != old || has_owner && !is_same || loses_deadline && new != Origin::Nx {
             self.end_hold(handle, HoldEnd::Released);
             self.state.dbs[self.db].items[handle].lease.set_origin(new);
-        }
-        if loses_mark {
-            self.state.dbs[self.db].watched_mut().unmark_scripted(handle);
         }
         new != old || loses_mark
     }

@@ -22,6 +22,7 @@ impl Db {
         covers(item.key.as_bytes(), &item.value, self.origin(handle))
     }
 
+    #[inline]
     pub(in crate::database::keyspace) fn was_extended(&self, handle: u32) -> bool {
         self.watched.as_ref().is_some_and(|watched| watched.was_extended(handle))
     }
@@ -198,14 +199,25 @@ impl DbHandle<'_> {
         }
     }
 
-    /// An item is about to be deleted.
+    /// A lock is about to be overwritten with data, which may keep its deadline.
+    pub(super) fn unwatch(&mut self, handle: u32) {
+        self.count_extension(handle, HoldEnd::Released);
+
+        let db = &mut self.state.dbs[self.db];
+        let Some(watched) = &mut db.watched else { return };
+        let is_past_lease = watched.extension(handle).is_some();
+        watched.remove(handle);
+        if is_past_lease {
+            db.relink(handle);
+        }
+    }
+
+    /// The hold of an item ends. No effect unless it was extended.
     #[inline]
-    pub(super) fn unwatch(&mut self, handle: u32, end: HoldEnd) {
-        let Some(watched) = &self.state.dbs[self.db].watched else { return };
-        if watched.was_extended(handle) && self.recorder.observation.is_some() {
+    pub(super) fn count_extension(&mut self, handle: u32, end: HoldEnd) {
+        if self.state.dbs[self.db].was_extended(handle) && self.recorder.observation.is_some() {
             self.report_extension(handle, end);
         }
-        self.state.dbs[self.db].watched_mut().remove(handle);
     }
 
     #[cold]

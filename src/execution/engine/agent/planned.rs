@@ -33,6 +33,11 @@ impl Engine {
         if has_output || own.change_attachment(join) != joining {
             return false;
         }
+        if own.ip() != detached.ip() {
+            // For the watchdog, the connection now belongs to another holder.
+            self.disconnect_holder(&detached, true);
+            detached.clear_flags(SessionFlags::IDENTIFIED);
+        }
         let new = own.info.lock().clone();
         let mut shown = detached.info.lock();
         (shown.addr, shown.laddr) = (new.addr, new.laddr);

@@ -18,11 +18,14 @@ const SKIPPED: SessionFlags = SessionFlags::IDENTIFIED
     .union(SessionFlags::KILLED)
     .union(SessionFlags::CLOSE_AFTER_REPLY);
 
-fn identify(holders: &mut Holders, session: &Session) {
+/// A timer that is later than this shows that the server has not served its clients either, as during a slow script.
+const STALL_MS: i64 = 200;
+
+fn identify(holders: &mut Holders, session: &Session, now: Millis) {
     // The flag comes first, so that a change of the name on another thread clears it again.
     session.set_flags(SessionFlags::IDENTIFIED);
     let name = session.info.lock().name.clone();
-    holders.identify(session.id, Some(Identity { host: session.ip(), name }));
+    holders.identify(session.id, Some(Identity { host: session.ip(), name }), now);
 }
 
 impl Engine {
@@ -37,16 +40,16 @@ impl Engine {
     /// The probe of an agent has the host of its clients, but must not keep the locks of those without a name.
     pub(in crate::execution::engine) fn ignore_probe(&mut self, session: &Session) {
         session.set_flags(SessionFlags::IDENTIFIED);
-        self.change_holder(session, |holders, session| holders.identify(session.id, None));
+        self.change_holder(session, |holders, session, now| holders.identify(session.id, None, now));
     }
 
     #[cold]
-    fn change_holder(&mut self, session: &Session, change: fn(&mut Holders, &Session)) {
+    fn change_holder(&mut self, session: &Session, change: fn(&mut Holders, &Session, Millis)) {
         // The server's own requests have no connection, so nothing would report their end.
         if let Some(holders) = &mut self.replica.recorder.holders
             && self.local.clients.sessions().contains_key(&session.id)
         {
-            change(holders, session);
+            change(holders, session, self.replica.now);
             self.local.timer.request_any(holders.next_timer());
         }
     }
@@ -54,7 +57,7 @@ impl Engine {
     fn identify_silent_connections(&mut self) {
         let Some(holders) = &mut self.replica.recorder.holders else { return };
         for session in self.local.clients.sessions().iter().filter(|session| !session.has(SKIPPED)) {
-            identify(holders, &session);
+            identify(holders, &session, self.replica.now);
         }
     }
 
@@ -79,7 +82,7 @@ impl Engine {
     pub(super) fn run_watchdog_timer(&mut self, is_paused: bool) {
         let now = self.replica.now;
         let Some(holders) = &mut self.replica.recorder.holders else { return };
-        if is_paused {
+        if is_paused || holders.next_timer().is_some_and(|at| now.since(at) > STALL_MS) {
             holders.postpone(now);
         }
         if holders.next_timer().is_none_or(|at| at > now) {

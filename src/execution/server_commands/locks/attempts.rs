@@ -15,6 +15,7 @@ use crate::lock::view::attempts::{Attempts, Caller, Retries, Sign};
 use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::stats::LockStats;
 use crate::lock::view::values::identifies_caller;
+use crate::lock::watchdog::VISIBLE_TTL_MS;
 
 /// The minimum time between two sweeps of the failed attempts, and the number of owners that add a millisecond to it.
 const SWEEP_PAUSE_MS: i64 = 250;
@@ -35,7 +36,11 @@ impl LockMonitor {
                 return self.taken_by(engine, (db, key, owner), &hold_key(key, owner));
             }
             Some(lock) if scripted && lock.value.type_name() == "hash" => {
-                Retries::AfterMessage(lock.deadline.at.since(now))
+                Retries::AfterMessage(if lock.deadline.passed(now) {
+                    VISIBLE_TTL_MS
+                } else {
+                    lock.deadline.at.since(now)
+                })
             }
             // A registry that is going to wait for a message tries a second time after it has subscribed.
             Some(lock) if is_registry_owner(owner) && self.attempts.get(db, key, owner).is_some() => {

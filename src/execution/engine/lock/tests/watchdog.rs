@@ -206,3 +206,22 @@ fn option_needs_valid_rules_and_feature_level_7() {
     let options = ["--lock-watchdog", "k* 10s", "--cluster-feature-level-max", "6"];
     check_with(&options, &format!("{TAKE}\nadvance 2001\nA: GET k\nA= nil"));
 }
+
+#[test]
+fn holder_has_time_to_set_its_name_after_a_reset_or_a_stall() {
+    let reset = "C: CLIENT SETNAME a\nA.close\nadvance 5000\nC: RESET\nadvance 500\nC: CLIENT SETNAME a";
+    assert_lasts(after(&format!("{TAKE}\n{reset}")), 12_000);
+
+    let mut stage = after(&format!("{TAKE}\nA.close"));
+    stage.clock.advance_us(3_000_000);
+    stage.play("advance 10\nC: CLIENT SETNAME a");
+    assert_lasts(stage, 12_000);
+}
+
+#[test]
+fn plain_set_ends_an_extension() {
+    for (ttl, keys) in [("KEEPTTL", 0), ("EX 60", 1)] {
+        let stage = after(&format!("{TAKE}\nadvance 5000\nA: SET k data {ttl}\nadvance 1\nB: DBSIZE\nB= :{keys}"));
+        assert_eq!(ends(&stage), [("k*", "released", 1)]);
+    }
+}
