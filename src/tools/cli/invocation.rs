@@ -7,8 +7,12 @@ use clap_complete::Shell;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-/// The start of the flags of `holdfast agent` that are also settings of the server.
-const SHARED_FLAGS: &str = "http-";
+/// Whether this flag of a subcommand is also a setting of the server.
+fn is_shared_flag(subcommand: &OsStr, flag: &str) -> bool {
+    [("agent", "http-"), ("audit", "lock-names")]
+        .iter()
+        .any(|(name, start)| subcommand == *name && flag.starts_with(start))
+}
 
 /// All subcommands. They have no `-h`: a job with `-h HOST`, as for redis-cli, would succeed without running.
 fn grammar() -> Command {
@@ -46,9 +50,9 @@ pub(super) fn parse(args: &[OsString]) -> Option<Result<Subcommand, Outcome>> {
     }
     let matches = grammar.try_get_matches_from([OsStr::new("holdfast")].into_iter().chain(words));
     let parsed = matches.and_then(|matches| Subcommand::from_arg_matches(&matches));
-    let mut flags = rest.iter().filter_map(|word| word.to_str()?.strip_prefix("--"));
+    let mut flags = rest.iter().filter_map(|word| word.to_str()?.strip_prefix("--")).peekable();
     let fits_server =
-        rest.is_empty() || rest == ["-"] || name == "agent" && flags.all(|it| it.starts_with(SHARED_FLAGS));
+        rest.is_empty() || rest == ["-"] || flags.peek().is_some() && flags.all(|it| is_shared_flag(name, it));
     if is_config_file && (fits_server || parsed.as_ref().is_err_and(clap::Error::use_stderr)) {
         return None;
     }
@@ -90,7 +94,7 @@ mod tests {
         for subcommand in grammar().get_subcommands() {
             let aliases = subcommand.get_arguments().filter_map(Arg::get_all_aliases).flatten();
             for flag in subcommand.get_arguments().filter_map(Arg::get_long).chain(aliases) {
-                if subcommand.get_name() == "agent" && flag.starts_with(SHARED_FLAGS) {
+                if is_shared_flag(subcommand.get_name().as_ref(), flag) {
                     continue;
                 }
                 let args = [format!("--{flag}").into(), "1".into()];
