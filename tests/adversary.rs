@@ -20,12 +20,14 @@ pub(crate) fn wait_until_busy(connection: &mut Connection) {
 }
 
 #[test]
-#[should_panic(expected = "the server has crashed")]
 fn crash_that_a_test_does_not_notice_fails_it() {
     let server = Server::start(&["--enable-debug-command", "yes"]);
     let mut client = server.connect();
     client.send("DEBUG PANIC");
     assert!(client.is_closed_within(Duration::from_secs(30)));
+
+    let failure = std::panic::catch_unwind(|| drop(server)).expect_err("the harness notices the crash");
+    assert!(failure.downcast_ref::<String>().is_some_and(|text| text.starts_with("the server has crashed")));
 }
 
 #[test]

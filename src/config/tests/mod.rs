@@ -179,6 +179,7 @@ mod table_rows {
             (Kind::Text(_), _) => "other".to_owned(),
             (Kind::Hz | Kind::Seconds, _) => "100".to_owned(),
             (Kind::MemoryOrPercent, _) => "5%".to_owned(),
+            (Kind::Watchdog, _) => "orders:* 5m".to_owned(),
             (Kind::ShutdownOptions, _) => "save now force".to_owned(),
             (Kind::Bind, _) => "127.0.0.2 -::1".to_owned(),
             (Kind::Save, _) => "900 1 60 5".to_owned(),

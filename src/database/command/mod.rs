@@ -43,9 +43,7 @@ pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_wi
 
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
-use crate::database::keyspace::{
-    DbHandle, Garbage, LibraryChange, Recorder, SCRIPTED_EFFECT, ScriptChange, SettingChange, State,
-};
+use crate::database::keyspace::{DbHandle, Garbage, LibraryChange, Recorder, ScriptChange, SettingChange, State};
 use crate::protocol::reply::{Sink, Tree};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Entry;
@@ -177,11 +175,7 @@ pub(crate) fn apply_effects<'a>(
         if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
             continue;
         }
-        if state.receipts.apply(&argv) {
-            continue;
-        }
-        if let [SCRIPTED_EFFECT, key] = argv[..] {
-            state.mark_scripted(db, key);
+        if state.receipts.apply(&argv) || state.apply_scripted(db, &argv) {
             continue;
         }
         if let [packed_keys::EFFECT, records] = argv[..] {

@@ -8,7 +8,6 @@ use crate::base::time::Millis;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -21,7 +20,7 @@ const CHECK_INTERVAL_MS: i64 = 100;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Identity {
     /// `None` for the Unix socket.
-    pub(crate) host: Option<IpAddr>,
+    pub(crate) host: Option<String>,
     pub(crate) name: Vec<u8>,
 }
 

@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn offered_command_keeps_the_rules_and_is_safe_in_a_shell() {
         let rules = Rules::new(&[(b"it's:*".to_vec(), 1500)]);
-        for (key, added) in [("orders:42", "orders:* 2m"), ("a'; rm $(x)\n[y]", "a???rm???x???y? 2m")] {
+        for (key, added) in [("orders:42", "orders:* 2m"), ("a'; rm $(x)\n[y]", "a???rm?* 2m")] {
             let expected = format!(r"redis-cli CONFIG SET lock-watchdog 'it'\''s:* 1500ms {added}'");
             assert_eq!(rules.command_to_add(key.as_bytes(), 45_000), Some(expected));
         }

@@ -39,6 +39,7 @@ pub(super) fn play(world: &mut World) {
 
 /// Takes each kind of lock twice. The holder of the second one leaves.
 fn take_locks(world: &mut World) -> Vec<Bounds> {
+    world.old_until_us.clear();
     let leader = world.wait_for_leader(None);
     let is_on = (0..50).any(|_| {
         world.pass(100);

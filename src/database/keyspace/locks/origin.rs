@@ -21,11 +21,13 @@ impl Db {
 }
 
 impl State {
-    /// Applies [`SCRIPTED_EFFECT`].
-    pub(crate) fn mark_scripted(&mut self, db: usize, key: &[u8]) {
+    /// Applies [`SCRIPTED_EFFECT`]. Returns false for any other effect.
+    pub(crate) fn apply_scripted(&mut self, db: usize, argv: &[&[u8]]) -> bool {
+        let [SCRIPTED_EFFECT, key] = *argv else { return false };
         if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
             self.dbs[db].watched_mut().mark_scripted(handle);
         }
+        true
     }
 
     /// The origin of a key; [`Origin::Unknown`] if it is missing.

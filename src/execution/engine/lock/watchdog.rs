@@ -25,7 +25,7 @@ fn identify(holders: &mut Holders, session: &Session, now: Millis) {
     // The flag comes first, so that a change of the name on another thread clears it again.
     session.set_flags(SessionFlags::IDENTIFIED);
     let name = session.info.lock().name.clone();
-    holders.identify(session.id, Some(Identity { host: session.ip(), name }), now);
+    holders.identify(session.id, Some(Identity { host: session.ip().map(|ip| ip.to_string()), name }), now);
 }
 
 impl Engine {

@@ -33,7 +33,8 @@ fn writes_of_a_failed_script_stay_and_are_one_entry() {
     replay(text);
     let mut stage = Stage::with_journal(Default::default(), Box::new(crate::storage::journal::Memory::keeping()));
     stage.play(text);
-    assert_eq!(stage.engine.recovered().iter().map(|entry| entry.effects.len()).collect::<Vec<_>>(), [2, 2]);
+    // Each new string is followed by its mark for the watchdog.
+    assert_eq!(stage.engine.recovered().iter().map(|entry| entry.effects.len()).collect::<Vec<_>>(), [2, 4]);
 }
 
 #[test]
