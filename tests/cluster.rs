@@ -15,13 +15,14 @@ use std::time::{Duration, Instant};
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 
 pub(crate) struct Cluster {
+    /// Dropped before `dir`, so that no node runs without its files.
+    nodes: Vec<Option<Server>>,
     pub(crate) dir: Scratch,
     /// Port and cluster port of each node.
     pub(crate) ports: Vec<(u16, u16)>,
     /// For clients with TLS, if `options` contain certificates.
     pub(crate) tls_ports: Vec<u16>,
     pub(crate) sentinel_ports: Vec<u16>,
-    nodes: Vec<Option<Server>>,
     /// Further arguments.
     pub(crate) options: Vec<String>,
     /// The service manager of the nodes that start from now on.

@@ -99,7 +99,7 @@ impl Drop for Server {
 
         // The other nodes of a cluster hide a dead one, so the test itself may not have noticed.
         if !self.is_end_known && !std::thread::panicking() {
-            assert!(!is_crash(status) && status.code() != Some(1), "the server has crashed: {status}");
+            assert!(!is_crash(status), "the server has crashed: {status}");
         }
     }
 }

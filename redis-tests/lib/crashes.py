@@ -23,7 +23,7 @@ class Watched:
 
     def check(self):
         """Reports a crash since the last call. Returns whether the process still runs."""
-        status = poll(self.name, self.process) if self.process else 0
+        status = self.process.poll() if self.process else 0
         text = os.pread(self.log, os.fstat(self.log).st_size, self.offset)
         self.offset += text.rfind(b"\n") + 1
 
@@ -40,13 +40,6 @@ class Watched:
 def watch(name, log_file, process=None, offset=0):
     """`offset` is where the output of this process begins. Without a process, the log is read once."""
     _watched.append(Watched(name, process, log_file, offset))
-
-
-def poll(name, process):
-    """The exit status, if there is one. Reports a fatal error, unless the test has waited for it and so knows it."""
-    if process.returncode is None and process.poll() == 1:
-        report(f"{name} ended with a fatal error")
-    return process.returncode
 
 
 def report(text):

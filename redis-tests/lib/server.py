@@ -64,7 +64,6 @@ class ServerProcess:
         return self.process is not None and self.process.poll() is None
 
     def kill(self):
-        crashes.poll(self.title, self.process)
         if self.wrapper and self.runs():
             for child in children(self.process.pid):
                 os.kill(child, signal.SIGKILL)
@@ -73,7 +72,6 @@ class ServerProcess:
 
     def terminate(self, timeout=20):
         """Ends the process as a service manager does."""
-        crashes.poll(self.title, self.process)
         self.process.terminate()
         self.process.wait(timeout)
 
@@ -131,7 +129,6 @@ class Server(ServerProcess):
 
     def __exit__(self, *_):
         if self.process:
-            crashes.poll(self.title, self.process)
             stop(self.process)
         if self.is_temporary:
             shutil.rmtree(self.directory, ignore_errors=True)

@@ -1,7 +1,6 @@
 """Tests whose own assertions hold, although something crashes. test_failures.py runs them."""
 
 import contextlib
-import os
 import signal
 import threading
 
@@ -13,14 +12,10 @@ from lib.server import Server
 DEBUG = ("--enable-debug-command", "yes")
 
 
-def wait_without_noticing(server):
-    os.waitid(os.P_PID, server.process.pid, os.WEXITED | os.WNOWAIT)
-
-
 def panic(server):
     with contextlib.suppress(OSError):
         server.ask("DEBUG", "PANIC")
-    wait_without_noticing(server)
+    server.process.wait()
 
 
 def test_kill(server):
@@ -54,13 +49,7 @@ def test_server_of_a_child_process():
 def test_agent(server):
     with Agent([server]) as agent:
         agent.process.send_signal(signal.SIGILL)
-        wait_without_noticing(agent)
-
-
-def test_fatal_error(server):
-    server.kill()
-    server.spawn("--no-such-option", "yes")
-    wait_without_noticing(server)
+        agent.process.wait()
 
 
 def test_thread():

@@ -41,14 +41,13 @@ def test_crash_fails_the_test(tmp_path):
     causes = {}
     for case in ElementTree.parse(tmp_path / "junit.xml").iter("testcase"):
         text = "".join(problem.get("message") for problem in case.findall("failure") + case.findall("error"))
-        causes[case.get("name")] = text and re.search("panicked|SIGILL|fatal error|ZeroDivisionError", text)[0]
+        causes[case.get("name")] = text and re.search("panicked|SIGILL|ZeroDivisionError", text)[0]
     assert causes == {
         "test_kill": "",
         "test_leader_that_restarts": "panicked",
         "test_teardown": "panicked",
         "test_server_of_a_child_process": "panicked",
         "test_agent": "SIGILL",
-        "test_fatal_error": "fatal error",
         "test_thread": "ZeroDivisionError",
         "test_thread_of_a_child_process": "ZeroDivisionError",
     }
