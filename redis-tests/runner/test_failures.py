@@ -40,7 +40,7 @@ def test_crash_fails_the_test(tmp_path):
 
     causes = {}
     for case in ElementTree.parse(tmp_path / "junit.xml").iter("testcase"):
-        text = "".join(problem.get("message") for problem in case.findall("failure") + case.findall("error"))
+        text = "".join(problem.text for problem in case.findall("failure") + case.findall("error"))
         causes[case.get("name")] = text and re.search("panicked|SIGILL|ZeroDivisionError", text)[0]
     assert causes == {
         "test_kill": "",
