@@ -513,6 +513,24 @@ def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
             window.row("billing-1").filter(has_text="overlap").filter(has_text="returned after").wait_for()
 
 
+def test_overlap_offers_the_watchdog(browser):
+    with open_page(browser, tab="") as window:
+        slow = window.client("slow")
+        assert slow.ask("SET", "cart:1", "owner-a", "NX", "PX", 1)
+        assert slow.ask("LOCK", "cart:1", "owner-b", "PX", LEASE_MS, "BLOCK", 0)
+        assert not slow.ask("UNLOCK", "cart:1", "owner-a")
+        window.sees("redis-cli CONFIG SET lock-watchdog 'cart:* 1m'")
+        window.assert_readable("watchdog offer")
+
+
+def test_extended_lock_is_past_its_lease(browser):
+    with open_page(browser) as window:
+        window.ask("CONFIG", "SET", "lock-watchdog", "cart:* 5m")
+        assert window.client("slow").ask("SET", "cart:1", "owner-a", "NX", "PX", 1)
+        window.row("cart:1").filter(has_text="past its lease").wait_for()
+        window.assert_readable("extended lock")
+
+
 def test_each_name_with_an_overlap_is_named_and_likely_locks_come_last(browser):
     with open_page(browser, tab="") as window:
         pool = window.client("pool")
