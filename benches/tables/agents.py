@@ -18,7 +18,7 @@ from markdown import figure, ratio, rounded, table
 from setup import Setup, on_server_core
 
 ROUNDS, SECONDS, CONNECTS = 9, 0.8, 500
-AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 100, 500), 3
+AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 250, 500), 3
 
 
 def busy_client(setup: Setup) -> list[list[str]]:
