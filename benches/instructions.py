@@ -129,6 +129,12 @@ def count(
         return int(total[1]) if total else sys.exit("callgrind has written no total")
 
 
+def wait_until_applied(leader: socket.socket, follower: Node, setting: str) -> None:
+    """The lag of a follower says only what it has stored. But it logs a new setting when it applies that entry."""
+    ask(leader, [["CONFIG", "SET", setting, "12345"]])
+    wait_until("the follower has applied all entries", lambda: setting in follower.log(), 120)
+
+
 def follower_count(binary: str, cycle: Cycle) -> float:
     """The instructions with which a follower applies one entry. Raft and the disk do not count, because their share
     depends on the size of the batches, and so on timing."""
@@ -145,8 +151,9 @@ def follower_count(binary: str, cycle: Cycle) -> float:
             leader = wait_until("another node leads", lambda: next(filter(Node.leads, cluster.nodes[:-1]), None), 120)
             with socket.create_connection((leader.host, leader.port)) as connection:
                 ask(connection, [["SCRIPT", "LOAD", script] for script in (ACQUIRE, RELEASE, DELETE)])
+                wait_until_applied(connection, follower, "slowlog-max-len")
                 run_cycles(connection, cycle, CYCLES)
-            cluster.wait_for_followers(120)
+                wait_until_applied(connection, follower, "slowlog-log-slower-than")
             follower.terminate(120)
 
         # For each caller, the profile has the number of calls, and then their instructions with all that they call.
