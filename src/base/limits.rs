@@ -57,6 +57,7 @@ limits! {
         /// session lock, and a longer key or owner of `SHARED` or `MLOCK`, get an error.
         /// `LOCKS LIST` omits longer keys, `LOCKS` cuts longer owners, and waiters of
         /// Redisson and Spring Integration may get no message from the server when such a lock becomes free.
+        /// `lock-watchdog` does not extend a longer key that a script has created without `NX`.
         const NAME_BYTES_MAX: usize = 4 * KB;
         /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name
         /// of a disconnected client in `LOCKS`. The rest is cut, so that logs and metrics stay small.

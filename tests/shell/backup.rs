@@ -5,8 +5,11 @@ use crate::cluster::{Cluster, SOON};
 use crate::harness::{Connection, Scratch, Server, free_port, wait_for};
 use nix::sys::signal::Signal;
 use std::fs::File;
+use std::io::Read;
 use std::net::TcpListener;
 use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
 #[test]
 fn backup_through_a_follower_can_be_restored() {
@@ -41,6 +44,22 @@ fn backup_on_standard_output_can_be_restored_and_a_failed_write_is_reported() {
         assert_eq!(back_up_to(Path::new("/dev/full")).0, Some(74));
     }
     run(&mut client(server.port, "backup --json -")).assert_failure(64, "without --json");
+}
+
+#[test]
+fn backup_may_exceed_the_output_limit_for_replicas() {
+    let server = Server::start(&["--client-output-buffer-limit", "replica 1mb 0 0"]);
+    let fill = "EVAL \"for n = 1, 400000 do redis.call('set', n, redis.sha1hex(n)) end\" 0";
+    assert_eq!(server.connect().ask(fill), "nil");
+
+    let mut command = client(server.port, "backup -");
+    let mut backup = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    backup.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the download begins");
+    // The full pipe delays the download until the server has checked its limits.
+    std::thread::sleep(Duration::from_secs(2));
+
+    let output = backup.wait_with_output().expect("it ends");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "holdfast: the backup has 400000 keys.\n");
 }
 
 #[test]

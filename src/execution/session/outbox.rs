@@ -35,6 +35,8 @@ pub struct Outbox {
     delayed: VecDeque<(u64, Ticket)>,
     /// Bytes sent since the connection began.
     total_sent: u64,
+    /// Where the image for SYNC ends, in bytes since the connection began.
+    image_end: u64,
     soft_since: Option<Millis>,
     /// The connection is the link of an agent.
     has_frames: bool,
@@ -73,6 +75,21 @@ impl Outbox {
             self.extend(bytes);
         }
         bytes.clear();
+    }
+
+    /// Adds the image for SYNC. It contains all data, so it may exceed the limit for as long as the client reads it.
+    pub(crate) fn push_image(&mut self, image: Vec<u8>, ticket: Option<Ticket>) {
+        // Unlike a bulk string, the image has no line end.
+        self.push(format!("${}\r\n", image.len()).as_bytes(), ticket);
+
+        if self.has_frames || image.len() <= PIECE_BYTES {
+            self.push(&image, ticket);
+        } else {
+            // No command would run during a copy. The image waits for `ticket`, because it follows its length.
+            self.later_bytes += image.len();
+            self.later.push_back(image);
+        }
+        self.image_end = self.total_sent + self.len() as u64;
     }
 
     fn extend(&mut self, bytes: &[u8]) {
@@ -140,6 +157,11 @@ impl Outbox {
 
     /// Removes the first `count` bytes, which [`Outbox::ready`] has returned and which were sent.
     pub fn advance(&mut self, count: usize) {
+        if self.total_sent < self.image_end && count > 0 {
+            // The soft limit only ends a download that has stalled.
+            self.soft_since = None;
+        }
+
         self.sent += count;
         self.total_sent += count as u64;
         debug_assert!(self.sent <= self.bytes.len(), "only bytes of the outbox are sent");
@@ -176,7 +198,8 @@ impl Outbox {
     /// Applies `limit` as Redis applies client-output-buffer-limit.
     pub fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
         let used = self.len() as u64;
-        if limit.hard_bytes > 0 && used >= limit.hard_bytes {
+        let image_bytes = self.image_end.saturating_sub(self.total_sent);
+        if limit.hard_bytes > 0 && used - image_bytes >= limit.hard_bytes {
             return Verdict::Overrun;
         }
         if limit.soft_bytes == 0 || used < limit.soft_bytes {
@@ -210,6 +233,29 @@ mod tests {
         outbox.push(b"reply", None);
         let limit = OutputLimit { hard_bytes: 0, soft_bytes: 1, soft_s: i64::MAX as u64 };
         assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [Verdict::Fine; 2]);
+    }
+
+    #[test]
+    fn hard_limit_counts_only_the_output_after_an_image() {
+        let limit = OutputLimit { hard_bytes: 10, ..OutputLimit::default() };
+        let mut outbox = Outbox::default();
+        outbox.push_image(vec![0; 1 << 20], None);
+        outbox.push(b"123456789", None);
+        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
+        outbox.push(b"0", None);
+        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Overrun);
+    }
+
+    #[test]
+    fn soft_limit_ends_the_download_of_an_image_only_if_it_stalls() {
+        let limit = OutputLimit { hard_bytes: 0, soft_bytes: 10, soft_s: 2 };
+        let mut outbox = Outbox::default();
+        outbox.push_image(vec![0; 1 << 20], None);
+        for second in 0..=20 {
+            outbox.advance(1);
+            assert_eq!(outbox.verdict(limit, Millis(second * 1000)), Verdict::Fine);
+        }
+        assert_eq!(outbox.verdict(limit, Millis(23_000)), Verdict::Overrun);
     }
 
     fn at(index: u64) -> Ticket {

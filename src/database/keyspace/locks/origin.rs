@@ -5,8 +5,7 @@
 
 use crate::data_types::value::Value;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
-use crate::lock::{NAME_BYTES_MAX, is_auxiliary_string};
-use crate::lock::{Origin, has_default_name};
+use crate::lock::{NAME_BYTES_MAX, Origin, has_default_name, is_auxiliary_string};
 use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 

@@ -205,23 +205,27 @@ impl SyncStreams {
     }
 
     /// Sends the image, and the changes since it began.
-    fn send_image(&mut self, engine: &mut Engine, started: StartedImage, image: &[u8]) {
+    fn send_image(&mut self, engine: &mut Engine, started: StartedImage, mut image: Vec<u8>) {
         engine.replica.recorder.touch_all();
         let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
         let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
         let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().len()).sum();
-        for session in started.sessions {
+
+        let mut sessions = started.sessions.into_iter().peekable();
+        while let Some(session) = sessions.next() {
             if unsent_bytes > SYNC_UNREAD_BYTES_MAX {
                 close_stream(engine, &session);
                 continue;
             }
             unsent_bytes += image.len() + started.changes.len();
+
+            let is_last = sessions.peek().is_none() || unsent_bytes > SYNC_UNREAD_BYTES_MAX;
+            let own_image = if is_last { std::mem::take(&mut image) } else { image.clone() };
             let mut outbox = session.outbox.lock();
-            // Unlike a bulk string, the image has no line end.
-            outbox.push(format!("${}\r\n", image.len()).as_bytes(), ticket);
-            outbox.push(image, ticket);
+            outbox.push_image(own_image, ticket);
             outbox.push(&started.changes, ticket);
             drop(outbox);
+
             engine.wake(&session);
             if !started.content.options.snapshot_only {
                 self.sessions.push(session);
@@ -245,7 +249,7 @@ impl Observer for SyncStreams {
     fn timers_run(&mut self, engine: &mut Engine) {
         if let Some(started) = self.started.take() {
             match started.image.try_recv() {
-                Ok(image) => self.send_image(engine, started, &image),
+                Ok(image) => self.send_image(engine, started, image),
                 Err(TryRecvError::Empty) => self.started = Some(started),
                 // The snapshot was cancelled.
                 Err(TryRecvError::Disconnected) => {
