@@ -24,6 +24,8 @@ SYSCTLS = {"vm/overcommit_memory": 1, "vm/panic_on_oom": 0, "kernel/panic": 10, 
            "kernel/keys/root_maxkeys": 1000000, "kernel/keys/root_maxbytes": 25000000}
 # The longest wait for Kubernetes.
 LIMIT_S = 420
+# DNS caches positive and negative answers for this time, as in many clusters.
+DNS_CACHE_S = 30
 
 
 def wait(what, condition):
@@ -70,14 +72,13 @@ def start_control_plane():
     start("kube-controller-manager", *common, f"--service-account-private-key-file={RUN}/accounts.key",
           f"--root-ca-file={RUN}/certificates/apiserver.crt")
     start("kube-scheduler", *common)
-    # Positive and negative answers are cached for 30 seconds, as in many clusters.
     (RUN / "Corefile").write_text(f""".:53 {{
         kubernetes cluster.local in-addr.arpa ip6.arpa {{
             kubeconfig {RUN}/kubeconfig test
-            ttl 30
+            ttl {DNS_CACHE_S}
         }}
         file {RUN}/root.zone .
-        cache 30
+        cache {DNS_CACHE_S}
     }}""")
     (RUN / "root.zone").write_text(". 30 IN SOA ns. admin. 1 30 30 30 30\n")
     start("coredns", "-conf", RUN / "Corefile")

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from datetime import datetime
 
 from kubernetes import kube
 from kubernetes.containment import RUN
@@ -42,6 +43,8 @@ def test_drill(step, namespace):
     with step("both restart, and stay separate"), clients.undisturbed():
         copy.kubectl("delete", "pod", *copy.pods(), "--grace-period=1")
         release.restart()
+        created = [datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) for pod in release.pods().values()]
+        assert (max(created) - min(created)).seconds > kube.DNS_CACHE_S, "DNS may have had no valid address"
         copy.wait_until_healthy()
         assert (release.redis_cli("EXISTS drill"), copy.redis_cli("EXISTS drill")) == ("0", "1")
         assert copy.namespace.name not in release.execute("holdfast-0", "holdfast", "status")
