@@ -1,4 +1,4 @@
-"""What the agent costs: for a busy client, for one that connects for each request, and for a whole fleet."""
+"""What the agent costs: for busy clients, for one that connects for each request, and for a whole fleet."""
 
 import contextlib
 import sys
@@ -18,10 +18,12 @@ from markdown import figure, ratio, rounded, table
 from setup import Setup, on_server_core
 
 ROUNDS, SECONDS, CONNECTS = 9, 0.8, 500
+# Latency limits the rate of few clients, and the CPU that of many.
+BUSY_CLIENTS = 50, 500
 AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 250, 500), 3
 
 
-def busy_client(setup: Setup) -> list[list[str]]:
+def busy_clients(setup: Setup, clients: int) -> list[list[str]]:
     with contextlib.ExitStack() as stack:
         with on_server_core():
             cluster = stack.enter_context(Cluster())
@@ -30,11 +32,11 @@ def busy_client(setup: Setup) -> list[list[str]]:
         agent, leader = stack.enter_context(Agent(cluster.nodes)), cluster.leader()
         agent.wait_until_ready()
         load_scripts(leader.connect())
-        direct, behind = (stack.enter_context(Load(resp(each.address, REDISSON_CYCLE), [leader.process.pid]))
+        direct, behind = (stack.enter_context(Load(resp(each.address, REDISSON_CYCLE, clients), [leader.process.pid]))
                           for each in (leader, agent))
         alternate(setup, {"direct": direct, "through the agent": behind}, ROUNDS, SECONDS)
-    return [["Redisson's cycle: rate, relative to a direct connection", ratio(behind.rates(), direct.rates())],
-            ["Redisson's cycle: the leader's CPU time, relative to a direct connection",
+    return [[f"{clients} clients: rate, relative to direct connections", ratio(behind.rates(), direct.rates())],
+            [f"{clients} clients: the leader's CPU time per cycle, relative to direct connections",
              ratio(direct.rates_per_cpu_second(), behind.rates_per_cpu_second())]]
 
 
@@ -57,7 +59,8 @@ def short_connections(setup: Setup) -> list[str]:
 
 
 def overhead(setup: Setup) -> str:
-    return table(["through the agent", "ratio"], [*busy_client(setup), short_connections(setup)])
+    rows = [row for clients in BUSY_CLIENTS for row in busy_clients(setup, clients)]
+    return table(["through the agent", "ratio"], [*rows, short_connections(setup)])
 
 
 def fleet_row(pool_size: int, failovers: int) -> list[str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from agents import AGENTS, POOL_SIZES
 from lib.fleet import Fleet
 from lib.processes import SENTINEL_OFFSET
+from lib.resp import ErrorReply
 from lib.secure import Certificates
 from markdown import figure, rounded, table
 from network.clusters import PORT, Etcd, Holdfast, Load
@@ -61,6 +62,16 @@ def clients(nodes: Holdfast | Etcd, follower: int, pauses_ms: list[float], error
     errors += load.errors
 
 
+def fail_over(nodes: Holdfast | Etcd, leader: int, errors: list[str]) -> None:
+    """A leader gives up if the handover takes too long. That counts as an error, and the pause covers both attempts."""
+    try:
+        nodes.fail_over(leader)
+    except ErrorReply as error:
+        errors.append(f"FAILOVER: {error}")
+        print((nodes.lab.folder / f"{leader}.log").read_text()[-2000:])
+        nodes.fail_over(leader)
+
+
 def fail(nodes: Holdfast | Etcd, number: signal.Signals | None, pauses_ms: list[float], errors: list[str]) -> None:
     old, follower, _ = nodes.settle()
     # The node that has started last catches up.
@@ -68,7 +79,7 @@ def fail(nodes: Holdfast | Etcd, number: signal.Signals | None, pauses_ms: list[
     process = nodes.processes[old]
     with clients(nodes, follower, pauses_ms, errors):
         if number is None:
-            nodes.fail_over(old)
+            fail_over(nodes, old, errors)
         else:
             process.send_signal(number)
         if number == signal.SIGTERM:

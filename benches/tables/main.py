@@ -41,7 +41,7 @@ ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
 }
 TABLES = {**ON_THE_PAGE, "ten-million": ten_million.measure}
 # Only a table that hangs takes so long.
-LIMIT_S = 480
+LIMIT_S = 900
 
 
 def describe_run(setup: Setup) -> str:
@@ -106,7 +106,7 @@ def main() -> None:
             update_page(results)
     print(f"saved in {results}")
     if failed := [name for name in names if not (results / f"{name}.md").exists()]:
-        sys.exit(f"failed; to try again: benches/run {' '.join(failed)}")
+        sys.exit(f"failed; to try again: HOLDFAST_BIN={BINARY} benches/run {' '.join(failed)}")
 
 
 if __name__ == "__main__":
