@@ -1,6 +1,6 @@
 # `make run` and `make test` need only Rust and a C compiler.
 
-.PHONY: run cluster package release test check docs reference bench redis-tests
+.PHONY: run cluster package release test check docs reference bench bench-release redis-tests
 
 # Options of the server: make run ARGS="--port 7777"
 run:
@@ -76,6 +76,10 @@ reference:
 
 bench:
 	benches/run
+
+# The figures of the README and the manual: the same benchmarks, for the binary of `make release`.
+bench-release: release
+	HOLDFAST_BIN=target/packaging/packaged/holdfast HOLDFAST_BUILD='make release' benches/run
 
 redis-tests:
 	redis-tests/run
