@@ -34,7 +34,7 @@ metadata:
 data:
   password-alternate: ""
   cluster-secret-alternate: ""
-  checksum: "a738c1940e53deb8095dd8fe90c239a55bfe6ca22803f4ca7b5165719c55aa10"
+  checksum: "b0a654c607c45ebc0a0edf04e1bf80e6c8552c67dd5de81cc32e3890e1c0cb5e"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -294,7 +294,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: holdfast-members-737ab5
+  name: holdfast-members-28dd35
   labels:
     app.kubernetes.io/name: holdfast
   annotations:
@@ -421,7 +421,7 @@ spec:
             - { name: NAME, value: holdfast }
             - name: MEMBERS
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
-            - { name: CHECKSUM, value: "a738c1940e53deb8095dd8fe90c239a55bfe6ca22803f4ca7b5165719c55aa10" }
+            - { name: CHECKSUM, value: "b0a654c607c45ebc0a0edf04e1bf80e6c8552c67dd5de81cc32e3890e1c0cb5e" }
             - name: NEW_RECORD
               value: |-
                 {"apiVersion":"v1","data":{"bootstrapped":"@NOW@","restored":""},"kind":"ConfigMap","metadata":{"labels":{"app.kubernetes.io/name":"holdfast"},"name":"holdfast-cluster"}}
