@@ -176,7 +176,7 @@
 //!   determine which clients must get a message; they send nothing.
 //! - [`acl`]: users and their permissions. **Invariant:** no connections, no clock, no files.
 //! - [`session`]: the state of a connection. **Invariant:** no sockets, no commands.
-//! - `planned_change`: the steps and the timeline of a planned failover, and of the stop of a node.
+//! - `planned_failover`: the steps and the timeline of a planned failover, and of the stop of a node.
 //!   **Invariant:** no socket, no clock, no engine.
 //! - [`engine`]: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
@@ -258,7 +258,7 @@
 //! still leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned failover, the old leader sends all replies and ends its leadership itself, so that nothing is
-//! lost (`execution/planned_change/`). It hands its sessions to the successor, where their connections continue.
+//! lost (`execution/planned_failover/`). It hands its sessions to the successor, where their connections continue.
 //! Entries of the log also add and remove nodes (`storage/replication/members.rs`).
 //! `node/cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see
 //! the nodes as one shard (`execution/server_commands/cluster/`). `testing/simulation/` runs three nodes with real

@@ -290,7 +290,7 @@ fn count(reply: &str) -> Option<u64> {
 }
 
 #[test]
-fn planned_changes_leave_no_outcome_unknown() {
+fn planned_failovers_leave_no_outcome_unknown() {
     let mut cluster = Cluster::start("cluster-planned", Vec::new());
     cluster.leader();
     let ends = Arc::new(AtomicBool::new(false));
@@ -325,7 +325,7 @@ fn planned_changes_leave_no_outcome_unknown() {
 }
 
 #[test]
-fn a_planned_change_waits_for_a_script_and_keeps_all_clients() {
+fn a_planned_failover_waits_for_a_script_and_keeps_all_clients() {
     let cluster = Cluster::start("cluster-waits", vec!["--busy-reply-threshold".to_owned(), "50".to_owned()]);
     let [mut lists, mut locks, mut news, mut other] = [(); 4].map(|()| cluster.connect_to_leader());
     lists.send("BLPOP list 0");

@@ -27,7 +27,7 @@ fn is_named(cluster: &Cluster, name: &str) -> bool {
 }
 
 #[test]
-fn planned_changes_keep_all_clients_and_a_renewal_names_one_after_a_crash() {
+fn planned_failovers_keep_all_clients_and_a_renewal_names_one_after_a_crash() {
     let mut cluster = start("holders", "3");
     let holds = [
         ("dead", "LOCK a w1 PX 900000"),
@@ -49,7 +49,7 @@ fn planned_changes_keep_all_clients_and_a_renewal_names_one_after_a_crash() {
 }
 
 #[test]
-fn below_level_3_a_planned_change_keeps_only_the_clients_of_session_locks() {
+fn below_level_3_a_planned_failover_keeps_only_the_clients_of_session_locks() {
     let cluster = start("holders-level-2", "2");
     let _session = client(&cluster, "session", "LOCK a w1 SESSION");
     let mut billing = client(&cluster, "billing", "LOCK b w2 PX 900000");

@@ -30,7 +30,7 @@ mod members;
 mod memory;
 mod migration;
 mod node_failures;
-mod planned_changes;
+mod planned_failovers;
 mod process;
 mod queued_waits;
 mod recipes;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, ask};
 use crate::harness::{Connection, wait_for};
 
 #[test]
-fn queued_owners_get_their_turns_through_followers_and_planned_changes() {
+fn queued_owners_get_their_turns_through_followers_and_planned_failovers() {
     let cluster = Cluster::start("queued-waits", Vec::new());
     let lock = |owner: usize| format!("LOCK k owner{owner} PX 600000 QUEUE 0 holdfast_queue:{owner}");
     for (port, _) in &cluster.ports {

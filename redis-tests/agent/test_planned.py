@@ -1,4 +1,4 @@
-"""Each kind of connection state through planned changes, directly and through the agent, which is never worse.
+"""Each kind of connection state through planned failovers, directly and through the agent, which is never worse.
 
 A row of the table is a generator. It gets `connect` for the connections under test, `ask` for a request of another
 client, and a name for its keys. It makes the state, yields for the change, and then checks the state.
@@ -237,7 +237,7 @@ def test_connection_state_survives_planned_failovers(client):
                 for row in rows:
                     with client.check(f"{row.__name__} through {change.__name__}, {way}".replace("_", " ")):
                         next(row, None)
-        with client.check("planned changes close no client of the agent"):
+        with client.check("planned failovers close no client of the agent"):
             assert not agent.closed(), agent.closed()
 
 

@@ -1,4 +1,4 @@
-"""Planned changes keep all connections, also in a cluster that has a past. Each function in `PASTS` gives a cluster
+"""Planned failovers keep all connections, also in a cluster that has a past. Each function in `PASTS` gives a cluster
 one, and returns the node whose files now differ most from those of the others."""
 
 import contextlib
@@ -111,7 +111,7 @@ class Clients(contextlib.ExitStack):
             raise AssertionError(f"{change} closed a connection to {self.node.address}") from None
 
 
-def check_planned_changes(cluster, node):
+def check_planned_failovers(cluster, node):
     """Five FAILOVERs, among them one from `node` to each other node and back, and then a SIGTERM of `node`."""
     first, second = others(cluster, node)
     cluster.lead(second).close()

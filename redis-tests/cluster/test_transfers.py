@@ -1,4 +1,4 @@
-"""Planned changes of the leader: FAILOVER, and SIGTERM to any node, while clients work. Each request must either get
+"""Planned failovers: FAILOVER, and SIGTERM to any node, while clients work. Each request must either get
 its reply, or not be executed."""
 
 import itertools

@@ -166,11 +166,11 @@ def test_planned_failovers_between_two_versions():
     for binaries in [old, BINARY, BINARY], [BINARY, old, old]:
         with Cluster(binaries=binaries) as cluster:
             cluster.wait_for_level(LAST_LEVEL)
-            past.check_planned_changes(cluster, cluster.nodes[0])
+            past.check_planned_failovers(cluster, cluster.nodes[0])
 
 
 def test_upgrade_cures_a_cluster_with_a_past():
-    """After these faults, each planned change of 0.1.2 closed all connections. The upgrade alone must end that."""
+    """After these faults, each planned failover of 0.1.2 closed all connections. The upgrade alone must end that."""
     for fault in past.kill, past.replacement:
         with Cluster(binaries=[releases.program("0.1.2")] * 3) as cluster:
             cluster.wait_for_level(2)
@@ -180,4 +180,4 @@ def test_upgrade_cures_a_cluster_with_a_past():
             for level in 2, releases.LEVEL:
                 roll(cluster, held_at(level), BINARY)
                 cluster.wait_for_level(level)
-                past.check_planned_changes(cluster, node)
+                past.check_planned_failovers(cluster, node)

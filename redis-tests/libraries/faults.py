@@ -36,7 +36,7 @@ FROZEN_LEADER = Fault("a frozen leader", True, lambda node: node.stop())
 ALL = [KILLED_LEADER, FROZEN_LEADER,
        Fault("a killed follower", False, lambda node: node.kill()),
        Fault("a frozen follower", False, lambda node: node.stop()),
-       Fault("a planned change of the leader", True, lambda node: node.manage("FAILOVER"))]
+       Fault("a planned failover", True, lambda node: node.manage("FAILOVER"))]
 MINORITIES = [Fault("a frozen first address", False, lambda node: node.stop()), FROZEN_LEADER,
               Fault("two frozen followers of five nodes", False, lambda node: node.stop(), 2, FiveNodes),
               Fault("a frozen leader and follower of five nodes", True, lambda node: node.stop(), 2, FiveNodes)]

@@ -34,7 +34,7 @@ pub(crate) enum Kind {
     Members,
     /// The connection of the client must close. The note is a [`CloseReason`].
     Close,
-    /// A planned change ends the link, and all its output is sent. The note is a [`Moved`].
+    /// A planned failover ends the link, and all its output is sent. The note is a [`Moved`].
     Moved,
 }
 
@@ -64,7 +64,7 @@ bitflags::bitflags! {
         const CLOSES_AT_REST = 1 << 10;
         /// Of [`Kind::Leader`]: the new link has the session of the last one, whose output continues.
         const CONTINUES = 1 << 11;
-        /// Of [`Kind::Leader`]: sessions of a planned change still wait for their connections.
+        /// Of [`Kind::Leader`]: sessions of a planned failover still wait for their connections.
         const AWAITS_LINKS = 1 << 12;
         /// Of [`Kind::Close`]: the requests that were on their way get the error of the drain.
         const REFUSES = 1 << 13;
@@ -82,7 +82,7 @@ pub(crate) struct Stamp {
     pub(crate) count: u64,
 }
 
-/// How a link continues after a planned change.
+/// How a link continues after a planned failover.
 #[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Moved {
     /// With it, the next link gets the session of this one. `None` if the agent must restore the connection.

@@ -7,7 +7,7 @@
 //! fault, the agent opens another link. The leader sends the replies from the receipts. All later requests have changed
 //! nothing, so the agent sends them again.
 //!
-//! In a planned change the session of a link stays, and the next link continues it. So nothing is restored or missed.
+//! In a planned failover the session of a link stays, and the next link continues it. So nothing is restored or missed.
 //!
 //! - `control.rs`: what the agent sends besides the requests of its client. `frame.rs`: what the server sends.
 //! - `replies.rs`: the content of a receipt. `database/keyspace/receipts.rs` stores it; `execution/engine/agent/` is

@@ -11,7 +11,7 @@
 //! first *attaches*: the leader closes the earlier link, and sends the stored replies (*receipts*) of the requests that
 //! have taken effect. Only then does the relay send the others again, so none runs twice.
 //!
-//! In a planned change, the link ends with the frame `Moved`. The next link then continues its session.
+//! In a planned failover, the link ends with the frame `Moved`. The next link then continues its session.
 //!
 //! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
 

@@ -19,7 +19,7 @@ mod tests;
 /// An answer is late after this time, and twice the usual time of its node.
 const PATIENCE_MS: i64 = 100;
 const USUAL_MS_MAX: i64 = 1000;
-/// After a planned change, the nodes have this time to end their links themselves.
+/// After a planned failover, the nodes have this time to end their links themselves.
 const LAST_FRAMES_MS: i64 = 1500;
 /// How long the survey waits for the other addresses if a single server has answered.
 const SINGLE_SURVEY_MS: i64 = 1000;

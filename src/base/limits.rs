@@ -2,7 +2,7 @@
 //!
 //! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Sizes of buffers,
 //! slices of work and other values that no client can observe stay beside their code. Limits that a setting changes are
-//! declared in `config`, and those of a planned change in its timeline. This module imports nothing from the crate.
+//! declared in `config`, and those of a planned failover in its timeline. This module imports nothing from the crate.
 
 use std::time::Duration;
 

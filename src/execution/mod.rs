@@ -3,7 +3,7 @@
 
 pub mod acl;
 pub mod engine;
-pub(crate) mod planned_change;
+pub(crate) mod planned_failover;
 pub mod pubsub;
 pub mod server_commands;
 pub mod session;

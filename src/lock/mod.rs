@@ -12,11 +12,11 @@
 //! |---|---|---|---|
 //! | A *hold*: an owner with a deadline | `format.rs`, `shared.rs` | a database | everything: it is in the journal |
 //! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
-//! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned change of the leader |
-//! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned change of the leader |
+//! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned failover |
+//! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned failover |
 //! | Its *claim*: owner, keys and mode | `claim.rs` | a place | everything, once it is a second old |
-//! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned change of the leader |
-//! | Or a *contact*: the channel on which it listens | `queue/` | a place | a planned change of the leader |
+//! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned failover |
+//! | Or a *contact*: the channel on which it listens | `queue/` | a place | a planned failover |
 //!
 //! A lock is free if its key is missing. So each command can take or end a lock, and a lock of LOCK, of Redisson and of
 //! `SET NX` exclude each other. Only LOCK and MLOCK know the queue.

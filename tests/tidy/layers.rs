@@ -16,7 +16,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("storage", &["journal", "replication"]),
     ("agent_protocol", &[]),
     ("database", &["quota", "keyspace", "command", "replica", "exchange"]),
-    ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_change", "engine", "server_commands"]),
+    ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_failover", "engine", "server_commands"]),
     ("node", &["net", "cluster", "server"]),
     ("tools", &["agent", "cli"]),
 ];
@@ -78,7 +78,7 @@ const MODULES: &[(&str, &[&str])] = &[
     // `resp` splits the rules in a selector into words.
     ("acl", &["glob", "time", "reply", "request", "resp", "command"]),
     ("session", &["time", "request", "config", "journal", "agent_protocol"]),
-    ("planned_change", &["time", "resp", "journal", "replication", "session"]),
+    ("planned_failover", &["time", "resp", "journal", "replication", "session"]),
     (
         "engine",
         &[
@@ -108,7 +108,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "tracking",
             "acl",
             "session",
-            "planned_change",
+            "planned_failover",
         ],
     ),
     (
@@ -131,7 +131,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "replication",
             "agent_protocol",
             "session",
-            "planned_change",
+            "planned_failover",
             "engine",
         ],
     ),
@@ -151,7 +151,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "command",
             "status",
             "session",
-            "planned_change",
+            "planned_failover",
             "engine",
             "server_commands",
             "net",
@@ -181,7 +181,7 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     // `server` has the log, and the protocol of systemd.
-    ("agent", &["time", "config", "agent_protocol", "planned_change", "net", "server"]),
+    ("agent", &["time", "config", "agent_protocol", "planned_failover", "net", "server"]),
     // `net` reads certificates, and `config` has the texts of system errors. `rdb` checks a backup, and `lock` has
     // conventions that clients share with the server. The audit reads the table of commands.
     (
@@ -269,13 +269,13 @@ const FORBIDDEN_WORDS: &[(&str, &[&str])] = &[
     ("replication", SOCKET_WORDS),
     ("agent_protocol", &["Engine", "Clock", "net"]),
     ("agent_protocol", SOCKET_WORDS),
-    ("planned_change", &["Engine", "engine", "Clock"]),
-    ("planned_change", SOCKET_WORDS),
+    ("planned_failover", &["Engine", "engine", "Clock"]),
+    ("planned_failover", SOCKET_WORDS),
 ];
 
 /// The starts of the paths of files that treat all clients alike.
 const WITHOUT_LIBRARIES: &[&str] =
-    &["src/node/net/", "src/execution/session/", "src/node/cluster/forwarding", "src/node/cluster/planned_change/"];
+    &["src/node/net/", "src/execution/session/", "src/node/cluster/forwarding", "src/node/cluster/planned_failover/"];
 const LIBRARIES: &[&str] = &["Redisson", "Lettuce", "Jedis", "ioredis", "go-redis", "redis-py", "redis-rs"];
 
 pub(crate) const RULES: &[Rule] = &[
@@ -381,7 +381,7 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     },
     Rule {
-        name: "`lock`, `planned_change` and `replication` name no sockets, and the first two no engine",
+        name: "`lock`, `planned_failover` and `replication` name no sockets, and the first two no engine",
         why: "their tests and the simulator drive them with plain values",
         check: forbidden_words,
         bad: &[
@@ -389,7 +389,7 @@ pub(crate) const RULES: &[Rule] = &[
             &[("src/lock/table.rs", "#[cfg(test)]\nmod tests {\n use crate::execution::engine::Flow;\n}")],
             &[("src/lock/mod.rs", "use std::os::unix::net::UnixStream;")],
             &[("src/storage/replication/node.rs", "use std::net::SocketAddr;")],
-            &[("src/execution/planned_change/stop.rs", "use crate::base::time::Clock;")],
+            &[("src/execution/planned_failover/stop.rs", "use crate::base::time::Clock;")],
         ],
         good: &[
             &[("src/lock/table.rs", "// The Engine calls this.\nfn grant() {}")],
@@ -398,10 +398,10 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         name: "The code for connections names no client library",
-        why: "all guesses about libraries stand in the table of src/execution/planned_change/libraries.rs",
+        why: "all guesses about libraries stand in the table of src/execution/planned_failover/libraries.rs",
         check: library_names,
         bad: &[&[("src/execution/session/mod.rs", "/// Whether the client may be Redisson.")]],
-        good: &[&[("src/execution/planned_change/libraries.rs", "/// Whether the client may be Redisson.")]],
+        good: &[&[("src/execution/planned_failover/libraries.rs", "/// Whether the client may be Redisson.")]],
     },
     Rule {
         name: "A SAFETY comment directly before each unsafe block explains why it is sound",

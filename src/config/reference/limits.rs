@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use crate::base::limits::{Limit, TOPICS};
-use crate::execution::planned_change::timeline;
+use crate::execution::planned_failover::timeline;
 
 const INTRODUCTION: &str = "\
 These limits are built into holdfast. Each row says what is limited, what happens when the limit is reached, and why.
@@ -26,7 +26,7 @@ const COMMON: [&str; 11] = [
 
 #[test]
 fn page_is_current() {
-    let mut page = Page::new("Limits", "src/base/limits.rs and src/execution/planned_change/timeline.rs");
+    let mut page = Page::new("Limits", "src/base/limits.rs and src/execution/planned_failover/timeline.rs");
     page.block(INTRODUCTION);
     let row = |limit: &Limit| [format!("`{}`", limit.name), value(limit), limit.doc.trim().to_owned()];
     let find = |name| TOPICS.iter().flat_map(|(_, limits)| *limits).find(|limit| limit.name == name).expect(name);

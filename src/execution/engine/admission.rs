@@ -6,7 +6,7 @@
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
 use super::feature_level::LevelCheck;
-use super::planned_change::NODE_STOPS;
+use super::planned_failover::NODE_STOPS;
 use super::rights::{self, Denial};
 use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queue, queued_requests};

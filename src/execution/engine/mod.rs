@@ -24,7 +24,7 @@
 //! # Other events
 //!
 //! - Time passes: `timers.rs`. A connection ends: `connections.rs`. The server ends: `shutdown.rs`.
-//! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `planned_change/`.
+//! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `planned_failover/`.
 //! - The cluster changes a setting, a user or its feature level: `cluster_settings.rs`.
 //! - A request comes through `holdfast agent`: `agent/`.
 //! - The server follows a Redis server: `following/`.
@@ -64,7 +64,7 @@ pub(crate) mod lock;
 mod observer;
 mod pause;
 pub(crate) mod persistence;
-mod planned_change;
+mod planned_failover;
 mod quota;
 mod recovery;
 pub(crate) mod replconf;
@@ -105,7 +105,7 @@ pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
 pub(crate) use persistence::Purpose;
-pub(crate) use planned_change::{CopiedSession, Handover, IdleCopy};
+pub(crate) use planned_failover::{CopiedSession, Handover, IdleCopy};
 #[cfg(test)]
 pub(crate) use quota::limit_allocator;
 pub(crate) use quota::request_bytes;

@@ -68,7 +68,7 @@ pub(crate) trait Observer: Any + Send {
     /// This server begins to lead its cluster. While it followed, nothing was reported about changes.
     fn leadership_began(&mut self) {}
 
-    /// Which client has which hold, for the handover of a planned change.
+    /// Which client has which hold, for the handover of a planned failover.
     fn export_holds(&self, _: &Engine) -> Vec<HandedHolds> {
         Vec::new()
     }

@@ -15,7 +15,7 @@ use super::Engine;
 use super::scripts::ScriptCache;
 use super::scripts::functions::Libraries;
 use crate::database::keyspace::{Recorder, ScanOrder};
-use crate::execution::planned_change::drain::Drains;
+use crate::execution::planned_failover::drain::Drains;
 use crate::storage::journal::Progress;
 
 /// How often the server reads its journal before an error ends it.

@@ -104,7 +104,7 @@ impl Session {
             ..AgentLink::default()
         };
         if options.is_none() {
-            // For an older agent, a planned change takes the path of a crash.
+            // For an older agent, a planned failover takes the path of a crash.
             self.try_fix();
         }
         // The drain of a node may have taken it for a client, and the session can outlast that node.

@@ -1,6 +1,6 @@
-//! How a session and its connection part and meet again in a planned change of the leader.
+//! How a session and its connection part and meet again in a planned failover.
 //!
-//! The old leader sends the session to the new one, in a *handover* (`execution/engine/planned_change/`). The
+//! The old leader sends the session to the new one, in a *handover* (`execution/engine/planned_failover/`). The
 //! connection goes its own way, with a [`Resumption`]. The engine and the thread of the connection both change the
 //! [`Attachment`], so each step is one function that holds its lock.
 

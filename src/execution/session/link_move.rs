@@ -1,4 +1,4 @@
-//! How the session of a link outlasts its socket in a planned change.
+//! How the session of a link outlasts its socket in a planned failover.
 //!
 //! The session is handed over like that of any client, or stays on its leader if only a forwarding node is left. But no
 //! node carries the connection there. The link ends with the frame `Moved`, and the agent opens another one, which

@@ -1,4 +1,4 @@
-//! How the order of the queues reaches the next leader: in the journal, and in the handover of a planned change.
+//! How the order of the queues reaches the next leader: in the journal, and in the handover of a planned failover.
 //!
 //! The journal gets a place once it is [`LOCK_PLACE_DURABLE_MS`] old, so a short wait costs nothing. No reply depends
 //! on these effects: if one is missing, an owner loses its position, or others wait for two seconds.

@@ -8,8 +8,8 @@
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
 //! whose request may have run gets no reply: its connection closes.
 //!
-//! After a planned change, each connection leaves the old leader, and the node that has the client routes it again
-//! (`planned_change/`). Only then can a follower parse requests: while it delays a client of Sentinel.
+//! After a planned failover, each connection leaves the old leader, and the node that has the client routes it again
+//! (`planned_failover/`). Only then can a follower parse requests: while it delays a client of Sentinel.
 //!
 //! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
 //! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
@@ -22,7 +22,7 @@ pub(super) use channels::Multiplexers;
 pub(super) use relay::{read_more, read_until_end, write_start};
 
 use super::peers::{send, write_frame};
-use super::planned_change::{accept_resumption, find_session};
+use super::planned_failover::{accept_resumption, find_session};
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::agent_protocol::control::CHANNELS;
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, TLS_HANDSHAKE_TIMEOUT};

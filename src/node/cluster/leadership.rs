@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::base::limits::LEADER_TIMEOUT;
 use crate::execution::engine::Engine;
-use crate::execution::planned_change::timeline::duration;
+use crate::execution::planned_failover::timeline::duration;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{Leader, NodeHandle};
 use std::sync::atomic::Ordering;

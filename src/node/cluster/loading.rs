@@ -49,7 +49,7 @@ impl Cluster {
             }
             self.set_leadership(false);
             let mut links = shared.links();
-            // Other nodes close the connections that they forward. Those of a planned change go to the next leader.
+            // Other nodes close the connections that they forward. Those of a planned failover go to the next leader.
             links.retain(|link| link.session.info.lock().forwarded_by.is_none());
             links.retain(|link| matches!(link.session.attachment(), Attachment::Fixed | Attachment::Movable));
             // Asked again, because the connections could otherwise be those of a new leadership.

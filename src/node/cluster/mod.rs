@@ -15,7 +15,7 @@
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
 //!   `loading.rs` keeps forwarding while the engine loads. `silence.rs` ends the connections of a follower that hangs.
 //! - `leadership.rs` knows which node serves clients. `processes.rs` notices that the process of a node has ended.
-//! - `planned_change/` transfers the leadership to another node, and stops this one.
+//! - `planned_failover/` transfers the leadership to another node, and stops this one.
 //! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
 //! - `catching_up.rs` finds out when this node counts for the majority again after its start.
 //! - `shard.rs` describes the members to clients of Redis Cluster.
@@ -48,7 +48,7 @@ mod names;
 mod node_file;
 mod operations;
 mod peers;
-mod planned_change;
+mod planned_failover;
 mod processes;
 mod rejoining;
 mod relocation;
@@ -62,14 +62,14 @@ mod silence;
 pub(crate) use catching_up::StartPhase;
 pub(crate) use leadership::Leadership;
 pub(crate) use node_file::check_directory;
-pub(crate) use planned_change::route_leaving;
+pub(crate) use planned_failover::route_leaving;
 
 use crate::base::limits::PEER_HANDSHAKES_MAX;
 use crate::base::time::{Clock, LoggedTime, Millis};
 use crate::config::{Config, NodeAddress};
 use crate::execution::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::execution::planned_change::timeline::duration;
-use crate::execution::planned_change::timeouts::Timeouts;
+use crate::execution::planned_failover::timeline::duration;
+use crate::execution::planned_failover::timeouts::Timeouts;
 use crate::execution::session::Session;
 use crate::node::net::ClusterNode;
 use crate::node::net::dispatcher::NewClient;
@@ -90,7 +90,7 @@ use levels::Levels;
 use node_file::NodeFile;
 use parking_lot::Mutex;
 use peers::Queues;
-use planned_change::PlannedChanges;
+use planned_failover::PlannedFailovers;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use retirement::HOW_TO_REPLACE;
@@ -117,10 +117,10 @@ pub(crate) enum Purpose {
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
     Operation,
-    /// The [`Readiness`](crate::execution::planned_change::candidate::Readiness) of the other node. From feature level
+    /// The [`Readiness`](crate::execution::planned_failover::candidate::Readiness) of the other node. From feature level
     /// 4 it is also in the reports.
     Readiness,
-    /// The leader is about to change (`planned_change/announcement.rs`).
+    /// The leader is about to change (`planned_failover/announcement.rs`).
     Announcement,
     /// Like `Client`, for a connection that comes from the leader before.
     Resume(ClientOrigin),
@@ -202,7 +202,7 @@ pub(crate) struct Cluster {
     sentinel: Sentinel,
     handshakes: Handshakes,
     known_addresses: KnownAddresses,
-    planned: PlannedChanges,
+    planned: PlannedFailovers,
     multiplexers: Multiplexers,
     signs_of_life: silence::SignsOfLife,
     /// See [`Cluster::has_users`].
@@ -283,7 +283,7 @@ impl Cluster {
             sentinel: Sentinel::new(config),
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
-            planned: PlannedChanges::new(config.placement(), timeouts),
+            planned: PlannedFailovers::new(config.placement(), timeouts),
             multiplexers: Multiplexers::default(),
             signs_of_life: silence::SignsOfLife::default(),
             has_users: watch::Sender::default(),

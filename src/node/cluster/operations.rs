@@ -9,7 +9,7 @@
 use super::forwarding::Leader;
 use super::member_operations::{bootstrap, forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
-use super::planned_change::{drain, failover, note_stop, sentinel_failover};
+use super::planned_failover::{drain, failover, note_stop, sentinel_failover};
 use super::restored_users::restore_users;
 use super::sentinel::silent_nodes;
 use super::{Cluster, PeerStream, Purpose};

@@ -9,8 +9,8 @@
 
 use super::peers::{read_frame, send};
 use super::{Cluster, PeerStream, Purpose};
-use crate::execution::planned_change::candidate::Fitness;
-use crate::execution::planned_change::timeline::duration;
+use crate::execution::planned_failover::candidate::Fitness;
+use crate::execution::planned_failover::timeline::duration;
 use crate::execution::status::{ClusterStatus, Health, NodeStatus, OwnStatus, Role, VERSION};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{FeatureLevel, NodeHandle};
@@ -40,7 +40,7 @@ const ROUND_TRIPS_KEPT: usize = 10;
 /// Asks for a report. A later version may append fields.
 #[derive(BorshSerialize, BorshDeserialize)]
 struct Question {
-    /// See [`Placement::cooldown_ms`](crate::execution::planned_change::placement::Placement::cooldown_ms).
+    /// See [`Placement::cooldown_ms`](crate::execution::planned_failover::placement::Placement::cooldown_ms).
     cooldown_ms: u32,
 }
 

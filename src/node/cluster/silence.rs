@@ -72,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the connections of silent nodes close in a planned change. The next leader would wait long for them,
+    /// Makes the connections of silent nodes close in a planned failover. The next leader would wait long for them,
     /// because it does not know their node.
     pub(super) fn keep_out_of_handover(&self, shared: &Shared) {
         let nodes = self.signs_of_life.silent_for(self.timeouts.silence_ms());

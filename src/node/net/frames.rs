@@ -1,6 +1,6 @@
 //! The frames in which a leader sends output to the node that forwards a client: a length of four bytes, and that many
 //! bytes. The other node interprets no reply, so it needs frames to find the end of the output. An empty frame is the
-//! last one: the connection moves to another leader (`node/cluster/planned_change/departure.rs`).
+//! last one: the connection moves to another leader (`node/cluster/planned_failover/departure.rs`).
 
 use super::stream::Writer;
 use parking_lot::Mutex;

@@ -1,10 +1,10 @@
-//! What an I/O thread gives up when a connection leaves for another leader. `node/cluster/planned_change/` brings it
+//! What an I/O thread gives up when a connection leaves for another leader. `node/cluster/planned_failover/` brings it
 //! there.
 
 use super::Shared;
 use super::link::Link;
 use super::stream::{Reader, poll_read_with};
-use crate::execution::planned_change::timeline::{REPLY_PAUSE_MS, duration};
+use crate::execution::planned_failover::timeline::{REPLY_PAUSE_MS, duration};
 use crate::execution::session::{Resumption, SessionFlags};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::future::poll_fn;

@@ -1,6 +1,6 @@
 //! Mistakes that a test makes on purpose, to show that the simulator finds them.
 
-/// A mistake in replication or in a planned change.
+/// A mistake in replication or in a planned failover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// The receipt of a write is not in the entry of that write, but in a later one.

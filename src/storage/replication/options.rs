@@ -50,7 +50,7 @@ impl RaftOptions {
         assert!(4 * options.heartbeat_ticks <= ticks, "a follower outlasts lost heartbeats");
         assert!(options.answer_ticks_max() < options.silent_ticks_max(), "a node stops answering before it is silent");
         assert!(longest < stall, "a leader outlasts each stall that its followers outlast");
-        assert!(2 * stall as i64 * TICK_US < options.hung_disk_us(), "a planned change can leave a disk that hangs");
+        assert!(2 * stall as i64 * TICK_US < options.hung_disk_us(), "a planned failover can leave a disk that hangs");
         options
     }
 

@@ -1,4 +1,4 @@
-//! What a connection keeps in a planned change of the leader.
+//! What a connection keeps in a planned failover.
 
 use super::World;
 use super::world::CAMPAIGN_NOW;

@@ -264,7 +264,7 @@ fn the_order_of_long_waits_survives_the_crash_of_the_leader() {
 }
 
 #[test]
-fn queued_places_keep_their_channel_in_a_planned_change_and_their_order_in_a_crash() {
+fn queued_places_keep_their_channel_in_a_planned_failover_and_their_order_in_a_crash() {
     let mut world = World::new(1);
     world.old_until_us.values_mut().for_each(|until_us| *until_us = 0);
     let first = world.wait_for_leader(None);

@@ -1,11 +1,11 @@
-//! Planned changes on a cluster that has a past. Checks the promises of [`crate::execution::planned_change`].
+//! Planned failovers on a cluster that has a past. Checks the promises of [`crate::execution::planned_failover`].
 //!
 //! First faults happen, and the cluster recovers. Then clients connect to all nodes. They count, hold session locks and
 //! wait for a lock, while the leader changes and nodes stop.
 
 use super::World;
 use super::members::add;
-use crate::execution::planned_change::timeline::STOP_MS_MAX;
+use crate::execution::planned_failover::timeline::STOP_MS_MAX;
 use crate::storage::journal::NodeId;
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -194,7 +194,7 @@ impl<'a> Clients<'a> {
                 }
                 Some(counter) if has_not_run && may_fail => counter.next_us = Some(i64::MAX),
                 None if has_not_run && may_fail => {}
-                _ => panic!("{name} gets {reply:?} in a planned change"),
+                _ => panic!("{name} gets {reply:?} in a planned failover"),
             }
         }
     }

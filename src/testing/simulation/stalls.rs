@@ -76,7 +76,7 @@ fn leader_whose_disk_hangs_steps_down_at_last() {
 }
 
 #[test]
-fn planned_change_needs_no_disk_of_the_old_leader() {
+fn planned_failover_needs_no_disk_of_the_old_leader() {
     let (mut world, [old, new, _]) = start(0, 0);
     world.stall_disk(old, 3_000);
     time_ms(&mut world, old, "INCR count", ":1");

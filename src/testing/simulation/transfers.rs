@@ -1,4 +1,4 @@
-//! Planned changes of the leader, while clients send requests.
+//! Planned failovers, while clients send requests.
 
 use super::World;
 use super::world::CAMPAIGN_NOW;

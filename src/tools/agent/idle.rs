@@ -3,7 +3,7 @@
 //! Most connections of a pool are idle, and all agents of a fleet reach the new leader at the same moment.
 
 use super::Agent;
-use crate::execution::planned_change::timeline::duration;
+use crate::execution::planned_failover::timeline::duration;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::pin::Pin;

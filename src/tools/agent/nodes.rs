@@ -5,7 +5,7 @@ use super::{Agent, Options, probe};
 use crate::agent_protocol::frame::{Leader, Member, Refusal};
 use crate::agent_protocol::routing::{NodeKey, Routing};
 use crate::base::time::Millis;
-use crate::execution::planned_change::timeline::duration;
+use crate::execution::planned_failover::timeline::duration;
 use crate::node::net::endpoint::Socket;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The stop of the agent. The leader [drains](crate::execution::planned_change::drain) its clients as for a node that
+//! The stop of the agent. The leader [drains](crate::execution::planned_failover::drain) its clients as for a node that
 //! stops.
 
 use super::Agent;
@@ -7,7 +7,7 @@ use super::route::Route;
 use crate::agent_protocol::control::{ConnectionId, Control};
 use crate::base::limits::LOGIN_REDUCED_INPUT_BYTES_MAX;
 use crate::base::time::Millis;
-use crate::execution::planned_change::timeline::{DRAIN_MS_MAX, DRAIN_PAUSE_MS, RETRY_PAUSE_MS, duration};
+use crate::execution::planned_failover::timeline::{DRAIN_MS_MAX, DRAIN_PAUSE_MS, RETRY_PAUSE_MS, duration};
 use std::future::pending;
 use std::io;
 use tokio::io::AsyncWriteExt;

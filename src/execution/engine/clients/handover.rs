@@ -8,7 +8,7 @@ use crate::agent_protocol::frame::ReplyFlags;
 use crate::base::time::Millis;
 use crate::execution::acl::Users;
 use crate::execution::engine::waiters::Waiters;
-use crate::execution::planned_change::timeline::{HANDOVER_BLOCKED_MS_MAX, HANDOVER_MS_MAX};
+use crate::execution::planned_failover::timeline::{HANDOVER_BLOCKED_MS_MAX, HANDOVER_MS_MAX};
 use crate::execution::pubsub::Kind;
 use crate::execution::session::{Attachment, ClientInfo, HandoverId, Session, SessionFlags};
 use crate::execution::tracking::Tracker;

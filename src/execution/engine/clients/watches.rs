@@ -1,11 +1,11 @@
 //! The keys that clients watch (WATCH).
 //!
-//! In a planned change a detached session keeps its watches, and a change breaks them as usual. A session keeps all of
+//! In a planned failover a detached session keeps its watches, and a change breaks them as usual. A session keeps all of
 //! them or none, and with none its next EXEC fails. A missed change could make a client delete the lock of another.
 
 use super::Clients;
 use crate::database::keyspace::Change;
-use crate::execution::planned_change::timeline::HANDOVER_WATCH_BYTES_MAX;
+use crate::execution::planned_failover::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::execution::session::{Client, Session, SessionFlags, WatchedKey, WatchedKeys};
 use crate::protocol::request::ClientId;
 use crate::storage::replication::mistake::{Mistake, is_made};

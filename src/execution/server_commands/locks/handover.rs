@@ -1,4 +1,4 @@
-//! Passes the clients of holds to the next leader in a planned change.
+//! Passes the clients of holds to the next leader in a planned failover.
 //!
 //! The journal does not name clients, because that would cost bytes for each lock. All requests wait during a change,
 //! so the work here has a limit that does not depend on the number of locks.

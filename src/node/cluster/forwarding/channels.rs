@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 pub(in crate::node::cluster) struct Multiplexers {
     /// The connection on which this node opens channels. Locked while it is being opened.
     to_leader: tokio::sync::Mutex<Option<LeaderConnection>>,
-    /// The connection to the successor in the last planned change, until a client needs it.
+    /// The connection to the successor in the last planned failover, until a client needs it.
     to_successor: Mutex<Option<(NodeId, JoinHandle<io::Result<LeaderConnection>>)>>,
     all: Mutex<Vec<OutputWatch>>,
 }

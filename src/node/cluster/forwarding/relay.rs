@@ -1,8 +1,8 @@
 //! Copies bytes between a client and one leader.
 
 use super::{CLOSE_TIMEOUT, Stream};
-use crate::execution::planned_change::timeline::{DEPARTURE_MS_MAX, duration};
-use crate::node::cluster::planned_change::wait_for_switch;
+use crate::execution::planned_failover::timeline::{DEPARTURE_MS_MAX, duration};
+use crate::node::cluster::planned_failover::wait_for_switch;
 use crate::node::net::frames::FrameReader;
 use crate::node::net::leaving::Departure;
 use crate::node::net::stream::{has_left, poll_read_with};

@@ -17,7 +17,7 @@ pub(super) use view::NamedLeader;
 use super::Cluster;
 use super::forwarding::{Stream, open};
 use super::operations::encode_error;
-use super::planned_change::Watcher;
+use super::planned_failover::Watcher;
 use crate::base::limits::{LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, SENTINEL_ARGUMENTS_MAX};
 use crate::config::{Config, SentinelPort};
 use crate::execution::engine::Flow;

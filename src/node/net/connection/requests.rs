@@ -5,7 +5,7 @@ use crate::agent_protocol::control::CHANNELS;
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::execution::engine::agent::write_protocol_error;
 use crate::execution::engine::{Flow, Turn};
-use crate::execution::planned_change::drain::delay_drained_batch;
+use crate::execution::planned_failover::drain::delay_drained_batch;
 use crate::execution::session::SessionFlags;
 use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
 use std::ops::Range;

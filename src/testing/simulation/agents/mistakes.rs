@@ -5,7 +5,7 @@
 
 use super::{forget_receipts, upgrade};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
-use crate::execution::planned_change::timeline::HANDOVER_WATCH_BYTES_MAX;
+use crate::execution::planned_failover::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::mistake::{Mistake, make};
 use crate::testing::simulation::World;
@@ -75,7 +75,7 @@ impl Schedule {
         }
     }
 
-    /// A planned change. The connections of [`Schedule::watch`] have not arrived when it returns.
+    /// A planned failover. The connections of [`Schedule::watch`] have not arrived when it returns.
     fn fail_over(&mut self) -> &mut Self {
         self.fail_over_with(|_| ())
     }
@@ -260,7 +260,7 @@ fn a_reply_that_no_receipt_has_closes_the_connection() {
 }
 
 #[test]
-fn an_idle_session_outlasts_two_planned_changes() {
+fn an_idle_session_outlasts_two_planned_failovers() {
     let mut it = Schedule::new();
     it.ask("SELECT 1; INCR k");
     let id = it.ask("CLIENT ID");
@@ -284,7 +284,7 @@ fn a_request_after_the_copy_of_its_session_reaches_the_next_leader() {
 }
 
 #[test]
-fn a_failed_planned_change_holds_requests_for_one_second() {
+fn a_failed_planned_failover_holds_requests_for_one_second() {
     let mut it = Schedule::new();
     let successor = it.node % 3 + 1;
     it.world.transfer_leadership(it.node, successor);
@@ -305,7 +305,7 @@ fn a_failed_planned_change_holds_requests_for_one_second() {
 }
 
 #[test]
-fn a_watch_outlasts_two_planned_changes() {
+fn a_watch_outlasts_two_planned_failovers() {
     let mut schedule = Schedule::new();
     schedule.watch();
     assert_eq!(schedule.fail_over().fail_over().release(), "[:1]; [:1]");

@@ -1,6 +1,6 @@
 //! Ordinary subscribers behind agents get consecutive numbers for as long as their connection is open.
 //!
-//! First there are only planned changes, which close no connection. Then links are also cut, and leaders crash.
+//! First there are only planned failovers, which close no connection. Then links are also cut, and leaders crash.
 
 use super::upgrade;
 use crate::agent_protocol::frame::CloseReason;

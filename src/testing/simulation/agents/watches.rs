@@ -1,4 +1,4 @@
-//! Clients count with WATCH, GET, MULTI, INCR and EXEC through planned changes, directly and behind agents.
+//! Clients count with WATCH, GET, MULTI, INCR and EXEC through planned failovers, directly and behind agents.
 //!
 //! A transaction must fail if its key has changed or expired since GET. It must succeed if nobody else uses the key.
 
@@ -113,7 +113,7 @@ impl Watcher {
     fn next_reply(&mut self, world: &mut World) -> Option<String> {
         let Some(client) = &mut self.agent else {
             let (_, reply) = world.replies.extract_if(.., |(name, _)| *name == self.name).next()?;
-            return Some(reply.expect("a planned change closes no connection"));
+            return Some(reply.expect("a planned failover closes no connection"));
         };
         if client.relay.phase() == Phase::Detached {
             self.node = world.leader().unwrap_or(self.node);

@@ -1,4 +1,4 @@
-//! Carries out the steps of [`Transfer`] and [`Stop`] with events, as `node/cluster/planned_change/` does with sockets.
+//! Carries out the steps of [`Transfer`] and [`Stop`] with events, as `node/cluster/planned_failover/` does with sockets.
 //! It decides only whether another node answers, and when.
 
 use super::routes::Route;
@@ -6,14 +6,14 @@ use super::{Event, Server, World};
 use crate::base::limits::FAILOVER_TIMEOUT;
 use crate::base::time::Millis;
 use crate::config::ShutdownOptions;
-use crate::execution::planned_change::candidate::{Candidate, Readiness};
-use crate::execution::planned_change::drain::Progress;
-use crate::execution::planned_change::stop::{self, AnnouncedStops, Stop};
-use crate::execution::planned_change::timeline::{
+use crate::execution::planned_failover::candidate::{Candidate, Readiness};
+use crate::execution::planned_failover::drain::Progress;
+use crate::execution::planned_failover::stop::{self, AnnouncedStops, Stop};
+use crate::execution::planned_failover::timeline::{
     ANNOUNCEMENT_MS_MAX, DRAIN_PAUSE_MS, ELECTION_MS_MAX, READINESS_MS_MAX, after, millis,
 };
-use crate::execution::planned_change::timeouts::Timeouts;
-use crate::execution::planned_change::transfer::{self, Host as _, Outcome, Transfer};
+use crate::execution::planned_failover::timeouts::Timeouts;
+use crate::execution::planned_failover::transfer::{self, Host as _, Outcome, Transfer};
 use crate::execution::session::SessionFlags;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
@@ -23,7 +23,7 @@ use rand::Rng;
 /// The time for each idle client. It is long, so that some of them send a request before the handover.
 const COPY_MS: i64 = 40;
 
-/// The planned changes of one process.
+/// The planned failovers of one process.
 #[derive(Default)]
 pub(super) struct Planned {
     transfer: Option<Transfer>,
@@ -36,7 +36,7 @@ pub(super) struct Planned {
     pub(super) announced_stops: AnnouncedStops,
 }
 
-/// How a planned change of a node continues.
+/// How a planned failover of a node continues.
 pub(super) enum Continuation {
     Transfer(Outcome),
     Election {

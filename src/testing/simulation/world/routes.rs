@@ -1,4 +1,4 @@
-//! The sockets of clients: which node has each one, and which leader serves it. After a planned change they reach the
+//! The sockets of clients: which node has each one, and which leader serves it. After a planned failover they reach the
 //! new leader in a random order.
 
 use super::{Event, World};

@@ -3,7 +3,7 @@
 use super::Setup;
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::CloseReason;
-use crate::execution::planned_change::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_REST_MS, HANDOVER_MS_MAX};
+use crate::execution::planned_failover::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_REST_MS, HANDOVER_MS_MAX};
 use crate::testing::transcript::{AgentClient, AgentLink};
 
 impl Setup {

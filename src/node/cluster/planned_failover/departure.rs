@@ -1,4 +1,4 @@
-//! A connection leaves the old leader after a planned change.
+//! A connection leaves the old leader after a planned failover.
 //!
 //! The old leader first sends the rest of its output. If the client is connected to this node, the node then forwards
 //! it. Otherwise the node that has the client gets all that it needs to do so:
@@ -9,7 +9,7 @@
 //! old leader   a `Departure`, with all input that it has not executed
 //! ```
 
-use crate::execution::planned_change::timeline::{HANDOVER_MS_MAX, IDLE_LINKS_MS, STOP_IDLE_LINKS_MS, duration};
+use crate::execution::planned_failover::timeline::{HANDOVER_MS_MAX, IDLE_LINKS_MS, STOP_IDLE_LINKS_MS, duration};
 use crate::execution::session::SessionFlags;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::forwarding::{MovingClient, read_more, read_until_end, route};

@@ -1,4 +1,4 @@
-//! Carries out the steps of a [planned change](crate::execution::planned_change) with sockets and timers.
+//! Carries out the steps of a [planned failover](crate::execution::planned_failover) with sockets and timers.
 //!
 //! - `failover.rs` has the commands that begin a transfer, and `transfer.rs` runs one. `announcement.rs` has its
 //!   messages to the other nodes. `placement.rs` begins one if another node is better.
@@ -23,9 +23,9 @@ pub(super) use switching::{Watcher, wait_for_switch};
 
 use crate::base::time::Clock;
 use crate::config::PlacementSettings;
-use crate::execution::planned_change::placement::Placement;
-use crate::execution::planned_change::stop::AnnouncedStops;
-use crate::execution::planned_change::timeouts::Timeouts;
+use crate::execution::planned_failover::placement::Placement;
+use crate::execution::planned_failover::stop::AnnouncedStops;
+use crate::execution::planned_failover::timeouts::Timeouts;
 use announcement::Announcements;
 use departure::MovingClients;
 use parking_lot::Mutex;
@@ -33,8 +33,8 @@ use std::sync::atomic::AtomicBool;
 use switching::SwitchingClients;
 use tokio::sync::watch;
 
-/// What a node knows about planned changes, its own and those of others.
-pub(super) struct PlannedChanges {
+/// What a node knows about planned failovers, its own and those of others.
+pub(super) struct PlannedFailovers {
     /// Locked while a transfer is under way.
     transfer: tokio::sync::Mutex<()>,
     /// FAILOVER ABORT was requested.
@@ -51,7 +51,7 @@ pub(super) struct PlannedChanges {
     pub(super) announced_stops: Mutex<AnnouncedStops>,
 }
 
-impl PlannedChanges {
+impl PlannedFailovers {
     pub(super) fn new(settings: PlacementSettings, timeouts: Timeouts) -> Self {
         Self {
             transfer: tokio::sync::Mutex::default(),

@@ -2,9 +2,9 @@
 
 use super::failover::parse_id;
 use crate::database::command::CommandError;
-use crate::execution::planned_change::drain::Progress;
-use crate::execution::planned_change::stop::{Host, Step, Stop};
-use crate::execution::planned_change::timeline::{DRAIN_PAUSE_MS, duration};
+use crate::execution::planned_failover::drain::Progress;
+use crate::execution::planned_failover::stop::{Host, Step, Stop};
+use crate::execution::planned_failover::timeline::{DRAIN_PAUSE_MS, duration};
 use crate::node::cluster::Cluster;
 use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
 use crate::node::cluster::silence::forwarded_by;

@@ -1,4 +1,4 @@
-//! A planned change of the leader: this server ends its leadership without losing anything, and another node leads.
+//! A planned failover: this server ends its leadership without losing anything, and another node leads.
 //!
 //! 1. [`Engine::hold_requests`]: requests wait, as during CLIENT PAUSE. Nothing changes State any more.
 //! 2. [`Engine::export_clients`]: once all entries are committed, the caller sends the result to the other node, unless

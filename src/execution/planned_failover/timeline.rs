@@ -1,4 +1,4 @@
-//! Each duration of a planned change, and how the durations depend on each other.
+//! Each duration of a planned failover, and how the durations depend on each other.
 //!
 //! Those that a client can notice are declared as in `base/limits.rs`, and appear on the same page of the manual. Many
 //! were tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.

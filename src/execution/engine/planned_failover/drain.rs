@@ -1,10 +1,10 @@
-//! Carries out the steps of a [drain](crate::execution::planned_change::drain).
+//! Carries out the steps of a [drain](crate::execution::planned_failover::drain).
 
 use crate::agent_protocol::frame::{CloseReason, Kind, ReplyFlags, write_flagged_note};
 use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::execution::engine::Engine;
-use crate::execution::planned_change::drain::{Progress, Step};
+use crate::execution::planned_failover::drain::{Progress, Step};
 use crate::execution::session::{Session, SessionFlags};
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
-    use crate::execution::planned_change::drain::delay_drained_batch;
+    use crate::execution::planned_failover::drain::delay_drained_batch;
     use crate::execution::session::SessionFlags;
     use crate::testing::transcript::Stage;
 

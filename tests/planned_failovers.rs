@@ -153,7 +153,7 @@ fn state_of_a_connection_carries_over() {
 }
 
 #[test]
-fn change_gives_no_rights() {
+fn failover_gives_no_rights() {
     let mut cluster = Cluster::new("planned-rights", Vec::new());
     (1..3).for_each(|node| cluster.start_node(node));
     cluster.options = ["--user", "local", "on", ">secret", "~*", "+@all"].map(str::to_owned).to_vec();

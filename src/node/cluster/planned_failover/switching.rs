@@ -1,12 +1,12 @@
 //! Clients that switch to a new leader by themselves.
 //!
-//! After a planned change, the old leader delays the requests of these clients until they have switched, and drops
+//! After a planned failover, the old leader delays the requests of these clients until they have switched, and drops
 //! those whose connection closes: see [`Discovery`]. A node knows such clients only by the IP address from which they
 //! use a Sentinel port.
 
 use crate::base::time::{Clock, Millis};
-use crate::execution::planned_change::libraries::{Discovery, awaits_last_replies, repeatable_bytes};
-use crate::execution::planned_change::timeline::{
+use crate::execution::planned_failover::libraries::{Discovery, awaits_last_replies, repeatable_bytes};
+use crate::execution::planned_failover::timeline::{
     SENTINEL_FIRST_POLL_MS_MAX, SENTINEL_QUIT_MS, SENTINEL_SWITCH_MS_MAX, duration,
 };
 use crate::execution::session::ip_of;

@@ -1,4 +1,4 @@
-//! What the leader tells the other nodes before a planned change.
+//! What the leader tells the other nodes before a planned failover.
 //!
 //! ```text
 //! leader       connects to all nodes at once
@@ -13,7 +13,7 @@
 use super::switching::SwitchTimes;
 use crate::base::time::{Clock, Millis};
 use crate::execution::engine::{CopiedSession, Handover, IdleCopy};
-use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, COPY_MS_MAX, after, duration};
+use crate::execution::planned_failover::timeline::{ANNOUNCEMENT_MS_MAX, COPY_MS_MAX, after, duration};
 use crate::execution::session::Session;
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{Cluster, PeerStream, Purpose};
@@ -50,13 +50,13 @@ impl Announcements {
         Self { clock: Clock::system(), release_ms, last: Mutex::default(), switched_at: Mutex::default() }
     }
 
-    /// How long `node` may still take to release a connection after a planned change.
+    /// How long `node` may still take to release a connection after a planned failover.
     pub(in crate::node::cluster) fn release_time(&self, node: NodeId) -> Duration {
         let (leader, at) = *self.last.lock();
         if leader == node { self.time_until(after(at, self.release_ms)) } else { Duration::ZERO }
     }
 
-    /// Whether a planned change may still be under way.
+    /// Whether a planned failover may still be under way.
     pub(super) fn is_recent(&self) -> bool {
         self.clock.now().since(self.last.lock().1) < self.release_ms
     }

@@ -107,7 +107,7 @@ enum State {
     Electing(NodeId),
 }
 
-/// One planned change of the leader.
+/// One planned failover.
 pub(crate) struct Transfer {
     state: State,
     /// The only node that may become the successor.

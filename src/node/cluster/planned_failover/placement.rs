@@ -1,14 +1,14 @@
 //! Asks the other nodes how well they would lead, and hands over when the
-//! [rule](crate::execution::planned_change::placement) finds a better one.
+//! [rule](crate::execution::planned_failover::placement) finds a better one.
 
 use crate::base::limits::FAILOVER_TIMEOUT;
 use crate::config::{Config, MoveLeader};
-use crate::execution::planned_change::candidate::{Candidate, Fitness, Readiness};
-use crate::execution::planned_change::placement::Reason;
-use crate::execution::planned_change::timeline::{
+use crate::execution::planned_failover::candidate::{Candidate, Fitness, Readiness};
+use crate::execution::planned_failover::placement::Reason;
+use crate::execution::planned_failover::timeline::{
     ANNOUNCEMENT_MS_MAX, MOVE_COOLDOWN_MS, PLACEMENT_PAUSE_MS, READINESS_MS_MAX, duration,
 };
-use crate::execution::planned_change::transfer::candidates;
+use crate::execution::planned_failover::transfer::candidates;
 use crate::node::cluster::{Cluster, Purpose};
 use crate::node::net::{ClusterNode, Shared};
 use crate::storage::journal::NodeId;

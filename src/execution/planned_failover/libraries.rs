@@ -1,4 +1,4 @@
-//! What a planned change assumes about client libraries.
+//! What a planned failover assumes about client libraries.
 //!
 //! Requests have no numbers, so the server guesses from a connection how its client reacts to an error or a close. All
 //! such guesses are in this table. It gets no new rows: a client that needs more uses `holdfast agent`.

@@ -1,9 +1,9 @@
-//! Planned changes: the *transfer* of the leadership to another node, and the *stop* of a node.
+//! Planned failovers: the *transfer* of the leadership to another node, and the *stop* of a node.
 //!
 //! This module decides what happens when. It has no socket, reads no clock and does not know the engine. Its two state
 //! machines get the time and a *host*, whose calls return at once. Whatever takes time, they return to the caller as a
-//! step. `node/cluster/planned_change/` carries the steps out with sockets and timers, and the simulator with events.
-//! Both use `execution/engine/planned_change/` for sessions and requests.
+//! step. `node/cluster/planned_failover/` carries the steps out with sockets and timers, and the simulator with events.
+//! Both use `execution/engine/planned_failover/` for sessions and requests.
 //!
 //! | File | Decides |
 //! |---|---|

@@ -5,7 +5,7 @@
 //! new leader           whether it has the session
 //! ```
 
-use crate::execution::planned_change::timeline::{RESUMPTION_MS_MAX, RETRY_PAUSE_MS, duration};
+use crate::execution::planned_failover::timeline::{RESUMPTION_MS_MAX, RETRY_PAUSE_MS, duration};
 use crate::execution::session::{Client, ResumeError, Resumption};
 use crate::node::cluster::forwarding::Leader;
 use crate::node::cluster::peers::{receive, send};
