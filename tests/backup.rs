@@ -79,7 +79,7 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
         assert_eq!(status.expect("it runs").code(), Some(1));
     }
     fs::write(&file, image).expect("written");
-    // A restart before the cluster is founded keeps the data.
+    // A restart before the cluster is bootstrapped keeps the data.
     new.start_node(0);
     assert_eq!(Connection::to(new.sentinel_ports[0]).ask("PING"), "+PONG");
     new.kill(0);

@@ -50,7 +50,7 @@ fn the_directory_of_a_member_starts_no_single_server() {
 
 #[test]
 fn a_node_that_has_never_joined_can_become_a_single_server() {
-    let mut cluster = Cluster::new("discovery-unfounded", Vec::new());
+    let mut cluster = Cluster::new("discovery-unbootstrapped", Vec::new());
     cluster.start_node(0);
     let dir = cluster.dir.path().join("0");
     wait_for("the node has no id", || dir.join("nodes.conf").exists());

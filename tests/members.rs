@@ -395,8 +395,8 @@ fn silent_connections_keep_no_client_out() {
 }
 
 #[test]
-fn no_cluster_is_founded_with_a_log_that_cannot_be_loaded() {
-    let dir = Scratch::new("founding-error");
+fn no_cluster_is_bootstrapped_with_a_log_that_cannot_be_loaded() {
+    let dir = Scratch::new("bootstrap-error");
     let single = ["--dir", dir.text(), "--appendonly", "yes", "--databases", "32"];
     let server = Server::start(&single);
     let mut client = server.connect();

@@ -36,7 +36,7 @@ impl Manager {
 }
 
 #[test]
-fn first_node_is_ready_before_the_founding_but_not_without_a_majority() {
+fn first_node_is_ready_before_the_bootstrap_but_not_without_a_majority() {
     let mut cluster = Cluster::new("systemd-majority", Vec::new());
     let manager = Manager::start(&mut cluster);
     assert_eq!(manager.next(), "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster");

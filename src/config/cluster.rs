@@ -186,7 +186,7 @@ impl Config {
         self.private.cluster_bootstrap
     }
 
-    /// Sets the number of databases, which a cluster fixes when it is founded.
+    /// Sets the number of databases, which a cluster fixes when it is bootstrapped.
     pub fn set_databases(&mut self, databases: usize) {
         self.replace("databases", databases.to_string().as_bytes());
     }

@@ -1,8 +1,8 @@
 //! Where this node reaches the other members. A node can move: when it connects, it states the ports on which it
 //! listens (`peers.rs`). The leader adds the new address to the log, for members that the moved node does not find.
 
+use super::bootstrap::{Answer, Statement};
 use super::copies::Verdict;
-use super::founding::{Answer, Statement};
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
 use crate::node::net::resolver::resolve;

@@ -199,7 +199,7 @@ impl Greetings {
     /// Nodes of different clusters only tell each other about their clusters.
     fn check_cluster(&self, purpose: &Purpose) -> Result<(), Refusal> {
         let is_same = self.client.cluster == self.server.cluster && self.client.cluster != ClusterId::default();
-        if is_same || matches!(purpose, Purpose::Founding) { Ok(()) } else { Err(Refusal::OtherCluster) }
+        if is_same || matches!(purpose, Purpose::Bootstrap) { Ok(()) } else { Err(Refusal::OtherCluster) }
     }
 }
 
@@ -215,7 +215,7 @@ impl ExpectedProof {
 pub(super) fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
     match purpose {
         Purpose::Messages => vec![0],
-        Purpose::Founding => vec![1],
+        Purpose::Bootstrap => vec![1],
         Purpose::Client(origin) | Purpose::Resume(origin) => {
             let kind = if matches!(purpose, Purpose::Client(_)) { 2 } else { 6 };
             let mut bytes = vec![kind, u8::from(origin.is_tls)];
@@ -235,7 +235,7 @@ pub(super) fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
 pub(super) fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
     match bytes {
         [0] => Some(Purpose::Messages),
-        [1] => Some(Purpose::Founding),
+        [1] => Some(Purpose::Bootstrap),
         [3] => Some(Purpose::Operation),
         [4] => Some(Purpose::Readiness),
         [5] => Some(Purpose::Announcement),
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn two_nodes_with_the_same_secret_accept_each_other() {
         let origin = ClientOrigin { addr: "10.0.0.9:5000".to_owned(), laddr: "10.0.0.1:6379".to_owned(), is_tls: true };
-        let others = [Purpose::Messages, Purpose::Founding, Purpose::Operation, Purpose::Readiness, Purpose::Reports];
+        let others = [Purpose::Messages, Purpose::Bootstrap, Purpose::Operation, Purpose::Readiness, Purpose::Reports];
         for purpose in others.into_iter().chain([Purpose::Client(origin)]) {
             let (client, server) = greet(&greeting(1, 1), &greeting(2, 2));
             let (message, expected) = client.prove(b"secret", &purpose).expect("one cluster");
@@ -300,8 +300,8 @@ mod tests {
             assert_eq!(messages, [client.encode(), server.encode(), proof, answer]);
             purposes.push(purpose);
         }
-        use Purpose::{Client, Founding, Messages, Operation, Readiness};
-        assert!(matches!(purposes[..], [Messages, Founding, Client(_), Operation, Readiness]), "{purposes:?}");
+        use Purpose::{Bootstrap, Client, Messages, Operation, Readiness};
+        assert!(matches!(purposes[..], [Messages, Bootstrap, Client(_), Operation, Readiness]), "{purposes:?}");
     }
 
     #[test]
@@ -353,7 +353,7 @@ mod tests {
             assert_eq!(client.prove(b"", &Purpose::Messages).err(), Some(Refusal::OtherCluster));
             let forged = client.mac(b"", Role::Client, &[0]).finalize().into_bytes();
             assert_eq!(server.accept(b"", &[&forged[..], &[0]].concat()), Err(Refusal::OtherCluster));
-            assert!(client.prove(b"", &Purpose::Founding).is_ok());
+            assert!(client.prove(b"", &Purpose::Bootstrap).is_ok());
         }
     }
 

@@ -1,4 +1,4 @@
-//! A new cluster starts from a backup: the node that has it writes it into a log, with which it founds the cluster.
+//! A new cluster starts from a backup: the node that has it writes it into a log, with which it bootstraps the cluster.
 
 use crate::base::time::{Clock, Machine};
 use crate::config::Config;

@@ -1,6 +1,6 @@
 //! Finds out when a node that has started counts for the majority again, so that the next node may stop.
 
-use super::founding::Answer;
+use super::bootstrap::Answer;
 use super::{Cluster, Leadership};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StartPhase {
     /// No node that answers belongs to a cluster, and some listed nodes do not answer, or this one may not bootstrap.
-    AwaitsFounders,
+    AwaitsInitialMembers,
     /// The node belongs to no cluster for another reason, which it logs.
     NoMember,
     /// The node reaches no leader.
@@ -24,7 +24,7 @@ impl Cluster {
     /// How far this node has come. A node without a cluster asks the listed nodes, which can take seconds.
     pub(crate) async fn start_phase(&self) -> StartPhase {
         match self.phase_of_member() {
-            StartPhase::NoMember if self.awaits_founders().await => StartPhase::AwaitsFounders,
+            StartPhase::NoMember if self.awaits_initial_members().await => StartPhase::AwaitsInitialMembers,
             phase => phase,
         }
     }
@@ -45,7 +45,7 @@ impl Cluster {
         }
     }
 
-    async fn awaits_founders(&self) -> bool {
+    async fn awaits_initial_members(&self) -> bool {
         let mut must_wait = !self.bootstraps;
         for address in &self.listed {
             match self.ask(address).await {

@@ -190,7 +190,7 @@ impl Cluster {
                 self.suspect(node).await;
                 ended
             }
-            Purpose::Founding => {
+            Purpose::Bootstrap => {
                 let written = write_frame(&mut stream, self.answer().as_bytes()).await;
                 written.and(stream.shutdown().await)
             }

@@ -68,7 +68,7 @@ impl Cluster {
         purpose: &Purpose,
     ) -> io::Result<()> {
         // Its answer changes nothing, and the check itself asks this question.
-        if *purpose == Purpose::Founding {
+        if *purpose == Purpose::Bootstrap {
             return Ok(());
         }
         match (self.identify(process, host).await, purpose) {
@@ -90,7 +90,7 @@ impl Cluster {
 
     /// What the process at `address` is. Must be called before a member gets an address that it has not stated itself.
     pub(super) async fn identify_at(&self, address: &NodeAddress) -> Verdict {
-        match self.dial(address, None, &Purpose::Founding).await {
+        match self.dial(address, None, &Purpose::Bootstrap).await {
             Ok((_, process)) => self.identify(process, &address.host).await,
             Err(_) => Verdict::Undecided,
         }
@@ -102,7 +102,7 @@ impl Cluster {
         }
         let ask_stored_address = async {
             let stored = self.address(process.node)?;
-            Some(self.dial(&stored, Some(process.node), &Purpose::Founding).await.ok()?.1)
+            Some(self.dial(&stored, Some(process.node), &Purpose::Bootstrap).await.ok()?.1)
         };
         let found = select! {
             biased;

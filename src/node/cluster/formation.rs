@@ -1,8 +1,8 @@
 //! Asks the other nodes until this one belongs to a cluster, and opens its log then.
 
-use super::bootstrap::{explain_refusal, has_cluster};
+use super::bootstrap::{Announced, Answer, Decision, Membership, Statement, decide, found, member_at};
+use super::bootstrap_permission::{explain_refusal, has_cluster};
 use super::connecting::is_own;
-use super::founding::{Announced, Answer, Decision, Membership, Statement, decide, found, member_at};
 use super::node_file::NodeFile;
 use super::peers::read_frame;
 use super::{Cluster, Purpose, list};
@@ -61,7 +61,7 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
 }
 
 impl Cluster {
-    /// Founds or joins a cluster, unless this node belongs to one. The server continues without one until then.
+    /// Bootstraps or joins a cluster, unless this node belongs to one. The server continues without one until then.
     pub(crate) fn form(self: &Arc<Self>, shared: &Arc<Shared>) {
         self.runtime.spawn(Arc::clone(self).watch_retirement(Arc::clone(shared)));
         self.operations_runtime.spawn(Arc::clone(self).replace_emptied_members());
@@ -155,7 +155,7 @@ impl Cluster {
 
     pub(super) async fn ask(&self, address: &NodeAddress) -> Answer {
         let asked = async {
-            let (mut stream, _) = self.dial(address, None, &Purpose::Founding).await?;
+            let (mut stream, _) = self.dial(address, None, &Purpose::Bootstrap).await?;
             let text = read_frame(&mut stream, STATEMENT_BYTES_MAX).await?;
             let statement = std::str::from_utf8(&text).ok().and_then(Statement::decode);
             statement.ok_or(io::Error::new(io::ErrorKind::InvalidData, "its answer is invalid"))

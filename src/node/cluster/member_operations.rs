@@ -1,7 +1,7 @@
 //! CLUSTER NODES, MEET, FORGET, BOOTSTRAP and RESET: an administrator looks at the members, and changes them.
 
+use super::bootstrap::{Answer, Statement, read_id};
 use super::copies::Verdict;
-use super::founding::{Answer, Statement, read_id};
 use super::members::REPLY_TIME;
 use super::operations::{OK, Operation, Request, Running};
 use super::{Cluster, Leadership};

@@ -1,6 +1,6 @@
 //! Who belongs to the cluster while it runs. The log decides that; this module follows it.
 
-use super::founding::{Answer, Statement};
+use super::bootstrap::{Answer, Statement};
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
 use crate::storage::journal::NodeId;
@@ -100,7 +100,7 @@ impl Cluster {
         statements
     }
 
-    /// Founds a new cluster of this node alone, with its data, at the next start.
+    /// Bootstraps a new cluster of this node alone, with its data, at the next start.
     ///
     /// # Errors
     /// The file of the node cannot be written. The text is complete.
@@ -119,11 +119,11 @@ impl Cluster {
     }
 
     /// The members at the beginning, for the log.
-    pub(super) fn founders(&self) -> Members {
+    pub(super) fn initial_members(&self) -> Members {
         let nodes = self.named_nodes();
         let address = |node| (node, nodes.get(&node).map(NodeAddress::to_string).unwrap_or_default());
         let statement = self.statement.lock();
-        let founders = statement.membership.iter().flat_map(|membership| &membership.founders);
-        Members { voters: founders.copied().map(address).collect(), ..Members::default() }
+        let initial_members = statement.membership.iter().flat_map(|membership| &membership.initial_members);
+        Members { voters: initial_members.copied().map(address).collect(), ..Members::default() }
     }
 }

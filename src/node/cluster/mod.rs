@@ -1,8 +1,8 @@
 //! One node of a cluster: its connections to the other nodes, and how clients reach the leader. It carries the messages
 //! of `replication`, and makes no Raft decision.
 //!
-//! - `founding.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
-//!   `bootstrap.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster starts.
+//! - `bootstrap.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
+//!   `bootstrap_permission.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster starts.
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
 //! - `cluster_port.rs` accepts the connections of other nodes.
@@ -31,13 +31,13 @@ mod addresses;
 mod authentication;
 mod backup;
 mod bootstrap;
+mod bootstrap_permission;
 mod catching_up;
 mod cluster_port;
 mod connecting;
 mod copies;
 mod formation;
 pub(crate) mod forwarding;
-mod founding;
 mod leaderless;
 mod leadership;
 mod levels;
@@ -81,11 +81,11 @@ use crate::node::net::tls::PeerTls;
 use crate::storage::journal::{Journal, Memory, NodeId, Wal};
 use crate::storage::replication::{FeatureLevel, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
 use authentication::ClusterId;
+use bootstrap::Statement;
 use bytes::Bytes;
 use cluster_port::{Handshakes, KnownAddresses};
 use connecting::Identity;
 use forwarding::Multiplexers;
-use founding::Statement;
 use levels::Levels;
 use node_file::NodeFile;
 use parking_lot::Mutex;
@@ -112,7 +112,7 @@ pub(crate) enum Purpose {
     /// Raft messages, from the node that has opened the connection to the other one.
     Messages,
     /// The [`Statement`] of the other node.
-    Founding,
+    Bootstrap,
     /// The bytes of one client connection, in both directions.
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
@@ -134,7 +134,9 @@ impl Purpose {
     /// The level that the program of the other node must support.
     fn level(&self) -> FeatureLevel {
         match self {
-            Self::Messages | Self::Founding | Self::Client(_) | Self::Operation | Self::Readiness => FeatureLevel::ZERO,
+            Self::Messages | Self::Bootstrap | Self::Client(_) | Self::Operation | Self::Readiness => {
+                FeatureLevel::ZERO
+            }
             Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
             Self::Reports | Self::Channels => FeatureLevel::TWO,
         }
@@ -179,7 +181,7 @@ pub(crate) struct Cluster {
     rejoins: bool,
     /// Whether this node takes part in a new cluster without the permission of an administrator.
     bootstraps: bool,
-    bootstrap: Mutex<bootstrap::Bootstrap>,
+    bootstrap: Mutex<bootstrap_permission::BootstrapPermission>,
     /// What this node tells others that ask.
     statement: Mutex<Statement>,
     file: Mutex<NodeFile>,
@@ -341,7 +343,7 @@ impl Cluster {
     }
 
     fn identity(&self) -> Identity<'_> {
-        let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), founding::Membership::id);
+        let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), bootstrap::Membership::id);
         Identity { node: self, cluster, tls: self.tls.lock().clone() }
     }
 
@@ -350,7 +352,7 @@ impl Cluster {
         *self.tls.lock() = tls;
     }
 
-    /// The journal at the start of the server: the log of this node, or nothing until the cluster is founded.
+    /// The journal at the start of the server: the log of this node, or nothing until the cluster is bootstrapped.
     /// `check_data` loads the data of a single server.
     ///
     /// # Errors
@@ -374,7 +376,7 @@ impl Cluster {
                 backup::import(config, guard)?;
                 self.statement.lock().data = EarlierData::Log;
             } else if self.statement.lock().data == EarlierData::Log {
-                // Load it first: after the founding no single server can use it, and `databases` cannot change.
+                // Load it first: after the bootstrap no single server can use it, and `databases` cannot change.
                 check_data(config)?;
             }
             return Ok((Box::new(Memory::following()), LoggedTime::default()));
@@ -405,7 +407,7 @@ impl Cluster {
         };
         let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
         let is_founder = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
-        let options = RaftOptions::new(self.node, self.founders(), seed)
+        let options = RaftOptions::new(self.node, self.initial_members(), seed)
             .with_election_timeout(duration(self.timeouts.election_ms));
         let options = RaftOptions { is_founder, former: file.former, ..options };
         let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
@@ -413,7 +415,7 @@ impl Cluster {
             file.has_log = true;
             file.save()?;
         }
-        if self.founders().contains(self.node) {
+        if self.initial_members().contains(self.node) {
             self.member_at.get_or_init(|| 0);
         }
         let node = log.node().expect("it is the log of a node");

@@ -6,7 +6,7 @@
 //! never gets it.
 
 use super::Cluster;
-use super::founding::Statement;
+use super::bootstrap::Statement;
 use super::relocation::is_same;
 use crate::config::NodeAddress;
 use crate::node::net::resolver::resolve;

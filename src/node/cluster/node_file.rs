@@ -1,6 +1,6 @@
 //! The file that contains the id of this node and the membership of its cluster: `nodes.conf` in `dir`.
 
-use super::founding::{Membership, read_id, value};
+use super::bootstrap::{Membership, read_id, value};
 use super::names::LaggingNames;
 use super::retirement::{HOW_TO_REPLACE, Retirement};
 use crate::config::{Config, NodeAddress, replace_file};
@@ -20,7 +20,7 @@ const HEAD: &str =
 pub(super) struct NodeFile {
     path: PathBuf,
     pub(super) node: NodeId,
-    /// `None` until the cluster is founded.
+    /// `None` until the cluster is bootstrapped.
     pub(super) membership: Option<Membership>,
     /// Whether the log of the node exists. Without it, the node may have forgotten its vote.
     pub(super) has_log: bool,
@@ -34,7 +34,7 @@ pub(super) struct NodeFile {
     pub(super) was_copy: bool,
     /// The id of this node before CLUSTER RESET. Its log may still belong to that.
     pub(super) former: Option<NodeId>,
-    /// The value of `cluster-nodes` when the cluster was founded.
+    /// The value of `cluster-nodes` when the cluster was bootstrapped.
     pub(super) listed: String,
     pub(super) lagging_names: LaggingNames,
     /// The [`NodeFile::current_directory`] in which the addresses were stored; `None` before version 0.6.0.
@@ -135,7 +135,8 @@ impl NodeFile {
     /// There is no randomness. The text is complete.
     pub(super) fn alone(&self, address: NodeAddress, databases: usize) -> Result<Self, String> {
         let node = new_id()?;
-        let membership = Membership { nodes: [(node, address)].into(), founders: [node].into(), seed: node, databases };
+        let membership =
+            Membership { nodes: [(node, address)].into(), initial_members: [node].into(), seed: node, databases };
         Ok(Self { node, membership: Some(membership), former: Some(self.node), member_at: None, ..self.clone() })
     }
 
@@ -257,7 +258,7 @@ mod tests {
         assert_eq!(NodeFile::open(&config(&dir)).as_ref(), Ok(&file));
         let address = |port| NodeAddress::parse("host", port, None).expect("an address");
         let nodes = [(file.node, address(1)), (8, address(2))].into();
-        file.membership = Some(Membership { nodes, founders: [file.node, 7].into(), seed: 7, databases: 4 });
+        file.membership = Some(Membership { nodes, initial_members: [file.node, 7].into(), seed: 7, databases: 4 });
         file.former = Some(9);
         file.directory = Some(file.current_directory().expect("it exists"));
         file.lagging_names.insert(8, "node-8".to_owned());

@@ -6,8 +6,8 @@
 
 mod queue;
 
+use super::bootstrap::Statement;
 use super::formation::explain;
-use super::founding::Statement;
 use super::{Cluster, Leadership, PeerStream, Purpose};
 use crate::config::ConfigError;
 use crate::storage::journal::NodeId;
@@ -102,7 +102,7 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, queue: Arc<Queue>, r
                 }
             }
             Err(error) => {
-                // At first the other node may not have started or founded the cluster yet.
+                // At first the other node may not have started or bootstrapped the cluster yet.
                 if retry == RETRY_MAX
                     && let Some(address) = cluster.address(node)
                     && !std::mem::replace(&mut is_known, true)

@@ -4,7 +4,7 @@
 //! its majority. The node always has a new id, because its former self may have voted and confirmed entries.
 
 use super::Cluster;
-use super::founding::{Answer, Statement};
+use super::bootstrap::{Answer, Statement};
 use super::node_file::NodeFile;
 use crate::config::{Config, NodeAddress};
 use crate::database::command::CommandError;

@@ -106,7 +106,7 @@ impl Cluster {
 
         // Between two processes with one id, the handshake ends after the greetings. So it disturbs no original.
         let greet = async |address| {
-            PeerStream::connect(self.identity(), address, Some(self.node), &Purpose::Founding).await.err()
+            PeerStream::connect(self.identity(), address, Some(self.node), &Purpose::Bootstrap).await.err()
         };
         let has_stayed = match greet(&stored).await {
             // The original of a copy may only be down. But a copy is on another machine, or in another directory.

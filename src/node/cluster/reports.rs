@@ -1,7 +1,7 @@
 //! What the nodes tell each other about their state, and the [`ClusterStatus`] that a node makes of it.
 //!
 //! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
-//! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `founding.rs`
+//! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `bootstrap.rs`
 //! instead, whose answer shows only that it runs. No decision of Raft depends on a report.
 //!
 //! From feature level 4, each report answers a [`Question`]. That measures the round trip, and the leader can ask for a

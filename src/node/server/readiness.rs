@@ -30,7 +30,7 @@ pub(super) fn report_start(socket: Option<&Path>, cluster: Option<&Arc<Cluster>>
 fn notification(phase: StartPhase) -> &'static str {
     match phase {
         // The operator must be able to start the next host, and no cluster exists that this could harm.
-        StartPhase::AwaitsFounders => "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster",
+        StartPhase::AwaitsInitialMembers => "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster",
         StartPhase::NoMember => "STATUS=Not a member of the cluster yet: see the log",
         StartPhase::NoLeader => "STATUS=Waiting for a leader: a majority of the nodes must run and reach each other",
         StartPhase::Behind => "STATUS=Catching up with the leader",

@@ -51,7 +51,7 @@ mod tests {
     /// The power fails after each operation in turn. The log then belongs to the single server or to the node, and has
     /// all entries.
     #[test]
-    fn a_power_failure_during_the_founding_loses_nothing() {
+    fn a_power_failure_during_the_bootstrap_loses_nothing() {
         let random = &mut SmallRng::seed_from_u64(0);
         let disk = Simulated::default();
         let mut wal = open(&disk).expect("an empty directory");
@@ -59,7 +59,7 @@ mod tests {
         take_snapshot(&mut wal);
         write(&mut wal, 41, 70);
         drop(wal);
-        let mut founded = 0;
+        let mut bootstrapped = 0;
         for operations in 0..40 {
             let disk = disk.copy();
             disk.fail_after(operations);
@@ -67,7 +67,7 @@ mod tests {
             let disk = disk.after_power_failure(random, 0.5);
             match open(&disk) {
                 Ok(mut wal) => assert!(recovered(&mut wal) == entries(1..=70), "{operations} operations"),
-                Err(WalError::Membership(_)) => founded += 1,
+                Err(WalError::Membership(_)) => bootstrapped += 1,
                 Err(error) => panic!("{operations} operations: {error}"),
             }
             for _ in 0..2 {
@@ -78,12 +78,12 @@ mod tests {
                 }
             }
         }
-        assert!((1..40).contains(&founded), "{founded} founded");
+        assert!((1..40).contains(&bootstrapped), "{bootstrapped} bootstrapped");
     }
 
     /// The power fails after each operation in turn.
     #[test]
-    fn a_node_founds_a_new_cluster_with_its_data() {
+    fn a_node_bootstraps_a_new_cluster_with_its_data() {
         let random = &mut SmallRng::seed_from_u64(0);
         // Returns the entries that are committed only now.
         let lead = |wal: &mut Wal| {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_records_founds_a_new_cluster() {
+    fn a_node_without_records_bootstraps_a_new_cluster() {
         let disk = Simulated::default();
         for (node, former) in [(7, None), (8, Some(7)), (8, Some(7))] {
             let mut wal = open_node(&disk, node, former).expect("a log of either node");

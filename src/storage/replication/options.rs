@@ -21,7 +21,7 @@ pub struct RaftOptions {
     pub election_ticks: Range<usize>,
     /// Seeds these draws.
     pub seed: u64,
-    /// Whether this node founds the cluster: it has the data, or the lowest id if no node has data. It turns the log of
+    /// Whether this node bootstraps the cluster: it has the data, or the lowest id if no node has data. It turns the log of
     /// a single server into its own. Other nodes are not elected before they have entries, so they cannot found a
     /// cluster without the data.
     pub is_founder: bool,

@@ -16,7 +16,7 @@
 
 mod acknowledgements;
 mod agents;
-mod founding;
+mod bootstrap;
 mod handovers;
 mod joining;
 mod leases;

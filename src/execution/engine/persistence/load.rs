@@ -286,7 +286,7 @@ impl Engine {
     }
 
     /// A single server uses only its files. If it kept the users of a backup, they would return unexpectedly when it
-    /// founds a cluster.
+    /// bootstraps a cluster.
     fn drop_settings_if_single(&mut self) {
         let stored = &mut self.replica.state.cluster_settings;
         if !self.local.config.is_clustered() && std::mem::take(stored) != ClusterSettings::default() {

@@ -3,7 +3,7 @@
 use crate::base::limits::{FAILOVER_TIMEOUT, FAILOVER_TIMEOUT_MAX};
 use crate::database::command::{CommandError, args};
 use crate::execution::planned_failover::timeline::FAILOVER_COOLDOWN_MS;
-use crate::node::cluster::founding::read_id;
+use crate::node::cluster::bootstrap::read_id;
 use crate::node::cluster::operations::{OK, Request, Running};
 use crate::node::cluster::sentinel::NO_SUCH_MASTER;
 use crate::storage::journal::NodeId;

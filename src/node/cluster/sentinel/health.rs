@@ -5,7 +5,7 @@
 
 use crate::base::time::Millis;
 use crate::node::cluster::Cluster;
-use crate::node::cluster::founding::read_id;
+use crate::node::cluster::bootstrap::read_id;
 use crate::node::cluster::operations::{Request, Running, SILENT_NODES};
 use crate::node::net::Shared;
 use crate::storage::journal::{NodeId, PeerStatus};

@@ -80,7 +80,7 @@ pub(super) type Event = (&'static str, String);
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) own: NodeId,
-    /// Empty until the cluster is founded.
+    /// Empty until the cluster is bootstrapped.
     pub(super) members: BTreeMap<NodeId, NodeAddress>,
     pub(super) leader: NamedLeader,
     pub(super) options: Options,

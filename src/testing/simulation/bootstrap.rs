@@ -20,7 +20,7 @@ fn empty_nodes_wait_for_the_founder() {
 }
 
 #[test]
-fn all_nodes_get_the_data_of_the_single_server_that_founds_the_cluster() {
+fn all_nodes_get_the_data_of_the_single_server_that_bootstraps_the_cluster() {
     for seed in 0..3 {
         let mut world = World::new(seed);
         let entry = |n: u8| {
