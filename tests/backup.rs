@@ -87,8 +87,8 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
 }
 
 #[test]
-fn users_reach_neither_a_client_without_rights_nor_a_single_server() {
-    let (cluster, _) = original("backup-rights");
+fn users_reach_neither_a_client_without_permissions_nor_a_single_server() {
+    let (cluster, _) = original("backup-permissions");
     let mut client = cluster.connect_to_leader();
     let saved = node_dir(&cluster, cluster.leader()).join("dump.rdb");
     assert_eq!(client.ask("SAVE"), "+OK");

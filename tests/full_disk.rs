@@ -508,7 +508,7 @@ fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
     let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q -m 30", 700) else { return };
     let start = || {
         let (port, mut command) = (free_port(), logged_command("setpriv"));
-        // The capability lets this user reach the binary and the directory. It gives no right to reserved blocks.
+        // The capability lets this user reach the binary and the directory. It gives no permission to reserved blocks.
         command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
         command.args([
             "--inh-caps=+dac_read_search",

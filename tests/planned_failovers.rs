@@ -153,8 +153,8 @@ fn state_of_a_connection_carries_over() {
 }
 
 #[test]
-fn failover_gives_no_rights() {
-    let mut cluster = Cluster::new("planned-rights", Vec::new());
+fn failover_gives_no_permissions() {
+    let mut cluster = Cluster::new("planned-permissions", Vec::new());
     (1..3).for_each(|node| cluster.start_node(node));
     cluster.options = ["--user", "local", "on", ">secret", "~*", "+@all"].map(str::to_owned).to_vec();
     cluster.start_node(0);

@@ -103,8 +103,8 @@ fn each_node_shows_a_hung_node_a_new_leader_and_a_lost_majority() {
 }
 
 #[test]
-fn node_without_a_majority_shows_nothing_to_a_client_without_rights() {
-    let (mut cluster, http) = start("status-rights", &[]);
+fn node_without_a_majority_shows_nothing_to_a_client_without_permissions() {
+    let (mut cluster, http) = start("status-permissions", &[]);
     let mut admin = cluster.connect_to_leader();
     for user in ["watcher on >pw +info +locks|slow", "guest on >pw +ping", "default >secret"] {
         assert_eq!(admin.ask(&format!("ACL SETUSER {user}")), "+OK");

@@ -70,7 +70,7 @@ fn earlier_child_of_the_wrapper_is_not_killed() {
     send_signal(earlier, Signal::SIGKILL);
 }
 
-/// As after `-- sudo`: the wrapper has no right to signal a process of another user.
+/// As after `-- sudo`: the wrapper has no permission to signal a process of another user.
 #[test]
 fn survivor_is_named_and_the_lock_stays() {
     const WITHOUT_RIGHT: [&str; 2] = ["--bounding-set=-kill", "--inh-caps=-kill"];

@@ -10,7 +10,7 @@ use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] = &[DELEX, DELIFEQ];
 
-/// Clients without the right to read a string must not be able to guess it.
+/// Clients without the permission to read a string must not be able to guess it.
 const COMPARED: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);

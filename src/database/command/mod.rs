@@ -62,7 +62,7 @@ pub struct DataContext<'a> {
     pub random: &'a mut SmallRng,
     /// The limits of compact encodings.
     pub limits: &'a EncodingLimits,
-    /// Whether the user may read every key. If not, only the rights for the keys in the request have been checked.
+    /// Whether the user may read every key. If not, only the permissions for the keys in the request have been checked.
     pub reads_all: bool,
     /// Whether a script calls the command. If so, replies without a defined order are sorted.
     pub scripted: bool,

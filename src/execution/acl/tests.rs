@@ -23,10 +23,10 @@ fn copy(users: &Users) -> (Users, Vec<String>) {
 }
 
 #[test]
-fn user_with_unknown_rules_has_no_rights() {
+fn user_with_unknown_rules_has_no_permissions() {
     let mut stage = Stage::new();
     assert_eq!(ask(&mut stage, &["ACL", "SETUSER", "a", "on", "nopass", "+@all"]), "+OK");
-    let users = &stage.engine.local.rights.users;
+    let users = &stage.engine.local.permissions.users;
     let (copy, errors) = users.adopted([(&b"a"[..], &b"on nopass +@all +command-of-tomorrow"[..])].into_iter());
     assert!(!copy.authenticate(b"a", b"") && copy.authenticate(b"default", b""));
     assert!(errors.len() == 1 && errors[0].starts_with("user a: ERR Error in ACL SETUSER modifier"), "{errors:?}");
@@ -51,7 +51,7 @@ fn rules_create_the_same_users_as_redis() {
             let list = ask(&mut stage, &["ACL", "LIST"]);
             let (_, line) = list.split_once("\"user t ").unwrap_or_else(|| panic!("{rules}: {answer}"));
             assert_eq!(words(line.trim_end_matches("\"]")), words(expected), "{rules}");
-            let users = &stage.engine.local.rights.users;
+            let users = &stage.engine.local.permissions.users;
             let (copy, errors) = copy(users);
             assert_eq!(errors, [""; 0], "{rules}");
             assert_eq!(copy.changes_since(None), users.changes_since(None), "{rules}");

@@ -30,7 +30,7 @@ pub struct SelectorRules {
 }
 
 impl User {
-    /// A user without rights, which cannot log in.
+    /// A user without permissions, which cannot log in.
     pub(super) fn new(catalog: &Catalog, all_channels: bool) -> Self {
         let selectors = vec![Selector::new(catalog, all_channels)];
         Self { enabled: false, nopass: false, sanitizes: None, passwords: Vec::new(), selectors }
@@ -164,12 +164,12 @@ impl User {
 
     /// The rules of the root selector and of the others, for ACL GETUSER.
     pub fn rights(&self, catalog: &Catalog) -> Vec<SelectorRules> {
-        let rights = |selector: &Selector| SelectorRules {
+        let permissions = |selector: &Selector| SelectorRules {
             commands: selector.commands.describe(catalog),
             keys: selector.describe_keys(),
             channels: selector.describe_channels(),
         };
-        self.selectors.iter().map(rights).collect()
+        self.selectors.iter().map(permissions).collect()
     }
 
     /// The rules that create this user, on one line, as Redis writes them.

@@ -30,7 +30,7 @@ impl PartialEq for Users {
 }
 
 impl Users {
-    /// Only the default user, which has all rights and needs no password.
+    /// Only the default user, which has all permissions and needs no password.
     pub fn new(catalog: Catalog) -> Self {
         Self::with_default_user(Arc::new(catalog))
     }
@@ -75,7 +75,7 @@ impl Users {
         &self.default
     }
 
-    /// Whether the default user has all rights, so that its requests need no check.
+    /// Whether the default user has all permissions, so that its requests need no check.
     pub fn default_is_unrestricted(&self) -> bool {
         self.default_allows_all
     }
@@ -122,7 +122,7 @@ impl Users {
     }
 
     /// Creates users from the rules that [`Users::changes_since`] has returned, maybe on a server of another version.
-    /// A user with an invalid rule gets no rights and cannot log in. Also returns a text for each such user.
+    /// A user with an invalid rule gets no permissions and cannot log in. Also returns a text for each such user.
     pub fn adopted<'a>(&self, rules: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> (Self, Vec<String>) {
         let mut users = Self::with_default_user(Arc::clone(&self.catalog));
         let mut errors = Vec::new();

@@ -6,8 +6,8 @@
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
 use super::feature_level::LevelCheck;
+use super::permissions::{self, Denial};
 use super::planned_failover::NODE_STOPS;
-use super::rights::{self, Denial};
 use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queue, queued_requests};
 use super::{Engine, ServerContext};
@@ -100,9 +100,9 @@ impl Engine {
     #[inline(always)]
     fn check(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Result<(), Refusal> {
         self.local.busy_handler.check_protected(client, row)?;
-        check_connection(client, row, &self.local.rights.users)?;
+        check_connection(client, row, &self.local.permissions.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
-        self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
+        self.check_permissions(client, row, argv, origin).map_err(|denied| permissions::client_refusal(denied, row))?;
         self.levels().check_command(row)?;
         let all = row.flags | self.queued_flags(client, row);
         if all.contains(Flags::ADMIN) {
@@ -181,34 +181,38 @@ impl Engine {
 
     /// Whether `client` may run this request. Logs a refusal.
     #[inline(always)]
-    pub(crate) fn check_rights(
+    pub(crate) fn check_permissions(
         &mut self,
         client: &Client,
         row: &Row,
         argv: Argv<'_>,
         origin: Origin,
     ) -> Result<(), Denied> {
-        if self.local.rights.is_unrestricted(client) { Ok(()) } else { self.check_rules(client, row, argv, origin) }
+        if self.local.permissions.is_unrestricted(client) {
+            Ok(())
+        } else {
+            self.check_rules(client, row, argv, origin)
+        }
     }
 
-    /// [`Engine::check_rights`] for a user with restrictions.
+    /// [`Engine::check_permissions`] for a user with restrictions.
     #[inline(never)]
     fn check_rules(&mut self, client: &Client, row: &Row, argv: Argv<'_>, origin: Origin) -> Result<(), Denied> {
-        let allowed = rights::check(&self.local.rights.users, client, row, argv);
-        allowed.and_then(|()| self.check_rights_for_hold_keys(client, row, argv)).inspect_err(|denied| {
+        let allowed = permissions::check(&self.local.permissions.users, client, row, argv);
+        allowed.and_then(|()| self.check_permissions_for_hold_keys(client, row, argv)).inspect_err(|denied| {
             let denial = Denial::new(*denied, origin, client, row, argv);
             self.log_denial(denial, Some((client, argv)));
         })
     }
 
-    /// A change of a hold key changes its shared lock, so a request needs the same rights on the key of that lock.
-    fn check_rights_for_hold_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
+    /// A change of a hold key changes its shared lock, so a request needs the same permissions on the key of that lock.
+    fn check_permissions_for_hold_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
         let lock_of = |arg| self.replica.state.lock_of_hold_key(client.db, arg);
         if !self.replica.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
             return Ok(());
         }
         let argv: Vec<_> = argv.iter().map(|arg| lock_of(arg).unwrap_or(arg)).collect();
-        rights::check(&self.local.rights.users, client, row, &argv)
+        permissions::check(&self.local.permissions.users, client, row, &argv)
     }
 
     /// Records a refused request in ACL LOG and counts it. `own` is the client whose request runs, and that request.
@@ -225,7 +229,7 @@ impl Engine {
         client_info.pop();
         self.local.stats.denied[reason as usize] += 1;
         let record = Record { count: 1, reason, origin, object, username, at: self.replica.now, client_info };
-        self.local.rights.log.add(record, self.local.config.acllog_max_len);
+        self.local.permissions.log.add(record, self.local.config.acllog_max_len);
     }
 
     /// What the feature level of the cluster allows.

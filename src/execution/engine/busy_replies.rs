@@ -6,8 +6,8 @@ use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
+use super::permissions::{self, Denial};
 use super::quota::request_bytes;
-use super::rights::{self, Denial};
 use super::transaction::{is_queued_in_transaction, queue};
 use crate::base::limits::{BUSY_REQUEST_BYTES_MAX, DEFERRED_DENIALS_MAX};
 use crate::database::command::CommandError;
@@ -80,9 +80,9 @@ impl BusyHandler {
         let row = self.commands.lookup(cx.args)?;
         let users = cx.users();
         check_connection(cx.client, row, &users)?;
-        if let Err(denied) = rights::check(&users, cx.client, row, cx.args) {
+        if let Err(denied) = permissions::check(&users, cx.client, row, cx.args) {
             cx.log_denial(Denial::new(denied, cx.origin(), cx.client, row, cx.args));
-            return Err(rights::client_refusal(denied, row));
+            return Err(permissions::client_refusal(denied, row));
         }
         check_subscribed(cx.client, row)?;
         let Function::Server(ServerFunction::Connection(run)) = row.function else { return Err(cx.busy()) };

@@ -137,7 +137,7 @@ impl Engine {
             self.check_data_size(client.db, row, argv)?;
         }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
-        let reads_all = !row.is(Flags::MOVABLEKEYS) || self.local.rights.reads_all_keys(client, row, argv);
+        let reads_all = !row.is(Flags::MOVABLEKEYS) || self.local.permissions.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
             self.replica.recorder.listened_keys = self.local.listened_keys(&self.replica.state);
         }

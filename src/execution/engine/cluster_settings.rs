@@ -78,7 +78,7 @@ impl Engine {
     /// What the journal must store if `users` replace the present ones.
     fn user_changes(&self, users: &Users) -> Vec<UserChange> {
         let is_first = self.replica.state.cluster_settings.users.is_empty();
-        users.changes_since(Some(&*self.local.rights.users).filter(|_| !is_first))
+        users.changes_since(Some(&*self.local.permissions.users).filter(|_| !is_first))
     }
 
     /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.
@@ -124,7 +124,7 @@ impl Engine {
         if !self.runs_requests() {
             return Err(CommandError::Text("ERR No node leads the cluster"));
         }
-        let users = self.local.rights.users.loaded("users", text, false);
+        let users = self.local.permissions.users.loaded("users", text, false);
         let users = users.map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
         self.check_users(&users)?;
         self.replica.read_clock();
@@ -160,7 +160,7 @@ impl Engine {
             errors.extend(refused);
             Arc::new(users)
         };
-        let changes_users = *users != *self.local.rights.users;
+        let changes_users = *users != *self.local.permissions.users;
         if changes_users {
             self.local.set_users(users);
             if let Some(warning) = self.password_warning() {
@@ -187,8 +187,8 @@ impl Engine {
         if self.replica.state.cluster_settings.users.is_empty() || node.config.external_passwords().is_empty() {
             return None;
         }
-        let [given, stored] =
-            [&node.users, &self.local.rights.users].map(|it| it.default_user().passwords().collect::<BTreeSet<_>>());
+        let [given, stored] = [&node.users, &self.local.permissions.users]
+            .map(|it| it.default_user().passwords().collect::<BTreeSet<_>>());
         if !given.is_subset(&stored) {
             return Some(
                 "A password from a node's files or environment has no effect, because the cluster stores its users. \
@@ -205,7 +205,7 @@ impl Engine {
     pub(crate) fn check_setting_level(&self, name: &[u8]) -> Result<(), CommandError> {
         if name.eq_ignore_ascii_case(b"requirepass") {
             // The first change of a user stores all users of the files.
-            self.check_users(&self.local.rights.users)?;
+            self.check_users(&self.local.permissions.users)?;
         }
         self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_of(name)))
     }

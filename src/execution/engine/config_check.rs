@@ -2,7 +2,7 @@
 
 use super::commands::Commands;
 use super::observer::Family;
-use super::rights::initial_users;
+use super::permissions::initial_users;
 use crate::config::Config;
 use crate::execution::acl::DEFAULT;
 

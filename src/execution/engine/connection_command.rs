@@ -6,7 +6,7 @@
 use super::busy_handler::{BusyHandler, NOT_BUSY, RunningScript};
 use super::commands::{Context, Flow, ServerResult};
 use super::deferred::Deferred;
-use super::rights::Denial;
+use super::permissions::Denial;
 use super::{Engine, Row};
 use crate::config::ShutdownOptions;
 use crate::database::command::{CommandError, Flags};
@@ -43,7 +43,7 @@ impl ConnectionContext<'_> {
     /// All users.
     pub(crate) fn users(&self) -> Arc<Users> {
         match &self.runner {
-            Runner::Engine(engine) => Arc::clone(&engine.local.rights.users),
+            Runner::Engine(engine) => Arc::clone(&engine.local.permissions.users),
             Runner::BusyHandler(handler, _) => Arc::clone(&handler.users.read()),
         }
     }

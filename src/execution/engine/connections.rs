@@ -91,7 +91,7 @@ impl Engine {
     /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
     pub fn evict_clients(&mut self, own: Option<ClientId>) {
         if self.local.atomics.clients_overrun() {
-            let has_password = self.local.rights.users.asks_for_password();
+            let has_password = self.local.permissions.users.asks_for_password();
             let evicted = self.local.clients.choose_evicted(own, has_password, &self.replica.state.sessions);
             evicted.iter().for_each(|session| self.kill(session));
             self.local.clients.end_eviction(&evicted);

@@ -1,7 +1,7 @@
 //! Changes that the busy handler has deferred while a slow script held the engine. The engine applies them before the
 //! next command of the script. So to the client it looks as if they had been applied at once.
 
-use super::rights::Denial;
+use super::permissions::Denial;
 use crate::execution::session::{Session, WatchedKey, WatchedKeys};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::commands::{Flow, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::connection_command::Runner;
 use super::deferred::Deferred;
-use super::rights::Denial;
+use super::permissions::Denial;
 use crate::REDIS_VERSION;
 use crate::base::limits::NAME_BYTES_MAX;
 use crate::base::number;

@@ -9,10 +9,10 @@ use super::environment::Environment;
 use super::following::Following;
 use super::observer::{Family, Observers};
 use super::pause::Pause;
+use super::permissions::Permissions;
 use super::persistence::Persistence;
 use super::planned_failover::Handovers;
 use super::quota::Quota;
-use super::rights::Rights;
 use super::scripts::Scripts;
 use super::settings::Settings;
 use super::shared_atomics::SharedAtomics;
@@ -75,7 +75,7 @@ pub(crate) struct Local {
     pub(crate) scripts: Scripts,
     pub(crate) persistence: Persistence,
     pub(crate) quota: Quota,
-    pub(crate) rights: Rights,
+    pub(crate) permissions: Permissions,
     pub(crate) pause: Pause,
     pub(crate) following: Following,
     /// Whether this server has a source or needs replicas, so that a request tests only one flag for both.
@@ -106,7 +106,7 @@ impl Local {
         families: &[Family],
     ) -> Result<Self, String> {
         let commands = Commands::renamed(Family::commands(families), config.renames())?;
-        let rights = Rights::from_config(commands, &config)?;
+        let permissions = Permissions::from_config(commands, &config)?;
         let (mut random, atomics) = (SmallRng::from_os_rng(), Arc::<SharedAtomics>::default());
         let mut local = Self {
             commands,
@@ -125,17 +125,17 @@ impl Local {
             quota: Quota::at_start(),
             timer: Timer::default(),
             debug: DebugSwitches { active_expire: true, tick_paused: false, scripts_call_all: false },
-            node_settings: NodeSettings::new(config.clone(), Arc::clone(&rights.users)),
+            node_settings: NodeSettings::new(config.clone(), Arc::clone(&permissions.users)),
             handovers: Handovers::default(),
             drains: Drains::default(),
             scheduled_shutdown: None,
-            busy_handler: Arc::new(BusyHandler::new(commands, Arc::clone(&env), &atomics, &rights.users, &config)),
+            busy_handler: Arc::new(BusyHandler::new(commands, Arc::clone(&env), &atomics, &permissions.users, &config)),
             env,
-            rights,
+            permissions,
             atomics,
             config: Settings::new(config),
         };
-        local.set_users(Arc::clone(&local.rights.users));
+        local.set_users(Arc::clone(&local.permissions.users));
         Ok(local)
     }
 

@@ -63,12 +63,12 @@ mod local;
 pub(crate) mod lock;
 mod observer;
 mod pause;
+mod permissions;
 pub(crate) mod persistence;
 mod planned_failover;
 mod quota;
 mod recovery;
 pub(crate) mod replconf;
-mod rights;
 pub(crate) mod scripts;
 mod settings;
 mod shared_atomics;
@@ -104,14 +104,14 @@ pub(crate) use local::random_hex_id;
 pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
+#[cfg(test)]
+pub(crate) use permissions::catalog;
+pub(crate) use permissions::read_acl_file;
 pub(crate) use persistence::Purpose;
 pub(crate) use planned_failover::{CopiedSession, Handover, IdleCopy};
 #[cfg(test)]
 pub(crate) use quota::limit_allocator;
 pub(crate) use quota::request_bytes;
-#[cfg(test)]
-pub(crate) use rights::catalog;
-pub(crate) use rights::read_acl_file;
 pub(crate) use scripts::ScriptMemory;
 pub(crate) use stats::Durations;
 pub(crate) use turn::Turn;
@@ -294,7 +294,7 @@ impl Engine {
 
     #[inline]
     fn must_log_in(&self, client: &Client) -> bool {
-        !client.authenticated && self.local.rights.users.asks_for_password()
+        !client.authenticated && self.local.permissions.users.asks_for_password()
     }
 
     /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first

@@ -7,7 +7,7 @@
 use super::commands::{Commands, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::deferred::Deferred;
-use super::{Engine, rights};
+use super::{Engine, permissions};
 use crate::database::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec, args};
 use crate::database::keyspace::ExpiredKeys;
 use crate::execution::acl::Origin;
@@ -79,9 +79,9 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         out.overflows();
         let argv = request.argv();
         let checked = cx.engine.lookup(&argv).and_then(|row| {
-            // Checked again, because the rights may have changed since the request was queued.
-            let allowed = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi);
-            allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
+            // Checked again, because the permissions may have changed since the request was queued.
+            let allowed = cx.engine.check_permissions(cx.client, row, &argv, Origin::Multi);
+            allowed.map_err(|denied| CommandError::Owned(permissions::exec_refusal(denied)))?;
             cx.engine.check_queued_quota(cx.client.db, row, &argv).map(|()| row)
         });
         match checked.map(|row| cx.call_queued(row, &argv, out)) {

@@ -130,7 +130,7 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
     if config.file().is_none() {
         return Err(CommandError::Text("ERR The server is running without a config file"));
     }
-    config.rewrite_file(all, &cx.engine.local.rights.users.lines_for_file()).map_err(|why| {
+    config.rewrite_file(all, &cx.engine.local.permissions.users.lines_for_file()).map_err(|why| {
         tracing::warn!("CONFIG REWRITE failed: {why}");
         CommandError::Owned(format!("ERR Rewriting config file: {why}"))
     })?;
@@ -164,7 +164,7 @@ fn complete_changes(engine: &mut Engine, changed: &[&'static str]) {
         engine.apply_fsync();
     }
     if changed.contains(&"requirepass") {
-        let mut users = (*engine.local.rights.users).clone();
+        let mut users = (*engine.local.permissions.users).clone();
         users.set_default_password(&engine.config().requirepass);
         engine.set_users(users);
     }

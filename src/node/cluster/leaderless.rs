@@ -49,7 +49,7 @@ impl Cluster {
             }
         }
         let allowed = if client.authenticated {
-            shared.busy_handler.check_right(&client, "info")
+            shared.busy_handler.check_permission(&client, "info")
         } else {
             Err(CommandError::Text("NOAUTH Authentication required."))
         };

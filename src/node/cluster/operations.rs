@@ -1,10 +1,10 @@
 //! What administrators can do with the cluster. Each node takes these requests on its Sentinel port.
 //!
-//! The node that gets a request checks the rights of the user. If only the leader can do the work, the node passes the
+//! The node that gets a request checks the permissions of the user. If only the leader can do the work, the node passes the
 //! request on, on a connection of its own, and returns the reply of the leader.
 //!
 //! To add an operation, add a line to [`OPERATIONS`], and declare a command of the same name in
-//! `execution/server_commands/`: the user needs the right to that command.
+//! `execution/server_commands/`: the user needs the permission for that command.
 
 use super::forwarding::Leader;
 use super::member_operations::{bootstrap, forget, info, meet, nodes, reset};
@@ -33,37 +33,55 @@ use tokio::time::timeout;
 const BYTES_MAX: u32 = 1 << 20;
 
 const OPERATIONS: &[Operation] = &[
-    Operation { name: &["FAILOVER"], args: 0..=5, right: "failover", runs_on: RunsOn::Leader, run: failover },
+    Operation { name: &["FAILOVER"], args: 0..=5, permission: "failover", runs_on: RunsOn::Leader, run: failover },
     Operation {
         name: &["SENTINEL", "FAILOVER"],
         args: 1..=1,
-        right: "failover",
+        permission: "failover",
         runs_on: RunsOn::Leader,
         run: sentinel_failover,
     },
-    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, right: "cluster|info", runs_on: RunsOn::Here, run: info },
-    Operation { name: &["CLUSTER", "NODES"], args: 0..=0, right: "cluster|nodes", runs_on: RunsOn::Here, run: nodes },
-    Operation { name: &["CLUSTER", "MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
-    Operation { name: &["MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
+    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, permission: "cluster|info", runs_on: RunsOn::Here, run: info },
+    Operation {
+        name: &["CLUSTER", "NODES"],
+        args: 0..=0,
+        permission: "cluster|nodes",
+        runs_on: RunsOn::Here,
+        run: nodes,
+    },
+    Operation {
+        name: &["CLUSTER", "MEET"],
+        args: 2..=3,
+        permission: "cluster|meet",
+        runs_on: RunsOn::Leader,
+        run: meet,
+    },
+    Operation { name: &["MEET"], args: 2..=3, permission: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
     Operation {
         name: &["CLUSTER", "FORGET"],
         args: 1..=1,
-        right: "cluster|forget",
+        permission: "cluster|forget",
         runs_on: RunsOn::Leader,
         run: forget,
     },
-    Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", runs_on: RunsOn::Leader, run: forget },
-    Operation { name: &["CLUSTER", "RESET"], args: 0..=0, right: "cluster|reset", runs_on: RunsOn::Here, run: reset },
+    Operation { name: &["FORGET"], args: 1..=1, permission: "cluster|forget", runs_on: RunsOn::Leader, run: forget },
+    Operation {
+        name: &["CLUSTER", "RESET"],
+        args: 0..=0,
+        permission: "cluster|reset",
+        runs_on: RunsOn::Here,
+        run: reset,
+    },
     Operation {
         name: &["CLUSTER", "BOOTSTRAP"],
         args: 0..=0,
-        right: "cluster|reset",
+        permission: "cluster|reset",
         runs_on: RunsOn::Here,
         run: bootstrap,
     },
-    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", runs_on: RunsOn::Here, run: status },
-    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", runs_on: RunsOn::Here, run: digest },
-    Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", runs_on: RunsOn::Here, run: shut_down },
+    Operation { name: &["INFO", "NODES"], args: 0..=0, permission: "info", runs_on: RunsOn::Here, run: status },
+    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, permission: "debug", runs_on: RunsOn::Here, run: digest },
+    Operation { name: &["SHUTDOWN"], args: 0..=0, permission: "shutdown", runs_on: RunsOn::Here, run: shut_down },
 ];
 
 /// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
@@ -72,21 +90,26 @@ const NODE_OPERATIONS: [&Operation; 4] = [SILENT_NODES, RESTORE_USERS, NODE_DRAI
 pub(super) const SILENT_NODES: &Operation = &Operation {
     name: &["NODE", "SILENT"],
     args: 0..=0,
-    right: "cluster|nodes",
+    permission: "cluster|nodes",
     runs_on: RunsOn::Leader,
     run: silent_nodes,
 };
 
 pub(super) const NODE_DRAIN: &Operation =
-    &Operation { name: &["NODE", "DRAIN"], args: 1..=1, right: "shutdown", runs_on: RunsOn::Leader, run: drain };
+    &Operation { name: &["NODE", "DRAIN"], args: 1..=1, permission: "shutdown", runs_on: RunsOn::Leader, run: drain };
 
-pub(super) const NODE_STOPS: &Operation =
-    &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", runs_on: RunsOn::Leader, run: note_stop };
+pub(super) const NODE_STOPS: &Operation = &Operation {
+    name: &["NODE", "STOPS"],
+    args: 1..=1,
+    permission: "shutdown",
+    runs_on: RunsOn::Leader,
+    run: note_stop,
+};
 
 pub(super) const RESTORE_USERS: &Operation = &Operation {
     name: &["ACL", "RESTORE"],
     args: 1..=1,
-    right: "acl|setuser",
+    permission: "acl|setuser",
     runs_on: RunsOn::Leader,
     run: restore_users,
 };
@@ -104,7 +127,7 @@ pub(super) struct Operation {
     /// How many arguments follow the name.
     args: RangeInclusive<usize>,
     /// The full name of the command that the user must be allowed to run.
-    pub(super) right: &'static str,
+    pub(super) permission: &'static str,
     runs_on: RunsOn,
     run: for<'a> fn(Request<'a>) -> Running<'a>,
 }
@@ -144,7 +167,7 @@ impl Operation {
     ) -> Option<Result<&'static Self, CommandError>> {
         operations.into_iter().find(|operation| operation.is_named(argv)).map(|operation| {
             let has_args = operation.args.contains(&(argv.len() - operation.name.len()));
-            if has_args { Ok(operation) } else { Err(CommandError::Arity(operation.right)) }
+            if has_args { Ok(operation) } else { Err(CommandError::Arity(operation.permission)) }
         })
     }
 

@@ -153,7 +153,7 @@ impl Shared {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A client without a connection, with which a node checks a login and rights while it runs no commands.
+    /// A client without a connection, with which a node checks a login and permissions while it runs no commands.
     pub(crate) fn unregistered_client(&self) -> Client {
         let session = Session::new(0, 0, self.clock.now(), ClientInfo::default());
         Client::new(session, !self.atomics.auth_required.load(Ordering::Relaxed))

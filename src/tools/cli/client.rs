@@ -87,9 +87,9 @@ impl From<ClientError> for Outcome {
             ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
             ClientError::Refused(error) => match error.split(' ').next() {
                 Some("NOAUTH") => {
-                    Exit::NoRights.because("the server needs a password: set REDISCLI_AUTH or --password-file")
+                    Exit::NoPermission.because("the server needs a password: set REDISCLI_AUTH or --password-file")
                 }
-                Some("WRONGPASS" | "NOPERM" | "DENIED") => Exit::NoRights.because(error),
+                Some("WRONGPASS" | "NOPERM" | "DENIED") => Exit::NoPermission.because(error),
                 Some("WRONGTYPE" | "CROSSSLOT") => Exit::Usage.because(error),
                 _ => Exit::Unavailable.because(error),
             },

@@ -78,7 +78,7 @@ impl Connection {
             reply => drop(reply?),
         }
         if let Some(name) = name {
-            // Unlike CLIENT SETNAME, this needs no right.
+            // Unlike CLIENT SETNAME, this needs no permission.
             connection.call(&[b"HELLO".into(), b"2".into(), b"SETNAME".into(), name.into()]).await?;
         }
         Ok(connection)

@@ -50,7 +50,7 @@ pub(super) enum Exit {
     File = 74,
     Busy = 75,
     Lost = 76,
-    NoRights = 77,
+    NoPermission = 77,
     CannotStart = 126,
     NotFound = 127,
 }

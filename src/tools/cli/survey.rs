@@ -80,7 +80,7 @@ impl Survey {
     }
 }
 
-/// A client whose addresses are not known to belong to two clusters. The user may lack the right to ask.
+/// A client whose addresses are not known to belong to two clusters. The user may lack the permission to ask.
 pub(super) async fn checked_client(servers: &Servers) -> Result<Client, Outcome> {
     let mut client = Client::new(servers)?;
     client.compare_addresses(CLI_SURVEY_TIME).await?;

@@ -209,7 +209,7 @@ impl Engine {
         let lock = state.lock_of_hold_key(db, key);
         let request: [&[u8]; 4] = [b"LOCK", lock.unwrap_or(key), b"owner", b"SESSION"];
         let row = commands.by_full_name(b"lock");
-        row.is_some_and(|row| self.check_rights(client, row, &request, Origin::TopLevel).is_ok())
+        row.is_some_and(|row| self.check_permissions(client, row, &request, Origin::TopLevel).is_ok())
     }
 
     /// The messages that tell a client what this server does not know about it.

@@ -218,10 +218,10 @@ impl Clients {
         users: &Users,
         io_threads: usize,
     ) -> Option<Arc<Session>> {
-        let rights = users.of(handed.user.as_deref())?;
+        let permissions = users.of(handed.user.as_deref())?;
         // A connection of an earlier leadership may still have the id.
         if self.sessions.contains_key(&handed.id)
-            || !handed.subscriptions().all(|(kind, name)| rights.allows_channel(name, kind == Kind::Pattern))
+            || !handed.subscriptions().all(|(kind, name)| permissions.allows_channel(name, kind == Kind::Pattern))
         {
             return None;
         }

@@ -9,7 +9,7 @@ use crate::execution::engine::blocking::timeout_ms;
 use crate::execution::engine::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::execution::engine::transaction::selected_db;
 use crate::execution::engine::waiters::{ANY_STATE, Wait};
-use crate::execution::engine::{Engine, rights};
+use crate::execution::engine::{Engine, permissions};
 use crate::execution::session::Client;
 use crate::lock::libraries::redisson::{WRITER_SUFFIX, token_counter};
 use crate::lock::shared::{as_shared, hold_key, owners};
@@ -95,8 +95,8 @@ pub(in crate::execution::engine) fn check_queued_locks(
     for argv in queue.iter().map(Owned::argv) {
         let Ok(row) = engine.lookup(&argv) else { continue };
         if row.spec.name == LOCKCHECK.spec.name {
-            let allowed = engine.check_rights(client, row, &argv, Origin::Multi);
-            let allowed = allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)));
+            let allowed = engine.check_permissions(client, row, &argv, Origin::Multi);
+            let allowed = allowed.map_err(|denied| CommandError::Owned(permissions::exec_refusal(denied)));
             allowed.and_then(|()| check(&mut engine.replica.db_handle(db), &argv)).map_err(|error| {
                 CommandError::quoting(&[b"EXECABORT Transaction discarded because of: ", &error.wire_text()])
             })?;

@@ -93,7 +93,7 @@ impl Local {
     /// Sends the key of a free lock to the subscriber of a registry, if its user may read that key.
     fn name_free_lock(&mut self, to: Subscription<'_>, key: &[u8]) {
         if let Some(get) = self.commands.by_full_name(b"get")
-            && let Some(user) = { self.rights.users.of(to.session.info.lock().user.as_deref()) }
+            && let Some(user) = { self.permissions.users.of(to.session.info.lock().user.as_deref()) }
             && user.check(&AclRequest::new(get.id, get.spec, &[b"get", key])).is_ok()
         {
             to.send(self.clients.messages_mut(), key, 1);

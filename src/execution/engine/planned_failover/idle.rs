@@ -96,7 +96,7 @@ impl Engine {
         self.local.links.reserve(copies.len());
         for (session, confirmation) in copies.into_iter().zip(confirmations) {
             // The files of this server may have other users, and a connection of an earlier leadership may have the id.
-            let has_user = self.local.rights.users.of(session.info.lock().user.as_deref()).is_some();
+            let has_user = self.local.permissions.users.of(session.info.lock().user.as_deref()).is_some();
             if let Some(handover) = confirmation
                 && has_user
                 && !self.local.clients.sessions().contains_key(&session.id)

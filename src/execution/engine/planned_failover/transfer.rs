@@ -350,7 +350,7 @@ impl Engine {
         }
         let (local, mut watches) = (&mut self.local, BTreeMap::from_iter(watches));
         let prepare = |handed: HandedSession| {
-            let session = local.clients.prepare_import(&handed, &local.rights.users, local.config.io_threads)?;
+            let session = local.clients.prepare_import(&handed, &local.permissions.users, local.config.io_threads)?;
             if let Some(keys) = watches.remove(&session.id) {
                 local.clients.import_watches(&session, keys);
             }

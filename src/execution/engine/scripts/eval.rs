@@ -13,7 +13,7 @@ use crate::execution::engine::commands::{Context, Flow, Row, ServerCommand, Serv
 use crate::execution::engine::quota::{Request, ScriptQuota};
 use crate::execution::engine::scripts::error_recorder::ErrorRecorder;
 use crate::execution::engine::scripts::function_stats::RunningFunction;
-use crate::execution::engine::{Engine, rights};
+use crate::execution::engine::{Engine, permissions};
 use crate::execution::session::Client;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
@@ -402,14 +402,14 @@ impl ScriptHost<'_> {
         Ok(row)
     }
 
-    /// Checks flags, rights, disk space and memory.
+    /// Checks flags, permissions, disk space and memory.
     fn check_call(&mut self, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
         // Even with this DEBUG option, a script cannot call a script.
         let ignores_flag = self.engine.local.debug.scripts_call_all && row.spec.group != Group::Scripting;
         if row.is(Flags::NOSCRIPT) && !ignores_flag {
             return Err(CommandError::Text("ERR This Redis command is not allowed from script"));
         }
-        self.engine.check_rights(self.client, row, argv, Origin::Lua).map_err(rights::script_refusal)?;
+        self.engine.check_permissions(self.client, row, argv, Origin::Lua).map_err(permissions::script_refusal)?;
         self.engine.levels().check_command(row)?;
         if self.read_only && row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
             return Err(CommandError::Text("ERR Write commands are not allowed from read-only scripts."));
@@ -492,7 +492,7 @@ impl Host for ScriptHost<'_> {
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
         let row = self.engine.local.commands.resolve(argv)?;
-        Some(self.engine.local.rights.is_allowed(self.client, row, argv))
+        Some(self.engine.local.permissions.is_allowed(self.client, row, argv))
     }
 
     fn set_repl(&mut self, _: u8) {

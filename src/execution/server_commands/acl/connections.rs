@@ -11,9 +11,9 @@ impl ServerContext<'_> {
     /// Replaces all users. Closes the connections of removed users, and connections that are subscribed to channels
     /// which their user may no longer read; [`Flow::Close`] if this connection is one of them.
     pub(crate) fn replace_users(&mut self, users: Users) -> Flow {
-        let before = Arc::clone(&self.engine.local.rights.users);
+        let before = Arc::clone(&self.engine.local.permissions.users);
         self.engine.set_users(users);
-        let now = Arc::clone(&self.engine.local.rights.users);
+        let now = Arc::clone(&self.engine.local.permissions.users);
         let removed = self.close_users(|name| name.is_some_and(|name| now.find(name).is_none()));
         let unsubscribed = self.close_forbidden_subscribers(&before, &now);
         if removed == Flow::Close { removed } else { unsubscribed }

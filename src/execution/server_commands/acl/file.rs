@@ -26,8 +26,8 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
-    let users =
-        read_acl_file(config, &cx.engine.local.rights.users).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
+    let users = read_acl_file(config, &cx.engine.local.permissions.users)
+        .map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
     cx.engine.check_users(&users)?;
     // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
     let mut to_close = cx.engine.open_sessions();
@@ -59,7 +59,7 @@ fn save(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
-    config.write_acl_file(&cx.engine.local.rights.users.lines_for_file()).map_err(|why| {
+    config.write_acl_file(&cx.engine.local.permissions.users.lines_for_file()).map_err(|why| {
         tracing::warn!("ACL SAVE failed: {why}");
         CommandError::Text(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",

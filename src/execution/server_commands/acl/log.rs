@@ -23,7 +23,7 @@ fn log(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let count = match cx.args[2..] {
         [] => DEFAULT_COUNT,
         [word] if args::is(word, "RESET") => {
-            cx.engine.local.rights.log.clear();
+            cx.engine.local.permissions.log.clear();
             out.status("OK");
             return Ok(Flow::Next);
         }
@@ -32,7 +32,7 @@ fn log(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     };
     let now = cx.engine.replica.now;
     let wall_offset_ms = cx.engine.replica.state.wall_offset_ms();
-    let entries = cx.engine.local.rights.log.newest_entries(count);
+    let entries = cx.engine.local.permissions.log.newest_entries(count);
     out.array(entries.len());
     for entry in entries {
         let record = &entry.record;

@@ -1,4 +1,4 @@
-//! ACL: shows and changes the users and their rights.
+//! ACL: shows and changes the users and their permissions.
 
 mod connections;
 mod file;

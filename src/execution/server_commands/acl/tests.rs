@@ -1,9 +1,9 @@
-//! Transcripts of ACL commands, and of commands that users lack the right for.
+//! Transcripts of ACL commands, and of commands that users lack the permission for.
 
 use crate::testing::transcript::{Stage, check, check_with};
 
 #[test]
-fn rights_are_checked_for_commands_keys_and_channels() {
+fn permissions_are_checked_for_commands_keys_and_channels() {
     check(
         r#"
         A: ACL SETUSER u on nopass +eval +get ~k* +multi +exec +select|0 +publish +acl|whoami
@@ -49,7 +49,7 @@ fn rights_are_checked_for_commands_keys_and_channels() {
 }
 
 #[test]
-fn exec_checks_rights_again() {
+fn exec_checks_permissions_again() {
     check(
         r#"
         A: ACL SETUSER u on nopass +@all ~* &*

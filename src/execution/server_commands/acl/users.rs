@@ -22,7 +22,7 @@ pub(super) const SETUSER: ServerCommand = ServerCommand::engine(
 );
 
 fn setuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let mut users = (*cx.engine.local.rights.users).clone();
+    let mut users = (*cx.engine.local.permissions.users).clone();
     let all_channels = cx.engine.local.config.acl_pubsub_default_all_channels;
     users.change(cx.args[2], &cx.args[3..], all_channels)?;
     cx.engine.check_users(&users)?;
@@ -47,7 +47,7 @@ fn deluser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if names.contains(&DEFAULT) {
         return Err(CommandError::Text("ERR The 'default' user cannot be removed"));
     }
-    let mut users = (*cx.engine.local.rights.users).clone();
+    let mut users = (*cx.engine.local.permissions.users).clone();
     let removed = names.iter().filter(|name| users.remove(name)).count();
     cx.engine.check_users(&users)?;
     let flow = cx.replace_users(users);

@@ -85,7 +85,7 @@ fn kill(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let by_address = cx.args.len() == 3;
     let filter = match cx.args[2..] {
         [addr] => Filter { addr: Some(addr), own: true, ..Filter::default() },
-        ref words => Filter::parse(words, &cx.engine.local.rights.users)?,
+        ref words => Filter::parse(words, &cx.engine.local.permissions.users)?,
     };
     let own = cx.client.session.id;
     let mut sessions = cx.engine.open_sessions();

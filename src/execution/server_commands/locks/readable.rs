@@ -19,7 +19,7 @@ impl ReadableKeys {
 
     /// Returns whether a selector of the user allows both the subcommand and reading a key.
     pub(super) fn filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8]) -> bool + use<'a> {
-        let user = engine.local.rights.users.of(self.user.as_deref());
+        let user = engine.local.permissions.users.of(self.user.as_deref());
         let id = engine.local.commands.by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
         move |key| user.zip(id).is_some_and(|(user, id)| user.may_read(id, key))
     }

@@ -111,7 +111,7 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
         return Err(CommandError::Text("ERR The full sync from the source is not complete. Send SYNC after it"));
     }
     session.set_flags(SessionFlags::SYNC_STREAM);
-    let may_run = |name| cx.engine.local.busy_handler.check_right(cx.client, name).is_ok();
+    let may_run = |name| cx.engine.local.busy_handler.check_permission(cx.client, name).is_ok();
     let has_settings = cx.engine.replica.term() > 0 && may_run("acl|list") && may_run("config|get");
     if !has_settings && cx.engine.replica.state.cluster_settings.changes().next().is_some() {
         tracing::warn!(limited = true, "SYNC omits users and settings: its user may not run ACL LIST and CONFIG GET");

@@ -52,7 +52,10 @@ impl Subscriber {
     ) -> Option<Result<&'static Operation, CommandError>> {
         // Else `execute` asks for the password.
         let found = Operation::find(argv).filter(|_| self.client.authenticated)?;
-        Some(found.and_then(|operation| handler.check_right(&self.client, operation.right).map(|()| operation)))
+        Some(
+            found
+                .and_then(|operation| handler.check_permission(&self.client, operation.permission).map(|()| operation)),
+        )
     }
 
     /// Replies to one request.

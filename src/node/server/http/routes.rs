@@ -185,9 +185,9 @@ async fn page(headers: &HeaderMap, peer: SocketAddr, acceptor: &Arc<Acceptor>) -
     Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.clone()))
 }
 
-/// The cluster as this node sees it. The metrics say as much, so both need the same right.
+/// The cluster as this node sees it. The metrics say as much, so both need the same permission.
 fn nodes(headers: &HeaderMap, peer: SocketAddr, acceptor: &Acceptor) -> Result<HttpResponse, HttpResponse> {
-    check_right_to_metrics(headers, peer, &acceptor.shared)?;
+    check_permission_to_metrics(headers, peer, &acceptor.shared)?;
     check_host(headers, user_has_password(headers, &acceptor.shared))?;
     Ok(typed(StatusCode::OK, "application/json", status(acceptor).to_json(&acceptor.shared.clock).to_string()))
 }
@@ -223,7 +223,7 @@ async fn metrics(
     // The node may lose its leadership meanwhile.
     let slow = if leads { if_available(ask.await)? } else { None };
     if slow.is_none() {
-        check_right_to_metrics(headers, peer, &acceptor.shared)?;
+        check_permission_to_metrics(headers, peer, &acceptor.shared)?;
     }
     // Prometheus may use any host name, but a browser on this machine must not.
     if peer.ip().to_canonical().is_loopback() {
@@ -259,8 +259,8 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
 }
 
 /// Checks whether the user of a request may run LOCKS SLOW, without the engine.
-fn check_right_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<(), CallError> {
-    Ok(shared.busy_handler.check_right(&log_in_here(headers, peer, shared)?, "locks|slow")?)
+fn check_permission_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<(), CallError> {
+    Ok(shared.busy_handler.check_permission(&log_in_here(headers, peer, shared)?, "locks|slow")?)
 }
 
 /// Checks the login of a request against the users that this node knows, without the engine.
@@ -411,7 +411,7 @@ async fn end_hold(request: Request<Incoming>, client: &mut CommandClient) -> Res
     let body: Value = serde_json::from_slice(&body.to_bytes()).map_err(|_| invalid())?;
     let field = |name: &str| body[name].as_str().and_then(to_bytes).ok_or_else(invalid);
     let db = body["db"].as_u64().ok_or_else(invalid)?;
-    // Unlike CLIENT SETNAME, this needs no right.
+    // Unlike CLIENT SETNAME, this needs no permission.
     client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
     client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
     let command: &[&[u8]] = match body["kind"] == ShownKind::Symfony.name() {

@@ -132,7 +132,7 @@ impl Directory {
     /// Like [`Directory::open`], for writing. The directory may be new, so this syncs its parent.
     pub(super) fn open_synced(path: &Path) -> io::Result<Self> {
         let directory = Self::open(path)?;
-        // An error is ignored, because this user may have no right to read the parent.
+        // An error is ignored, because this user may have no permission to read the parent.
         let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
         directory.reserve_inodes();
         Ok(directory)

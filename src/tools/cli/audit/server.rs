@@ -55,7 +55,7 @@ async fn ask(client: &mut Client, words: &[&str]) -> Result<Result<OwnedFrame, S
 
 fn explain_refusal(error: String) -> Outcome {
     let (exit, advice) = if error.starts_with("NOPERM") {
-        (Exit::NoRights, "give the user the ACL permission +monitor")
+        (Exit::NoPermission, "give the user the ACL permission +monitor")
     } else {
         let advice = "MONITOR may be renamed or disabled, or this is a proxy or a Sentinel. Audit a server that has \
             the command, or pass a capture with --file";

@@ -17,7 +17,7 @@ pub(super) enum Unfinished {
 impl From<Outcome> for Unfinished {
     /// Waiting corrects neither the command line nor a password.
     fn from(outcome: Outcome) -> Self {
-        let is_final = [Exit::Usage, Exit::NoRights].iter().any(|exit| *exit as u8 == outcome.code);
+        let is_final = [Exit::Usage, Exit::NoPermission].iter().any(|exit| *exit as u8 == outcome.code);
         if is_final { Self::Failed(outcome) } else { Self::Waiting(outcome) }
     }
 }

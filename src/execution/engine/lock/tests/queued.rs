@@ -1,4 +1,4 @@
-//! `LOCK .. QUEUE`: turns, missed turns, subscribers, rights and deadlocks.
+//! `LOCK .. QUEUE`: turns, missed turns, subscribers, permissions and deadlocks.
 
 use crate::config::Config;
 use crate::storage::replication::LevelSupport;

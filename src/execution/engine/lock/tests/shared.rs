@@ -277,7 +277,7 @@ fn holds_without_tokens_still_exclude_writers_and_get_new_tokens() {
 }
 
 #[test]
-fn rights_on_the_key_of_a_lock_govern_its_hold_keys() {
+fn permissions_on_the_key_of_a_lock_govern_its_hold_keys() {
     check(
         r#"
         A: ACL SETUSER app on nopass ~orders:* +@all

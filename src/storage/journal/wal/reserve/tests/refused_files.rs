@@ -1,4 +1,4 @@
-//! The log when the process has no free file descriptor, or lacks rights for the directory.
+//! The log when the process has no free file descriptor, or lacks permissions for the directory.
 
 use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, open_with_prepared_segment};
 use crate::storage::journal::wal::disk::Disk;

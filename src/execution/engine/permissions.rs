@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The users and ACL LOG.
-pub(crate) struct Rights {
+pub(crate) struct Permissions {
     pub(crate) users: Arc<Users>,
     /// The requests that were refused to them.
     pub(crate) log: Log,
 }
 
-impl Rights {
+impl Permissions {
     /// The users of the settings, and an empty log.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ pub(crate) fn check(users: &Users, client: &Client, row: &Row, argv: Argv<'_>) -
     user.check(&AclRequest::new(row.id, row.spec, argv))
 }
 
-impl Rights {
+impl Permissions {
     /// Whether `client` may run all commands on all keys and channels. Cheaper than [`check`].
     #[inline]
     pub(super) fn is_unrestricted(&self, client: &Client) -> bool {
@@ -88,7 +88,7 @@ impl Rights {
 impl BusyHandler {
     /// Checks whether `client` may run the command with this full name, such as `cluster|meet`. For requests that the
     /// engine does not run.
-    pub(crate) fn check_right(&self, client: &Client, name: &str) -> Result<(), CommandError> {
+    pub(crate) fn check_permission(&self, client: &Client, name: &str) -> Result<(), CommandError> {
         let row = self.commands.by_full_name(name.as_bytes());
         let row = row.ok_or(CommandError::Text("ERR `rename-command` has disabled this command"))?;
         self.check_protected(client, row)?;
@@ -115,8 +115,8 @@ impl BusyHandler {
 impl Local {
     /// Replaces all users, also for the busy handler and the I/O threads, which read them without the engine's lock.
     pub(super) fn set_users(&mut self, users: Arc<Users>) {
-        self.rights.users = users;
-        let users = &self.rights.users;
+        self.permissions.users = users;
+        let users = &self.permissions.users;
         self.busy_handler.set_users(Arc::clone(users));
         self.atomics.has_password.store(!users.default_user().has_no_password(), Ordering::Relaxed);
         self.atomics.auth_required.store(users.asks_for_password(), Ordering::Relaxed);
