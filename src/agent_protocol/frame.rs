@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Message,
     /// The note is a [`Stamp`].
     Stamp,
-    /// The note is a [`Leader`]. It ends the answers to LEADER and to ATTACH.
+    /// The note is a [`LeaderInfo`]. It ends the answers to LEADER and to ATTACH.
     Leader,
     /// The note is a list of [`Member`]s. Only for a connection that needs no further login.
     Members,
@@ -95,7 +95,7 @@ pub(crate) struct Moved {
 
 /// The server that runs the requests of a connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(crate) struct Leader {
+pub(crate) struct LeaderInfo {
     /// Identifies the cluster; 0 for a single server.
     pub(crate) cluster: u64,
     pub(crate) term: u64,
@@ -110,7 +110,7 @@ pub(crate) struct Leader {
     pub(crate) awaits_links: bool,
 }
 
-impl Leader {
+impl LeaderInfo {
     pub(crate) fn parse(header: Header, note: &[u8]) -> std::io::Result<Self> {
         Ok(Self { awaits_links: header.flags.contains(ReplyFlags::AWAITS_LINKS), ..borsh::from_slice(note)? })
     }

@@ -27,7 +27,7 @@ pub(crate) use library::RedissonInstances;
 
 use super::Buffer;
 use super::control::{Attach, ConnectionId, Control, LinkOptions};
-use super::frame::{CloseReason, Leader, Member, Moved, ReplyFlags, Stamp};
+use super::frame::{CloseReason, LeaderInfo, Member, Moved, ReplyFlags, Stamp};
 use crate::base::limits::{
     AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX,
 };
@@ -114,7 +114,7 @@ pub(crate) struct Relay {
     stamps: Stamps,
     link: LinkState,
     /// The server of the last link that has served.
-    leader: Option<Leader>,
+    leader: Option<LeaderInfo>,
     /// The last frame, if it has ended a link. Boxed, because it is rare.
     moved: Option<Box<Moved>>,
     /// When the last link that has served ended, the connection had state that no request can restore, such as a
@@ -299,7 +299,7 @@ impl Relay {
     }
 
     /// The server of the last link that has served.
-    pub(crate) fn leader(&self) -> Option<Leader> {
+    pub(crate) fn leader(&self) -> Option<LeaderInfo> {
         self.leader
     }
 

@@ -8,7 +8,7 @@
 //! *survey*. Later it accepts other data only if no address has its own any more, and most addresses of the command
 //! line have the new data: that is a restart or a restore.
 
-use super::frame::{Leader, Refusal};
+use super::frame::{LeaderInfo, Refusal};
 use crate::base::limits::AGENT_SILENCE_MS;
 use crate::base::time::Millis;
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ struct Node {
     /// How long its last two answers have taken.
     answer_ms: Option<[i64; 2]>,
     /// The last leader that has answered through it. An error does not change it, because it may be due to an election.
-    reported: Option<Leader>,
+    reported: Option<LeaderInfo>,
     /// It has failed or was abandoned since then.
     is_lost: bool,
     is_surveyed: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Routing {
     /// The lower keys are those of the command line.
     given: usize,
     best: Option<NodeKey>,
-    leader: Option<Leader>,
+    leader: Option<LeaderInfo>,
     has_leader_resigned: bool,
     /// Set from the first answer of a leader until the survey has ended.
     survey_until: Option<Millis>,
@@ -121,7 +121,7 @@ impl Routing {
         self.decide(now);
     }
 
-    pub(crate) fn answered(&mut self, key: NodeKey, answer: Result<Leader, Refusal>, now: Millis) {
+    pub(crate) fn answered(&mut self, key: NodeKey, answer: Result<LeaderInfo, Refusal>, now: Millis) {
         let node = self.nodes.entry(key).or_default();
         let (before, asked_at) = (node.rank.take(), node.silence.take().map_or(now, |silence| silence.since));
         let ms = now.since(asked_at);
@@ -136,7 +136,7 @@ impl Routing {
             Err(Refusal::TooOld) if key >= self.given => None,
             // No member is older than the feature level of its cluster.
             Err(Refusal::TooOld) if self.leader.is_some_and(|it| it.cluster != 0 && it.has_receipts) => None,
-            Ok(Leader { is_forwarded: false, .. }) => Some(Rank::Leads),
+            Ok(LeaderInfo { is_forwarded: false, .. }) => Some(Rank::Leads),
             Ok(_) | Err(Refusal::TooOld) => Some(Rank::Forwards),
             Err(Refusal::Busy | Refusal::Denied) => before.max(Some(Rank::Refuses)),
             Err(Refusal::Unavailable) => None,
@@ -150,7 +150,7 @@ impl Routing {
     }
 
     /// `leader` has ended a link, because another node leads. New links wait for the next answer.
-    pub(crate) fn resigned(&mut self, leader: Leader, now: Millis) {
+    pub(crate) fn resigned(&mut self, leader: LeaderInfo, now: Millis) {
         self.has_leader_resigned |= self.leader().is_some_and(|known| known.is_same(&leader));
         self.decide(now);
     }
@@ -167,12 +167,12 @@ impl Routing {
     }
 
     /// The newest leader that has answered.
-    pub(crate) fn leader(&self) -> Option<Leader> {
+    pub(crate) fn leader(&self) -> Option<LeaderInfo> {
         self.leader
     }
 
     /// Whether `leader` has the data that the agent uses, or the agent knows no server yet.
-    pub(crate) fn is_own(&self, leader: &Leader) -> bool {
+    pub(crate) fn is_own(&self, leader: &LeaderInfo) -> bool {
         self.leader.is_none_or(|known| known.shares_locks_with(leader))
     }
 
@@ -211,7 +211,7 @@ impl Routing {
     }
 
     /// Returns false for the late answer of an earlier leader, and for a server with other data.
-    fn follow(&mut self, key: NodeKey, leader: Leader, now: Millis) -> bool {
+    fn follow(&mut self, key: NodeKey, leader: LeaderInfo, now: Millis) -> bool {
         let known = *self.leader.get_or_insert_with(|| {
             let ms = if leader.cluster == 0 { SINGLE_SURVEY_MS } else { AGENT_SILENCE_MS };
             self.survey_until = Some(Millis(now.0 + ms));
@@ -237,7 +237,7 @@ impl Routing {
     }
 
     /// Whether no address has the data of the agent any more, and most of the given ones have those of `new`.
-    fn is_replaced_by(&self, new: &Leader) -> bool {
+    fn is_replaced_by(&self, new: &LeaderInfo) -> bool {
         let mut reports = self.nodes.iter().filter_map(|(key, it)| Some((*key, it.reported.filter(|_| !it.is_lost)?)));
         let agreeing = reports.clone().filter(|(key, it)| *key < self.given && it.shares_locks_with(new)).count();
         agreeing > self.given / 2 && !reports.any(|(_, it)| self.is_own(&it))

@@ -13,7 +13,7 @@ pub(super) struct Thread {
     stack_top: *const StackValue,
     /// The first argument of the running function.
     stack_base: *const StackValue,
-    pub(super) shared: *mut Shared,
+    pub(super) shared: *mut GlobalState,
 }
 
 /// A value on the stack.
@@ -31,7 +31,7 @@ union Payload {
 
 /// What all coroutines of a VM share.
 #[repr(C)]
-pub(super) struct Shared {
+pub(super) struct GlobalState {
     pub(super) strings: Buckets,
     allocator: *mut c_void,
     pub(super) allocator_state: *mut c_void,

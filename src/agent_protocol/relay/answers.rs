@@ -3,7 +3,7 @@
 use super::{Errors, Phase, Relay};
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{
-    CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
+    CloseReason, HEADER_BYTES, Header, Kind, LeaderInfo, Moved, Received, Refusal, ReplyFlags,
 };
 use crate::base::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::base::time::Millis;
@@ -156,7 +156,7 @@ impl Relay {
 
     /// The link has the session of the last one, which lacks only the open transaction. The old leader has `taken` so
     /// many requests and discarded the later ones, so these are sent again.
-    fn continue_session(&mut self, leader: Leader, taken: u64) {
+    fn continue_session(&mut self, leader: LeaderInfo, taken: u64) {
         self.phase = Phase::Serving;
         self.link.sent = taken;
         self.leader = Some(leader);
@@ -168,7 +168,7 @@ impl Relay {
     }
 
     /// The leader has sent all receipts. So the open requests have not run, and no earlier link can run them.
-    fn resume(&mut self, leader: Leader, is_planned: bool, now: Millis) {
+    fn resume(&mut self, leader: LeaderInfo, is_planned: bool, now: Millis) {
         let is_other_leader = self.leader.replace(leader).is_some_and(|before| !before.is_same(&leader));
         let repeated = self.sent - self.answered;
 

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn answer(term: u64, is_forwarded: bool) -> Result<Leader, Refusal> {
-    Ok(Leader { cluster: 1, term, run: term, is_forwarded, ..Leader::default() })
+fn answer(term: u64, is_forwarded: bool) -> Result<LeaderInfo, Refusal> {
+    Ok(LeaderInfo { cluster: 1, term, run: term, is_forwarded, ..LeaderInfo::default() })
 }
 
 /// Node 0 leads, and all three were asked again at the time 1000.
@@ -72,7 +72,7 @@ fn a_leader_that_has_resigned_gets_no_link_and_has_time_to_end_its_own() {
     let mut routing = asked_cluster();
     routing.resigned(routing.leader().expect("it has answered"), Millis(1400));
     assert_eq!((routing.best(), routing.is_served(Millis(0))), (None, true));
-    routing.answered(1, answer(2, false).map(|it| Leader { awaits_links: true, ..it }), Millis(1500));
+    routing.answered(1, answer(2, false).map(|it| LeaderInfo { awaits_links: true, ..it }), Millis(1500));
     assert_eq!((routing.best(), routing.abandoned().count()), (Some(1), 0));
     routing.asked(1, Millis(1500 + LAST_FRAMES_MS));
     assert_eq!(routing.abandoned().collect::<Vec<_>>(), [(0, Millis(1000))]);
@@ -88,8 +88,8 @@ fn a_slow_link_raises_the_patience_and_one_slow_answer_does_not() {
     }
 }
 
-fn single(run: u64) -> Leader {
-    Leader { run, ..Leader::default() }
+fn single(run: u64) -> LeaderInfo {
+    LeaderInfo { run, ..LeaderInfo::default() }
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_restarted_single_server_is_used() {
 #[test]
 fn reinstalled_machines_are_not_used_while_the_rest_of_the_cluster_is_down() {
     let mut routing = asked_cluster();
-    routing.answered(0, answer(1, false).map(|it| Leader { has_receipts: true, ..it }), Millis(1001));
+    routing.answered(0, answer(1, false).map(|it| LeaderInfo { has_receipts: true, ..it }), Millis(1001));
     (0..3).for_each(|key| routing.failed(key, Millis(2000)));
     for (key, answer) in [Ok(single(8)), Ok(single(9)), Err(Refusal::TooOld)].into_iter().enumerate() {
         routing.answered(key, answer, Millis(3000));
@@ -160,7 +160,7 @@ fn a_node_that_restarts_as_a_single_server_is_not_used_during_an_election() {
 fn a_restored_cluster_is_used() {
     let mut routing = asked_cluster();
     for key in [0, 1, 2, 0] {
-        routing.answered(key, answer(1, key != 0).map(|it| Leader { cluster: 2, run: 9, ..it }), Millis(2000));
+        routing.answered(key, answer(1, key != 0).map(|it| LeaderInfo { cluster: 2, run: 9, ..it }), Millis(2000));
     }
     assert_eq!((routing.best(), routing.is_foreign(1)), (Some(0), false));
 }

@@ -15,7 +15,7 @@ use crate::lock::LockName;
 use crate::lock::overlap::LateHolder;
 use crate::lock::view::activity::{Histogram, LockActivity};
 use crate::lock::view::observation::{Grantee, Observation};
-use crate::lock::watchdog::Holders;
+use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Position};
 use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
@@ -228,7 +228,7 @@ pub struct Recorder {
     /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
     pub(crate) observation: Option<Box<Observation>>,
     /// Who is connected, so that a grant can record its holder. `None` until the watchdog is turned on.
-    pub(crate) holders: Option<Box<Holders>>,
+    pub(crate) holders: Option<Box<ConnectedHolders>>,
     /// See [`Recorder::log_after_command`].
     later_effects: Effects,
     pub(crate) settings: RecorderSettings,

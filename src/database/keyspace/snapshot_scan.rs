@@ -63,7 +63,7 @@ pub(super) struct SnapshotScan {
 
 /// What keeps the items of a database past their deadlines.
 #[derive(Clone, Copy)]
-struct Holders<'a> {
+struct Extenders<'a> {
     sessions: &'a Sessions,
     watchdog: &'a Rules,
     /// The present index of the database; `None` for an emptied one, whose items belong to no session.
@@ -71,9 +71,10 @@ struct Holders<'a> {
 }
 
 impl Db {
-    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> CapturedItem {
+    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, extenders: Extenders<'_>) -> CapturedItem {
         let item = &self.items[handle];
-        let seen = |stored| holders.db.map_or(stored, |db| holders.sessions.deadline(HoldId::new(db, handle), stored));
+        let seen =
+            |stored| extenders.db.map_or(stored, |db| extenders.sessions.deadline(HoldId::new(db, handle), stored));
         let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
         let token = self.tokens.get(handle);
         CapturedItem {
@@ -85,23 +86,23 @@ impl Db {
                 token,
             },
             origin: self.origin(handle),
-            watchdog_limit: self.watchdog_limit(handle, holders.watchdog),
+            watchdog_limit: self.watchdog_limit(handle, extenders.watchdog),
         }
     }
 
     /// Copies an item that is about to change, if the scan still has to visit it.
-    fn capture_before_change(&mut self, handle: u32, holders: Holders<'_>) -> Option<CapturedItem> {
+    fn capture_before_change(&mut self, handle: u32, extenders: Extenders<'_>) -> Option<CapturedItem> {
         let snapshot = self.snapshot.as_ref()?;
         if handle < snapshot.next || snapshot.done.contains(handle) {
             return None;
         }
-        let captured = self.capture(snapshot, handle, holders);
+        let captured = self.capture(snapshot, handle, extenders);
         self.snapshot.as_mut()?.done.insert(handle);
         Some(captured)
     }
 
     /// Visits about `count` more keys, fewer if their values are large; false when none are left.
-    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<CapturedItem>, holders: Holders<'_>) -> bool {
+    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<CapturedItem>, extenders: Extenders<'_>) -> bool {
         let Some(mut snapshot) = self.snapshot.take() else { return false };
         let (len_max, mut length) = (out.len().saturating_add(count), 0);
         while snapshot.next < snapshot.done.end() {
@@ -114,7 +115,7 @@ impl Db {
             if snapshot.done.contains(handle) || self.items.get(handle).is_none() {
                 length += 1;
             } else {
-                let item = self.capture(&snapshot, handle, holders);
+                let item = self.capture(&snapshot, handle, extenders);
                 length += item.value.len();
                 out.push(item);
             }
@@ -150,10 +151,10 @@ impl State {
         garbage: &mut Vec<Garbage>,
     ) -> bool {
         let Some(scan) = &mut self.snapshot_scan else { return false };
-        let holders = Holders { sessions: &self.sessions, watchdog: &self.watchdog, db: None };
+        let extenders = Extenders { sessions: &self.sessions, watchdog: &self.watchdog, db: None };
         out.append(&mut scan.captured);
         if let Some(mut db) = scan.flushed_dbs.pop() {
-            if db.scan_snapshot(count, out, holders) {
+            if db.scan_snapshot(count, out, extenders) {
                 scan.flushed_dbs.push(db);
             } else {
                 garbage.push(Garbage::Db(Box::new(db)));
@@ -161,7 +162,7 @@ impl State {
             return true;
         }
         match self.dbs.iter_mut().enumerate().find(|(_, db)| db.snapshot.is_some()) {
-            Some((index, db)) => drop(db.scan_snapshot(count, out, Holders { db: Some(index), ..holders })),
+            Some((index, db)) => drop(db.scan_snapshot(count, out, Extenders { db: Some(index), ..extenders })),
             None => self.snapshot_scan = None,
         }
         self.snapshot_scan.is_some()
@@ -177,9 +178,9 @@ impl State {
     /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
     #[cold]
     pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
-        let holders = Holders { sessions: &self.sessions, watchdog: &self.watchdog, db: Some(db) };
+        let extenders = Extenders { sessions: &self.sessions, watchdog: &self.watchdog, db: Some(db) };
         if let (Some(captured), Some(scan)) =
-            (self.dbs[db].capture_before_change(handle, holders), &mut self.snapshot_scan)
+            (self.dbs[db].capture_before_change(handle, extenders), &mut self.snapshot_scan)
         {
             scan.captured.push(captured);
         }

@@ -9,7 +9,7 @@ use super::waiters::Waiters;
 use crate::base::time::Millis;
 use crate::execution::session::{Client, Session, SessionFlags};
 use crate::lock::sessions::Ending;
-use crate::lock::watchdog::Holders;
+use crate::lock::watchdog::ConnectedHolders;
 use crate::protocol::request::{Argv, ClientId};
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ impl Engine {
     /// stay for one lease, and the locks of the watchdog are in doubt.
     pub(super) fn close_connections(&mut self, after_replies: bool) {
         self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
-        self.replica.recorder.holders.iter_mut().for_each(|holders| **holders = Holders::default());
+        self.replica.recorder.holders.iter_mut().for_each(|holders| **holders = ConnectedHolders::default());
         self.local.waiters = Waiters::default();
         self.local.links.clear();
         for session in self.local.clients.close_all(after_replies) {

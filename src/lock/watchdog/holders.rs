@@ -1,4 +1,4 @@
-//! [`Holders`]: which hosts and client names are connected.
+//! [`ConnectedHolders`]: which hosts and client names are connected.
 //!
 //! A holder is not one connection, because pools close connections of living processes. It is gone after one second
 //! without any, and that is final: a later connection begins a new holder, which may be a restarted process.
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The time in which a holder can replace its last connection.
 const RECONNECT_MS: i64 = 1000;
-/// The shortest time between two calls of [`Holders::end_absent`], before which the engine visits all connections.
+/// The shortest time between two calls of [`ConnectedHolders::end_absent`], before which the engine visits all connections.
 const CHECK_INTERVAL_MS: i64 = 100;
 
 /// What the connections of one holder have in common.
@@ -24,7 +24,7 @@ pub(crate) struct Identity {
     pub(crate) name: Vec<u8>,
 }
 
-/// Tells the holds of one holder that it is gone. If [`Holders`] drops its copy instead, they are in doubt.
+/// Tells the holds of one holder that it is gone. If [`ConnectedHolders`] drops its copy instead, they are in doubt.
 #[derive(Clone, Default)]
 pub(crate) struct Presence(Arc<AtomicBool>);
 
@@ -70,7 +70,7 @@ struct Connection {
 
 /// The holders that have a connection, or have just lost their last one.
 #[derive(Default)]
-pub(crate) struct Holders {
+pub(crate) struct ConnectedHolders {
     connections: AHashMap<ClientId, Connection>,
     by_id: AHashMap<HolderId, Holder>,
     ids: AHashMap<Identity, HolderId>,
@@ -82,7 +82,7 @@ pub(crate) struct Holders {
 }
 
 /// Events.
-impl Holders {
+impl ConnectedHolders {
     /// A connection is new, or has changed its name.
     pub(crate) fn identify(&mut self, client: ClientId, identity: Option<Identity>, now: Millis) {
         let holder = identity.map(|identity| self.join(client, identity));
@@ -199,7 +199,7 @@ impl Holders {
 }
 
 /// Queries.
-impl Holders {
+impl ConnectedHolders {
     /// Whether `client` belongs to the holder with this presence.
     pub(crate) fn is_holder(&self, client: ClientId, presence: &Presence) -> bool {
         let holder = self.connections.get(&client).and_then(|connection| connection.holder);
@@ -210,7 +210,7 @@ impl Holders {
         self.connections.len()
     }
 
-    /// When [`Holders::end_absent`] is due.
+    /// When [`ConnectedHolders::end_absent`] is due.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         self.absent.first().map(|(at, _)| Millis(at.0.max(self.checked_at.0 + CHECK_INTERVAL_MS)))
     }

@@ -6,7 +6,7 @@
 //!
 //! - [`Rules`] and [`covers`] say which keys are extended, and for how long. They need only what the journal stores,
 //!   so each leader finds the same limit for a lock.
-//! - [`Holders`] says who is connected. Only the present leader knows that.
+//! - [`ConnectedHolders`] says who is connected. Only the present leader knows that.
 //! - [`WatchedHolds`] has the holder and the extension of each lock in one database.
 //!
 //! An extension ends early only if the holder is known to be gone. Whatever the server forgets, as in a failover,
@@ -16,7 +16,7 @@ mod holders;
 mod holds;
 mod rules;
 
-pub(crate) use holders::{Holders, Identity, Presence};
+pub(crate) use holders::{ConnectedHolders, Identity, Presence};
 pub(crate) use holds::WatchedHolds;
 pub(crate) use rules::{Rule, Rules};
 

@@ -8,7 +8,7 @@ use super::peers::read_frame;
 use super::{Cluster, Purpose, list};
 use crate::config::{Config, NodeAddress};
 use crate::execution::engine::EarlierData;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::tls::Side;
 use crate::storage::replication::NodeHandle;
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
 
 impl Cluster {
     /// Bootstraps or joins a cluster, unless this node belongs to one. The server continues without one until then.
-    pub(crate) fn form(self: &Arc<Self>, shared: &Arc<Shared>) {
+    pub(crate) fn form(self: &Arc<Self>, shared: &Arc<SharedServer>) {
         self.runtime.spawn(Arc::clone(self).watch_retirement(Arc::clone(shared)));
         self.operations_runtime.spawn(Arc::clone(self).replace_emptied_members());
         self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
@@ -168,7 +168,7 @@ impl Cluster {
     }
 
     /// Stores the membership, and gives the log to the engine.
-    fn join(self: &Arc<Self>, membership: Membership, shared: &Shared) -> Result<(), String> {
+    fn join(self: &Arc<Self>, membership: Membership, shared: &SharedServer) -> Result<(), String> {
         tracing::info!("This node belongs to a cluster of {} nodes", membership.nodes.len());
         {
             let mut file = self.file.lock();

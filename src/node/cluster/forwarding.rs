@@ -133,11 +133,11 @@ async fn pass_to_leader(
     // Boxed, so that the connection does not keep the memory for a handshake.
     let (found, resumed) = Box::pin(find_route(&mut client, &mut departure, dispatcher, cluster)).await?;
     let (node, leader) = match found {
-        Some(Leader::Own) => {
+        Some(LeaderRoute::Own) => {
             dispatcher.start(client, resumed, departure);
             return Ok(None);
         }
-        Some(Leader::Peer(node, leader)) => (node, leader),
+        Some(LeaderRoute::Peer(node, leader)) => (node, leader),
         None => return Box::pin(refuse(client, &departure, None, dispatcher, cluster)).await.map(|()| None),
     };
     // Only the leader knows whether a lock depends on a connection, so this applies to all that are forwarded.
@@ -181,7 +181,7 @@ async fn find_route(
     departure: &mut Departure,
     dispatcher: &Dispatcher,
     cluster: &Arc<Cluster>,
-) -> io::Result<(Option<Leader<PeerStream>>, Option<Client>)> {
+) -> io::Result<(Option<LeaderRoute<PeerStream>>, Option<Client>)> {
     let origin = ClientOrigin::of(client);
     let NewSocket::Open(reader, _) = &mut client.socket else { unreachable!("this thread has opened the socket") };
     if departure.resumption.is_some() {
@@ -195,7 +195,7 @@ async fn find_route(
 
 impl Cluster {
     /// [`find_leader`] for a client without a session.
-    pub(super) async fn find_leader_for(self: &Arc<Self>, origin: &ClientOrigin) -> Option<Leader<PeerStream>> {
+    pub(super) async fn find_leader_for(self: &Arc<Self>, origin: &ClientOrigin) -> Option<LeaderRoute<PeerStream>> {
         self.find_leader(&mut self.leadership(), Purpose::Client(origin.clone())).await
     }
 
@@ -204,7 +204,7 @@ impl Cluster {
         self: &Arc<Self>,
         leadership: &mut watch::Receiver<Leadership>,
         purpose: Purpose,
-    ) -> Option<Leader<PeerStream>> {
+    ) -> Option<LeaderRoute<PeerStream>> {
         let limit = |known| if known == Leadership::Unknown { self.election_wait() } else { self.leader_timeout() };
         find_leader(leadership, limit, |node| connect(self, node, purpose.clone())).await
     }
@@ -328,7 +328,7 @@ async fn has_given_up(client: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>
 }
 
 /// Who serves a client.
-pub(super) enum Leader<S> {
+pub(super) enum LeaderRoute<S> {
     /// This node.
     Own,
     /// Another node, to which this connection leads.
@@ -341,17 +341,17 @@ async fn find_leader<S, F: Future<Output = io::Result<S>>>(
     leadership: &mut watch::Receiver<Leadership>,
     limit: impl Fn(Leadership) -> Duration,
     connect: impl Fn(NodeId) -> F,
-) -> Option<Leader<S>> {
+) -> Option<LeaderRoute<S>> {
     loop {
         let known = *leadership.borrow_and_update();
         let found = async {
             match known {
-                Leadership::Own => return Some(Leader::Own),
+                Leadership::Own => return Some(LeaderRoute::Own),
                 Leadership::Unknown => sleep(limit(known)).await,
                 Leadership::Peer(node) => {
                     for _ in 0..limit(known).as_millis() / RETRY_PAUSE.as_millis() {
                         match connect(node).await {
-                            Ok(stream) => return Some(Leader::Peer(node, stream)),
+                            Ok(stream) => return Some(LeaderRoute::Peer(node, stream)),
                             Err(error) if error.kind() == io::ErrorKind::TimedOut => break,
                             Err(error) => tracing::debug!("Cannot forward a client to node {node:x}: {error}"),
                         }
@@ -463,7 +463,7 @@ mod tests {
             }
         };
         let (found, ()) = tokio::join!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, connect), change);
-        assert!(matches!(found, Some(Leader::Peer(3, 3))));
+        assert!(matches!(found, Some(LeaderRoute::Peer(3, 3))));
         let refused = |_| async { Err::<(), _>(io::ErrorKind::ConnectionRefused.into()) };
         assert!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, refused).await.is_none());
     }

@@ -7,7 +7,7 @@
 use super::Cluster;
 use crate::database::command::{CommandError, args};
 use crate::execution::engine::Handshake;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Owned;
 use crate::protocol::resp::{Encoder, Limits, Parsed, Parser};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 impl Cluster {
     /// The error for a request that has found no leader. Clients recognize its beginning, which is the error of Redis.
     /// The client has not logged in, so the rest names no node.
-    pub(super) fn no_leader_error(&self, shared: &Shared) -> Vec<u8> {
+    pub(super) fn no_leader_error(&self, shared: &SharedServer) -> Vec<u8> {
         let start = if shared.atomics.is_cluster_enabled() {
             "CLUSTERDOWN The cluster is down"
         } else {
@@ -33,7 +33,7 @@ impl Cluster {
 
     /// Takes the first bytes of a new client at `addr`. Returns the replies if they ask for the nodes, and this node
     /// can check the login.
-    pub(super) fn answer_status(&self, input: &[u8], addr: &str, shared: &Shared) -> Option<Vec<u8>> {
+    pub(super) fn answer_status(&self, input: &[u8], addr: &str, shared: &SharedServer) -> Option<Vec<u8>> {
         let login = parse_status_request(input).filter(|_| self.has_users())?;
         let mut client = shared.unregistered_client();
         let mut reply = Vec::new();

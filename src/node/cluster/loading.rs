@@ -4,10 +4,10 @@
 //! The engine is locked for seconds then, and its I/O threads wait. Forwarding needs neither. At the start the node
 //! also lacks the users of the cluster, and those of its files may be outdated. So only the leader checks logins.
 
-use super::forwarding::Leader;
+use super::forwarding::LeaderRoute;
 use super::{ClientOrigin, Cluster};
 use crate::execution::session::Attachment;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::frames::FrameReader;
 use crate::storage::replication::NodeHandle;
 use socket2::SockRef;
@@ -40,7 +40,7 @@ impl Cluster {
 
     /// Does what the engine cannot while it loads: follows the leader, and closes the connections of a leadership that
     /// has ended, so that their clients connect again. Runs until the process ends.
-    pub(super) async fn serve_while_loading(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(super) async fn serve_while_loading(self: Arc<Self>, shared: Arc<SharedServer>) {
         let is_loading = || self.log.get().is_some_and(NodeHandle::loads_as_follower);
         loop {
             sleep(CHECK_PAUSE).await;
@@ -65,8 +65,8 @@ impl Cluster {
     }
 
     /// Whether the leader makes new clients log in. `None` if no leader says so in time. Works with each version.
-    pub(super) async fn asks_for_login(self: &Arc<Self>, origin: &ClientOrigin, shared: &Shared) -> Option<bool> {
-        let Leader::Peer(_, mut leader) = self.find_leader_for(origin).await? else {
+    pub(super) async fn asks_for_login(self: &Arc<Self>, origin: &ClientOrigin, shared: &SharedServer) -> Option<bool> {
+        let LeaderRoute::Peer(_, mut leader) = self.find_leader_for(origin).await? else {
             return Some(shared.atomics.has_password.load(Ordering::Relaxed));
         };
         let ping = async {

@@ -6,7 +6,7 @@
 //! To add an operation, add a line to [`OPERATIONS`], and declare a command of the same name in
 //! `execution/server_commands/`: the user needs the permission for that command.
 
-use super::forwarding::Leader;
+use super::forwarding::LeaderRoute;
 use super::member_operations::{bootstrap, forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::planned_failover::{drain, failover, note_stop, sentinel_failover};
@@ -16,7 +16,7 @@ use super::{Cluster, PeerStream, Purpose};
 use crate::base::limits::CLUSTER_OPERATION_TIMEOUT;
 use crate::database::command::CommandError;
 use crate::execution::server_commands::digest_of_node;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::request_shutdown;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Owned;
@@ -144,7 +144,7 @@ enum RunsOn {
 /// What an operation works with.
 pub(super) struct Request<'a> {
     pub(super) cluster: &'a Arc<Cluster>,
-    pub(super) shared: &'a Arc<Shared>,
+    pub(super) shared: &'a Arc<SharedServer>,
     /// The arguments after the name.
     pub(super) args: &'a [&'a [u8]],
 }
@@ -177,13 +177,13 @@ impl Operation {
     }
 
     /// Runs the operation where it belongs, and returns the reply in RESP2.
-    pub(super) async fn run(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
+    pub(super) async fn run(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<SharedServer>) -> Vec<u8> {
         if self.runs_on == RunsOn::Here {
             return self.run_here(argv, cluster, shared).await;
         }
         match cluster.find_leader(&mut cluster.leadership(), Purpose::Operation).await {
-            Some(Leader::Own) => self.run_here(argv, cluster, shared).await,
-            Some(Leader::Peer(node, leader)) => {
+            Some(LeaderRoute::Own) => self.run_here(argv, cluster, shared).await,
+            Some(LeaderRoute::Peer(node, leader)) => {
                 let passed = timeout(CLUSTER_OPERATION_TIMEOUT, pass(leader, argv))
                     .await
                     .unwrap_or_else(|ended| Err(ended.into()));
@@ -207,7 +207,7 @@ impl Operation {
 
     /// Runs the operation in a task of its own, because the server may abort the task of the client. If a FAILOVER
     /// stopped midway, requests would wait forever.
-    async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
+    async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<SharedServer>) -> Vec<u8> {
         let (run, args) = (self.run, Owned::new(&argv[self.name.len()..]));
         let (runtime, cluster, shared) = (&cluster.operations_runtime, Arc::clone(cluster), Arc::clone(shared));
         let task =
@@ -267,7 +267,11 @@ async fn pass(mut leader: PeerStream, argv: &[&[u8]]) -> io::Result<Vec<u8>> {
 }
 
 /// Runs the request that another node passes on to the leader, this node.
-pub(super) async fn accept(mut stream: PeerStream, cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> io::Result<()> {
+pub(super) async fn accept(
+    mut stream: PeerStream,
+    cluster: &Arc<Cluster>,
+    shared: &Arc<SharedServer>,
+) -> io::Result<()> {
     let request = read_frame(&mut stream, BYTES_MAX).await?;
     let mut parser = Parser::new();
     let Ok(Parsed::Request { .. }) = parser.parse(&request, &Limits::default()) else {

@@ -5,7 +5,7 @@ use super::Cluster;
 use super::operations::{OK, RESTORE_USERS, Request, Running};
 use crate::database::command::CommandError;
 use crate::execution::engine::Engine;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::storage::journal::Ticket;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Cluster {
     /// Gives all nodes the users of this node's files, as soon as a node leads.
-    pub(super) async fn restore_users(self: &Arc<Self>, shared: &Arc<Shared>) {
+    pub(super) async fn restore_users(self: &Arc<Self>, shared: &Arc<SharedServer>) {
         let mut users = Vec::new();
         while !shared.try_with_engine(|engine| users = engine.file_users()) {
             sleep(PAUSE).await;

@@ -6,7 +6,7 @@
 
 use super::Cluster;
 use super::members::REPLY_TIME;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// Ends the server once this node must retire, and stores the reason for its later starts.
-    pub(super) async fn watch_retirement(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(super) async fn watch_retirement(self: Arc<Self>, shared: Arc<SharedServer>) {
         self.retirement.notified().await;
         let has_lost_entries = self.log.get().is_some_and(NodeHandle::has_lost_entries);
         let retirement = if self.copies.is_own_process_copy() {

@@ -5,7 +5,7 @@
 
 use super::Cluster;
 use crate::base::time::{Clock, Millis};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::link::Link;
 use crate::storage::journal::NodeId;
 use parking_lot::Mutex;
@@ -44,7 +44,7 @@ impl SignsOfLife {
 impl Cluster {
     /// Closes the connections of nodes that have been silent for `lock-session-timeout`. As after a crash of the node,
     /// their session locks stay for that time again. Runs until the process ends.
-    pub(super) async fn watch_silence(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(super) async fn watch_silence(self: Arc<Self>, shared: Arc<SharedServer>) {
         let mut suspects = Vec::new();
         loop {
             sleep(CHECK_PAUSE).await;
@@ -59,7 +59,7 @@ impl Cluster {
         }
     }
 
-    fn close_clients_of(&self, node: NodeId, shared: &Shared) {
+    fn close_clients_of(&self, node: NodeId, shared: &SharedServer) {
         self.signs_of_life.last.lock().remove(&node);
         let links = forwarded_by(node, shared);
         if !links.is_empty() {
@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Makes the connections of silent nodes close in a planned failover. The next leader would wait long for them,
     /// because it does not know their node.
-    pub(super) fn keep_out_of_handover(&self, shared: &Shared) {
+    pub(super) fn keep_out_of_handover(&self, shared: &SharedServer) {
         let nodes = self.signs_of_life.silent_for(self.timeouts.silence_ms());
         for link in nodes.into_iter().flat_map(|node| forwarded_by(node, shared)) {
             link.session.try_fix();
@@ -83,7 +83,7 @@ impl Cluster {
 }
 
 /// The connections that `node` forwards to this one.
-pub(super) fn forwarded_by(node: NodeId, shared: &Shared) -> Vec<Arc<Link>> {
+pub(super) fn forwarded_by(node: NodeId, shared: &SharedServer) -> Vec<Arc<Link>> {
     let mut links = shared.links();
     links.retain(|link| link.session.info.lock().forwarded_by == Some(node));
     links

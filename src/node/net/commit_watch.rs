@@ -1,6 +1,6 @@
 //! Follows what the journal has committed, without the lock of the engine, and sends the replies that wait for it.
 
-use super::{BUSY_RETRY, Shared};
+use super::{BUSY_RETRY, SharedServer};
 use crate::execution::engine::Engine;
 use crate::execution::session::Session;
 use crate::storage::journal::{Callback, ReadCommitted, Ticket};
@@ -91,7 +91,7 @@ impl CommitWatch {
         }
     }
 
-    /// The sessions with delayed output. The caller must pass them to [`Shared::send_scheduled`].
+    /// The sessions with delayed output. The caller must pass them to [`SharedServer::send_scheduled`].
     fn take_delayed_sessions(&self) -> Vec<Arc<Session>> {
         std::mem::take(&mut *self.delayed_sessions.lock())
     }
@@ -104,7 +104,7 @@ impl CommitWatch {
 
 /// Sends delayed replies and messages when the journal has committed the entries that they depend on. Before that, it
 /// calls `follow` with the engine, unless that is busy. It runs as one task on the first I/O thread, and never ends.
-pub(crate) async fn send_committed_replies(shared: Arc<Shared>, follow: impl Fn(&mut Engine)) {
+pub(crate) async fn send_committed_replies(shared: Arc<SharedServer>, follow: impl Fn(&mut Engine)) {
     /// If the engine has taken longer than this to follow the journal, other tasks run first.
     const SLICE_US: i64 = 1000;
     /// Sending to this many sessions takes about a millisecond. Then other tasks run.

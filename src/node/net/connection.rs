@@ -9,7 +9,7 @@
 mod query_buffer;
 mod requests;
 
-use super::Shared;
+use super::SharedServer;
 use super::dispatcher::NewClient;
 use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
@@ -42,7 +42,7 @@ const READS_PER_TURN: usize = 2;
 
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
-    shared: Arc<Shared>,
+    shared: Arc<SharedServer>,
     /// Dropped before `link`, which has the permit for the socket.
     reader: Reader,
     link: Arc<Link>,
@@ -52,7 +52,7 @@ pub(super) struct Connection {
     input: Vec<u8>,
     /// How many bytes at the start of `input` belong to requests that have run since.
     consumed: usize,
-    /// The part of [`Shared::unauthenticated_input_bytes`] that belongs to this connection.
+    /// The part of [`SharedServer::unauthenticated_input_bytes`] that belongs to this connection.
     unauthenticated_bytes: usize,
     /// Whether `input` may contain a complete request.
     may_have_request: bool,
@@ -75,7 +75,7 @@ pub(super) struct Connection {
 impl Connection {
     /// `departure` is what the connection brings from the leader before.
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<SharedServer>,
         link: Arc<Link>,
         reader: Reader,
         client: Client,

@@ -8,7 +8,7 @@ use super::leaving::Departure;
 use super::limiter::ClientPermit;
 use super::link::Link;
 use super::stream::NewSocket;
-use super::{Shared, event_loop};
+use super::{SharedServer, event_loop};
 use crate::execution::session::{Attachment, Client, ClientInfo, Session, SessionFlags};
 use std::fmt::Display;
 use std::os::fd::AsRawFd;
@@ -37,14 +37,14 @@ impl NewClient {
 
 /// Takes the connections that the engine of this process serves: from a port, or from another node.
 pub(crate) struct Dispatcher {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedServer>,
     threads: Vec<Handle>,
     /// Counts the calls of [`Dispatcher::next_thread`].
     turns: AtomicUsize,
 }
 
 impl Dispatcher {
-    pub(crate) fn new(shared: Arc<Shared>, threads: &[Handle]) -> Self {
+    pub(crate) fn new(shared: Arc<SharedServer>, threads: &[Handle]) -> Self {
         Self { shared, threads: threads.to_vec(), turns: AtomicUsize::new(0) }
     }
 

@@ -1,7 +1,7 @@
 //! The lock of the engine. The thread that unlocks it also sends the messages of its turn, sets the timer, and has the
 //! journal write the new entries.
 
-use super::Shared;
+use super::SharedServer;
 use super::link::{Flushed, Link};
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
@@ -25,7 +25,7 @@ struct PendingWork {
     appended: bool,
 }
 
-impl Shared {
+impl SharedServer {
     /// Locks the engine. `None` if a slow script holds the lock; shorter commands are waited for.
     pub(crate) fn lock(&self) -> Option<MutexGuard<'_, Engine>> {
         if let Some(engine) = self.engine.try_lock() {

@@ -9,7 +9,7 @@
 //! When a connection runs a slow script, its thread keeps only that connection. A new task on another thread serves all
 //! others.
 
-use super::Shared;
+use super::SharedServer;
 use super::connection::Connection;
 use super::link::Link;
 use super::threads::wake_after_other_tasks;
@@ -46,7 +46,7 @@ const MAX_APPEND_DELAY_US: i64 = 300;
 
 thread_local! {
     /// The event loop that this thread serves: the server and the number of the I/O thread.
-    static SERVED_LOOP: OnceCell<(Arc<Shared>, usize)> = const { OnceCell::new() };
+    static SERVED_LOOP: OnceCell<(Arc<SharedServer>, usize)> = const { OnceCell::new() };
 }
 
 /// The connections of one I/O thread that have something to do.
@@ -141,7 +141,7 @@ impl UnwrittenEntries {
 
 /// A connection in the event loop of its I/O thread. Its socket and [`Link::wake`] make it runnable.
 struct RegisteredConnection {
-    shared: Arc<Shared>,
+    shared: Arc<SharedServer>,
     session: Arc<Session>,
     /// Whether it is in one of the [`Queues`].
     is_runnable: AtomicBool,
@@ -212,7 +212,7 @@ impl RegisteredConnection {
 }
 
 /// Adds `connection` to the event loop of its I/O thread, which serves it until it is closed.
-pub(super) fn register(shared: &Arc<Shared>, connection: Connection) {
+pub(super) fn register(shared: &Arc<SharedServer>, connection: Connection) {
     let link = Arc::clone(connection.link());
     let registered = Arc::new(RegisteredConnection {
         shared: Arc::clone(shared),
@@ -274,7 +274,7 @@ impl EventLoop {
     }
 
     /// Runs one round as the task with this number. Ready when another task has replaced it.
-    fn run_round(&self, shared: &Arc<Shared>, task: u32, cx: &Context<'_>) -> Poll<()> {
+    fn run_round(&self, shared: &Arc<SharedServer>, task: u32, cx: &Context<'_>) -> Poll<()> {
         if self.current_task.load(Ordering::Relaxed) != task {
             // The wake-up may have been meant for the task that replaced this one.
             self.update(|_| ());
@@ -304,7 +304,7 @@ impl EventLoop {
     }
 
     /// Serves the connections of one round. Breaks if another task has replaced this one.
-    fn serve_connections(&self, shared: &Shared, task: u32, start_us: i64) -> ControlFlow<()> {
+    fn serve_connections(&self, shared: &SharedServer, task: u32, start_us: i64) -> ControlFlow<()> {
         for served in 1..=CONNECTIONS_PER_ROUND {
             let mut queues = self.queues.lock();
             if !queues.has_connections() {
@@ -329,7 +329,7 @@ impl EventLoop {
     /// busy clients would keep new ones out, and closed connections would stay in the queue and count for `maxclients`.
     fn serve_new_clients(
         &self,
-        shared: &Shared,
+        shared: &SharedServer,
         task: u32,
         start_us: i64,
         next: impl Fn(&mut Queues) -> Option<Arc<RegisteredConnection>>,
@@ -362,7 +362,7 @@ impl EventLoop {
 
     /// Sends messages, then replies. As in Redis, a message leaves before the reply of the command that published it,
     /// unless it has many receivers.
-    fn send(&self, shared: &Shared, round_start_us: i64) {
+    fn send(&self, shared: &SharedServer, round_start_us: i64) {
         let mut queues = self.queues.lock();
         let mut replies = std::mem::take(&mut queues.replies);
         let waiting = queues.messages.len();
@@ -390,7 +390,7 @@ impl EventLoop {
 
 /// Serves the connections of `thread` as the task with this number, until another task replaces it. The first task has
 /// number 0.
-pub(crate) async fn serve(shared: Arc<Shared>, thread: usize, task: u32) {
+pub(crate) async fn serve(shared: Arc<SharedServer>, thread: usize, task: u32) {
     let event_loop = shared.event_loop(thread);
     let rounds = std::future::poll_fn(|cx| {
         SERVED_LOOP.with(|served| {
@@ -443,13 +443,13 @@ mod tests {
         }
     }
 
-    fn new_shared() -> Arc<Shared> {
+    fn new_shared() -> Arc<SharedServer> {
         let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
-        Arc::new(Shared::new(engine, 1, Timer::new().expect("a descriptor"), None))
+        Arc::new(SharedServer::new(engine, 1, Timer::new().expect("a descriptor"), None))
     }
 
     /// Adds a connection without a socket to the queue that these flags select.
-    fn connect(shared: &Arc<Shared>, is_handshaking: bool, must_log_in: bool) -> Arc<RegisteredConnection> {
+    fn connect(shared: &Arc<SharedServer>, is_handshaking: bool, must_log_in: bool) -> Arc<RegisteredConnection> {
         let connection = Arc::new(RegisteredConnection {
             shared: Arc::clone(shared),
             session: Session::new(1, 0, Millis(0), ClientInfo::default()),

@@ -1,7 +1,7 @@
 //! What an I/O thread gives up when a connection leaves for another leader. `node/cluster/planned_failover/` brings it
 //! there.
 
-use super::Shared;
+use super::SharedServer;
 use super::link::Link;
 use super::stream::{Reader, poll_read_with};
 use crate::execution::planned_failover::timeline::{REPLY_PAUSE_MS, duration};
@@ -41,7 +41,7 @@ pub(crate) struct LeavingConnection {
 impl LeavingConnection {
     /// Sends the last output of a link with [`SessionFlags::LINK_ENDS`], and closes it. The agent sends the remaining
     /// requests again on its next link.
-    pub(crate) async fn end_link(self, shared: &Shared) -> io::Result<()> {
+    pub(crate) async fn end_link(self, shared: &SharedServer) -> io::Result<()> {
         let Self { link, mut reader, .. } = self;
         let (session, writer, _permit) = link.into_parts().await;
         let mut writer = &writer;

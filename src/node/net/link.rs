@@ -1,6 +1,6 @@
 //! The sending half of a [connection](super::connection).
 
-use super::Shared;
+use super::SharedServer;
 use super::limiter::ClientPermit;
 use super::stream::{Writer, has_left, is_unreachable};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
@@ -59,7 +59,7 @@ impl Link {
 
     /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush
     /// for the output that does. If it sends anything, the idle time of the client counts from `now`.
-    pub(crate) fn flush(&self, shared: &Shared, now: Millis) -> Flushed {
+    pub(crate) fn flush(&self, shared: &SharedServer, now: Millis) -> Flushed {
         let mut outbox = self.session.outbox.lock();
         if self.session.has(SessionFlags::KILLED) {
             // The journal may have lost entries. A client must not take the next reply for one that is missing.
@@ -135,7 +135,7 @@ impl Link {
     }
 
     /// From now on the connection closes if the machine of the client has not answered for `lock-session-timeout`.
-    pub(crate) fn shorten_keepalive(&self, shared: &Shared) {
+    pub(crate) fn shorten_keepalive(&self, shared: &SharedServer) {
         if let Err(error) = self.writer.close_after_silence(shared.session_timeout()) {
             tracing::debug!("Cannot set options of a socket: {error}");
         }

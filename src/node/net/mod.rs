@@ -69,7 +69,7 @@ pub(crate) trait ClusterNode: Send + Sync {
 }
 
 /// What all threads of a server share: the engine, and the connections that it serves.
-pub(crate) struct Shared {
+pub(crate) struct SharedServer {
     engine: Mutex<Engine>,
     pub(crate) busy_handler: Arc<BusyHandler>,
     pub(crate) clock: Arc<Clock>,
@@ -89,11 +89,11 @@ pub(crate) struct Shared {
     pub(crate) stopping: AtomicBool,
     /// `None` on a single server.
     cluster: Option<Arc<dyn ClusterNode>>,
-    /// See [`Shared::serve_agent`]. Set before the first connection is accepted.
+    /// See [`SharedServer::serve_agent`]. Set before the first connection is accepted.
     pub(crate) on_agent: OnceLock<Box<dyn Fn(NewClient) + Send + Sync>>,
 }
 
-impl Shared {
+impl SharedServer {
     pub(crate) fn new(mut engine: Engine, threads: usize, timer: Timer, cluster: Option<Arc<dyn ClusterNode>>) -> Self {
         Self {
             busy_handler: engine.busy_handler(),

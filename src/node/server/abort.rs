@@ -5,7 +5,7 @@
 
 use crate::base::platform::process::describe_threads;
 use crate::execution::server_commands;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use std::backtrace::Backtrace;
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const SIGABRT: i32 = nix::libc::SIGABRT;
 
 /// Starts the thread that waits for the signal.
-pub(super) fn report_on_signal(shared: &Arc<Shared>) -> io::Result<()> {
+pub(super) fn report_on_signal(shared: &Arc<SharedServer>) -> io::Result<()> {
     let shared = Arc::clone(shared);
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let mut aborts = {
@@ -32,7 +32,7 @@ pub(super) fn report_on_signal(shared: &Arc<Shared>) -> io::Result<()> {
     std::thread::Builder::new().name("reporter".to_owned()).spawn(wait).map(drop)
 }
 
-fn report(shared: &Shared) {
+fn report(shared: &SharedServer) {
     let trace = Backtrace::force_capture();
     tracing::error!("holdfast crashed by signal: {SIGABRT}\n------ STACK TRACE ------\n{trace}");
     tracing::error!("------ THREADS ------\n{}", describe_threads());

@@ -14,7 +14,7 @@ use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::{ClientPermit, PermitKind};
 use crate::node::net::stream::NewSocket;
 use crate::node::net::tls::{self, PortTls, ServerConfig};
-use crate::node::net::{ClusterNode, Shared};
+use crate::node::net::{ClusterNode, SharedServer};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -46,7 +46,7 @@ pub(super) enum Protocol {
 
 /// Checks new connections and passes them to the I/O threads.
 pub(super) struct Acceptor {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedServer>,
     /// `None` on a single server.
     pub(super) cluster: Option<Arc<Cluster>>,
     dispatcher: Arc<Dispatcher>,
@@ -147,7 +147,7 @@ pub(crate) async fn pause_after(error: &io::Error) {
 
 impl Acceptor {
     pub(super) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedServer>,
         cluster: Option<Arc<Cluster>>,
         threads: &[Handle],
         tls: Option<PortTls>,

@@ -1,14 +1,14 @@
 //! Logs when the certificate of this server expires: at each load, and once a day when the end is near.
 
 use crate::execution::status::CertificateExpiry;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Notes that the server now uses a certificate that expires at this Unix time, or none.
-pub(super) fn note_loaded(shared: &Shared, unix_s: Option<i64>) {
+pub(super) fn note_loaded(shared: &SharedServer, unix_s: Option<i64>) {
     shared.atomics.set_certificate_expiry_s(unix_s);
     if let Some(expiry) = current(shared) {
         tracing::info!("Loaded the TLS certificate. It is valid until {expiry}");
@@ -19,12 +19,12 @@ pub(super) fn note_loaded(shared: &Shared, unix_s: Option<i64>) {
 }
 
 /// `None` without TLS.
-pub(super) fn current(shared: &Shared) -> Option<CertificateExpiry> {
+pub(super) fn current(shared: &SharedServer) -> Option<CertificateExpiry> {
     shared.atomics.certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s })
 }
 
 /// Logs the warning each time that its text changes.
-pub(super) async fn repeat_warnings(shared: Arc<Shared>) {
+pub(super) async fn repeat_warnings(shared: Arc<SharedServer>) {
     let read = || current(&shared)?.warning(&shared.clock);
     let mut last = read();
     loop {

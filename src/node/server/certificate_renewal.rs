@@ -2,13 +2,13 @@
 
 use super::listener::ListenerHandle;
 use crate::execution::engine::Engine;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::tls::Renewal;
 use std::thread::sleep;
 
 /// Reads the certificates of this node again each time that their files have changed. While the new ones are invalid,
 /// the old ones stay in use. Returns at once if the node has no certificate.
-pub(super) fn follow_certificates(shared: &Shared, listeners: &ListenerHandle) {
+pub(super) fn follow_certificates(shared: &SharedServer, listeners: &ListenerHandle) {
     let mut renewal = Renewal::default();
     loop {
         let mut tls = None;

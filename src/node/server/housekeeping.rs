@@ -11,7 +11,7 @@ use crate::execution::server_commands::own_status;
 use crate::execution::session::{SessionFlags, Verdict};
 use crate::node::cluster::Cluster;
 use crate::node::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
-use crate::node::net::{BUSY_RETRY, Shared, send_committed_replies};
+use crate::node::net::{BUSY_RETRY, SharedServer, send_committed_replies};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +35,11 @@ const IDLE_BUFFER_MS: i64 = 2000;
 const STANDSTILL_MS: i64 = 200;
 
 /// Starts the tasks on the current tokio runtime.
-pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_requests: Arc<Notify>) -> io::Result<()> {
+pub(super) fn start(
+    shared: &Arc<SharedServer>,
+    cluster: Option<Arc<Cluster>>,
+    link_requests: Arc<Notify>,
+) -> io::Result<()> {
     let watch = shared.timer.watch()?;
     let timed = Arc::clone(shared);
     tokio::spawn(async move {
@@ -61,7 +65,7 @@ pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_re
     Ok(())
 }
 
-async fn run_timers(shared: &Shared, mut due: Millis) {
+async fn run_timers(shared: &SharedServer, mut due: Millis) {
     loop {
         let mut next = None;
         let ran = shared.with_engine(|engine| next = run_slice(engine, &shared.clock, due));
@@ -101,7 +105,7 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
 /// output buffer limit, or have not finished their TLS handshake in time. Frees the output buffers of idle clients.
-async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
+async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last_check = shared.clock.now();
@@ -142,7 +146,7 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
 }
 
 /// Whether a connection must close because of a time limit or an output buffer limit. Logs the reason.
-fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis, stood_still: bool) -> bool {
+fn breaks_limit(shared: &SharedServer, link: &Link, limits: &OutputLimits, now: Millis, stood_still: bool) -> bool {
     let session = &link.session;
     // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
     let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED;

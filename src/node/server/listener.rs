@@ -8,7 +8,7 @@ use super::process::StartError;
 use crate::config::Config;
 use crate::execution::engine::ListenError;
 use crate::node::cluster::Cluster;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::tls::{PeerTls, PortTls, expiry_s};
 use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
@@ -96,7 +96,7 @@ impl BoundListeners {
     pub(super) fn serve(
         self,
         early_clients: EarlyClients,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedServer>,
         cluster: Option<Arc<Cluster>>,
         threads: &[Handle],
         handle: &ListenerHandle,

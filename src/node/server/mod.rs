@@ -38,7 +38,7 @@ use crate::execution::server_commands::FAMILIES;
 use crate::node::cluster::{self, Cluster};
 use crate::node::net::threads::{STACK_BYTES, io_thread};
 use crate::node::net::timer::Timer;
-use crate::node::net::{Shared, event_loop};
+use crate::node::net::{SharedServer, event_loop};
 use environment::ServerProcess;
 use listener::BoundListeners;
 use signals::ShutdownSignals;
@@ -102,7 +102,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
             engine.load().and_then(|()| engine.finish_startup(clock.now_us() - start_us)).map_err(StartError::Other)?
         }
     }
-    let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
+    let shared = Arc::new(SharedServer::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     shared.limiter.allow_channels_up_to(requested_maxclients);
     let runtimes = start_io_threads(&shared, threads)?;
     let handles: Vec<_> = runtimes.iter().map(|runtime| runtime.handle().clone()).collect();
@@ -136,7 +136,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     Ok(status)
 }
 
-fn start_io_threads(shared: &Arc<Shared>, count: usize) -> io::Result<Vec<Runtime>> {
+fn start_io_threads(shared: &Arc<SharedServer>, count: usize) -> io::Result<Vec<Runtime>> {
     let runtimes: Vec<Runtime> = (0..count).map(io_thread).collect::<io::Result<_>>()?;
     for (thread, runtime) in runtimes.iter().enumerate() {
         runtime.spawn(event_loop::serve(Arc::clone(shared), thread, 0));
@@ -145,7 +145,7 @@ fn start_io_threads(shared: &Arc<Shared>, count: usize) -> io::Result<Vec<Runtim
 }
 
 /// Loads the data on a new thread. Returns when that has locked the engine.
-fn load_in_background(shared: &Arc<Shared>) -> io::Result<oneshot::Receiver<Result<(), String>>> {
+fn load_in_background(shared: &Arc<SharedServer>) -> io::Result<oneshot::Receiver<Result<(), String>>> {
     let ((sender, loaded), locked) = (oneshot::channel(), Arc::new(Barrier::new(2)));
     let (shared, has_locked) = (Arc::clone(shared), Arc::clone(&locked));
     std::thread::Builder::new().name("loading".to_owned()).stack_size(STACK_BYTES).spawn(move || {
@@ -160,7 +160,7 @@ fn load_in_background(shared: &Arc<Shared>) -> io::Result<oneshot::Receiver<Resu
 
 /// Returns the exit status. After a failure the journal stays open, because the engine may be locked. Replies to
 /// entries that are not on disk were not sent.
-fn close_journal(shared: &Shared, mut status: i32, manager: Option<&std::path::Path>) -> i32 {
+fn close_journal(shared: &SharedServer, mut status: i32, manager: Option<&std::path::Path>) -> i32 {
     shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
     if status == 0 {
         supervisor::notify(manager, supervisor::STOPPING);
@@ -170,7 +170,7 @@ fn close_journal(shared: &Shared, mut status: i32, manager: Option<&std::path::P
 }
 
 /// Starts what a node of a cluster does in the background.
-fn start_cluster_tasks(cluster: &Arc<Cluster>, shared: &Arc<Shared>, process: &ServerProcess) -> io::Result<()> {
+fn start_cluster_tasks(cluster: &Arc<Cluster>, shared: &Arc<SharedServer>, process: &ServerProcess) -> io::Result<()> {
     cluster.form(shared);
     let (shared, listeners) = (Arc::clone(shared), Arc::clone(&process.listeners));
     let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);

@@ -3,7 +3,7 @@
 use super::listener::ListenerHandle;
 use crate::execution::engine::{ShutdownResult, unfinished_image};
 use crate::node::cluster::Cluster;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::threads::run_thread;
 use std::io;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl ShutdownSignals {
     pub(super) async fn unless_stopped<T>(
         &mut self,
         loading: impl Future<Output = T>,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedServer>,
     ) -> Option<T> {
         let signal = tokio::select! {
             biased;
@@ -59,7 +59,7 @@ impl ShutdownSignals {
 /// Waits until the server must exit, and returns the exit status. After a signal the server saves its data as the
 /// settings demand; if that fails, it keeps running.
 pub(super) async fn wait_for_shutdown(
-    shared: Arc<Shared>,
+    shared: Arc<SharedServer>,
     mut exit: UnboundedReceiver<i32>,
     mut signals: ShutdownSignals,
 ) -> i32 {
@@ -91,7 +91,7 @@ enum Outcome {
 }
 
 async fn shut_down(
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedServer>,
     signal: &str,
     exit: &mut UnboundedReceiver<i32>,
     signals: &mut ShutdownSignals,
@@ -155,7 +155,7 @@ async fn shut_down(
 
 /// Asks the engine to shut down until it has done so, has failed, or SHUTDOWN ABORT has cancelled it. `None` if a slow
 /// script cannot be killed and the server need not save its data.
-fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
+fn shut_down_engine(shared: &SharedServer, is_term: bool) -> Option<ShutdownResult> {
     let (mut scheduled, mut kills, mut result) = (false, 0, ShutdownResult::Retry);
     loop {
         if !shared.atomics.shutting_down.load(Ordering::Relaxed) {

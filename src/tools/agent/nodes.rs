@@ -2,7 +2,7 @@
 
 use super::route::Route;
 use super::{Agent, Options, probe};
-use crate::agent_protocol::frame::{Leader, Member, Refusal};
+use crate::agent_protocol::frame::{LeaderInfo, Member, Refusal};
 use crate::agent_protocol::routing::{NodeKey, Routing};
 use crate::base::time::Millis;
 use crate::execution::planned_failover::timeline::duration;
@@ -60,7 +60,7 @@ struct Table {
     next_key: NodeKey,
     members: Vec<Member>,
     /// What the log has said last.
-    logged_leader: Option<Leader>,
+    logged_leader: Option<LeaderInfo>,
     only_forwards: bool,
 }
 
@@ -111,7 +111,7 @@ impl Nodes {
     }
 
     /// Fails if the server that has answered on a new connection belongs to another cluster.
-    pub(super) fn check_cluster(&self, leader: &Leader) -> io::Result<()> {
+    pub(super) fn check_cluster(&self, leader: &LeaderInfo) -> io::Result<()> {
         if self.table.lock().routing.is_own(leader) {
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Nodes {
         duration(self.table.lock().routing.patience_ms(node))
     }
 
-    pub(super) fn note_resignation(&self, leader: Leader, now: Millis) {
+    pub(super) fn note_resignation(&self, leader: LeaderInfo, now: Millis) {
         self.change(|table| table.routing.resigned(leader, now));
     }
 
@@ -254,7 +254,7 @@ impl Agent {
     }
 
     /// Returns whether the answer is one of the present leader.
-    pub(super) fn note_answer(&self, route: &Route, answer: Result<Leader, String>) -> bool {
+    pub(super) fn note_answer(&self, route: &Route, answer: Result<LeaderInfo, String>) -> bool {
         let mut is_current = false;
         self.nodes.change(|table| {
             let outcome = answer.as_ref().copied().map_err(|error| Refusal::of(error.as_bytes()));
@@ -282,16 +282,16 @@ impl Agent {
         is_current
     }
 
-    fn log_leader(&self, table: &mut Table, leader: Leader, Route { socket, .. }: &Route) {
+    fn log_leader(&self, table: &mut Table, leader: LeaderInfo, Route { socket, .. }: &Route) {
         let before = table.logged_leader.replace(leader);
         if before.is_some_and(|before| before.is_same(&leader)) {
             return;
         }
         self.metrics.leader_changes.inc_by(before.is_some().into());
         match leader {
-            Leader { term: 0, .. } => tracing::info!("The leader is {socket}, a single server"),
-            Leader { term, is_forwarded: false, .. } => tracing::info!("The leader of term {term} is {socket}"),
-            Leader { term, .. } => tracing::info!("The leader of term {term} answers through {socket}"),
+            LeaderInfo { term: 0, .. } => tracing::info!("The leader is {socket}, a single server"),
+            LeaderInfo { term, is_forwarded: false, .. } => tracing::info!("The leader of term {term} is {socket}"),
+            LeaderInfo { term, .. } => tracing::info!("The leader of term {term} answers through {socket}"),
         }
     }
 }

@@ -5,7 +5,7 @@ use super::Agent;
 use super::replaced::ReplacedConnections;
 use super::route::{NO_SERVER, Route, ask_for_channels, read_more};
 use crate::agent_protocol::control::Control;
-use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal, ReplyFlags, Stamp};
+use crate::agent_protocol::frame::{Kind, LeaderInfo, Member, Received, Refusal, ReplyFlags, Stamp};
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::multiplexer::Multiplexer;
 use crate::node::net::resolver::socket_addresses;
@@ -39,7 +39,7 @@ struct Probe {
 
 struct Answer {
     /// Or the error of the node.
-    leader: Result<Leader, String>,
+    leader: Result<LeaderInfo, String>,
     members: Option<Vec<Member>>,
     stamp: Option<Stamp>,
 }
@@ -250,7 +250,7 @@ impl Probe {
                 Received::Error(error) => break Err(String::from_utf8_lossy(error).into_owned()),
                 Received::Frame(header, note) if header.kind == Kind::Leader => {
                     self.asks_for_stamp = header.flags.contains(ReplyFlags::SHARES_STAMPS);
-                    break Ok(Leader::parse(header, note)?);
+                    break Ok(LeaderInfo::parse(header, note)?);
                 }
                 Received::Frame(header, note) if header.kind == Kind::Stamp && header.output_bytes == 0 => {
                     stamp = Some(borsh::from_slice(note)?);

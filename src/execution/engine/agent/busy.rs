@@ -4,7 +4,7 @@ use super::close;
 use super::control::{can_become_link, run_on_link};
 use super::replies::{close_on_request, finish_reply, is_unrepeatable, note_request};
 use crate::agent_protocol::control::{Control, NAME};
-use crate::agent_protocol::frame::{self, CloseReason, Kind, Leader, Stamp, write_note};
+use crate::agent_protocol::frame::{self, CloseReason, Kind, LeaderInfo, Stamp, write_note};
 use crate::database::command::Group;
 use crate::execution::engine::busy_handler::RunningScript;
 use crate::execution::engine::deferred::Deferred;
@@ -58,7 +58,11 @@ impl BusyHandler {
             Some(Control::Attach(attach, options)) if attach.sent == 0 && can_become_link(client) => {
                 client.session.become_link(&attach, options, 0, Stamp::default());
                 running.deferred.push(Deferred::Link(Arc::clone(&client.session)));
-                write_note(reply, Kind::Leader, &Leader { must_log_in: self.must_log_in(client), ..Leader::default() });
+                write_note(
+                    reply,
+                    Kind::Leader,
+                    &LeaderInfo { must_log_in: self.must_log_in(client), ..LeaderInfo::default() },
+                );
             }
             _ => Encoder::new(reply, client.resp3).error(&running.busy().wire_text()),
         }

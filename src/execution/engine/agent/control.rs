@@ -2,7 +2,7 @@
 
 use super::close;
 use crate::agent_protocol::control::{Attach, Control, IdHash, LinkOptions};
-use crate::agent_protocol::frame::{CloseReason, Kind, Leader, Refusal, ReplyFlags, Stamp, write_note};
+use crate::agent_protocol::frame::{CloseReason, Kind, LeaderInfo, Refusal, ReplyFlags, Stamp, write_note};
 use crate::config::Fsync;
 use crate::execution::engine::{Engine, Flow};
 use crate::execution::session::{Client, Session, SessionFlags};
@@ -123,7 +123,7 @@ impl Engine {
         if self.local.links.members.is_empty() {
             self.update_members();
         }
-        let leader = Leader {
+        let leader = LeaderInfo {
             cluster: self.local.links.cluster,
             term: self.replica.term(),
             run: self.local.links.run,

@@ -8,7 +8,7 @@ use crate::execution::engine::Engine;
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::wakeups::Wakeup;
-use crate::lock::watchdog::{Holders, Identity};
+use crate::lock::watchdog::{ConnectedHolders, Identity};
 use crate::protocol::request::ClientId;
 use crate::storage::replication::FeatureLevel;
 
@@ -21,7 +21,7 @@ const SKIPPED: SessionFlags = SessionFlags::IDENTIFIED
 /// A timer that is later than this shows that the server has not served its clients either, as during a slow script.
 const STALL_MS: i64 = 200;
 
-fn identify(holders: &mut Holders, session: &Session, now: Millis) {
+fn identify(holders: &mut ConnectedHolders, session: &Session, now: Millis) {
     // The flag comes first, so that a change of the name on another thread clears it again.
     session.set_flags(SessionFlags::IDENTIFIED);
     let name = session.info.lock().name.clone();
@@ -44,7 +44,7 @@ impl Engine {
     }
 
     #[cold]
-    fn change_holder(&mut self, session: &Session, change: fn(&mut Holders, &Session, Millis)) {
+    fn change_holder(&mut self, session: &Session, change: fn(&mut ConnectedHolders, &Session, Millis)) {
         // The server's own requests have no connection, so nothing would report their end.
         if let Some(holders) = &mut self.replica.recorder.holders
             && self.local.clients.sessions().contains_key(&session.id)
@@ -117,7 +117,7 @@ impl Engine {
         }
     }
 
-    /// See [`Holders::take_keepalive_requests`].
+    /// See [`ConnectedHolders::take_keepalive_requests`].
     pub(crate) fn take_keepalive_requests(&mut self) -> Vec<ClientId> {
         self.replica.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
     }

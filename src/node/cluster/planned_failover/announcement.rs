@@ -17,7 +17,7 @@ use crate::execution::planned_failover::timeline::{ANNOUNCEMENT_MS_MAX, COPY_MS_
 use crate::execution::session::Session;
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{Cluster, PeerStream, Purpose};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{FeatureLevel, NodeHandle};
@@ -103,7 +103,7 @@ impl Cluster {
     pub(super) async fn announce_transfer(
         self: &Arc<Self>,
         successor: NodeId,
-        shared: &Shared,
+        shared: &SharedServer,
     ) -> io::Result<Announcement> {
         self.planned.announcements.note(self.node);
         let mut announcement =
@@ -148,7 +148,7 @@ impl Cluster {
         self: &Arc<Self>,
         mut stream: PeerStream,
         leader: NodeId,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedServer>,
     ) -> io::Result<()> {
         let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
         let served = self.operations_runtime.spawn(async move {
@@ -176,7 +176,7 @@ impl Cluster {
 }
 
 /// The other side of [`Announcement::copy_idle_clients`].
-async fn receive_idle_clients(leader: &mut PeerStream, shared: &Shared) -> io::Result<Vec<Arc<Session>>> {
+async fn receive_idle_clients(leader: &mut PeerStream, shared: &SharedServer) -> io::Result<Vec<Arc<Session>>> {
     let mut sessions = Vec::new();
     if leader.peer_level() < FeatureLevel::SEVEN {
         return Ok(sessions);
@@ -194,7 +194,7 @@ async fn receive_idle_clients(leader: &mut PeerStream, shared: &Shared) -> io::R
 impl Announcement {
     /// Sends the idle clients of agents to the successor while requests still run. Omitting some only makes the
     /// handover larger.
-    async fn copy_idle_clients(&mut self, shared: &Shared, clock: &Clock) -> io::Result<()> {
+    async fn copy_idle_clients(&mut self, shared: &SharedServer, clock: &Clock) -> io::Result<()> {
         let Some(successor) = self.successor.as_mut().filter(|it| it.peer_level() >= FeatureLevel::SEVEN) else {
             return Ok(());
         };
@@ -224,7 +224,7 @@ impl Announcement {
     }
 
     /// Sends the clients of this node to its successor. The engine must hold all requests.
-    pub(super) async fn hand_over_clients(&mut self, shared: &Shared) -> io::Result<()> {
+    pub(super) async fn hand_over_clients(&mut self, shared: &SharedServer) -> io::Result<()> {
         let Some(mut successor) = self.successor.take() else { return Ok(()) };
         let mut handover = None;
         shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level(), &self.copied));

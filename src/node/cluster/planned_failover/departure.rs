@@ -13,7 +13,7 @@ use crate::execution::planned_failover::timeline::{HANDOVER_MS_MAX, IDLE_LINKS_M
 use crate::execution::session::SessionFlags;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::forwarding::{MovingClient, read_more, read_until_end, route};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::frames::LAST_FRAME;
 use crate::node::net::leaving::{Departure, LeavingConnection};
@@ -88,7 +88,7 @@ pub(crate) async fn route_leaving(dispatcher: Arc<Dispatcher>, cluster: Arc<Clus
 
 /// Starts a task that makes idle links leave, a few at a time. If all left at once, the clients that wait for a reply
 /// would queue behind them, here and in their agents. A link whose client sends a request leaves by itself.
-pub(super) fn end_idle_links(shared: &Shared, is_stopping: bool) {
+pub(super) fn end_idle_links(shared: &SharedServer, is_stopping: bool) {
     const PAUSE_MS: i64 = 10;
     const BATCH_MIN: usize = 32;
 

@@ -10,7 +10,7 @@ use crate::execution::planned_failover::timeline::{
 };
 use crate::execution::planned_failover::transfer::candidates;
 use crate::node::cluster::{Cluster, Purpose};
-use crate::node::net::{ClusterNode, Shared};
+use crate::node::net::{ClusterNode, SharedServer};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{ElectionReason, FeatureLevel, NodeHandle};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 impl Cluster {
     /// Hands over whenever this node leads and another one is better. Runs until the process ends.
-    pub(in crate::node::cluster) async fn place_leader(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(in crate::node::cluster) async fn place_leader(self: Arc<Self>, shared: Arc<SharedServer>) {
         loop {
             sleep(duration(PLACEMENT_PAUSE_MS)).await;
             let Some((successor, reason)) = self.find_better_node().await else { continue };

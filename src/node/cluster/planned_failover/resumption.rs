@@ -7,12 +7,12 @@
 
 use crate::execution::planned_failover::timeline::{RESUMPTION_MS_MAX, RETRY_PAUSE_MS, duration};
 use crate::execution::session::{Client, ResumeError, Resumption};
-use crate::node::cluster::forwarding::Leader;
+use crate::node::cluster::forwarding::LeaderRoute;
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{ClientOrigin, Cluster, PeerStream, Purpose};
 use crate::node::net::leaving::Departure;
 use crate::node::net::stream::Reader;
-use crate::node::net::{ClusterNode, Shared};
+use crate::node::net::{ClusterNode, SharedServer};
 use std::io;
 use std::sync::Arc;
 use tokio::select;
@@ -34,9 +34,9 @@ pub(in crate::node::cluster) async fn find_session(
     reader: &mut Reader,
     origin: &ClientOrigin,
     departure: &mut Departure,
-    shared: &Shared,
+    shared: &SharedServer,
     cluster: &Arc<Cluster>,
-) -> io::Result<(Option<Leader<PeerStream>>, Option<Client>)> {
+) -> io::Result<(Option<LeaderRoute<PeerStream>>, Option<Client>)> {
     let (mut leadership, planned) = (cluster.leadership(), &cluster.planned);
     let _permit = select! {
         biased;
@@ -48,13 +48,15 @@ pub(in crate::node::cluster) async fn find_session(
     resumption.is_interrupted |= resumption.has_ended && planned.switching_clients.delay_of(&origin.addr).is_some();
     loop {
         let outcome = match cluster.find_leader(&mut leadership, Purpose::Resume(origin.clone())).await {
-            Some(Leader::Own) => resume(resumption, shared, cluster).map(|client| (Leader::Own, Some(client))),
-            Some(Leader::Peer(node, mut leader)) => {
+            Some(LeaderRoute::Own) => {
+                resume(resumption, shared, cluster).map(|client| (LeaderRoute::Own, Some(client)))
+            }
+            Some(LeaderRoute::Peer(node, mut leader)) => {
                 // If this node gives up, the leader must keep the session locks.
                 leader.reset_on_drop()?;
                 send(&mut leader, resumption).await?;
                 let answer: Result<(), _> = timeout(duration(RESUMPTION_MS_MAX), receive(&mut leader)).await??;
-                answer.map(|()| (Leader::Peer(node, leader), None))
+                answer.map(|()| (LeaderRoute::Peer(node, leader), None))
             }
             // A new leader with many locks or clients needs longer than a request of a new connection waits.
             None if planned.announcements.is_recent() => Err(ResumeError::Later),
@@ -72,7 +74,7 @@ pub(in crate::node::cluster) async fn find_session(
 pub(in crate::node::cluster) async fn accept_resumption(
     stream: &mut PeerStream,
     departure: &mut Departure,
-    shared: &Shared,
+    shared: &SharedServer,
     cluster: &Cluster,
 ) -> io::Result<Option<Client>> {
     let resumed = resume(departure.resumption.insert(receive(stream).await?), shared, cluster);
@@ -85,7 +87,7 @@ pub(in crate::node::cluster) async fn accept_resumption(
 }
 
 /// Attaches a connection to its session on this node.
-fn resume(resumption: &Resumption, shared: &Shared, cluster: &Cluster) -> Result<Client, ResumeError> {
+fn resume(resumption: &Resumption, shared: &SharedServer, cluster: &Cluster) -> Result<Client, ResumeError> {
     // This node may have passed the session on already.
     resumption.resume(&shared.registry).map_err(|error| if cluster.leads() { error } else { ResumeError::Later })
 }

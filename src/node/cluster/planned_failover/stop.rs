@@ -8,7 +8,7 @@ use crate::execution::planned_failover::timeline::{DRAIN_PAUSE_MS, duration};
 use crate::node::cluster::Cluster;
 use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
 use crate::node::cluster::silence::forwarded_by;
-use crate::node::net::{ClusterNode, Shared};
+use crate::node::net::{ClusterNode, SharedServer};
 use crate::storage::replication::ElectionReason;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ impl Cluster {
     /// `shut_down` ends the engine, and returns whether it has. Both may wait for a slow script.
     pub(crate) async fn stop(
         self: &Arc<Self>,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedServer>,
         schedule: impl FnOnce() -> bool,
         mut shut_down: impl FnMut() -> bool,
     ) {
@@ -60,7 +60,7 @@ impl Cluster {
 
 struct StoppingNode<'a> {
     cluster: &'a Cluster,
-    shared: &'a Shared,
+    shared: &'a SharedServer,
 }
 
 impl Host for StoppingNode<'_> {

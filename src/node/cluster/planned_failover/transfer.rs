@@ -7,7 +7,7 @@ use crate::execution::engine::Engine;
 use crate::execution::planned_failover::timeline::{RETRY_PAUSE_MS, after, duration, millis};
 use crate::execution::planned_failover::transfer::{Host, Outcome, Step, Transfer, TransferError};
 use crate::node::cluster::{Cluster, Leadership};
-use crate::node::net::{ClusterNode, Shared};
+use crate::node::net::{ClusterNode, SharedServer};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{ElectionReason, NodeHandle};
 use std::io;
@@ -24,7 +24,7 @@ impl Cluster {
     /// No other node leads within `limit`.
     pub(crate) async fn transfer_leadership(
         self: &Arc<Self>,
-        shared: &Shared,
+        shared: &SharedServer,
         to: Option<NodeId>,
         limit: Duration,
         reason: ElectionReason,
@@ -91,7 +91,7 @@ impl Cluster {
 /// This node during its transfer.
 struct OldLeader<'a> {
     cluster: &'a Cluster,
-    shared: &'a Shared,
+    shared: &'a SharedServer,
     log: &'a NodeHandle,
     /// The newest one.
     announcement: Announcement,

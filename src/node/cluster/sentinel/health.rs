@@ -7,7 +7,7 @@ use crate::base::time::Millis;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::bootstrap::read_id;
 use crate::node::cluster::operations::{Request, Running, SILENT_NODES};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::storage::journal::{NodeId, PeerStatus};
 use crate::storage::replication::NodeHandle;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ pub(super) struct Health {
 
 impl Cluster {
     /// The nodes that have no connection to this one, or do not answer the leader.
-    pub(super) async fn down_nodes(self: &Arc<Self>, shared: &Arc<Shared>) -> DownNodes {
+    pub(super) async fn down_nodes(self: &Arc<Self>, shared: &Arc<SharedServer>) -> DownNodes {
         let mut health = self.sentinel.health.lock().await;
         let leader = *self.named_leader.borrow();
         let is_recent = |(term, at)| term == leader.term && shared.clock.now().since(at) < ANSWER_TTL_MS;

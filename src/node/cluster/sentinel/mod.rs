@@ -22,7 +22,7 @@ use crate::base::limits::{LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, S
 use crate::config::{Config, SentinelPort};
 use crate::execution::engine::Flow;
 use crate::execution::session::{Client, Session};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::protocol::resp::{Limits, Parsed, Parser};
 use crate::storage::journal::NodeId;
@@ -97,7 +97,7 @@ async fn serve_requests(
     mut client: Subscriber,
     mut watcher: Watcher<'_>,
     cluster: &Arc<Cluster>,
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedServer>,
 ) -> io::Result<()> {
     let mut named = cluster.named_leader.subscribe();
     let mut last = *named.borrow_and_update();
@@ -168,7 +168,7 @@ async fn answer(
     argv: &[&[u8]],
     client: &mut Subscriber,
     cluster: &Arc<Cluster>,
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedServer>,
     reply: &mut Vec<u8>,
 ) -> Flow {
     if let Some(operation) = client.operation(argv, &shared.busy_handler) {
@@ -225,7 +225,11 @@ impl Cluster {
     }
 
     /// The messages about followers that have failed or returned since `last_down`, which this updates.
-    async fn health_events(self: &Arc<Self>, shared: &Arc<Shared>, last_down: &mut Option<DownNodes>) -> Vec<Event> {
+    async fn health_events(
+        self: &Arc<Self>,
+        shared: &Arc<SharedServer>,
+        last_down: &mut Option<DownNodes>,
+    ) -> Vec<Event> {
         let view = View { down: self.down_nodes(shared).await, ..self.view() };
         let before = view.leader().and_then(|_| last_down.replace(view.down.clone()));
         before.map_or_else(Vec::new, |before| view.health_events(&before))

@@ -2,7 +2,7 @@
 
 use super::frame::{Frame, invalid};
 use super::outbox::{TURN_BYTES, WriteKind};
-use super::{ChannelId, Outbox, Peer, Shared, State};
+use super::{ChannelId, MultiplexerShared, Outbox, Peer, State};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -19,7 +19,7 @@ pub(super) const CREDIT_BYTES_MAX: usize = 128 << 10;
 
 /// One end of a channel. Dropping it closes the channel.
 pub(crate) struct Channel {
-    shared: Arc<Shared>,
+    shared: Arc<MultiplexerShared>,
     id: ChannelId,
 }
 
@@ -124,7 +124,7 @@ impl ChannelState {
 }
 
 impl Channel {
-    pub(super) fn new(shared: Arc<Shared>, id: ChannelId) -> Self {
+    pub(super) fn new(shared: Arc<MultiplexerShared>, id: ChannelId) -> Self {
         Self { shared, id }
     }
 

@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 type ChannelId = u64;
 
 /// One end of a connection. After it is dropped, the connection closes with its last channel.
-pub(crate) struct Multiplexer(Arc<Shared>);
+pub(crate) struct Multiplexer(Arc<MultiplexerShared>);
 
 /// Who is at the other end of a connection.
 pub(crate) enum Peer {
@@ -51,7 +51,7 @@ impl Peer {
 }
 
 /// What the channels share with the task of the connection.
-struct Shared {
+struct MultiplexerShared {
     peer: Peer,
     state: Mutex<State>,
     aborted: Notify,
@@ -76,7 +76,7 @@ pub(crate) fn limit_kernel_queue(socket: &impl AsFd) {
 }
 
 /// Tells whether a connection has bytes to write. Does not keep the connection open.
-pub(crate) struct OutputWatch(Weak<Shared>);
+pub(crate) struct OutputWatch(Weak<MultiplexerShared>);
 
 impl OutputWatch {
     /// Whether a channel has accepted bytes that the kernel does not have yet; `None` if the connection has ended.
@@ -99,7 +99,7 @@ impl Multiplexer {
     ) -> (Self, impl Future<Output = io::Result<()>> + use<S, A>) {
         let outbox = Outbox::new(!matches!(peer, Peer::Node(_)));
         let state = Mutex::new(State { outbox, ..State::default() });
-        let shared = Arc::new(Shared { peer, state, aborted: Notify::new() });
+        let shared = Arc::new(MultiplexerShared { peer, state, aborted: Notify::new() });
         (Self(Arc::clone(&shared)), shared.run(stream, accept))
     }
 
@@ -155,7 +155,7 @@ impl Drop for Multiplexer {
     }
 }
 
-impl Shared {
+impl MultiplexerShared {
     fn add_channel(self: &Arc<Self>, state: &mut State, id: ChannelId) -> Channel {
         state.last_id = id;
         state.channels.insert(id, ChannelState::default());

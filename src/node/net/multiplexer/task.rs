@@ -2,7 +2,7 @@
 
 use super::frame::Frame;
 use super::outbox::WriteKind;
-use super::{Channel, Outbox, Peer, Shared, State};
+use super::{Channel, MultiplexerShared, Outbox, Peer, State};
 use crate::agent_protocol::Buffer;
 use crate::base::limits::AGENT_QUEUED_BYTES_MAX;
 use crate::base::shrink::Shrink;
@@ -48,7 +48,7 @@ impl State {
     }
 }
 
-impl Shared {
+impl MultiplexerShared {
     /// Reads and writes until the connection ends, and then fails the remaining channels.
     pub(super) async fn run(
         self: Arc<Self>,

@@ -12,7 +12,7 @@ mod target;
 use crate::base::limits::SOURCE_RETRY;
 use crate::database::exchange::SourceBatch;
 use crate::database::keyspace::SourceProgress;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::threads::STACK_BYTES;
 use std::sync::Arc;
 use std::thread::{Builder, sleep};
@@ -20,7 +20,7 @@ use target::{Interruption, Target};
 use tokio::sync::Notify;
 
 /// Starts a link each time that the engine asks for one. After a failure, the engine asks again with its next tick.
-pub(super) async fn start_links(shared: Arc<Shared>, requests: Arc<Notify>) {
+pub(super) async fn start_links(shared: Arc<SharedServer>, requests: Arc<Notify>) {
     loop {
         requests.notified().await;
         let Some(target) = Target::begin(&shared) else { continue };

@@ -2,7 +2,7 @@
 
 use crate::database::exchange::SourceBatch;
 use crate::execution::engine::{Engine, LinkId, Stored};
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::tls::Side;
 use std::io;
 use std::sync::Arc;
@@ -40,13 +40,13 @@ pub(super) struct Acknowledgement {
 
 /// One link's access to the engine. Dropping it ends the link.
 pub(super) struct Target {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedServer>,
     pub(super) link: LinkId,
 }
 
 impl Target {
     /// `None` if the engine needs no link, or a slow script holds it.
-    pub(super) fn begin(shared: &Arc<Shared>) -> Option<Self> {
+    pub(super) fn begin(shared: &Arc<SharedServer>) -> Option<Self> {
         let mut link = None;
         shared.with_engine(|engine| link = engine.begin_link());
         link.map(|link| Self { shared: Arc::clone(shared), link })

@@ -12,7 +12,7 @@ use crate::execution::status::{ClusterStatus, OwnStatus};
 use crate::lock::libraries::symfony;
 use crate::lock::view::shown::ShownKind;
 use crate::node::cluster::Cluster;
-use crate::node::net::Shared;
+use crate::node::net::SharedServer;
 use crate::node::net::peer_stream::damaged_connections;
 use crate::node::server::acceptor::Acceptor;
 use crate::node::server::certificate_expiry;
@@ -259,12 +259,12 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
 }
 
 /// Checks whether the user of a request may run LOCKS SLOW, without the engine.
-fn check_permission_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<(), CallError> {
+fn check_permission_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &SharedServer) -> Result<(), CallError> {
     Ok(shared.busy_handler.check_permission(&log_in_here(headers, peer, shared)?, "locks|slow")?)
 }
 
 /// Checks the login of a request against the users that this node knows, without the engine.
-fn log_in_here(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<Client, CallError> {
+fn log_in_here(headers: &HeaderMap, peer: SocketAddr, shared: &SharedServer) -> Result<Client, CallError> {
     let mut client = shared.unregistered_client();
     let hello = hello(headers)?;
     let argv: Vec<&[u8]> = hello.iter().map(Vec::as_slice).collect();
@@ -374,7 +374,7 @@ fn credentials(value: &HeaderValue) -> Option<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Whether the request names a user that has a password. A user without one accepts any password.
-fn user_has_password(headers: &HeaderMap, shared: &Shared) -> bool {
+fn user_has_password(headers: &HeaderMap, shared: &SharedServer) -> bool {
     let Some((name, _)) = headers.get(header::AUTHORIZATION).and_then(credentials) else { return false };
     shared.busy_handler.users.read().find(&name).is_some_and(|user| !user.has_no_password())
 }

@@ -1,6 +1,6 @@
 //! In a cluster, decides when the queued records become a batch for Raft. Never uses the disk.
 
-use super::shared::Shared;
+use super::shared::WalShared;
 use super::snapshot::SnapshotWriter;
 use bytes::Bytes;
 use std::ops::RangeInclusive;
@@ -49,12 +49,12 @@ impl Appended {
 /// the requests that have arrived meanwhile. But between zones, commits must overlap, or each request would wait for
 /// two round trips. [`gather_us`] decides between these cases.
 pub(crate) struct Batcher {
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     gather_deadline_us: Option<i64>,
 }
 
 impl Batcher {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<WalShared>) -> Self {
         Self { shared, gather_deadline_us: None }
     }
 

@@ -71,7 +71,7 @@ use disk::Disk;
 use manifest::{MANIFEST, Manifest};
 use replicated::Consensus;
 use reserve::Admission;
-use shared::Shared;
+use shared::WalShared;
 use snapshot::{SnapshotWriter, SoundSnapshot};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub(super) const NO_SPACE: &str = "No space left on device";
 pub struct Wal {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     threads: Vec<JoinHandle<()>>,
     /// The term of new positions.
     term: u32,

@@ -9,7 +9,7 @@ use super::frame::RaftMeta;
 use super::log::Log;
 use super::manifest::{MANIFEST, Manifest, Parts, StoredHardState};
 use super::replicated::{Consensus, LogDriver, LogHandle};
-use super::shared::Shared;
+use super::shared::WalShared;
 use super::snapshot::{EntryId, SnapshotWriter, SoundSnapshot};
 use super::writer::Writer;
 use super::{Wal, WalError, WalOptions, repair, reserve};
@@ -136,7 +136,7 @@ impl ClosedLog {
         let index = last + u64::from(is_of_node);
         let io = |error| WalError::Io { file: snapshot_name(index), error };
         let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
-        let shared = Arc::new(Shared::new(&self.options, true, Position { term: 0, index }, 0));
+        let shared = Arc::new(WalShared::new(&self.options, true, Position { term: 0, index }, 0));
         let mut snapshot = SnapshotWriter::begin(Arc::clone(disk), manifest, shared, index, true, parts.anchor);
         let mut failure = None;
         let read = contents.read(&**disk, committed, &mut |entry| {
@@ -192,7 +192,7 @@ impl ClosedLog {
         let snapshot = contents.snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes));
         manifest.expect_snapshot(snapshot);
         let (last, (snapshot_index, snapshot_bytes)) = (Position { term, index: last }, snapshot.unwrap_or_default());
-        let shared = Arc::new(Shared::new(&options, is_cluster, last, log_bytes));
+        let shared = Arc::new(WalShared::new(&options, is_cluster, last, log_bytes));
         shared.space.note_found_snapshot(snapshot_index, snapshot_bytes);
         let log =
             OpeningLog { disk, manifest, shared, contents, last, tail, last_batches, logged_time, records, is_new };
@@ -204,7 +204,7 @@ impl ClosedLog {
 pub(crate) struct OpeningLog {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     contents: Contents,
     last: Position,
     /// Where the next record goes; `None` if it needs a new segment.

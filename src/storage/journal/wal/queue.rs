@@ -7,7 +7,7 @@ use super::frame::BATCH_HEAD;
 use super::snapshot::SnapshotWriter;
 use bytes::Bytes;
 
-/// The thread writes a queue of this size without waiting for [`Shared::flush`](super::shared::Shared::flush).
+/// The thread writes a queue of this size without waiting for [`WalShared::flush`](super::shared::WalShared::flush).
 pub(super) const FLUSHED_BYTES: usize = 1 << 20;
 
 /// Larger buffers are freed after use.

@@ -18,7 +18,7 @@ pub(crate) use super::writer::Writer;
 
 use super::PeerStatus;
 use super::disk_time::DiskTime;
-use super::shared::Shared;
+use super::shared::WalShared;
 use crate::storage::journal::{Entry, Full, NodeId, Position, Ticket};
 use std::any::Any;
 use std::io;
@@ -76,7 +76,7 @@ pub(crate) trait LogDriver: Send {
 }
 
 /// The log, for any thread.
-pub(crate) struct LogHandle(pub(super) Arc<Shared>);
+pub(crate) struct LogHandle(pub(super) Arc<WalShared>);
 
 impl LogHandle {
     /// Makes the log's thread call [`LogDriver::has_input`] again.

@@ -19,7 +19,7 @@ use std::thread::Thread;
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// The state that both sides see.
-pub(super) struct Shared {
+pub(super) struct WalShared {
     is_cluster: bool,
     queue: Mutex<Queue>,
     /// Wakes the thread.
@@ -60,7 +60,7 @@ pub(super) struct Shared {
     sync_us: AtomicU64,
 }
 
-impl Shared {
+impl WalShared {
     pub(super) fn new(options: &WalOptions, is_cluster: bool, last: Position, log_bytes: u64) -> Self {
         let Position { term, index: last } = last;
         Self {
@@ -116,7 +116,7 @@ impl Shared {
         }
     }
 
-    /// Queues a record and returns its index. The thread writes it after [`Shared::flush`], or when much is queued.
+    /// Queues a record and returns its index. The thread writes it after [`WalShared::flush`], or when much is queued.
     pub(super) fn append(&self, entry: &Entry) -> u64 {
         let mut queue = self.queue.lock();
         queue.last += 1;
@@ -176,12 +176,12 @@ impl Shared {
         self.term.load(Ordering::Acquire)
     }
 
-    /// Whether [`Shared::discard_records`] was called after the last [`Shared::restart`].
+    /// Whether [`WalShared::discard_records`] was called after the last [`WalShared::restart`].
     pub(super) fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Acquire)
     }
 
-    /// Discards the queued records, and all that are appended before [`Shared::restart`]. The log has `free` bytes.
+    /// Discards the queued records, and all that are appended before [`WalShared::restart`]. The log has `free` bytes.
     /// Does nothing and returns false if a record is committed but not durable.
     pub(super) fn discard_records(&self, free: u64) -> bool {
         let mut queue = self.queue.lock();
@@ -220,7 +220,7 @@ impl Shared {
         self.work.notify_one();
     }
 
-    /// Wakes the threads in [`Shared::wait_until`].
+    /// Wakes the threads in [`WalShared::wait_until`].
     pub(super) fn wake_waiting_threads(&self) {
         // Under the lock, so that a thread which looks before it waits does not miss the change.
         drop(self.queue.lock());

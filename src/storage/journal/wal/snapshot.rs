@@ -15,7 +15,7 @@ use super::files::{PADDING_MARK, PART, snapshot_name};
 use super::frame::{changes_members, push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::reserve::SnapshotSpace;
-use super::shared::Shared;
+use super::shared::WalShared;
 use super::{WalError, log_warning};
 use crate::base::time::{ClockAnchor, Millis};
 use crate::storage::journal::{Entry, Position, Snapshot};
@@ -75,7 +75,7 @@ pub(crate) struct SoundSnapshot {
 pub(crate) struct SnapshotWriter {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     /// `None` until the first write.
     file: Option<Box<dyn DiskFile>>,
     index: u64,
@@ -105,7 +105,7 @@ impl SnapshotWriter {
     pub(super) fn begin(
         disk: Arc<dyn Disk>,
         manifest: Arc<Manifest>,
-        shared: Arc<Shared>,
+        shared: Arc<WalShared>,
         index: u64,
         is_base: bool,
         anchor: Option<ClockAnchor>,

@@ -7,7 +7,7 @@ use super::frame::{BATCH_HEAD, Batch, RaftMeta};
 use super::log::Log;
 use super::manifest::StoredHardState;
 use super::reserve::{free_space_for_download, rename_on_full_disk};
-use super::shared::Shared;
+use super::shared::WalShared;
 use super::snapshot::{EntryId, SoundSnapshot, check_file, head};
 use bytes::Bytes;
 use std::io;
@@ -19,7 +19,7 @@ const RECEIVED: &str = "holdfast.received.part";
 /// The log, on its own thread. Each method may wait for the disk.
 pub(crate) struct Storage<'a> {
     pub(super) log: &'a mut Log,
-    pub(super) shared: &'a Shared,
+    pub(super) shared: &'a WalShared,
 }
 
 /// The file for a snapshot of another node.

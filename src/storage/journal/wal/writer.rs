@@ -14,7 +14,7 @@ use super::log::Log;
 use super::queue::KEPT_BYTES;
 use super::replicated::LogDriver;
 use super::reserve::Keeper;
-use super::shared::Shared;
+use super::shared::WalShared;
 use super::storage::Storage;
 use super::{FsyncPolicy, log_warning};
 use crate::base::time::Clock;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// What the log's thread owns.
 pub(crate) struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     log: Log,
     keeper: Keeper,
     clock: Arc<Clock>,
@@ -40,7 +40,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
+    pub(super) fn new(shared: Arc<WalShared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
         let (synced_us, keeper) = (clock.now_us(), Keeper::new(Arc::clone(&shared), Arc::clone(&clock), &log));
         let batch = vec![0; BATCH_HEAD];
         let (unwritten, has_begun_batch) = (0, false);

@@ -2,12 +2,12 @@
 
 use crate::storage::journal::wal::disk::Disk;
 use crate::storage::journal::wal::replicated::Consensus;
-use crate::storage::journal::wal::shared::Shared;
+use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::{Full, WriteClass};
 
 /// The checks of [`Journal`](crate::storage::journal::Journal) that have the same names.
 pub(in crate::storage::journal::wal) struct Admission<'a> {
-    pub(in crate::storage::journal::wal) shared: &'a Shared,
+    pub(in crate::storage::journal::wal) shared: &'a WalShared,
     pub(in crate::storage::journal::wal) disk: &'a dyn Disk,
     /// Knows the space of the other nodes; `None` on a single server.
     pub(in crate::storage::journal::wal) consensus: Option<&'a dyn Consensus>,

@@ -5,7 +5,7 @@ use super::segments::lacks_second_segment;
 use crate::base::time::Clock;
 use crate::storage::journal::wal::disk::{can_succeed_later, lacks_space, refuses_new_files};
 use crate::storage::journal::wal::log::Log;
-use crate::storage::journal::wal::shared::Shared;
+use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::wal::{NO_SPACE, error_text, log_warning};
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const EARLY_RETRY_US: i64 = 5_000;
 
 /// The part of the writer that manages space.
 pub(in crate::storage::journal::wal) struct Keeper {
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     clock: Arc<Clock>,
     /// When the disk last had no space; [`i64::MIN`] if it has space.
     last_full_us: i64,
@@ -32,7 +32,7 @@ pub(in crate::storage::journal::wal) struct Keeper {
 }
 
 impl Keeper {
-    pub(in crate::storage::journal::wal) fn new(shared: Arc<Shared>, clock: Arc<Clock>, log: &Log) -> Self {
+    pub(in crate::storage::journal::wal) fn new(shared: Arc<WalShared>, clock: Arc<Clock>, log: &Log) -> Self {
         shared.space.data_size.set_newest_segment(log.newest_segment(), log.prepared_bytes());
         let (last_full_us, last_loss_us, last_estimate_bytes) = (i64::MIN, i64::MIN, u64::MAX);
         let mut keeper = Self { shared, clock, last_full_us, last_loss_us, is_at_limit: false, last_estimate_bytes };

@@ -1,9 +1,9 @@
 //! While the log gets no more space, it refuses new data and counts down the bytes that it has reserved.
 //!
-//! These are methods of [`Shared`], because the count must change together with the queue of records.
+//! These are methods of [`WalShared`], because the count must change together with the queue of records.
 
 use crate::base::limits::CLUSTER_LOG_BYTES_MAX;
-use crate::storage::journal::wal::shared::Shared;
+use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::wal::{NO_SPACE, log_warning};
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,7 @@ pub(in crate::storage::journal::wal) struct SpaceStatus {
     pub(in crate::storage::journal::wal) write_error: Option<String>,
 }
 
-impl Shared {
+impl WalShared {
     /// How many bytes this log can still take; `u64::MAX` while it takes all writes.
     pub(in crate::storage::journal::wal) fn usable_bytes(&self) -> u64 {
         let is_limited = self.space.refuses_writes.load(Ordering::Acquire) && self.counts();

@@ -6,7 +6,7 @@ use super::reuse::SECOND_RESERVE;
 use crate::storage::journal::wal::disk::{Disk, DiskFile};
 use crate::storage::journal::wal::files::{Discard, Files, PADDING_MARK, keep_snapshots, snapshot_name};
 use crate::storage::journal::wal::log_warning;
-use crate::storage::journal::wal::shared::Shared;
+use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::wal::snapshot::{SoundSnapshot, check_snapshot};
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The space of a snapshot that is being written into the file `part`. The methods are in the order of their use.
 pub(in crate::storage::journal::wal) struct SnapshotSpace {
     disk: Arc<dyn Disk>,
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     /// The totals when the snapshot began.
     totals: Totals,
     has_padding: bool,
@@ -22,7 +22,7 @@ pub(in crate::storage::journal::wal) struct SnapshotSpace {
 
 impl SnapshotSpace {
     /// Does not use the disk.
-    pub(in crate::storage::journal::wal) fn new(disk: Arc<dyn Disk>, shared: Arc<Shared>) -> Self {
+    pub(in crate::storage::journal::wal) fn new(disk: Arc<dyn Disk>, shared: Arc<WalShared>) -> Self {
         Self { totals: shared.space.data_size.totals(), disk, shared, has_padding: false }
     }
 
@@ -105,7 +105,7 @@ impl SnapshotSpace {
 }
 
 /// Frees space on a node that has none for a snapshot of the leader.
-pub(in crate::storage::journal::wal) fn free_space_for_download(disk: &dyn Disk, shared: &Shared) {
+pub(in crate::storage::journal::wal) fn free_space_for_download(disk: &dyn Disk, shared: &WalShared) {
     // This node takes no entries, so no compaction would remove these files.
     if shared.space.has_spare_files() {
         // Only one attempt, because it reads the whole snapshot.
@@ -115,7 +115,7 @@ pub(in crate::storage::journal::wal) fn free_space_for_download(disk: &dyn Disk,
 }
 
 /// Frees all space that a recovery does not need, because a new snapshot does not fit otherwise.
-fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result<()> {
+fn remove_spare_files(disk: &dyn Disk, shared: &WalShared) -> io::Result<()> {
     // Often there is none.
     let _ = disk.remove(SECOND_RESERVE);
     let Some(newest) = keep_newest_snapshot(disk, shared, &|name| disk.remove(name))? else { return Ok(()) };
@@ -124,7 +124,11 @@ fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result<()> {
 }
 
 /// Discards all but the newest snapshot and the log since then, if that snapshot is sound. Returns it then.
-fn keep_newest_snapshot(disk: &dyn Disk, shared: &Shared, discard: Discard<'_>) -> io::Result<Option<SoundSnapshot>> {
+fn keep_newest_snapshot(
+    disk: &dyn Disk,
+    shared: &WalShared,
+    discard: Discard<'_>,
+) -> io::Result<Option<SoundSnapshot>> {
     let newest = Files::list(disk)?.snapshots.first().and_then(|index| check_snapshot(disk, *index).ok());
     if newest.is_some() {
         keep_snapshots(disk, 1, discard)?;
@@ -134,7 +138,7 @@ fn keep_newest_snapshot(disk: &dyn Disk, shared: &Shared, discard: Discard<'_>) 
 }
 
 /// Restores the reserve. On a small or full disk, first discards the files that only a damaged snapshot would need.
-pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
+pub(super) fn restore_reserve(disk: &dyn Disk, shared: &WalShared, reserve: &LockedReserve<'_>) {
     // A node of a cluster removes them only on a full disk, because Raft waits while the removal reads the snapshot.
     let needs_space = || !shared.is_cluster() && (reserve.is_disk_small() || reserve.snapshot_files().are_reused());
     if shared.space.has_spare_files()

@@ -6,7 +6,7 @@ use crate::storage::journal::wal::files::{
     Files, NEXT, PART, RESERVE, is_snapshot, is_unfinished_snapshot, segment_name, snapshot_name,
 };
 use crate::storage::journal::wal::manifest::{MANIFEST, Parts};
-use crate::storage::journal::wal::shared::Shared;
+use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::wal::snapshot::complete_len;
 use crate::storage::journal::wal::{WalError, log_warning};
 use std::io;
@@ -62,7 +62,7 @@ pub(in crate::storage::journal::wal) fn prepare_files(
 }
 
 /// Reserves the space for the next snapshot, after the log has opened with these `files`.
-pub(in crate::storage::journal::wal) fn restore_at_start(disk: &dyn Disk, shared: &Shared, files: &Files) {
+pub(in crate::storage::journal::wal) fn restore_at_start(disk: &dyn Disk, shared: &WalShared, files: &Files) {
     shared.space.set_has_spare_files(!files.snapshots.is_empty());
     remove_unwritable_reserves(disk);
     super::snapshots::restore_reserve(disk, shared, &shared.space.file.lock(disk));
