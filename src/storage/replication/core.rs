@@ -1,7 +1,7 @@
 //! One Raft node without I/O: wraps the `RawNode` of raft-rs (the crate `raft`).
 //!
 //! The driver passes in ticks, messages and proposals, and takes out [`Work`], which is the `Ready` of raft-rs. A
-//! `number` is a Raft log index. This module adds what raft-rs lacks: a leader steps down if it cannot commit, a node
+//! This module adds what raft-rs lacks: a leader steps down if it cannot commit, a node
 //! notices that it has lost entries, and a change of the members waits until its commit is on disk.
 //!
 //! Some of this writes fields of raft-rs, so `Cargo.toml` pins its version. Each such place says why, and must be
@@ -45,7 +45,7 @@ pub(super) struct Saved {
     /// The last entry in the snapshot.
     pub(super) snapshot: EntryId,
     /// The places of all entries after it.
-    pub(super) index: LogIndex,
+    pub(super) log_index: LogIndex,
     /// The entries after the committed one.
     pub(super) entries: Vec<RaftEntry>,
     /// The members as of the last committed entry; `None` if they never changed.
@@ -107,13 +107,13 @@ struct Probe {
 impl Core {
     /// Starts a node with what is on its disk. Entries up to the committed one count as applied.
     pub(super) fn new(options: RaftOptions, saved: Saved) -> Self {
-        let EntryId { term: base_term, number: base } = saved.snapshot;
+        let EntryId { term: base_term, index: base } = saved.snapshot;
         let members = saved.members.unwrap_or_else(|| options.members.clone());
         let HardState { term, vote, committed } = saved.hard_state;
 
         // The commit index is stored lazily, so it may be older than the snapshot, whose entries are all committed.
         let commit = committed.max(base);
-        let mut store = Store::new(saved.snapshot, commit, saved.index, members.to_conf_state());
+        let mut store = Store::new(saved.snapshot, commit, saved.log_index, members.to_conf_state());
         store.append(saved.entries.into_iter().map(to_entry));
         store.set_hard_state(eraftpb::HardState { term: term.max(base_term), vote, commit, ..Default::default() });
 
@@ -339,9 +339,9 @@ impl Core {
         self.outgoing(to, message.into_message())
     }
 
-    /// Tells the leader that this node has all entries up to `number` on disk.
-    pub(super) fn confirm_entries(&self, to: NodeId, number: u64) -> Outgoing {
-        let mut message = Message { index: number, commit: self.node.raft.raft_log.committed, ..Message::default() };
+    /// Tells the leader that this node has all entries up to `index` on disk.
+    pub(super) fn confirm_entries(&self, to: NodeId, index: u64) -> Outgoing {
+        let mut message = Message { index, commit: self.node.raft.raft_log.committed, ..Message::default() };
         message.set_msg_type(MessageType::MsgAppendResponse);
         self.outgoing(to, message)
     }
@@ -367,21 +367,21 @@ impl Core {
     /// Whether this node has the entry `last` of the leader, and all before it.
     pub(super) fn has_entry(&self, last: EntryId) -> bool {
         let log = &self.node.raft.raft_log;
-        last.number <= log.committed || log.match_term(last.number, last.term)
+        last.index <= log.committed || log.match_term(last.index, last.term)
     }
 
-    /// Number of the last entry that is on disk.
+    /// Index of the last entry that is on disk.
     pub(super) fn last_durable(&self) -> u64 {
         self.node.raft.raft_log.persisted
     }
 
-    /// Forgets the entries up to `number`, which a snapshot replaces, except for the last `kept_bytes` of them.
-    pub(super) fn compact(&mut self, number: u64, kept_bytes: u64) {
-        self.node.mut_store().compact(number, kept_bytes);
+    /// Forgets the entries up to `index`, which a snapshot replaces, except for the last `kept_bytes` of them.
+    pub(super) fn compact(&mut self, index: u64, kept_bytes: u64) {
+        self.node.mut_store().compact(index, kept_bytes);
         self.unload_entries();
 
-        // Keep the last list up to `number`, because it still applies after that entry.
-        let outdated = self.members.partition_point(|(since, _)| *since <= number).saturating_sub(1);
+        // Keep the last list up to `index`, because it still applies after that entry.
+        let outdated = self.members.partition_point(|(since, _)| *since <= index).saturating_sub(1);
         self.members.drain(..outdated);
     }
 
@@ -399,8 +399,8 @@ impl Core {
 
     /// The members as of an entry that is not older than the newest snapshot; `None` if they are those that the cluster
     /// began with.
-    pub(super) fn changed_members(&self, number: u64) -> Option<&Members> {
-        let (_, members) = self.members.iter().rfind(|(since, _)| *since <= number)?;
+    pub(super) fn changed_members(&self, index: u64) -> Option<&Members> {
+        let (_, members) = self.members.iter().rfind(|(since, _)| *since <= index)?;
         Some(members).filter(|members| **members != self.options.members)
     }
 
@@ -421,7 +421,7 @@ impl Core {
         // `propose_conf_change` would parse the body as protobuf, but ours is a list of the members. So append the
         // entry directly, and set `pending_conf_index` as raft-rs would: it makes `has_pending_conf` refuse the next
         // change until this one is applied.
-        let entry = to_entry(RaftEntry { term: 0, number: 0, body: members.to_body() });
+        let entry = to_entry(RaftEntry { term: 0, index: 0, body: members.to_body() });
         raft.pending_conf_index = raft.raft_log.last_index() + 1;
         let is_appended = raft.append_entry(&mut [entry]);
         raft.bcast_append();
@@ -440,19 +440,19 @@ impl Core {
         }
     }
 
-    /// The committed entry `number` changes the members. Must be called before that entry counts as applied.
-    pub(super) fn add_pending_change(&mut self, number: u64, members: Members) {
-        self.pending_changes.push_back((number, members));
+    /// The committed entry `index` changes the members. Must be called before that entry counts as applied.
+    pub(super) fn add_pending_change(&mut self, index: u64, members: Members) {
+        self.pending_changes.push_back((index, members));
     }
 
     /// The entry of the oldest change of the members that is committed, but has no effect yet.
     pub(super) fn pending_change(&self) -> Option<u64> {
-        self.pending_changes.front().map(|(number, _)| *number)
+        self.pending_changes.front().map(|(index, _)| *index)
     }
 
     /// Lets the oldest pending change of the members take effect. The caller must have stored that it is committed.
     pub(super) fn apply_pending_change(&mut self) {
-        let Some((number, members)) = self.pending_changes.pop_front() else { return };
+        let Some((index, members)) = self.pending_changes.pop_front() else { return };
         let (_, before) = self.members.last().expect("never empty");
         for step in before.steps_to(&members) {
             self.node.apply_conf_change(&step).expect("the change of one voter is valid");
@@ -466,11 +466,11 @@ impl Core {
             self.note_role(ElectionReason::Removal);
         }
 
-        self.members.push((number, members));
+        self.members.push((index, members));
         self.set_applied(self.applied);
     }
 
-    /// Appends an entry and returns its number. Only a node whose [`Status::accepts`] is true may call this: raft-rs
+    /// Appends an entry and returns its index. Only a node whose [`Status::accepts`] is true may call this: raft-rs
     /// would forward the entry, or drop it.
     pub(super) fn propose(&mut self, body: Bytes) -> u64 {
         assert!(self.status().accepts, "a node that does not lead cannot propose");
@@ -482,7 +482,7 @@ impl Core {
         self.node.raft.raft_log.last_index()
     }
 
-    /// For each other node: the numbers from its last confirmed entry to the last one of this node, and whether it has
+    /// For each other node: the indices from its last confirmed entry to the last one of this node, and whether it has
     /// answered lately. Correct on the leader only.
     pub(super) fn peers(&self) -> impl Iterator<Item = (NodeId, Range<u64>, bool)> {
         let raft = &self.node.raft;
@@ -581,16 +581,16 @@ impl Core {
     /// The committed entry after the applied one. It need not be on the disk of this node. The caller must have taken
     /// all work.
     pub(super) fn next_committed(&self) -> Option<RaftEntry> {
-        let number = self.applied + 1;
-        (number <= self.node.raft.raft_log.committed).then(|| from_entry(self.node.store().entry(number)))
+        let index = self.applied + 1;
+        (index <= self.node.raft.raft_log.committed).then(|| from_entry(self.node.store().entry(index)))
     }
 
-    /// The caller has taken the committed entries up to `number`.
-    pub(super) fn set_applied(&mut self, number: u64) {
-        self.applied = number;
+    /// The caller has taken the committed entries up to `index`.
+    pub(super) fn set_applied(&mut self, index: u64) {
+        self.applied = index;
 
         // raft-rs must not count a pending change as applied, and panics if it is told of an entry that is not on disk.
-        let effective = self.pending_change().map_or(number, |change| change - 1);
+        let effective = self.pending_change().map_or(index, |change| change - 1);
         self.node.advance_apply_to(effective.min(self.offered));
     }
 
@@ -624,13 +624,13 @@ impl Core {
 pub(super) fn to_entry(entry: RaftEntry) -> Entry {
     // raft-rs starts no election before it has applied all committed changes of members.
     let kind = if changes_members(&entry.body) { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal };
-    let mut converted = Entry { term: entry.term, index: entry.number, data: entry.body, ..Entry::default() };
+    let mut converted = Entry { term: entry.term, index: entry.index, data: entry.body, ..Entry::default() };
     converted.set_entry_type(kind);
     converted
 }
 
 fn from_entry(entry: &Entry) -> RaftEntry {
-    RaftEntry { term: entry.term, number: entry.index, body: entry.data.clone() }
+    RaftEntry { term: entry.term, index: entry.index, body: entry.data.clone() }
 }
 
 #[cfg(test)]

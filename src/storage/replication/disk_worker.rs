@@ -82,7 +82,7 @@ impl DiskWorker {
             },
             Job::Discard(snapshot) => drop(snapshot),
             Job::ReadEntries(request) => {
-                let entries = log.read_entries(request.run.span, request.run.term, request.run.numbers.clone());
+                let entries = log.read_entries(request.run.span, request.run.term, request.run.indices.clone());
                 self.outcomes.push(Outcome::EntriesRead(request, entries));
             }
             Job::ReadPart { to, part, index, bytes } => {
@@ -154,7 +154,7 @@ impl DiskWorker {
                     Err(error) if is_full(&error) => break,
                     written => written?,
                 };
-                self.outcomes.push(Outcome::Written(EntryId { term: meta.term, number: meta.number }, span));
+                self.outcomes.push(Outcome::Written(EntryId { term: meta.term, index: meta.index }, span));
             }
             self.pop_unwritten();
         }

@@ -89,15 +89,15 @@ impl Driver {
         let committed = found.committed();
         let members = found.members()?;
         let (entries, last_records) = found.uncommitted.into_iter().unzip();
-        let hard_state = HardState { term: stored.term, vote: stored.vote, committed: committed.number };
-        let saved = Saved { hard_state, snapshot: found.base.id(), index: found.index, entries, members };
+        let hard_state = HardState { term: stored.term, vote: stored.vote, committed: committed.index };
+        let saved = Saved { hard_state, snapshot: found.base.id(), log_index: found.log_index, entries, members };
 
         // All nodes may have restarted, so do not wait for a leader. If there is one, the pre-vote fails.
         let mut core = Core::new(options, saved);
         core.hurry_election();
 
         let state = NodeState::new(0, committed);
-        state.set_members(committed.number, core.members());
+        state.set_members(committed.index, core.members());
 
         Ok(Arc::new_cyclic(|driver| {
             Mutex::new(Self {
@@ -309,10 +309,10 @@ impl Driver {
 
         // The snapshot lists the members as of its last entry, so no change up to there may be pending.
         let is_settled =
-            |number| number <= self.core.last_durable() && self.core.pending_change().is_none_or(|it| number < it);
+            |index| index <= self.core.last_durable() && self.core.pending_change().is_none_or(|it| index < it);
         match self.node.state.snapshot() {
-            Some(Snapshot::Committed(last)) if is_settled(last.number) && !self.installs_snapshot() => {
-                let members = self.core.changed_members(last.number).map(Members::to_body);
+            Some(Snapshot::Committed(last)) if is_settled(last.index) && !self.installs_snapshot() => {
+                let members = self.core.changed_members(last.index).map(Members::to_body);
                 self.jobs.push(Job::Publish { snapshot, last: last.id(), members });
             }
             Some(_) => self.taken = Some(snapshot),
@@ -362,7 +362,7 @@ impl Driver {
         }
 
         let last = self.core.last_applied() + self.last_records.len() as u64;
-        let replaces_entries = work.entries.first().is_some_and(|first| first.number <= last);
+        let replaces_entries = work.entries.first().is_some_and(|first| first.index <= last);
         work.entries.into_iter().try_for_each(|entry| self.append(entry))?;
 
         // A barrier reports when all earlier jobs are durable. Work without writes waits for the previous barrier,
@@ -385,22 +385,21 @@ impl Driver {
         self.jobs.push(Job::SaveHardState(hard_state));
     }
 
-    /// Queues an entry for the disk. It replaces the entry with its number, and all later ones.
-    fn append(&mut self, RaftEntry { term, number, body }: RaftEntry) -> io::Result<()> {
+    /// Queues an entry for the disk. It replaces the entry with its index, and all later ones.
+    fn append(&mut self, RaftEntry { term, index, body }: RaftEntry) -> io::Result<()> {
         let records = count_records(&body).ok_or(io::ErrorKind::InvalidData)?;
         let applied = self.core.last_applied();
 
         // The core can commit an entry before it is written. If a restart forgot this, the node could count the
         // majority of members that have changed twice since, and two majorities could exclude each other.
-        let committed =
-            if is_made(Mistake::ForgetMembers) { applied } else { self.core.status().committed.min(number) };
+        let committed = if is_made(Mistake::ForgetMembers) { applied } else { self.core.status().committed.min(index) };
 
         self.last_record += u64::from(records);
-        self.last_records.truncate((number - applied - 1) as usize);
+        self.last_records.truncate((index - applied - 1) as usize);
         self.last_records.push_back(self.last_record + u64::from(records == 0 && is_made(Mistake::CountAllEntries)));
 
         self.node.log.add_unwritten(body.len());
-        self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, number, committed }, body, records }));
+        self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, index, committed }, body, records }));
         Ok(())
     }
 
@@ -416,9 +415,9 @@ impl Driver {
         while let Some(entry) = self.core.next_committed() {
             if changes_members(&entry.body) {
                 let members = Members::from_body(&entry.body).ok_or(io::ErrorKind::InvalidData)?;
-                self.core.add_pending_change(entry.number, members);
+                self.core.add_pending_change(entry.index, members);
             }
-            self.core.set_applied(entry.number);
+            self.core.set_applied(entry.index);
             self.node.state.commit(entry, self.last_records.pop_front().expect("a committed entry is in the log"));
         }
         Ok(())
@@ -428,23 +427,23 @@ impl Driver {
     /// majority of the earlier members, which overlaps each majority of the new ones. Returns true after a change,
     /// because the core then has new work.
     fn change_members(&mut self) -> bool {
-        let Some(number) = self.core.pending_change().filter(|number| self.save_commit(*number)) else { return false };
+        let Some(index) = self.core.pending_change().filter(|index| self.save_commit(*index)) else { return false };
         self.core.apply_pending_change();
-        self.node.state.set_members(number, self.core.members());
+        self.node.state.set_members(index, self.core.members());
         true
     }
 
-    /// Stores that the change of the members with this `number` is committed, and returns whether that is durable. If
+    /// Stores that the change of the members with this `index` is committed, and returns whether that is durable. If
     /// all nodes forgot it in a restart, they could wait for the vote of a node that is gone.
-    fn save_commit(&mut self, number: u64) -> bool {
+    fn save_commit(&mut self, index: u64) -> bool {
         if is_made(Mistake::ForgetMembers) {
             return true;
         }
 
-        if self.hard_state.committed < number && number <= self.core.last_durable() {
-            self.save_hard_state(StoredHardState { committed: number, ..self.hard_state });
+        if self.hard_state.committed < index && index <= self.core.last_durable() {
+            self.save_hard_state(StoredHardState { committed: index, ..self.hard_state });
         }
-        number <= self.saved_hard_state.committed
+        index <= self.saved_hard_state.committed
     }
 
     /// Returns the time. A leader steps down after a long pause, even if no other node could be elected meanwhile. No

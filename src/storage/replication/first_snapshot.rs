@@ -4,7 +4,7 @@
 use crate::storage::journal::{ClosedLog, EntryId, NodeId, StoredHardState, WalError};
 
 /// The entry that the data of the single server count as.
-const FIRST: EntryId = EntryId { term: 1, number: 1 };
+const FIRST: EntryId = EntryId { term: 1, index: 1 };
 
 /// Makes all entries of the log the first snapshot of the cluster. Does nothing if the log is new, or belongs to a
 /// node already, except to the one with the id `former`. One write of the manifest decides: after a crash, the log
@@ -15,7 +15,7 @@ pub(super) fn found_cluster(log: &ClosedLog, node: NodeId, former: Option<NodeId
     if hard_state != StoredHardState::default() && !is_former {
         return Ok(());
     }
-    let hard_state = StoredHardState { node, term: FIRST.term, vote: 0, committed: FIRST.number };
+    let hard_state = StoredHardState { node, term: FIRST.term, vote: 0, committed: FIRST.index };
     // A majority may have had entries of which this node does not know that they are committed.
     let committed = is_former.then_some(u64::MAX);
     if log.replace_by_snapshot(committed, FIRST, hard_state)? && is_former {

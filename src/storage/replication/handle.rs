@@ -74,7 +74,7 @@ impl NodeHandle {
         self.node.state.members().1
     }
 
-    /// The same, with the number of a committed entry as of which these are the members.
+    /// The same, with the index of a committed entry as of which these are the members.
     pub(crate) fn dated_members(&self) -> (u64, Arc<Members>) {
         self.node.state.members()
     }
@@ -120,12 +120,12 @@ impl NodeHandle {
         self.node.state.has_applied_entries()
     }
 
-    /// The number of the last committed entry.
+    /// The index of the last committed entry.
     pub fn committed(&self) -> u64 {
         self.node.state.last_committed()
     }
 
-    /// The number of the last committed entry that the disk of this node has.
+    /// The index of the last committed entry that the disk of this node has.
     pub(crate) fn stored(&self) -> u64 {
         self.committed().min(self.node.state.status().durable)
     }

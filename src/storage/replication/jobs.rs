@@ -37,7 +37,7 @@ pub(super) enum Job {
     RemoveReplacedFiles,
 }
 
-/// An entry for the log. It replaces all with its number and later ones.
+/// An entry for the log. It replaces all with its index and later ones.
 pub(super) struct Batch {
     pub(super) meta: RaftMeta,
     pub(super) body: Bytes,

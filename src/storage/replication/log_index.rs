@@ -11,7 +11,7 @@ const RUN_BYTES_MAX: u64 = if cfg!(test) { 500 } else { 1 << 20 };
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) term: u64,
-    pub(super) numbers: Range<u64>,
+    pub(super) indices: Range<u64>,
     /// It can also contain marks, and later entries that were replaced.
     pub(super) span: Span,
 }
@@ -19,48 +19,48 @@ pub(super) struct Run {
 /// The written entries. It takes memory for each megabyte of the log, not for each entry.
 #[derive(Debug, Default)]
 pub(super) struct LogIndex {
-    /// Invariant: each run begins with the number after the one before it.
+    /// Invariant: each run begins with the index after the one before it.
     runs: VecDeque<Run>,
 }
 
 impl LogIndex {
-    /// Notes an entry that was written. It replaces all with its number and later ones.
-    pub(super) fn push(&mut self, EntryId { term, number }: EntryId, span: Span) {
-        while self.runs.back().is_some_and(|run| run.numbers.start >= number) {
+    /// Notes an entry that was written. It replaces all with its index and later ones.
+    pub(super) fn push(&mut self, EntryId { term, index }: EntryId, span: Span) {
+        while self.runs.back().is_some_and(|run| run.indices.start >= index) {
             self.runs.pop_back();
         }
         if let Some(run) = self.runs.back_mut() {
-            assert!(number <= run.numbers.end, "an entry is missing");
-            let continues = (run.term, run.numbers.end, run.span.segment) == (term, number, span.segment);
+            assert!(index <= run.indices.end, "an entry is missing");
+            let continues = (run.term, run.indices.end, run.span.segment) == (term, index, span.segment);
             if continues && span.end - run.span.start <= RUN_BYTES_MAX {
-                (run.numbers.end, run.span.end) = (number + 1, span.end);
+                (run.indices.end, run.span.end) = (index + 1, span.end);
                 return;
             }
-            run.numbers.end = number;
+            run.indices.end = index;
         }
-        self.runs.push_back(Run { term, numbers: number..number + 1, span });
+        self.runs.push_back(Run { term, indices: index..index + 1, span });
     }
 
     /// The run with this entry. O(log n).
-    pub(super) fn find(&self, number: u64) -> Option<&Run> {
-        let run = self.runs.get(self.runs.partition_point(|run| run.numbers.end <= number))?;
-        run.numbers.contains(&number).then_some(run)
+    pub(super) fn find(&self, index: u64) -> Option<&Run> {
+        let run = self.runs.get(self.runs.partition_point(|run| run.indices.end <= index))?;
+        run.indices.contains(&index).then_some(run)
     }
 
-    /// Goes back from the entry `number` by whole runs of at most `bytes` in all. Returns the entry before them.
-    pub(super) fn go_back(&self, mut number: u64, mut bytes: u64) -> u64 {
-        while let Some(run) = self.find(number)
+    /// Goes back from the entry `index` by whole runs of at most `bytes` in all. Returns the entry before them.
+    pub(super) fn go_back(&self, mut index: u64, mut bytes: u64) -> u64 {
+        while let Some(run) = self.find(index)
             && let Some(left_bytes) = bytes.checked_sub(run.span.end - run.span.start)
         {
             bytes = left_bytes;
-            number = run.numbers.start - 1;
+            index = run.indices.start - 1;
         }
-        number
+        index
     }
 
-    /// Removes the runs that have no entry after `number`.
-    pub(super) fn remove_until(&mut self, number: u64) {
-        self.runs.drain(..self.runs.partition_point(|run| run.numbers.end <= number + 1));
+    /// Removes the runs that have no entry after `index`.
+    pub(super) fn remove_until(&mut self, index: u64) {
+        self.runs.drain(..self.runs.partition_point(|run| run.indices.end <= index + 1));
     }
 }
 
@@ -72,10 +72,10 @@ mod tests {
     proptest! {
         /// Each step is the number of replaced entries, the length of the new one, and whether it begins a segment.
         #[test]
-        fn each_entry_is_the_first_with_its_number_in_its_run(
+        fn each_entry_is_the_first_with_its_index_in_its_run(
             steps in prop::collection::vec((prop::sample::select(&[0, 0, 0, 0, 1, 3]), 1..600_u64, 0..8_u8), 1..60),
         ) {
-            let (mut index, mut log, mut written) = (LogIndex::default(), Vec::new(), Vec::new());
+            let (mut log_index, mut log, mut written) = (LogIndex::default(), Vec::new(), Vec::new());
             let (mut term, mut span) = (1, Span { segment: 1, start: 0, end: 0 });
             for (replaced, bytes, segment_choice) in steps {
                 log.truncate(log.len().saturating_sub(replaced));
@@ -84,22 +84,22 @@ mod tests {
                     0 => Span { segment: span.segment + 1, start: 0, end: bytes },
                     _ => Span { start: span.end, end: span.end + bytes, ..span },
                 };
-                let id = EntryId { term, number: log.len() as u64 + 1 };
-                index.push(id, span);
+                let id = EntryId { term, index: log.len() as u64 + 1 };
+                log_index.push(id, span);
                 log.push((id, span));
                 written.push((id, span));
             }
             let removed = log.len() / 3;
-            index.remove_until(removed as u64);
+            log_index.remove_until(removed as u64);
             for entry in &log[removed..] {
-                let run = index.find(entry.0.number).expect("it was written");
+                let run = log_index.find(entry.0.index).expect("it was written");
                 let Span { segment, start, end } = run.span;
                 let is_read = |it: Span| it.segment == segment && (start..end).contains(&it.start);
-                let found = written.iter().find(|(id, span)| id.number == entry.0.number && is_read(*span));
+                let found = written.iter().find(|(id, span)| id.index == entry.0.index && is_read(*span));
                 prop_assert_eq!((found, run.term), (Some(entry), entry.0.term));
                 prop_assert!(run.span == entry.1 || end - start <= RUN_BYTES_MAX);
             }
-            prop_assert_eq!(index.find(log.len() as u64 + 1), None);
+            prop_assert_eq!(log_index.find(log.len() as u64 + 1), None);
         }
     }
 }

@@ -75,10 +75,10 @@ pub(super) fn decode(bytes: Bytes) -> Option<Message> {
     }
     message.context = reader.bytes()?;
     while !reader.0.is_empty() {
-        let (term, number) = (reader.number()?, reader.number()?);
-        let is_next = message.entries.last().is_none_or(|last| last.index.checked_add(1) == Some(number));
+        let (term, index) = (reader.number()?, reader.number()?);
+        let is_next = message.entries.last().is_none_or(|last| last.index.checked_add(1) == Some(index));
         let body = reader.bytes()?;
-        message.entries.push(is_next.then(|| to_entry(RaftEntry { term, number, body }))?);
+        message.entries.push(is_next.then(|| to_entry(RaftEntry { term, index, body }))?);
     }
     Some(message)
 }

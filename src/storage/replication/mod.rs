@@ -12,12 +12,12 @@
 //! | here | in Raft | meaning |
 //! |---|---|---|
 //! | `RaftEntry`, batch | log entry | The records that are written and replicated together. |
-//! | `number` | log index | Counts Raft entries, and means the same on each node. |
+//! | `index` of a `RaftEntry` or an `EntryId` | log index | Counts Raft entries, and means the same on each node. |
 //! | record, `journal::Entry` | command | The effects of one command, script or transaction. |
-//! | `index`, `Position::index` | none | Counts records. Each node counts for itself. |
+//! | `last_record`, `Position::index` | none | Counts records. Each node counts for itself. |
 //! | `term` in this module | term | Rises with each election. |
 //! | `Position::term` | none | Rises when this node begins to lead or has lost entries. |
-//! | `committed` | commit index | The `number` or `Position` of the last committed entry. |
+//! | `committed` | commit index | The `index` or `Position` of the last committed entry. |
 //! | `Ticket::question` | context of a ReadIndex request | In this module it is called `read_index_id`. |
 //! | `StoredHardState` | hard state | Term, vote and commit index, and also the id of the node. |
 //! | `Members` | configuration | The voters and the learners. |

@@ -109,9 +109,9 @@ impl Consensus for Node {
     fn recover(&self, last: Position) -> io::Result<(u64, Position)> {
         let state = &self.state;
         self.log.wait_until(|| state.is_lost() || state.leads_in().is_none() || state.last_stored() >= last)?;
-        let (number, last) = state.recover();
+        let (index, last) = state.recover();
         self.restart(last);
-        Ok((number, last))
+        Ok((index, last))
     }
 
     fn set_reading(&self, is_reading: bool) {

@@ -28,7 +28,7 @@ pub(super) enum SnapshotMessage {
 impl SnapshotMessage {
     /// `None` if the message is about something else.
     pub(super) fn from_message(message: &Message) -> Option<Self> {
-        let last = EntryId { term: message.log_term, number: message.index };
+        let last = EntryId { term: message.log_term, index: message.index };
         let part = SnapshotPart { last, length: message.commit_term, number: message.commit };
         match message.get_msg_type() {
             MessageType::MsgSnapshot => Some(Self::Send(part, message.context.clone())),
@@ -42,7 +42,7 @@ impl SnapshotMessage {
             Self::Send(part, bytes) => (MessageType::MsgSnapshot, part, bytes),
             Self::Request(part) => (MessageType::MsgSnapStatus, part, Bytes::new()),
         };
-        let EntryId { term: log_term, number: index } = part.last;
+        let EntryId { term: log_term, index } = part.last;
         let (commit, commit_term) = (part.number, part.length);
         let mut message = Message { log_term, index, commit, commit_term, context, ..Message::default() };
         message.set_msg_type(kind);

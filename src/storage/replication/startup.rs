@@ -73,12 +73,12 @@ pub(super) struct FoundEntries {
     /// The last entry in the snapshot.
     pub(super) base: Committed,
     pub(super) snapshot: Option<SoundSnapshot>,
-    pub(super) index: LogIndex,
+    pub(super) log_index: LogIndex,
     /// The last entry that is known to be committed; `base` if there is none after that.
     committed: Committed,
     /// The members as of that entry, if an entry after the snapshot has changed them.
     changed_members: Option<Members>,
-    /// The later entries, each with the index of its last record. Invariant: their numbers rise by one.
+    /// The later entries, each with the index of its last record. Invariant: their indices rise by one.
     pub(super) uncommitted: VecDeque<(RaftEntry, u64)>,
 }
 
@@ -92,37 +92,37 @@ impl FoundEntries {
 
     /// Takes the next batch of the log.
     fn add(&mut self, batch: StoredBatch<'_>) -> Result<(), String> {
-        let RaftMeta { term, number, committed } = batch.meta;
-        // A snapshot of the leader also replaces batches with greater numbers; they end before it.
-        if batch.last < self.base.index {
+        let RaftMeta { term, index, committed } = batch.meta;
+        // A snapshot of the leader also replaces batches with greater indices; they end before it.
+        if batch.last < self.base.last_record {
             return Ok(());
         }
         // The snapshot can end with entries that have no records. The batches that these have replaced then end with
         // its last record, too.
-        if number <= self.base.number {
-            (self.uncommitted, self.index) = Default::default();
+        if index <= self.base.index {
+            (self.uncommitted, self.log_index) = Default::default();
             return Ok(());
         }
-        let Some(kept) = number.checked_sub(self.committed.number + 1) else {
-            return Err(format!("entry {number} replaces a committed one"));
+        let Some(kept) = index.checked_sub(self.committed.index + 1) else {
+            return Err(format!("entry {index} replaces a committed one"));
         };
         if kept as usize > self.uncommitted.len() {
-            let is_replaced = batch.last == self.base.index && self.snapshot.is_some();
-            return if is_replaced { Ok(()) } else { Err(format!("the entries before {number} are missing")) };
+            let is_replaced = batch.last == self.base.last_record && self.snapshot.is_some();
+            return if is_replaced { Ok(()) } else { Err(format!("the entries before {index} are missing")) };
         }
         self.uncommitted.truncate(kept as usize);
         let body = Bytes::copy_from_slice(batch.body);
-        self.uncommitted.push_back((RaftEntry { term, number, body }, batch.last));
-        self.index.push(EntryId { term, number }, batch.span);
+        self.uncommitted.push_back((RaftEntry { term, index, body }, batch.last));
+        self.log_index.push(EntryId { term, index }, batch.span);
         self.commit(committed);
         Ok(())
     }
 
-    /// The entries up to `number` are committed.
-    fn commit(&mut self, number: u64) {
-        let count = self.uncommitted.partition_point(|(entry, _)| entry.number <= number);
-        for (entry, index) in self.uncommitted.drain(..count) {
-            self.committed = Committed { term: entry.term, number: entry.number, index };
+    /// The entries up to `index` are committed.
+    fn commit(&mut self, index: u64) {
+        let count = self.uncommitted.partition_point(|(entry, _)| entry.index <= index);
+        for (entry, last_record) in self.uncommitted.drain(..count) {
+            self.committed = Committed { term: entry.term, index: entry.index, last_record };
             self.changed_members = Members::from_body(&entry.body).or(self.changed_members.take());
         }
     }
@@ -143,7 +143,7 @@ impl FoundEntries {
             other if other != node => return Err("belongs to another node"),
             _ => {}
         }
-        if last > hard_state.term || hard_state.committed > self.committed.number {
+        if last > hard_state.term || hard_state.committed > self.committed.index {
             return Err("and its manifest are of different age: the node may have lost its vote");
         }
         Ok(hard_state)
@@ -166,16 +166,16 @@ mod tests {
     use crate::base::time::Millis;
     use crate::storage::journal::Span;
 
-    /// Each batch is a term, a number and the last record. The snapshot ends with entry 5 of term 2, and with record 9.
+    /// Each batch is a term, an index and the last record. The snapshot ends with entry 5 of term 2, and with record 9.
     fn entries_after_snapshot(batches: &[(u64, u64, u64)]) -> Result<Vec<(u64, u64)>, String> {
-        let last = EntryId { term: 2, number: 5 };
+        let last = EntryId { term: 2, index: 5 };
         let snapshot = SoundSnapshot { index: 9, last, time: Millis(0), bytes: 0, members: None };
         let mut found = FoundEntries::after(Some(snapshot));
-        for &(term, number, last) in batches {
-            let (meta, span) = (RaftMeta { term, number, committed: 4 }, Span { segment: 1, start: 0, end: 0 });
+        for &(term, index, last) in batches {
+            let (meta, span) = (RaftMeta { term, index, committed: 4 }, Span { segment: 1, start: 0, end: 0 });
             found.add(StoredBatch { meta, span, body: &[], last })?;
         }
-        Ok(found.uncommitted.iter().map(|(entry, _)| (entry.term, entry.number)).collect())
+        Ok(found.uncommitted.iter().map(|(entry, _)| (entry.term, entry.index)).collect())
     }
 
     #[test]

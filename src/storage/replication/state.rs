@@ -19,17 +19,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Committed {
     pub(super) term: u64,
-    pub(super) number: u64,
     pub(super) index: u64,
+    pub(super) last_record: u64,
 }
 
 impl Committed {
-    pub(super) fn new(last: EntryId, index: u64) -> Self {
-        Self { term: last.term, number: last.number, index }
+    pub(super) fn new(last: EntryId, last_record: u64) -> Self {
+        Self { term: last.term, index: last.index, last_record }
     }
 
     pub(super) fn id(self) -> EntryId {
-        EntryId { term: self.term, number: self.number }
+        EntryId { term: self.term, index: self.index }
     }
 }
 
@@ -42,7 +42,7 @@ pub(super) enum Snapshot {
     Committed(Committed),
 }
 
-/// A committed entry: term, number and checksum.
+/// A committed entry: term, index and checksum.
 #[cfg(test)]
 pub(crate) type Ledger = (u64, u64, u32);
 
@@ -59,9 +59,9 @@ impl WaitingEntries {
         self.entries.is_empty()
     }
 
-    fn push(&mut self, entry: RaftEntry, index: u64) {
+    fn push(&mut self, entry: RaftEntry, last_record: u64) {
         self.bytes += entry.body.len();
-        self.entries.push_back((entry, index));
+        self.entries.push_back((entry, last_record));
     }
 
     fn pop(&mut self) -> Option<(RaftEntry, u64)> {
@@ -153,7 +153,7 @@ impl NodeState {
     /// A node that starts with these committed entries.
     pub(super) fn new(term: u32, committed: Committed) -> Self {
         let (stored, applied) = (committed, committed);
-        let state = Inner { term, committed, stored, applied, revealed: committed.index, ..Inner::default() };
+        let state = Inner { term, committed, stored, applied, revealed: committed.last_record, ..Inner::default() };
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
@@ -210,7 +210,7 @@ impl NodeState {
         self.is_lost.store(!is_made(Mistake::KeepState), Ordering::Release);
     }
 
-    /// Called with each tick, which counts as progress: for each other node the numbers from its last entry to that of
+    /// Called with each tick, which counts as progress: for each other node the indices from its last entry to that of
     /// this node, and whether it has answered since.
     pub(super) fn set_peers(&self, peers: impl Iterator<Item = (NodeId, Range<u64>, bool)>) {
         let state = &mut *self.state.lock();
@@ -231,10 +231,10 @@ impl NodeState {
         }));
     }
 
-    /// These are the members as of the committed entry `number`, and from now on.
-    pub(super) fn set_members(&self, number: u64, members: &Members) {
+    /// These are the members as of the committed entry `index`, and from now on.
+    pub(super) fn set_members(&self, index: u64, members: &Members) {
         let mut state = self.state.lock();
-        (state.members_entry, state.members, state.has_progressed) = (number, Arc::new(members.clone()), true);
+        (state.members_entry, state.members, state.has_progressed) = (index, Arc::new(members.clone()), true);
     }
 
     /// The files of this node lack entries that it had confirmed. It takes no message and does not stand for election.
@@ -246,12 +246,12 @@ impl NodeState {
         self.has_lost_entries.load(Ordering::Relaxed)
     }
 
-    /// An entry is committed; `index` is that of its last record.
-    pub(super) fn commit(&self, entry: RaftEntry, index: u64) {
+    /// An entry is committed; `last_record` is the index of its last record.
+    pub(super) fn commit(&self, entry: RaftEntry, last_record: u64) {
         let mut state = self.state.lock();
-        assert_eq!(entry.number, state.committed.number + 1, "entries are committed in order");
-        assert!(index >= state.committed.index, "indices of records rise");
-        let committed = Committed { term: entry.term, number: entry.number, index };
+        assert_eq!(entry.index, state.committed.index + 1, "entries are committed in order");
+        assert!(last_record >= state.committed.last_record, "indices of records rise");
+        let committed = Committed { term: entry.term, index: entry.index, last_record };
         state.committed = committed;
         let is_empty = entry.body.is_empty() || changes_members(&entry.body);
         state.empty_commits = if is_empty { state.empty_commits + 1 } else { 0 };
@@ -262,30 +262,30 @@ impl NodeState {
         // A follower applies what is committed with each tick.
         state.has_progressed |= state.leads_in.is_some();
         #[cfg(test)]
-        state.ledger.push((entry.term, entry.number, crc32c::crc32c(&entry.body)));
-        state.unstored.push_back((entry, index));
+        state.ledger.push((entry.term, entry.index, crc32c::crc32c(&entry.body)));
+        state.unstored.push_back((entry, last_record));
         if self.is_lost() && !is_made(Mistake::RevealAfterDeposition) {
             return;
         }
-        state.revealed = index;
+        state.revealed = last_record;
         if let Some(Snapshot::Uncommitted(last)) = state.snapshot
-            && index >= last
+            && last_record >= last
         {
-            assert_eq!(index, last, "a snapshot ends with a batch");
+            assert_eq!(last_record, last, "a snapshot ends with a batch");
             state.snapshot = Some(Snapshot::Committed(state.committed));
         }
     }
 
-    /// The disk of this node has the entries up to `number`.
-    pub(super) fn set_durable(&self, number: u64) {
+    /// The disk of this node has the entries up to `index`.
+    pub(super) fn set_durable(&self, index: u64) {
         let state = &mut *self.state.lock();
-        let number = if is_made(Mistake::ReadUnstoredEntries) { u64::MAX } else { number };
-        let count = state.unstored.partition_point(|(entry, _)| entry.number <= number);
-        for (entry, index) in state.unstored.drain(..count) {
-            state.stored = Committed { term: entry.term, number: entry.number, index };
+        let index = if is_made(Mistake::ReadUnstoredEntries) { u64::MAX } else { index };
+        let count = state.unstored.partition_point(|(entry, _)| entry.index <= index);
+        for (entry, last_record) in state.unstored.drain(..count) {
+            state.stored = Committed { term: entry.term, index: entry.index, last_record };
             // An engine that has resigned has executed some of them itself.
-            if state.leads_in.is_none() && !self.is_lost() && entry.number > state.applied.number {
-                state.waiting.push(entry, index);
+            if state.leads_in.is_none() && !self.is_lost() && entry.index > state.applied.index {
+                state.waiting.push(entry, last_record);
                 state.ticks_behind.get_or_insert(0);
                 // A new leader must not wait for the next tick.
                 state.has_progressed |= state.status.leads;
@@ -330,7 +330,7 @@ impl NodeState {
     /// A snapshot of the leader has replaced all entries. The engine must rebuild its State from it.
     pub(super) fn install_snapshot(&self, last: Committed) {
         let mut state = self.state.lock();
-        assert!(state.leads_in.is_none() && last.number > state.committed.number, "only a follower lacks entries");
+        assert!(state.leads_in.is_none() && last.index > state.committed.index, "only a follower lacks entries");
         (state.committed, state.stored, state.empty_commits) = (last, last, 0);
         state.unstored.clear();
         state.waiting = WaitingEntries::default();
@@ -394,8 +394,8 @@ impl NodeState {
     /// How many other nodes answer and have the committed record with this index, as of the last tick.
     pub(super) fn followers_with(&self, index: u64) -> usize {
         let Inner { recent_commits, peers, .. } = &*self.state.lock();
-        let entry = recent_commits.get(recent_commits.partition_point(|entry| entry.index < index));
-        entry.map_or(0, |entry| peers.iter().filter(|peer| peer.is_online() && peer.stored >= entry.number).count())
+        let entry = recent_commits.get(recent_commits.partition_point(|entry| entry.last_record < index));
+        entry.map_or(0, |entry| peers.iter().filter(|peer| peer.is_online() && peer.stored >= entry.index).count())
     }
 
     /// A committed entry, and the members as of that entry.
@@ -404,21 +404,21 @@ impl NodeState {
         (state.members_entry, Arc::clone(&state.members))
     }
 
-    /// The number of the last committed entry.
+    /// The index of the last committed entry.
     pub(super) fn last_committed(&self) -> u64 {
-        self.state.lock().committed.number
+        self.state.lock().committed.index
     }
 
     /// See [`Journal::current_entries`](crate::storage::journal::Journal::current_entries).
     pub(super) fn current_entries(&self) -> RangeInclusive<u64> {
         let state = self.state.lock();
-        state.committed.number - state.empty_commits..=state.committed.number
+        state.committed.index - state.empty_commits..=state.committed.index
     }
 
     /// The position of the last committed record that the disk of this node has.
     pub(super) fn last_stored(&self) -> Position {
         let state = self.state.lock();
-        Position { term: state.term, index: state.stored.index }
+        Position { term: state.term, index: state.stored.last_record }
     }
 
     /// What replies may depend on to be sent.
@@ -437,21 +437,21 @@ impl NodeState {
     pub(super) fn try_lead(&self) -> Option<Position> {
         let mut state = self.state.lock();
         // The first entry of the term has no records, so the engine need not wait until the own disk has it.
-        let has_all_records = state.waiting.is_empty() && state.applied.index == state.committed.index;
-        let has_applied_all = has_all_records && state.committed.number == state.status.last;
+        let has_all_records = state.waiting.is_empty() && state.applied.last_record == state.committed.last_record;
+        let has_applied_all = has_all_records && state.committed.index == state.status.last;
         let is_ready = state.status.accepts && (has_applied_all || is_made(Mistake::ServeEarly));
         if self.is_lost() || state.leads_in.is_some() || state.resigns || !is_ready {
             return None;
         }
         state.leads_in = Some(state.status.term);
-        Some(Position { term: state.term, index: state.committed.index })
+        Some(Position { term: state.term, index: state.committed.last_record })
     }
 
     /// Ends the leadership of the engine, whose last record is `last`. Returns false while replies wait: for an entry,
     /// or for the answer to a ReadIndex request.
     pub(super) fn resign(&self, last: Position) -> bool {
         let mut state = self.state.lock();
-        let has_replied = state.committed.index == last.index && state.confirmed == state.last_read_index_id;
+        let has_replied = state.committed.last_record == last.index && state.confirmed == state.last_read_index_id;
         let resigns = state.leads_in.is_some() && !self.is_lost() && has_replied;
         if resigns {
             (state.leads_in, state.resigns, state.applied) = (None, true, state.committed);
@@ -493,7 +493,7 @@ impl NodeState {
                     state.ticks_behind = None;
                     return Ok(());
                 };
-                state.applied = Committed { term: entry.term, number: entry.number, index: last };
+                state.applied = Committed { term: entry.term, index: entry.index, last_record: last };
                 (entry, last, state.term)
             };
             let records = entries_of_batch(&entry.body).ok_or("a committed record is invalid")?;
@@ -512,14 +512,14 @@ impl NodeState {
             state.waiting = WaitingEntries::default();
             (state.leads_in, state.ticks_behind) = (None, None);
             state.term += 1;
-            state.revealed = state.committed.index;
+            state.revealed = state.committed.last_record;
             let stored = state.stored;
             state.applied = stored;
             // The engine must not find a snapshot in the files whose entries it will also apply.
-            state.snapshot.take_if(|it| matches!(it, Snapshot::Committed(last) if last.number > stored.number));
+            state.snapshot.take_if(|it| matches!(it, Snapshot::Committed(last) if last.index > stored.index));
             self.is_lost.store(false, Ordering::Release);
         }
-        (state.stored.number, Position { term: state.term, index: state.stored.index })
+        (state.stored.index, Position { term: state.term, index: state.stored.last_record })
     }
 
     /// The engine, whose last record is `last`, begins a snapshot. Returns the index of the last record that the
@@ -528,16 +528,16 @@ impl NodeState {
         let mut state = self.state.lock();
         let is_leader = state.leads_in.is_some();
         let applied = if is_leader { state.committed } else { state.applied };
-        if self.is_lost() || applied.number == 0 {
+        if self.is_lost() || applied.index == 0 {
             return None;
         }
-        if is_leader && applied.index != last && !is_made(Mistake::SaveUncommitted) {
+        if is_leader && applied.last_record != last && !is_made(Mistake::SaveUncommitted) {
             state.snapshot = Some(Snapshot::Uncommitted(last));
             return Some(last);
         }
         state.snapshot = Some(Snapshot::Committed(applied));
         // On a follower, records that were replaced may come after the last one that the engine has applied.
-        Some(if is_leader { last } else { applied.index })
+        Some(if is_leader { last } else { applied.last_record })
     }
 
     /// Returns the id for a new ReadIndex request.

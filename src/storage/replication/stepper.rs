@@ -144,7 +144,7 @@ mod tests {
             pair
         }
 
-        /// Returns the number of the leader's last batch.
+        /// Returns the index of the leader's last batch.
         fn work(&mut self) -> u64 {
             for (_, writer) in &mut self.nodes {
                 assert!(writer.run_until_idle());

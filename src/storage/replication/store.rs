@@ -19,12 +19,12 @@ const ENTRY_BYTES: usize = 128;
 pub(super) struct Store {
     /// The last entry that only a snapshot can give to a follower: the lower one of `compacted` and `unloaded`.
     base: EntryId,
-    /// Number of the last entry that is no longer read from the disk. The newest snapshot contains it.
+    /// Index of the last entry that is no longer read from the disk. The newest snapshot contains it.
     compacted: u64,
-    /// Number of the last entry that is not in memory.
+    /// Index of the last entry that is not in memory.
     unloaded: u64,
-    index: LogIndex,
-    /// Invariant: their numbers rise by one.
+    log_index: LogIndex,
+    /// Invariant: their indices rise by one.
     entries: VecDeque<Entry>,
     /// The length of the data of all `entries`.
     data_bytes: usize,
@@ -37,9 +37,9 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// A log whose entries after `snapshot` are in `index`. Those after `unloaded` must follow with [`Store::append`].
-    pub(super) fn new(snapshot: EntryId, unloaded: u64, index: LogIndex, members: ConfState) -> Self {
-        Self { base: snapshot, compacted: snapshot.number, unloaded, index, members, ..Self::default() }
+    /// A log whose entries after `snapshot` are in `log_index`. Those after `unloaded` must follow with [`Store::append`].
+    pub(super) fn new(snapshot: EntryId, unloaded: u64, log_index: LogIndex, members: ConfState) -> Self {
+        Self { base: snapshot, compacted: snapshot.index, unloaded, log_index, members, ..Self::default() }
     }
 
     pub(super) fn last(&self) -> u64 {
@@ -47,16 +47,16 @@ impl Store {
     }
 
     /// Panics unless the entry is in memory.
-    pub(super) fn entry(&self, number: u64) -> &Entry {
-        &self.entries[(number - self.unloaded - 1) as usize]
+    pub(super) fn entry(&self, index: u64) -> &Entry {
+        &self.entries[(index - self.unloaded - 1) as usize]
     }
 
-    /// The size of the entries in memory after `number`.
-    pub(super) fn bytes_after(&self, number: u64) -> u64 {
-        self.entries.iter().rev().take_while(|entry| entry.index > number).map(|entry| entry.data.len() as u64).sum()
+    /// The size of the entries in memory after `index`.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        self.entries.iter().rev().take_while(|entry| entry.index > index).map(|entry| entry.data.len() as u64).sum()
     }
 
-    /// Adds entries; the first one replaces all with its number and later ones.
+    /// Adds entries; the first one replaces all with its index and later ones.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut entries = entries.into_iter().peekable();
         let Some(first) = entries.peek() else { return };
@@ -71,39 +71,39 @@ impl Store {
     }
 
     pub(super) fn note_written(&mut self, id: EntryId, span: Span) {
-        self.index.push(id, span);
+        self.log_index.push(id, span);
     }
 
-    /// Removes old entries from memory until the others take at most `kept_bytes`, but none after `number`. Those up to
-    /// `number` must be committed and written.
-    pub(super) fn unload(&mut self, number: u64, kept_bytes: usize) {
-        while self.unloaded < number && self.data_bytes + self.entries.len() * ENTRY_BYTES > kept_bytes {
+    /// Removes old entries from memory until the others take at most `kept_bytes`, but none after `index`. Those up to
+    /// `index` must be committed and written.
+    pub(super) fn unload(&mut self, index: u64, kept_bytes: usize) {
+        while self.unloaded < index && self.data_bytes + self.entries.len() * ENTRY_BYTES > kept_bytes {
             let entry = self.entries.pop_front().expect("a committed entry is in the log");
             (self.unloaded, self.data_bytes) = (entry.index, self.data_bytes - entry.data.len());
         }
         self.advance_base();
     }
 
-    /// A snapshot has replaced the entries up to `number`. Followers can still get the last `kept_bytes` of them.
-    pub(super) fn compact(&mut self, number: u64, kept_bytes: u64) {
-        self.compacted = self.compacted.max(self.index.go_back(number, kept_bytes));
+    /// A snapshot has replaced the entries up to `index`. Followers can still get the last `kept_bytes` of them.
+    pub(super) fn compact(&mut self, index: u64, kept_bytes: u64) {
+        self.compacted = self.compacted.max(self.log_index.go_back(index, kept_bytes));
         self.advance_base();
     }
 
     fn advance_base(&mut self) {
-        let number = self.compacted.min(self.unloaded);
-        if number > self.base.number {
-            self.base = EntryId { term: self.term(number).expect("it is after the base"), number };
-            self.index.remove_until(number);
+        let index = self.compacted.min(self.unloaded);
+        if index > self.base.index {
+            self.base = EntryId { term: self.term(index).expect("it is after the base"), index };
+            self.log_index.remove_until(index);
         }
     }
 
     /// The run with this entry, if that is only on the disk.
-    pub(super) fn unloaded_run(&self, number: u64) -> Option<Run> {
-        self.index.find(number).filter(|_| (self.base.number + 1..=self.unloaded).contains(&number)).cloned()
+    pub(super) fn unloaded_run(&self, index: u64) -> Option<Run> {
+        self.log_index.find(index).filter(|_| (self.base.index + 1..=self.unloaded).contains(&index)).cloned()
     }
 
-    /// Lets the crate read these entries from the disk until the next call. Their numbers must rise by one.
+    /// Lets the crate read these entries from the disk until the next call. Their indices must rise by one.
     pub(super) fn lend(&mut self, entries: Vec<Entry>) {
         self.lent = entries;
     }
@@ -137,7 +137,7 @@ impl Storage for Store {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        if low <= self.base.number {
+        if low <= self.base.index {
             return Err(Error::Store(StorageError::Compacted));
         }
         if high > self.last() + 1 {
@@ -160,18 +160,18 @@ impl Storage for Store {
         Ok(self.lent[from..].iter().take_while(fits).cloned().collect())
     }
 
-    fn term(&self, number: u64) -> raft::Result<u64> {
-        let term = match number {
-            _ if number < self.base.number => return Err(Error::Store(StorageError::Compacted)),
-            _ if number == self.base.number => Some(self.base.term),
-            _ if number <= self.unloaded => self.index.find(number).map(|run| run.term),
-            _ => self.entries.get((number - self.unloaded - 1) as usize).map(|entry| entry.term),
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        let term = match index {
+            _ if index < self.base.index => return Err(Error::Store(StorageError::Compacted)),
+            _ if index == self.base.index => Some(self.base.term),
+            _ if index <= self.unloaded => self.log_index.find(index).map(|run| run.term),
+            _ => self.entries.get((index - self.unloaded - 1) as usize).map(|entry| entry.term),
         };
         term.ok_or(Error::Store(StorageError::Unavailable))
     }
 
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.base.number + 1)
+        Ok(self.base.index + 1)
     }
 
     fn last_index(&self) -> raft::Result<u64> {
@@ -198,9 +198,9 @@ mod tests {
     fn ten_entries() -> Store {
         let mut store = Store::default();
         store.append((1..=10).map(entry));
-        for number in 1..=10 {
-            let span = Span { segment: 1, start: number * 100, end: number * 100 + 100 };
-            store.note_written(EntryId { term: entry(number).term, number }, span);
+        for index in 1..=10 {
+            let span = Span { segment: 1, start: index * 100, end: index * 100 + 100 };
+            store.note_written(EntryId { term: entry(index).term, index }, span);
         }
         store
     }
@@ -234,8 +234,8 @@ mod tests {
         let mut store = ten_entries();
         store.unload(7, 0);
         assert_eq!((store.first_index(), store.data_bytes), (Ok(1), 3000));
-        assert_eq!([4, 5, 9].map(|number| store.term(number)), [Ok(1), Ok(2), Ok(3)]);
-        assert_eq!((store.unloaded_run(6).map(|run| run.numbers), store.unloaded_run(8)), (Some(5..9), None));
+        assert_eq!([4, 5, 9].map(|index| store.term(index)), [Ok(1), Ok(2), Ok(3)]);
+        assert_eq!((store.unloaded_run(6).map(|run| run.indices), store.unloaded_run(8)), (Some(5..9), None));
         let read = |store: &Store| store.entries(6, 11, None, GetEntriesContext::empty(true));
         assert_eq!(read(&store), Err(Error::Store(StorageError::LogTemporarilyUnavailable)));
         store.lend((5..9).map(entry).collect());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub(super) struct RaftEntry {
     pub(super) term: u64,
     /// Its index in the Raft log.
-    pub(super) number: u64,
+    pub(super) index: u64,
     pub(super) body: Bytes,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Work {
     /// To be sent at once.
     pub(super) messages: Vec<Outgoing>,
     pub(super) hard_state: Option<HardState>,
-    /// To be written. The first one replaces all entries with its number and later ones.
+    /// To be written. The first one replaces all entries with its index and later ones.
     pub(super) entries: Vec<RaftEntry>,
     /// To be sent once hard state and entries are durable: they promise that.
     pub(super) messages_when_durable: Vec<Outgoing>,
@@ -109,11 +109,11 @@ pub(crate) struct Status {
     pub(crate) leads: bool,
     /// It leads, an entry of its own term is committed, and it does not transfer its leadership. So it takes proposals.
     pub(crate) accepts: bool,
-    /// Number of the last entry.
+    /// Index of the last entry.
     pub(crate) last: u64,
-    /// Number of the last committed entry.
+    /// Index of the last committed entry.
     pub(crate) committed: u64,
-    /// Number of the last entry on the disk of this node.
+    /// Index of the last entry on the disk of this node.
     pub(crate) durable: u64,
     /// The memory that the entries of this node take.
     pub(crate) memory_bytes: u64,

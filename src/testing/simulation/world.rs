@@ -522,13 +522,13 @@ impl World {
             assert_eq!(leader, id, "two nodes lead in term {}", status.term);
         }
         let ledger = server.stepper.take_ledger();
-        for (term, number, sum) in ledger {
-            let before = self.node(id).committed.replace(number);
-            self.snapshots_installed += u64::from(before.is_some_and(|before| before + 1 < number));
-            let known = self.committed.get(number as usize - 1);
-            assert!(known.is_none_or(|known| *known == (term, sum)), "node {id} commits another entry {number}");
+        for (term, index, sum) in ledger {
+            let before = self.node(id).committed.replace(index);
+            self.snapshots_installed += u64::from(before.is_some_and(|before| before + 1 < index));
+            let known = self.committed.get(index as usize - 1);
+            assert!(known.is_none_or(|known| *known == (term, sum)), "node {id} commits another entry {index}");
             if known.is_none() {
-                assert_eq!(self.committed.len() as u64, number - 1, "node {id} skips an entry");
+                assert_eq!(self.committed.len() as u64, index - 1, "node {id} skips an entry");
                 self.committed.push((term, sum));
             }
         }

@@ -88,7 +88,7 @@ impl Contents {
     }
 
     /// Passes all committed entries to `take`: those of the snapshot, and those after it. In a cluster `committed` is
-    /// the number of the last one. With `None` it is the last one of which the log itself knows this. The log of a
+    /// the index of the last one. With `None` it is the last one of which the log itself knows this. The log of a
     /// running node may know more than the caller, because its thread continues to write. Returns the index of the last
     /// record in the files.
     pub(super) fn read(&self, disk: &dyn Disk, committed: Option<u64>, take: Take<'_>) -> Result<u64, WalError> {
@@ -201,7 +201,7 @@ struct CommittedEntries<'a> {
     after: u64,
     /// Number of the last batch to pass on.
     last: u64,
-    /// Batches that are not known to be committed, with their numbers. A later batch may replace them.
+    /// Batches that are not known to be committed, with their indices. A later batch may replace them.
     waiting: VecDeque<(u64, Vec<Entry>)>,
     take: Take<'a>,
 }
@@ -212,26 +212,26 @@ impl CommittedEntries<'_> {
         // The first segment can consist almost entirely of records that the snapshot replaces.
         for record in batch.records().take_while(|_| batch.next_index() > self.after + 1) {
             let (index, entry) = record.ok_or("a record is invalid")?;
-            match batch.head.meta.number {
+            match batch.head.meta.index {
                 _ if index <= self.after => {}
                 0 => (self.take)(entry).map_err(|text| format!("record {index}: {text}"))?,
                 _ => entries.push(entry),
             }
         }
         let meta = batch.head.meta;
-        if meta.number == 0 {
+        if meta.index == 0 {
             return Ok(());
         }
-        while self.waiting.back().is_some_and(|(number, _)| *number >= meta.number) {
+        while self.waiting.back().is_some_and(|(index, _)| *index >= meta.index) {
             self.waiting.pop_back();
         }
-        self.waiting.push_back((meta.number, entries));
+        self.waiting.push_back((meta.index, entries));
         self.commit(meta.committed.min(self.last))
     }
 
-    /// Passes on the entries of all batches up to `number`.
-    fn commit(&mut self, number: u64) -> Result<(), String> {
-        let count = self.waiting.partition_point(|(waiting, _)| *waiting <= number);
+    /// Passes on the entries of all batches up to `index`.
+    fn commit(&mut self, index: u64) -> Result<(), String> {
+        let count = self.waiting.partition_point(|(waiting, _)| *waiting <= index);
         self.waiting.drain(..count).flat_map(|(_, entries)| entries).try_for_each(&mut *self.take)
     }
 }

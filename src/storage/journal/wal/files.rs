@@ -116,7 +116,7 @@ fn ends_without_records(disk: &dyn Disk, first: u64, next: u64) -> io::Result<bo
         read => read?,
     }
 
-    let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.meta.number > 0;
+    let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.meta.index > 0;
     Ok(Batches::new(&bytes, first).is_some_and(|mut batches| batches.any(is_entry)))
 }
 

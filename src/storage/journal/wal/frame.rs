@@ -84,7 +84,7 @@ pub(crate) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
 pub(crate) struct RaftMeta {
     pub(crate) term: u64,
     /// Index of the Raft entry.
-    pub(crate) number: u64,
+    pub(crate) index: u64,
     /// The number up to which entries were committed when the batch was written: at most its own.
     pub(crate) committed: u64,
 }
@@ -92,7 +92,7 @@ pub(crate) struct RaftMeta {
 impl RaftMeta {
     /// The format that a segment must have at least for a batch with this metadata and body.
     pub(super) fn format(self, body: &[u8]) -> Format {
-        match self.number {
+        match self.index {
             0 => Format::SingleServer,
             _ if changes_members(body) => Format::ChangedMembers,
             _ => Format::Cluster,
@@ -130,7 +130,7 @@ impl Head {
         batch[36..40].copy_from_slice(&self.before.to_le_bytes());
         if has_place {
             batch[40..48].copy_from_slice(&self.meta.term.to_le_bytes());
-            batch[48..56].copy_from_slice(&self.meta.number.to_le_bytes());
+            batch[48..56].copy_from_slice(&self.meta.index.to_le_bytes());
             batch[56..64].copy_from_slice(&self.meta.committed.to_le_bytes());
         }
         let sum = crc32c::crc32c(&batch[8..]);
@@ -238,7 +238,7 @@ impl<'a> Batch<'a> {
         let (first, durable) = (u64_at(head, 16), u64_at(head, 24));
         let (records, before) = (u32_at(head, 32), u32_at(head, 36));
         let meta = if head_bytes == BATCH_HEAD {
-            RaftMeta { term: u64_at(head, 40), number: u64_at(head, 48), committed: u64_at(head, 56) }
+            RaftMeta { term: u64_at(head, 40), index: u64_at(head, 48), committed: u64_at(head, 56) }
         } else {
             RaftMeta::default()
         };

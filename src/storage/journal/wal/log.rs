@@ -198,7 +198,7 @@ impl Log {
         meta: RaftMeta,
         progress: Option<&dyn Fn()>,
     ) -> io::Result<Span> {
-        let is_mark = records == 0 && meta.number == 0;
+        let is_mark = records == 0 && meta.index == 0;
         // There must always be space for a mark after it.
         let needed = (batch.len() + BATCH_HEAD) as u64;
         // A segment without records would have the name of the next one. It grows instead.

@@ -199,9 +199,9 @@ impl Journal for Wal {
 
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
         let committed = if let Some(consensus) = &self.consensus {
-            let (number, last) = consensus.recover(self.last()).map_err(|error| error.to_string())?;
+            let (index, last) = consensus.recover(self.last()).map_err(|error| error.to_string())?;
             (self.term, self.last) = (last.term, last.index);
-            Some(number)
+            Some(index)
         } else {
             if self.shared.is_lost() {
                 (self.term, self.last) = (self.term + 1, self.shared.durable());

@@ -170,7 +170,7 @@ impl ClosedLog {
             let newer = stored.last.saturating_sub(after).min(batch.head.records.into());
             records += newer;
             log_bytes += if newer > 0 { stored.body.len() as u64 } else { 0 };
-            if stored.meta.number > 0 { add(&mut found, stored) } else { Ok(()) }
+            if stored.meta.index > 0 { add(&mut found, stored) } else { Ok(()) }
         })?;
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;

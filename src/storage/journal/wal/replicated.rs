@@ -44,7 +44,7 @@ pub(crate) trait Consensus: Any + Send + Sync {
     /// The greatest ticket whose output can be sent.
     fn committed(&self) -> Ticket;
     fn is_lost(&self) -> bool;
-    /// Waits until `last` is lost, or committed and durable. Returns the number of the batch up to which the engine
+    /// Waits until `last` is lost, or committed and durable. Returns the Raft index of the batch up to which the engine
     /// must rebuild its State, and the position of the last record up to there.
     fn recover(&self, last: Position) -> io::Result<(u64, Position)>;
     /// Notes whether the engine reads the log to rebuild its State.

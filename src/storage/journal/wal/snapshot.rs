@@ -36,7 +36,7 @@ pub(super) fn head(index: u64, last: Option<EntryId>) -> Vec<u8> {
     let mut head = [*if last.is_some() { CLUSTER_MAGIC } else { MAGIC }, index.to_le_bytes()].concat();
     match last {
         None => head.extend([0; 8]),
-        Some(last) => head.extend([last.term.to_le_bytes(), last.number.to_le_bytes()].concat()),
+        Some(last) => head.extend([last.term.to_le_bytes(), last.index.to_le_bytes()].concat()),
     }
     let sum = crc32c::crc32c(&head);
     head.extend_from_slice(&sum.to_le_bytes());
@@ -54,7 +54,7 @@ fn is_old_head(found: &[u8], index: u64) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct EntryId {
     pub(crate) term: u64,
-    pub(crate) number: u64,
+    pub(crate) index: u64,
 }
 
 /// A snapshot without damage.
@@ -302,7 +302,7 @@ fn read_file(
     let last = if found.starts_with(CLUSTER_MAGIC) {
         found.extend(reader.bytes(CLUSTER_HEAD - HEAD)?);
         let number = |at: usize| u64::from_le_bytes(found[at..at + 8].try_into().expect("eight bytes"));
-        Some(EntryId { term: number(16), number: number(24) })
+        Some(EntryId { term: number(16), index: number(24) })
     } else {
         None
     };

@@ -40,6 +40,6 @@ pub struct PeerStatus {
     pub has_answered: bool,
     /// Ticks since its last answer, or since this node began to lead.
     pub(crate) silent_ticks: u32,
-    /// The number of the last entry that it has on disk.
+    /// The index of the last entry that it has on disk.
     pub(crate) stored: u64,
 }

@@ -36,7 +36,7 @@ impl ReceivedSnapshot {
 }
 
 impl Storage<'_> {
-    /// Writes a batch of `records` records, which replaces those with its number and later ones. Returns where it is.
+    /// Writes a batch of `records` records, which replaces those with its index and later ones. Returns where it is.
     /// Calls `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch again.
     pub(crate) fn append(
         &mut self,
@@ -53,12 +53,12 @@ impl Storage<'_> {
         Ok(span)
     }
 
-    /// Reads the entries of this term with these `numbers`, which `span` begins with. The text of an error is complete.
+    /// Reads the entries of this term with these `indices`, which `span` begins with. The text of an error is complete.
     pub(crate) fn read_entries(
         &self,
         span: Span,
         term: u64,
-        numbers: Range<u64>,
+        indices: Range<u64>,
     ) -> Result<Vec<(EntryId, Bytes)>, String> {
         let name = segment_name(span.segment);
         let failure = |reason: &dyn std::fmt::Display| format!("Cannot read {name} for another node: {reason}");
@@ -66,13 +66,13 @@ impl Storage<'_> {
         let bytes = Bytes::from(read.map_err(|error| failure(&error))?);
         let mut rest = &bytes[..];
         let batches = std::iter::from_fn(|| Batch::parse(rest).inspect(|batch| rest = &rest[batch.len()..]));
-        let mut entries = batches.filter(|batch| batch.head.meta.number > 0);
-        let read_entry = |number| {
-            let batch = entries.next().filter(|it| (it.head.meta.term, it.head.meta.number) == (term, number));
-            let batch = batch.ok_or_else(|| failure(&format_args!("entry {number} is damaged")))?;
-            Ok((EntryId { term, number }, bytes.slice_ref(batch.body())))
+        let mut entries = batches.filter(|batch| batch.head.meta.index > 0);
+        let read_entry = |index| {
+            let batch = entries.next().filter(|it| (it.head.meta.term, it.head.meta.index) == (term, index));
+            let batch = batch.ok_or_else(|| failure(&format_args!("entry {index} is damaged")))?;
+            Ok((EntryId { term, index }, bytes.slice_ref(batch.body())))
         };
-        numbers.map(read_entry).collect()
+        indices.map(read_entry).collect()
     }
 
     /// Whether a batch is written but not durable.

@@ -19,8 +19,8 @@ impl Core {
     /// Frees the memory of old entries that are applied and durable.
     pub(super) fn unload_entries(&mut self) {
         let log = &self.node.raft.raft_log;
-        let number = log.applied.min(log.persisted);
-        self.node.mut_store().unload(number, self.options.kept_bytes);
+        let index = log.applied.min(log.persisted);
+        self.node.mut_store().unload(index, self.options.kept_bytes);
     }
 
     /// The entries that the caller must read, and pass to [`Core::send_stored`]. A follower that does not answer still
@@ -58,7 +58,7 @@ impl Core {
         }
 
         // raft-rs builds the message from its store, so the store has the entries for this one call.
-        let convert = |(EntryId { term, number }, body)| to_entry(RaftEntry { term, number, body });
+        let convert = |(EntryId { term, index }, body)| to_entry(RaftEntry { term, index, body });
         self.node.mut_store().lend(entries.into_iter().map(convert).collect());
 
         if self.is_probing(to) {

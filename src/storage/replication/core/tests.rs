@@ -182,7 +182,7 @@ fn snapshots_and_late_entries_change_no_role() {
     let hear = |core: &mut Core, kind| receive(core, kind, Message { term: 1, ..Message::default() });
     hear(&mut core, MessageType::MsgHeartbeat);
 
-    core.install_snapshot(HardState { term: 1, vote: 0, committed: 5 }, EntryId { term: 1, number: 5 }, None);
+    core.install_snapshot(HardState { term: 1, vote: 0, committed: 5 }, EntryId { term: 1, index: 5 }, None);
     core.tick(false);
     hear(&mut core, MessageType::MsgHeartbeat);
 

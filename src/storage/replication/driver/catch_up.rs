@@ -46,10 +46,10 @@ impl Driver {
 
         // A full disk makes the journal remove the segments before its newest snapshot early. Once the core has
         // forgotten their entries, the follower gets that snapshot.
-        let replaced = self.snapshots.first().map_or(0, |newest| newest.last.number);
+        let replaced = self.snapshots.first().map_or(0, |newest| newest.last.index);
         self.core.compact(replaced, 0);
 
-        if request.run.numbers.end > replaced + 1 {
+        if request.run.indices.end > replaced + 1 {
             tracing::warn!(limited = true, "{error}. After BGREWRITEAOF, that node gets a snapshot instead");
             self.catch_up.failed_us = Some(now_us);
         }

@@ -51,14 +51,14 @@ enum Stage {
 impl Driver {
     /// Notes a new snapshot that this node can send, and forgets the entries that no follower will get any more.
     pub(super) fn keep_snapshot(&mut self, snapshot: SoundSnapshot) {
-        self.core.compact(snapshot.last.number, SNAPSHOT_COST_FACTOR * snapshot.bytes);
+        self.core.compact(snapshot.last.index, SNAPSHOT_COST_FACTOR * snapshot.bytes);
 
         // The journal keeps two snapshots, and the segments after the older one.
         self.snapshots.retain(|older| older.index != snapshot.index);
         self.snapshots.insert(0, snapshot);
         self.snapshots.truncate(2);
         if let Some(older) = self.snapshots.get(1) {
-            self.core.compact(older.last.number, 0);
+            self.core.compact(older.last.index, 0);
         }
     }
 
@@ -87,8 +87,8 @@ impl Driver {
             SnapshotMessage::Send(..) if from != self.core.status().leader => {}
             SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
                 // This node needs no snapshot. Tell the leader, which would otherwise offer it forever.
-                if self.core.last_durable() >= part.last.number && !is_made(Mistake::IgnoreOldSnapshot) {
-                    self.send_in_saved_term(vec![self.core.confirm_entries(from, part.last.number)]);
+                if self.core.last_durable() >= part.last.index && !is_made(Mistake::IgnoreOldSnapshot) {
+                    self.send_in_saved_term(vec![self.core.confirm_entries(from, part.last.index)]);
                 }
             }
             SnapshotMessage::Send(part, bytes) => self.receive_part(from, part, bytes, now_us),
@@ -151,7 +151,7 @@ impl Driver {
                 Stage::Asked(now_us)
             }
             DownloadOutcome::Continues => {
-                let hard_state = StoredHardState { committed: next.last.number, ..self.hard_state };
+                let hard_state = StoredHardState { committed: next.last.index, ..self.hard_state };
                 self.jobs.push(Job::Download(DownloadJob::Install { last: next.last, hard_state }));
                 Stage::Installing
             }
@@ -161,24 +161,24 @@ impl Driver {
 
     /// Continues after the snapshot of the node `from`, which has replaced the log.
     fn restart_after(&mut self, snapshot: SoundSnapshot, members: Option<Members>, from: NodeId) {
-        let SoundSnapshot { last, index, .. } = snapshot;
-        self.hard_state.committed = last.number;
-        let hard_state = HardState { term: self.hard_state.term, vote: self.hard_state.vote, committed: last.number };
+        let SoundSnapshot { last, index: last_record, .. } = snapshot;
+        self.hard_state.committed = last.index;
+        let hard_state = HardState { term: self.hard_state.term, vote: self.hard_state.vote, committed: last.index };
         self.core.install_snapshot(hard_state, last, members);
-        self.node.state.set_members(last.number, self.core.members());
+        self.node.state.set_members(last.index, self.core.members());
 
         // The old log is gone, so the acknowledgements that wait for its entries must never leave.
-        self.last_record = index;
+        self.last_record = last_record;
         self.last_records.clear();
         self.promises.forget();
         self.snapshots = vec![snapshot];
 
         // This makes the engine discard its data, and load the snapshot.
         self.node.state.set_status(self.core.status());
-        self.node.state.install_snapshot(Committed::new(last, index));
-        tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
+        self.node.state.install_snapshot(Committed::new(last, last_record));
+        tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.index);
 
-        self.send_in_saved_term(vec![self.core.confirm_entries(from, last.number)]);
+        self.send_in_saved_term(vec![self.core.confirm_entries(from, last.index)]);
 
         // Only now, so that an engine which still loads the older files knows why they are gone.
         self.jobs.push(Job::RemoveReplacedFiles);

@@ -7,7 +7,7 @@ use crate::storage::journal::{Effects, push_record};
 fn with_committed_entries(count: u64) -> NodeState {
     let (node, mut body) = (NodeState::default(), Vec::new());
     push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
-    (1..=count).for_each(|number| node.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
+    (1..=count).for_each(|index| node.commit(RaftEntry { term: 1, index, body: body.clone().into() }, index));
     node.set_durable(count);
     node
 }
@@ -31,10 +31,10 @@ fn slow_follower_applies_entries_in_several_calls() {
 #[test]
 fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
     let (node, body) = (NodeState::default(), bytes::Bytes::from(vec![0; 1 << 20]));
-    for number in 1..=257 {
+    for index in 1..=257 {
         assert!(!node.is_far_behind(0));
-        node.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
-        node.set_durable(number);
+        node.commit(RaftEntry { term: 1, index, body: body.clone() }, index);
+        node.set_durable(index);
     }
     assert!(node.is_far_behind(0));
     node.state.lock().waiting.pop();

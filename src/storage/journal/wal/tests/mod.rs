@@ -389,7 +389,8 @@ fn a_batch_replaces_all_with_its_number_and_later_ones() {
                 let mut batch = vec![0; BATCH_HEAD];
                 let entries: Vec<_> = (0..records).map(|_| entry(random.random_range(0..1000))).collect();
                 entries.iter().for_each(|entry| push_record(&mut batch, entry));
-                log.write(&mut batch, records, RaftMeta { term, number, committed: committed as u64 }).expect("sound");
+                log.write(&mut batch, records, RaftMeta { term, index: number, committed: committed as u64 })
+                    .expect("sound");
                 batches.push((term, entries));
                 log.sync().expect("a sound disk");
                 committed = random.random_range(committed..=batches.len());
@@ -421,7 +422,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
     for number in 1..300 {
         let (mut batch, records) = (vec![0; BATCH_HEAD], number % 2);
         (0..records).for_each(|_| push_record(&mut batch, &entry(number)));
-        let meta = RaftMeta { term: 1, number, committed: 0 };
+        let meta = RaftMeta { term: 1, index: number, committed: 0 };
         writer.log_mut().write(&mut batch, records as u32, meta).expect("there is room");
     }
     writer.log_mut().sync().expect("a sound disk");
@@ -434,7 +435,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
         read_log(&disk, &segments, None, last, &mut |_, _| Ok(())).expect("a reader needs no removed file of its list");
         let mut numbers = Vec::new();
         let mut take = |batch: &Batch<'_>, _| {
-            numbers.push(batch.head.meta.number);
+            numbers.push(batch.head.meta.index);
             Ok(())
         };
         read_log(&disk, &Files::list(&disk).expect("a directory").segments, None, last, &mut take).expect("sound");
@@ -458,7 +459,7 @@ fn entries_leave_space_for_a_snapshot() {
         let mut batch = vec![0; BATCH_HEAD];
         push_record(&mut batch, &entry(number));
         writer.prepare().expect("a sound disk");
-        writer.log_mut().write(&mut batch, 1, RaftMeta { term: 1, number, committed: 0 }).is_ok()
+        writer.log_mut().write(&mut batch, 1, RaftMeta { term: 1, index: number, committed: 0 }).is_ok()
     };
     let written = (1..).map(is_written).take_while(|is_written| *is_written).count();
     assert!(written > 10, "the disk holds some entries");
@@ -476,7 +477,7 @@ fn long_batch_is_written_and_synced_in_pieces() {
     entry.effects.push(0, &[b"SET", b"long", &vec![7; 2 * PIECE_BYTES]]);
     let mut batch = vec![0; BATCH_HEAD];
     push_record(&mut batch, &entry);
-    let (meta, pieces) = (RaftMeta { term: 1, number: 1, committed: 0 }, Cell::new(0));
+    let (meta, pieces) = (RaftMeta { term: 1, index: 1, committed: 0 }, Cell::new(0));
     let progress = || pieces.set(pieces.get() + 1);
     writer.log_mut().write_in_pieces(&mut batch, 1, meta, Some(&progress)).expect("a sound disk");
     assert_eq!(pieces.get(), 3);
