@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The time in which a holder can replace its last connection.
 const RECONNECT_MS: i64 = 1000;
-/// The shortest time between two calls of [`ConnectedHolders::end_absent`], before which the engine visits all connections.
+/// The shortest time between two calls of [`ConnectedHolders::end_absent`], before which the engine visits all
+/// connections.
 const CHECK_INTERVAL_MS: i64 = 100;
 
 /// What the connections of one holder have in common.

@@ -1,4 +1,5 @@
-//! Links in planned failovers: a session continues on a new link (`execution/session/link_move.rs`), or its agent stops.
+//! Links in planned failovers: a session continues on a new link (`execution/session/link_move.rs`), or its agent
+//! stops.
 
 use crate::agent_protocol::control::{ConnectionId, IdHash};
 use crate::agent_protocol::frame::ReplyFlags;

@@ -1,7 +1,7 @@
 //! The keys that clients watch (WATCH).
 //!
-//! In a planned failover a detached session keeps its watches, and a change breaks them as usual. A session keeps all of
-//! them or none, and with none its next EXEC fails. A missed change could make a client delete the lock of another.
+//! In a planned failover a detached session keeps its watches, and a change breaks them as usual. A session keeps all
+//! of them or none, and with none its next EXEC fails. A missed change could make a client delete the lock of another.
 
 use super::Clients;
 use crate::database::keyspace::Change;
