@@ -9,10 +9,10 @@ from lib import ROOT
 
 # The commit of each release that can run in a cluster with this version. docs/operating/upgrade.md lists them.
 COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad", "0.2.0": "deab6fd", "0.3.0": "d182644", "0.4.0": "136ef991",
-           "0.5.0": "719390c3"}
-LAST = "0.5.0"
+           "0.5.0": "719390c3", "0.6.0": "ef8bba95"}
+LAST = "0.6.0"
 # The feature level of each release, and that of this version.
-LEVELS, LEVEL = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6}, 7
+LEVELS, LEVEL = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6, "0.6.0": 7}, 8
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 

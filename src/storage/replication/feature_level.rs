@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub(crate) const FIVE: Self = Self(5);
     /// Adds the effects and messages of version 0.6.0.
     pub(crate) const SEVEN: Self = Self(7);
+    /// Adds the effects and messages of version 0.7.0.
+    pub(crate) const EIGHT: Self = Self(8);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::SEVEN;
+    pub(crate) const SUPPORTED: Self = Self::EIGHT;
 }
 
 impl Display for FeatureLevel {
