@@ -2,7 +2,8 @@
 //! of `replication`, and makes no Raft decision.
 //!
 //! - `bootstrap.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
-//!   `bootstrap_permission.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster starts.
+//!   `bootstrap_permission.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster
+//!   starts.
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
 //! - `cluster_port.rs` accepts the connections of other nodes.
@@ -117,8 +118,8 @@ pub(crate) enum Purpose {
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
     Operation,
-    /// The [`Readiness`](crate::execution::planned_failover::candidate::Readiness) of the other node. From feature level
-    /// 4 it is also in the reports.
+    /// The [`Readiness`](crate::execution::planned_failover::candidate::Readiness) of the other node. From feature
+    /// level 4 it is also in the reports.
     Readiness,
     /// The leader is about to change (`planned_failover/announcement.rs`).
     Announcement,

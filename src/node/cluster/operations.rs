@@ -1,7 +1,7 @@
 //! What administrators can do with the cluster. Each node takes these requests on its Sentinel port.
 //!
-//! The node that gets a request checks the permissions of the user. If only the leader can do the work, the node passes the
-//! request on, on a connection of its own, and returns the reply of the leader.
+//! The node that gets a request checks the permissions of the user. If only the leader can do the work, the node passes
+//! the request on, on a connection of its own, and returns the reply of the leader.
 //!
 //! To add an operation, add a line to [`OPERATIONS`], and declare a command of the same name in
 //! `execution/server_commands/`: the user needs the permission for that command.

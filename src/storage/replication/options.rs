@@ -21,9 +21,9 @@ pub struct RaftOptions {
     pub election_ticks: Range<usize>,
     /// Seeds these draws.
     pub seed: u64,
-    /// Whether this node bootstraps the cluster: it has the data, or the lowest id if no node has data. It turns the log of
-    /// a single server into its own. Other nodes are not elected before they have entries, so they cannot found a
-    /// cluster without the data.
+    /// Whether this node bootstraps the cluster: it has the data, or the lowest id if no node has data. It turns the
+    /// log of a single server into its own. Other nodes are not elected before they have entries, so they cannot found
+    /// a cluster without the data.
     pub is_founder: bool,
     /// The id that this node had in an earlier cluster. As a founder it takes the data of that node.
     pub former: Option<NodeId>,

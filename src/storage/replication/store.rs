@@ -37,7 +37,8 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// A log whose entries after `snapshot` are in `log_index`. Those after `unloaded` must follow with [`Store::append`].
+    /// A log whose entries after `snapshot` are in `log_index`. Those after `unloaded` must follow with
+    /// [`Store::append`].
     pub(super) fn new(snapshot: EntryId, unloaded: u64, log_index: LogIndex, members: ConfState) -> Self {
         Self { base: snapshot, compacted: snapshot.index, unloaded, log_index, members, ..Self::default() }
     }

@@ -1,9 +1,9 @@
 //! HTTP: a page that lists locks, metrics for Prometheus, and health checks.
 //!
 //! Each request becomes commands that run on an internal connection (`client.rs`), as the user whom the request names.
-//! So users, permissions and limits apply as they do to Redis clients. The page, the metrics and the list of the nodes are
-//! needed most while no node runs commands, so a node can check the permissions for them itself. HTTP has its own thread:
-//! slow and large requests take no time from the threads that serve locks.
+//! So users, permissions and limits apply as they do to Redis clients. The page, the metrics and the list of the nodes
+//! are needed most while no node runs commands, so a node can check the permissions for them itself. HTTP has its own
+//! thread: slow and large requests take no time from the threads that serve locks.
 
 mod client;
 mod format;

@@ -1,5 +1,5 @@
-//! Carries out the steps of [`Transfer`] and [`Stop`] with events, as `node/cluster/planned_failover/` does with sockets.
-//! It decides only whether another node answers, and when.
+//! Carries out the steps of [`Transfer`] and [`Stop`] with events, as `node/cluster/planned_failover/` does with
+//! sockets. It decides only whether another node answers, and when.
 
 use super::routes::Route;
 use super::{Event, Server, World};
