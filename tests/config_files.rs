@@ -59,27 +59,26 @@ fn replaced_password_gets_a_warning() {
 }
 
 #[test]
-fn eviction_policy_is_ignored_without_a_limit_and_refused_with_one() {
+fn eviction_policy_is_ignored_without_a_limit() {
     let dir = Scratch::new("eviction-policy");
     let file = write(&dir, "a.conf", "maxmemory-policy volatile-lru\nmaxmemory 0\n");
     let (status, report, _) = check(&[&file]);
     assert!(status == Some(0) && report.contains("line 1: 'maxmemory-policy volatile-lru': ignored"), "{report}");
-    let (status, _, errors) = check(&[&file, "--maxmemory", "1gb"]);
-    assert!(
-        status == Some(1) && errors.contains("line 1: 'maxmemory-policy volatile-lru': holdfast never"),
-        "{errors}"
-    );
     let valid = "The settings are valid\n";
-    assert_eq!(check(&[&file, "--maxmemory", "1gb", "--maxmemory-policy", "noeviction"]).1, valid);
+    assert_eq!(check(&[&file, "--maxmemory", "1gb"]).1, valid);
     assert_eq!(check(&["--maxmemory-policy", "sometimes"]).0, Some(1));
 
     let port = free_port();
     let server = Server::spawn(port, command().args([&file, &format!("--port={port}"), "--dir", dir.text()]));
     let mut client = server.connect();
-    assert_eq!([client.ask("SET lock a PX 600000"), client.ask("CONFIG SET maxmemory 1")], ["+OK", "+OK"]);
+    assert_eq!([client.ask("SET page a PX 600000"), client.ask("CONFIG SET maxmemory 1")], ["+OK", "+OK"]);
     assert!(client.ask("SET data 1").starts_with("-OOM"));
-    assert_eq!([client.ask("GET lock"), client.ask("CONFIG REWRITE")], ["\"a\"", "+OK"]);
-    assert_eq!(check(&[&file]).1, valid, "the rewritten file has the limit, and no longer the policy");
+    assert_eq!([client.ask("GET page"), client.ask("CONFIG REWRITE")], ["\"a\"", "+OK"]);
+    let rewritten = std::fs::read_to_string(&file).expect("a file");
+    assert!(rewritten.contains("maxmemory 1\n") && !rewritten.contains("volatile-lru"), "{rewritten}");
+
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy volatile-lru"), "+OK");
+    assert_eq!(client.ask("GET page"), "nil");
 }
 
 #[test]

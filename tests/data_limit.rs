@@ -10,21 +10,29 @@ use std::time::Duration;
 /// Begins like a renewal, and then adds data.
 const PUSH: &str = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
 
+/// Adds data until the journal has used up its margin for updates. Scripts are refused before that.
+fn use_up_margin(client: &mut Connection) {
+    let fillers: String = (0..200).map(|n| format!(" filler{n} 0")).collect();
+    assert_eq!(client.ask(&format!("MSET count 0{fillers}")), "+OK");
+    grow_until_refused(client, |_| format!("EVAL \"{PUSH}\" 1 count"));
+    grow_until_refused(client, |n| format!("SET filler{n} {} XX", "x".repeat(20_000)));
+}
+
 #[test]
 fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let Some(disk) = SmallDisk::new("data-limit") else { return };
     let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("MSET count 0 other token third token"), "+OK");
+    assert_eq!(client.ask("MSET other token third token"), "+OK");
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert_eq!(client.ask("HSET hash owner 2"), ":1");
     assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
     assert_eq!(client.ask("COPY queued without-token"), ":1");
-    grow_until_refused(&mut client, |_| format!("EVAL \"{PUSH}\" 1 count"));
+    use_up_margin(&mut client);
+    grow_until_refused(&mut client, |n| format!("EVAL \"{PUSH} -- {n}\" 1 count"));
     let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
     assert_eq!(client.ask(is_complete), ":1");
-    grow_until_refused(&mut client, |n| format!("EVAL \"{PUSH} -- {n}\" 1 count"));
     for request in ["SET lock longer-token XX", "RENAME other longer-name", "EXPIRE other 600", "GETEX other EX 600"] {
         assert_eq!(client.ask(request), FULL, "{request}");
     }
@@ -37,15 +45,14 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     }
     let acquire = "EVAL \"if not ARGV[1] then return redis.call('pexpire', 'lock', 600000) end \
                    redis.call('decr', KEYS[1]) return redis.call('zadd', 'leases', 1, ARGV[1])\" 1 count";
-    assert_eq!(client.ask(&format!("{acquire} c")), ":1");
-    assert!(client.ask(&format!("{acquire} d")).starts_with(FULL));
+    let acquired = (0..1000).take_while(|n| client.ask(&format!("{acquire} owner{n}")) == ":1").count();
+    assert!((1..1000).contains(&acquired), "{acquired}");
     assert_eq!(client.ask(acquire), ":1");
     let set_and_expire =
         "EVAL \"redis.call('set', KEYS[1], 'token', 'xx') return redis.call('expire', KEYS[1], 600)\" 1";
-    for key in ["lock", "other", "lock"] {
+    for key in ["lock", "other", "lock", "third"] {
         assert_eq!(client.ask(&format!("{set_and_expire} {key}")), ":1");
     }
-    assert!(client.ask(&format!("{set_and_expire} third")).starts_with(FULL));
     renew(&mut client, 70);
     assert_eq!(client.ask("DEL jobs"), ":1");
     wait_until_lock_is_granted(&mut client);
@@ -135,9 +142,8 @@ fn limit_for_data_applies_as_soon_as_the_log_is_turned_on() {
 fn write_without_effect_does_not_prevent_other_renewals_at_the_limit() {
     let Some(disk) = SmallDisk::new("no-effect") else { return };
     let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("SET count 0"), "+OK");
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
-    grow_until_refused(&mut client, |_| format!("EVAL \"{PUSH}\" 1 count"));
+    use_up_margin(&mut client);
     let script = "EVAL \"redis.call('pexpire', KEYS[1], 600000) redis.call(unpack(ARGV)) return 1\" 1 lock";
     for write in [
         "LOCK missing owner PX 1000 XX",
@@ -263,7 +269,7 @@ enum Limit {
     FarAboveMaxmemory,
     /// Another program has filled the disk.
     FullExt4,
-    /// Scripts have used up the margin for updates.
+    /// The margin for updates is used up.
     DataLimitOfExt4,
 }
 
@@ -286,10 +292,7 @@ impl Limit {
                 disk.expect("a disk").fill();
                 grow_until_refused(client, |n| format!("SET filler{} {}", n % 10, "x".repeat(100_000)));
             }
-            Self::DataLimitOfExt4 => {
-                assert_eq!(client.ask("SET count 0"), "+OK");
-                grow_until_refused(client, |_| format!("EVAL \"{PUSH}\" 1 count"));
-            }
+            Self::DataLimitOfExt4 => use_up_margin(client),
         }
         FULL
     }

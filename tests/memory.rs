@@ -37,20 +37,16 @@ fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
         assert_eq!(client.ask(&format!("COPY value {key}")), "+QUEUED");
     }
     let refused = client.ask_within("EXEC", TIMEOUT).expect("a reply").matches("-OOM").count();
-    assert!((60..70).contains(&refused), "{refused}");
+    assert!((44..54).contains(&refused), "{refused}");
     assert_eq!(client.ask("CONFIG SET maxmemory 1mb"), "+OK");
     assert_eq!(client.ask("WATCH lock"), "+OK");
     for request in ["WATCH key", "RENAME 1 new", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
         assert!(client.ask(request).starts_with("-OOM"));
     }
-    for (call, reply) in
-        [("'COPY', 'value', 'new'", "-OOM"), ("'LOCK', 'new', 'a', 'EX', 9", "-OOM"), ("'SET', 'result', 1", "+OK")]
-    {
-        assert!(
-            client
-                .ask(&format!("EVAL \"redis.call('EXPIRE', 1, 999) return redis.call({call})\" 0"))
-                .starts_with(reply)
-        );
+    for call in ["'COPY', 'value', 'new'", "'LOCK', 'other', 'a', 'EX', 9", "'SET', 'result', 1"] {
+        assert!(client.ask(&format!("EVAL \"return redis.call({call})\" 0")).starts_with("-OOM"), "{call}");
+        let after_change = format!("EVAL \"redis.call('EXPIRE', 1, 999) redis.call({call}) return 1\" 0");
+        assert_eq!(client.ask(&after_change), ":1", "{call}");
     }
 }
 
@@ -87,7 +83,8 @@ fn exceptions_for_locks_cannot_exceed_maxmemory_without_end() {
     others.iter_mut().for_each(|other| assert_eq!(other.ask("LOCK lock a SESSION"), token));
     assert!(third.ask("LOCK lock a SESSION").starts_with("-OOM"));
     assert_eq!(first.ask("LOCK lock a SESSION"), token);
-    assert!(first.ask("EVAL \"redis.call('EXPIRE', 'a', 999) redis.call('SET', 'new', 1)\" 0").starts_with("-OOM"));
+    let add = "EVAL \"redis.call('EXPIRE', 'a', 999) redis.call('RPUSH', 'list', ('x'):rep(100000))\" 0";
+    assert!((0..20).any(|_| first.ask(add).starts_with("-OOM")));
     third.send_raw(format!("LOCK lock {} SESSION BLOCK 0\r\n", "c".repeat(6000)).as_bytes());
     second.send_raw(b"LOCK lock b SESSION BLOCK 0\r\n");
     while !first.ask("INFO clients").contains("blocked_clients:2") {}

@@ -365,16 +365,24 @@ limits! {
         /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
         /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.
         const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
-        /// The memory that a script or transaction may take for its journal entry and its messages, from the level
-        /// `critical` on. Its further writes get `OOM`.
+        /// The headroom of one script or transaction in memory: what it may take from the level `critical` on, also for
+        /// its journal entry and its messages. Its further writes get `OOM`. In a container, it is an eighth of the
+        /// step between the levels.
         const SCRIPT_MEMORY_BYTES_MAX: u64 = MEMORY_LEVEL_BYTES / 8;
+        /// The data that scripts may add above `maxmemory`, after a first write that adds none. All scripts that add
+        /// data share it equally. One that has used its share is refused before its first change.
+        const SCRIPT_GROWTH_BYTES: usize = MB;
+        /// The memory above `maxmemory` that only new locks may use is `maxmemory` divided by this, but at most half
+        /// the step between the levels. Keys that are only possibly locks may use half of it.
+        const LOCK_RESERVE_DIVISOR: u64 = 16;
         /// The usual renewal or release, also as a transaction. A longer request cannot use the last part of the disk
         /// reserve, and a longer transaction cannot read above `maxmemory`.
         const SMALL_WRITE_BYTES: usize = 4 * KB;
-        /// The requests that a script or transaction may still make after a limit has refused one, so that it does not
-        /// end halfway. Its further writes fail. The journal keeps a margin of twice this size.
+        /// The headroom of one script or transaction on a full disk. Beyond its headroom, it may still renew and
+        /// release with this many bytes of requests. It is also the amount of data that all scripts may add on a full
+        /// disk. The journal keeps a margin of twice this size.
         const ALLOWANCE_BYTES: usize = 256 * KB;
-        /// The token that a renewal with `SET` writes. A longer value counts as new data.
+        /// The value of a lock that is a string. A longer value counts as new data, and can be evicted.
         const TOKEN_BYTES_MAX: usize = SMALL_WRITE_BYTES / 4;
         /// The value that a renewal with `HSET` writes: a number of holds, or the end of a lease. A longer one counts
         /// as new data.

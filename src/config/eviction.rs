@@ -1,45 +1,67 @@
-//! An eviction policy in the settings at the start.
+//! [`EvictionPolicy`]: the setting `maxmemory-policy`.
 //!
 //! Many config files name a policy but no `maxmemory`, so Redis never evicts with them. Such a policy is ignored: the
-//! setting stays `noeviction`, also if CONFIG SET adds a limit later. With a limit, the administrator relies on
-//! eviction, and the server must not start.
+//! setting stays `noeviction`, also if CONFIG SET adds a limit later. Nobody has then chosen to lose keys.
 
 use super::Config;
 use super::error::SourceLine;
-use super::inert::NO_EVICTION;
-use super::source::Loader;
-use super::table::Row;
-use super::value::Reason;
 
 pub(super) const POLICY: &str = "maxmemory-policy";
+pub(super) const NO_EVICTION: &str = "noeviction";
+/// The policies of Redis 8.8, in the order of its error message.
+pub(super) const POLICIES: &[&str] = &[
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+    "volatile-lrm",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "allkeys-lrm",
+    NO_EVICTION,
+];
 
-impl Loader<'_> {
-    /// Checks the name of a policy. Only [`Loader::check_eviction`] can judge it, because `maxmemory` may follow.
-    pub(super) fn note_eviction(
-        &mut self,
-        index: usize,
-        row: &Row,
-        words: &[&[u8]],
-        line: &SourceLine,
-    ) -> Result<(), Reason> {
-        let no_eviction = &self.config.values[index];
-        self.eviction_line = (row.kind.parse(words, no_eviction)? != *no_eviction).then(|| line.clone());
-        Ok(())
+/// One of [`POLICIES`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct EvictionPolicy(pub(super) &'static str);
+
+impl EvictionPolicy {
+    pub(crate) fn name(self) -> &'static str {
+        self.0
     }
 
-    /// Refuses or ignores the policy, after all settings were read.
-    pub(super) fn check_eviction(&mut self) {
-        match self.eviction_line.take() {
-            Some(line) if self.config.maxmemory_bytes > 0 => self.refuse(line.refused(NO_EVICTION)),
-            line => self.config.ignored_eviction = line,
-        }
+    #[inline]
+    pub(crate) fn evicts(self) -> bool {
+        self.0 != NO_EVICTION
+    }
+
+    /// Whether it evicts only keys with a TTL.
+    #[inline]
+    pub(crate) fn needs_deadline(self) -> bool {
+        self.0.starts_with("volatile-")
     }
 }
 
 impl Config {
-    /// A warning if the settings name a policy that evicts.
+    /// Ignores the policy from `line` if there is no limit. Must be called after all settings of the start were read.
+    pub(super) fn ignore_idle_policy(&mut self, line: Option<SourceLine>) {
+        if self.private.eviction_policy.evicts() && self.maxmemory_bytes == 0 {
+            self.replace(POLICY, NO_EVICTION.as_bytes());
+            self.ignored_eviction = line;
+        }
+    }
+
+    /// A warning if the policy in the settings was ignored.
     pub(crate) fn eviction_warning(&self) -> Option<String> {
-        let why = format!("ignored. {NO_EVICTION}. With `maxmemory`, this line would be an error");
-        Some(self.ignored_eviction.as_ref()?.refused(&why).to_string())
+        let why = "ignored, because `maxmemory` is not set. To evict keys, set both";
+        Some(self.ignored_eviction.as_ref()?.refused(why).to_string())
+    }
+
+    /// The feature level that a cluster needs for this CONFIG SET. Each version accepts `maxmemory-policy noeviction`.
+    pub(crate) fn level_to_set(name: &[u8], value: &[u8]) -> u16 {
+        let is_known =
+            name.eq_ignore_ascii_case(POLICY.as_bytes()) && value.eq_ignore_ascii_case(NO_EVICTION.as_bytes());
+        if is_known { 0 } else { Self::level_of(name) }
     }
 }

@@ -7,21 +7,6 @@ use super::value::Kind;
 
 pub(super) static INERT: &[Row] = &[
     // Features that holdfast does not have: only one value is allowed
-    one_of(
-        "maxmemory-policy",
-        "noeviction",
-        &[
-            "volatile-lru",
-            "volatile-lfu",
-            "volatile-random",
-            "volatile-ttl",
-            "allkeys-lru",
-            "allkeys-lfu",
-            "allkeys-random",
-            "noeviction",
-        ],
-    )
-    .only("noeviction", NO_EVICTION),
     row("replicaof", "", Kind::ReplicaOf).alias("slaveof").immutable().only("", NO_REPLICA),
     // Persistence
     yes_no("aof-disable-auto-gc", "no"),
@@ -138,8 +123,6 @@ pub(super) static INERT: &[Row] = &[
 
 const NO_REPLICA: &str =
     "send the command REPLICAOF instead: with this setting, a restart would make the server a replica again";
-pub(super) const NO_EVICTION: &str =
-    "holdfast never evicts keys, because that would free locks that are held: only noeviction is supported";
 
 fn appendfilename(name: &[u8]) -> Result<(), &'static str> {
     if name.is_empty() {

@@ -3,7 +3,10 @@
 //! The setting keeps its value, because a cluster shares it, and each node can have another limit.
 
 use super::Config;
-use crate::base::limits::{MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_MIN};
+use crate::base::limits::{
+    LOCK_RESERVE_DIVISOR, MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES, SCRIPT_MEMORY_BYTES_MAX, UNAPPLIED_BYTES_MAX,
+    UNAPPLIED_BYTES_MIN,
+};
 
 /// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
 fn safe_maxmemory(limit_bytes: u64) -> u64 {
@@ -26,11 +29,23 @@ impl Config {
         }
     }
 
-    /// The step between the levels of the quota. Scripts can add data up to the second level above `maxmemory`, so the
+    /// The step between the levels of the quota. Workers can add data up to the third level above `maxmemory`, so the
     /// kernel must not kill the process before that.
     pub(crate) fn memory_level_bytes(&self) -> u64 {
         let room_bytes = self.memory_limit_bytes.unwrap_or(u64::MAX).saturating_sub(self.effective_maxmemory_bytes());
         (room_bytes / 3).clamp(1 << 20, MEMORY_LEVEL_BYTES)
+    }
+
+    /// The memory above `maxmemory` that only new locks may use. It ends well below the level `critical`, so it needs
+    /// no more memory than the sizing rule provides.
+    pub(crate) fn lock_reserve_bytes(&self) -> u64 {
+        let bytes = (self.effective_maxmemory_bytes() / LOCK_RESERVE_DIVISOR).min(self.memory_level_bytes() / 2);
+        if self.private.lock_memory_reserve { bytes } else { 0 }
+    }
+
+    /// The memory that one script or transaction may take from the level `critical` on.
+    pub(crate) fn script_headroom_bytes(&self) -> u64 {
+        self.memory_level_bytes() / (MEMORY_LEVEL_BYTES / SCRIPT_MEMORY_BYTES_MAX)
     }
 
     /// The changes that a follower keeps in memory until it can apply them. The memory limit counts too, because a
@@ -71,6 +86,22 @@ mod tests {
             config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
             config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
             assert_eq!(config.memory_level_bytes(), step_mb << 20, "{maxmemory} of {limit_mb:?}");
+        }
+    }
+
+    #[test]
+    fn reserve_for_locks_ends_below_the_level_critical() {
+        for (maxmemory, limit_mb, reserve_mb) in [
+            ("1", None, 0),
+            ("256mb", None, 16),
+            ("64gb", None, 256),
+            ("736mb", Some(1024), 46),
+            ("1000mb", Some(1024), 4),
+        ] {
+            let mut config = Config::default();
+            config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
+            config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
+            assert_eq!(config.lock_reserve_bytes(), reserve_mb << 20, "{maxmemory} of {limit_mb:?}");
         }
     }
 

@@ -3,7 +3,7 @@
 //! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `other_versions`
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
-//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` judges an
+//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` has the
 //! eviction policy, `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes
 //! files, `title` makes the title of the process. In tests, `reference` generates the reference of the manual.
 //! A new setting needs a row in `effective/` and a field in `private.rs`.
@@ -84,7 +84,7 @@ pub struct Config {
     save_origin: SaveOrigin,
     /// The settings of other versions that were given, and have no effect.
     ignored: BTreeSet<&'static str>,
-    /// The line with an eviction policy, which has no effect either.
+    /// The line with an eviction policy, if that has no effect either.
     ignored_eviction: Option<SourceLine>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,

@@ -30,6 +30,8 @@ pub(crate) struct PrivateSettings {
     pub(crate) source_tls: SourceTls,
     pub(crate) lock_queue_durable: bool,
     pub(crate) lock_shared_tokens: bool,
+    pub(crate) lock_memory_reserve: bool,
+    pub(crate) eviction_policy: super::eviction::EvictionPolicy,
     pub(crate) lock_watchdog: Vec<(Vec<u8>, i64)>,
     pub(crate) lock_names_exclude: Vec<u8>,
 }

@@ -23,8 +23,8 @@ pub(super) struct Loader<'a> {
     pub(super) save_seen: bool,
     /// The last line `cluster-nodes`. Another one in the same source adds to it.
     nodes_line: Option<SourceLine>,
-    /// The last line `maxmemory-policy`, if it names a policy that evicts.
-    pub(super) eviction_line: Option<SourceLine>,
+    /// The last line `maxmemory-policy`.
+    eviction_line: Option<SourceLine>,
     /// By the index of their setting.
     pub(super) secret_files: BTreeMap<usize, SecretFile>,
     depth: usize,
@@ -92,7 +92,7 @@ impl<'a> Loader<'a> {
     /// Reads the secret files, checks the eviction policy, and returns all errors.
     pub(super) fn finish(mut self) -> Vec<ConfigError> {
         self.load_secret_files();
-        self.check_eviction();
+        self.config.ignore_idle_policy(self.eviction_line.take());
         self.errors
     }
 
@@ -197,7 +197,7 @@ impl<'a> Loader<'a> {
             self.config.values[index] = Value::Ints(Vec::new());
         }
         if row.name == eviction::POLICY {
-            return self.note_eviction(index, row, &words, line);
+            self.eviction_line = Some(line.clone());
         }
         let listed;
         if matches!(row.kind, Kind::Nodes)

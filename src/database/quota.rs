@@ -1,17 +1,21 @@
 //! The quota: which writes may run when memory or disk space is short.
 //!
-//! Memory and disk each have a [`Level`]. Each write has a [`Cost`], which names the highest level that admits it. The
-//! engine cannot undo changes, so a script or transaction that has begun continues from the [`Allowance`] when a limit
-//! refuses one of its writes.
+//! Memory and disk each have a [`Level`]. Each write has a [`Cost`], which names the highest level that admits it.
+//!
+//! The engine cannot undo changes, so only the first write of a script or transaction can be refused. That write says
+//! little about the others, so a [`Ledger`] remembers what each script has added during a shortage, and the engine
+//! refuses a script that keeps adding data. Ledgers also measure the memory that is reserved for locks. A single run
+//! that exceeds its headroom is stopped, and can then clean up from its [`Allowance`].
 //!
 //! This module is only the rule. It measures nothing, and knows no command: `database/command/cost.rs` finds the cost
 //! of a request, and `execution/engine/quota/` finds the levels.
 
-use crate::base::limits::{ALLOWANCE_BYTES, SMALL_WRITE_BYTES};
-use std::collections::HashSet;
+mod ledger;
 
-/// The number of scripts that the [`Allowance`] remembers. A client can send a new text each time.
-pub(crate) const GROWING_SCRIPTS_MAX: usize = 10_000;
+pub(crate) use ledger::{Ledger, RunId, RunIds};
+
+use crate::base::limits::{ALLOWANCE_BYTES, SMALL_WRITE_BYTES};
+
 /// The journal has reserved space for smaller entries. For larger ones, the engine asks it before each write.
 pub(crate) const LARGE_ENTRY_BYTES: usize = 1 << 20;
 /// The data that COPY, SETRANGE and similar commands may add to those in their entry, whatever space the disk has. The
@@ -24,13 +28,13 @@ pub(crate) enum Level {
     /// All writes run.
     #[default]
     Normal,
-    /// No client can add data or take a lock. The server exceeds `maxmemory`, or the journal uses its reserve or has
-    /// reached its limit for data.
+    /// No client can add data. The server exceeds `maxmemory`, and new locks use their reserve. Or the journal uses
+    /// its reserve or has reached its limit for data, and no client can take a lock.
     Tight,
     /// Writes that look like renewals cannot add data either. The server exceeds `maxmemory` by more than one step,
     /// or the journal has used up most of its reserve or its margin for updates.
     Critical,
-    /// For memory, twice as far above `maxmemory`: the allowance admits no more data. For the disk: only deletions run.
+    /// For memory, twice as far above `maxmemory`: workers cannot add data either. For the disk: only deletions run.
     Exhausted,
 }
 
@@ -76,7 +80,7 @@ pub(crate) enum Purpose {
     Growth,
     /// It replaces a value with one that is longer than a token, and creates no key.
     Replacement,
-    /// It overwrites a number or a score. Some libraries renew a lock in this way, but so do many other clients.
+    /// It overwrites a number or a score, as some libraries do to renew a lock. Or it takes a job off a queue.
     Update,
     /// It renews or releases a lock, or it only removes or moves data.
     Release,
@@ -88,7 +92,8 @@ pub(crate) enum Purpose {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Added {
     Nothing,
-    /// A deadline or a fencing token for a key that has none. It takes no memory, but a snapshot repeats the key.
+    /// A deadline or a fencing token for a key that has none, or a key for a moved element. It takes little memory, but
+    /// a snapshot repeats the key.
     Attribute,
     /// At most the arguments of the request.
     Arguments,
@@ -165,75 +170,31 @@ impl Cost {
     }
 }
 
-/// Identifies a script, and how one of its runs begins. One script may both add data and renew a lock, but these runs
-/// begin differently.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct RunId(pub(crate) u64);
-
-/// The writes that scripts and transactions may make beyond a limit, so that they do not end halfway. It counts the
-/// sizes of their requests.
-///
-/// Each script or transaction has its own [`ALLOWANCE_BYTES`]. But data that exceed the journal's limit stay, so for
-/// those all share one allowance, until the disk has space again. A script that has used it is refused at its first
-/// write from then on. Otherwise its runs would use up the allowance, and then all end halfway.
+/// The last writes of a script or transaction that has exceeded its headroom, so that it leaves no lock without a
+/// deadline. It counts the sizes of their requests.
 #[derive(Debug, Default)]
 pub(crate) struct Allowance {
-    /// What the running script or transaction has used.
-    own_bytes: usize,
-    /// What all have added beyond the journal's limit for data.
-    shared_bytes: usize,
-    growing_scripts: HashSet<RunId>,
+    used_bytes: usize,
 }
 
 impl Allowance {
-    /// Gives the next request its own allowance.
-    pub(crate) fn begin_request(&mut self) {
-        self.own_bytes = 0;
-    }
-
-    /// Gives back the shared allowance.
-    pub(crate) fn refill(&mut self) {
-        *self = Self { own_bytes: self.own_bytes, ..Self::default() };
-    }
-
-    /// Whether a request of `bytes` may run, although the level of `memory` or the size of its entry forbids that. The
-    /// more a lock needs a write, the longer the write is admitted. So a loop of other writes cannot prevent it.
-    pub(crate) fn take(&mut self, cost: Cost, bytes: usize, memory: Level) -> bool {
-        let total_bytes = self.own_bytes + bytes;
+    /// Whether a request of `bytes` may still run. The more a lock needs a write, the longer the write is admitted. So
+    /// a loop of other writes cannot prevent it.
+    pub(crate) fn take(&mut self, cost: Cost, bytes: usize) -> bool {
+        let total_bytes = self.used_bytes + bytes;
         let fits = if cost.completes_lock() {
             // The key may have any length.
-            self.own_bytes < 2 * ALLOWANCE_BYTES
+            self.used_bytes < 2 * ALLOWANCE_BYTES
         } else if cost.memory_level() == Level::Exhausted {
             total_bytes <= ALLOWANCE_BYTES
         } else {
             // For example, Redisson stores the result of a release in a new key.
-            cost.added != Added::Unknown && memory < Level::Exhausted && total_bytes <= SMALL_WRITE_BYTES
+            cost.added != Added::Unknown && total_bytes <= SMALL_WRITE_BYTES
         };
         if fits {
-            self.own_bytes = total_bytes;
+            self.used_bytes = total_bytes;
         }
         fits
-    }
-
-    /// Whether a request of `bytes` may add data beyond the journal's limit. `run` is `None` for a transaction, whose
-    /// requests the engine checks before the first one runs.
-    pub(crate) fn take_shared(&mut self, run: Option<RunId>, cost: Cost, bytes: usize) -> bool {
-        if self.growing_scripts.len() < GROWING_SCRIPTS_MAX {
-            self.growing_scripts.extend(run);
-        }
-        // Small scripts have a second half, so that a loop or repeated transactions do not make them fail.
-        let is_small = run.is_some() && self.own_bytes + bytes <= SMALL_WRITE_BYTES;
-        if self.shared_bytes + bytes > if is_small { 2 * ALLOWANCE_BYTES } else { ALLOWANCE_BYTES } {
-            return cost.completes_lock() && self.take(cost, bytes, Level::Normal);
-        }
-        self.own_bytes += bytes;
-        self.shared_bytes += bytes;
-        true
-    }
-
-    /// Whether an earlier run like this one has needed the shared allowance.
-    pub(crate) fn is_growing(&self, run: RunId) -> bool {
-        self.growing_scripts.contains(&run)
     }
 }
 

@@ -12,9 +12,9 @@
 
 use super::NAME_BYTES_MAX;
 use super::libraries::redisson::{as_redisson_owner, is_of_multi_lock, is_redisson_owner};
-use super::names::{LockNames, Origin};
+use super::names::{LockNames, Shape};
 use super::view::stats::naming::readable;
-use crate::base::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
+use crate::base::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::data_types::value::{Hash, IntBuffer, Scalar, Value};
 use indexmap::IndexMap;
 
@@ -86,7 +86,7 @@ pub struct Holders {
 /// Whether `value` under `key`, which must have a deadline, is a lock if it is unknown which command created it. O(1).
 pub fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
     match value {
-        Value::String(value) => names.is_string_lock(key, value.len(), Origin::Unknown),
+        Value::String(value) => value.len() <= STRING_LOCK_OWNER_BYTES_MAX && names.may_be_lock(key, Shape::Token),
         Value::Hash(hash) => kind_of(hash).is_some(),
         _ => false,
     }
@@ -200,7 +200,6 @@ pub(crate) fn kind_of(hash: &Hash) -> Option<LockKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
     use crate::data_types::value::{EncodingLimits, StringValue};
 
     const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";

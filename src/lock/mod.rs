@@ -55,9 +55,10 @@
 //!
 //! # Other libraries, and the view
 //!
-//! `names.rs` says which strings are locks by their names, and `usage.rs` by what clients do with them. `overlap.rs`
-//! proves that a lock had two holders. `libraries/` has the conventions of other lock libraries, and `view/` records
-//! what LOCKS and the metrics show, including the statistics by name. `view/observation.rs` owns its tables.
+//! `names.rs` says which keys are locks by their names and shapes, and `usage.rs` by what clients do with them.
+//! `overlap.rs` proves that a lock had two holders. `libraries/` has the conventions of other lock libraries, and
+//! `view/` records what LOCKS and the metrics show, including the statistics by name. `view/observation.rs` owns its
+//! tables.
 
 pub(crate) mod claim;
 pub(crate) mod deadlock;
@@ -67,6 +68,7 @@ pub(crate) mod invariants;
 pub(crate) mod libraries;
 mod names;
 pub(crate) mod nesting;
+mod origin;
 pub(crate) mod overlap;
 pub(crate) mod queue;
 pub(crate) mod request;
@@ -84,7 +86,8 @@ pub use names::LockNames;
 
 pub(crate) use format::{Holder, fields, is_valid_owner};
 pub(crate) use format::{kind_of, quoted, sole_owner};
-pub(crate) use names::{Origin, has_default_name, has_word_lock, is_auxiliary_string};
+pub(crate) use names::{Certainty, Shape, has_default_name, has_word_lock, is_auxiliary_string};
+pub(crate) use origin::Origin;
 pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
 

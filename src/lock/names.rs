@@ -1,42 +1,41 @@
-//! [`LockNames`] and [`Origin`]: which names make a key a lock. Most libraries store a string with the name of the
-//! owner. It differs from other data only in the name of its key, and in the command that created it.
+//! [`LockNames::classify`] says whether a key is certainly a lock, possibly one, or none. The quota, eviction and the
+//! reports all ask it.
+//!
+//! Most libraries store a lock as a string with the name of its owner. Such a string differs from other data only in
+//! the name of its key, and in the command that created it. The answer depends only on these and on the settings, never
+//! on what the view has learned from clients, so it may decide a reply.
 
 use super::libraries::key_names::is_library_lock;
 use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
 use super::view::stats::naming::name_of;
 use crate::base::glob;
-use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 
-/// The command that created a string.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// Any other command, or a file of Redis.
+/// How sure the server is that a key is a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Certainty {
     #[default]
-    Unknown,
-    /// `SET .. NX` or SETNX. Such a string can be a lock without a deadline.
-    Nx,
-    /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this mark.
-    Plain,
-    /// A script, from feature level 7. Only the watchdog uses this mark, and the view takes it for `Unknown`.
-    Script,
+    NoLock,
+    /// Throttles and idempotency keys look the same.
+    Possible,
+    Certain,
 }
 
-impl Origin {
-    /// The word in images, and after the value in the effect SET; `None` for a key without a mark. `PLAIN` needs
-    /// feature level 2. The mark of a script has an effect of its own.
-    pub(crate) fn word(self) -> Option<&'static [u8]> {
-        match self {
-            Self::Unknown | Self::Script => None,
-            Self::Nx => Some(b"NX"),
-            Self::Plain => Some(b"PLAIN"),
-        }
-    }
-
-    /// The opposite of [`Origin::word`].
-    pub(crate) fn of_word(word: &[u8]) -> Self {
-        [Self::Nx, Self::Plain].into_iter().find(|origin| origin.word() == Some(word)).unwrap_or_default()
-    }
+/// What the value of a key, or the write that creates it, says about it. The less it says, the more the name must say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    /// Only locks have this format, so any name will do.
+    Lock,
+    /// It is written like a lock, for example with `SET .. NX`. It is possibly one under any name.
+    Acquisition,
+    /// A short string or a counter. `*lock*` also matches compounds such as `redlock`.
+    Token,
+    /// A small collection, or a short string from a plain SET. `*lock*` matches only the whole word.
+    Small,
+    /// Only a pattern that the operator has written counts, and not `*lock*`.
+    Unproven,
+    /// No name makes it a lock.
+    Data,
 }
 
 /// The setting `lock-names`: patterns for the keys of locks. They ignore the case of ASCII letters.
@@ -132,28 +131,41 @@ impl LockNames {
         self.excluded.iter().any(|pattern| glob::matches_nocase(pattern, key))
     }
 
+    /// Whether `key` is a lock if it has this shape.
+    pub(crate) fn classify(&self, key: &[u8], shape: Shape) -> Certainty {
+        let is_declared = || self.matches(key, || mentions_lock_outside_ids(key) || is_library_lock(key));
+        match shape {
+            Shape::Lock => Certainty::Certain,
+            Shape::Acquisition => self.classify(key, Shape::Token).max(Certainty::Possible),
+            _ if !self.may_be_lock(key, shape) => Certainty::NoLock,
+            _ if is_declared() => Certainty::Certain,
+            _ => Certainty::Possible,
+        }
+    }
+
+    /// Whether [`LockNames::classify`] finds at least a possible lock. Each write with a TTL asks this, and the search
+    /// for ids, which only certainty needs, is slow.
+    #[inline(always)]
+    pub(crate) fn may_be_lock(&self, key: &[u8], shape: Shape) -> bool {
+        match shape {
+            Shape::Lock | Shape::Acquisition => true,
+            Shape::Token | Shape::Small => self.matches(key, || {
+                mentions_lock(key) && (shape == Shape::Token || has_word_lock(key)) || is_library_lock(key)
+            }),
+            Shape::Unproven => self.matches(key, || false),
+            Shape::Data => false,
+        }
+    }
+
     /// Whether its name makes `key` certainly a lock, if it is created like one.
     pub(crate) fn declares(&self, key: &[u8]) -> bool {
-        self.matches(key, || mentions_lock(key) && mentions_lock_outside_ids(key) || is_library_lock(key))
+        self.classify(key, Shape::Token) == Certainty::Certain
     }
 
     /// Whether `*lock*` is among the patterns and matches `key`.
     #[inline]
     pub(crate) fn matches_default(&self, key: &[u8]) -> bool {
         mentions_lock(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
-    }
-
-    /// Whether a string of `value_bytes` under `key` may be a lock. Here `*lock*` is a plain glob, because a
-    /// release on a full disk must get the benefit of the doubt.
-    pub(super) fn is_string_lock(&self, key: &[u8], value_bytes: usize, origin: Origin) -> bool {
-        value_bytes <= STRING_LOCK_OWNER_BYTES_MAX
-            && self.matches(key, || origin != Origin::Plain && has_default_name(key))
-    }
-
-    /// Whether the view shows a small key with this name. `*lock*` also stands for the default names of libraries.
-    #[inline]
-    pub(super) fn is_lock_name(&self, key: &[u8], needs_whole_word: bool) -> bool {
-        self.matches(key, || mentions_lock(key) && (!needs_whole_word || has_word_lock(key)) || is_library_lock(key))
     }
 
     /// Hold keys, and the results of Redisson's releases, match no pattern.
@@ -189,6 +201,22 @@ mod tests {
         }
         for key in "wall-clock wallclock Blocking:1 ADBLOCK unlock-code:7 userUnlock:1 reset:x7Lock9qTz".split(' ') {
             assert!(!declares(key), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_less_the_shape_says_the_more_the_name_must_say() {
+        use Certainty::{Certain, NoLock, Possible};
+        let names = LockNames::new(b"*lock* orders:*").excluding(b"orders:*");
+        let shapes = [Shape::Lock, Shape::Acquisition, Shape::Token, Shape::Small, Shape::Unproven, Shape::Data];
+        for (key, expected) in [
+            ("orders:1", [Certain, Certain, Certain, Certain, Certain, NoLock]),
+            ("lock:1", [Certain, Certain, Certain, Certain, NoLock, NoLock]),
+            ("redlock:1", [Certain, Certain, Certain, NoLock, NoLock, NoLock]),
+            ("reset:x7Lock9qTz", [Certain, Possible, Possible, Possible, NoLock, NoLock]),
+            ("clock:1", [Certain, Possible, NoLock, NoLock, NoLock, NoLock]),
+        ] {
+            assert_eq!(shapes.map(|shape| names.classify(key.as_bytes(), shape)), expected, "{key}");
         }
     }
 }

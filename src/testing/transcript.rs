@@ -18,6 +18,7 @@ mod agent;
 mod busy;
 mod connections;
 mod handover;
+mod memory;
 mod scratch;
 mod text;
 

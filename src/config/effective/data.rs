@@ -1,16 +1,34 @@
 //! The settings for memory, data types and scripts.
 
+use crate::config::eviction::{EvictionPolicy, NO_EVICTION, POLICIES, POLICY};
 use crate::config::settings::{ClientShare, Settings};
-use crate::config::table::{I32, I64, Row, int, memory, row, yes_no};
+use crate::config::table::{I32, I64, Row, int, memory, one_of, row, yes_no};
 use crate::config::value::{Kind, Value};
 
 pub(super) const DATA: &[Row] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
-        "The memory limit; 0: no limit. Above it, commands that need memory fail with `OOM`. Keys are never evicted. \
-         Clients can still renew and release locks; scripts with `#!lua` and functions need the flag `allow-oom` for \
-         that. A script or transaction that has begun to write can exceed it, and so can a compaction. A value above \
-         the [memory limit of the container](../operating/sizing.md#memory) is lowered.",
+        "The memory limit; 0: no limit. Above it, keys are evicted by `maxmemory-policy`, or commands that need memory \
+         fail with `OOM`. Clients can still take, renew and release locks; scripts with `#!lua` and functions need the \
+         flag `allow-oom` for that. A script or transaction that has begun to write can exceed it, and so can a \
+         compaction. A value above the [memory limit of the container](../operating/sizing.md#memory) is lowered.",
     ),
+    one_of(POLICY, NO_EVICTION, POLICIES)
+        .replicated()
+        .needs_level(8)
+        .private(|s, v| s.eviction_policy = EvictionPolicy(v.choice()))
+        .about(
+            "Whether the server [evicts cache entries](../operating/sizing.md#a-shared-cache) above `maxmemory`. It \
+             never evicts locks, counters or collections. All policies evict by idle time, and `volatile-*` only keys \
+             with a TTL. At startup, a policy without `maxmemory` is ignored.",
+        ),
+    yes_no("lock-memory-reserve", "yes")
+        .replicated()
+        .needs_level(8)
+        .private(|s, v| s.lock_memory_reserve = v.bool())
+        .about(
+            "New locks can use a [reserve](../operating/sizing.md#the-reserve-for-locks) of a sixteenth of `maxmemory` \
+             while other data fill the memory. With `no`, they get `OOM` like other writes. Only in holdfast.",
+        ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()
         .effect(|s, v| s.maxmemory_clients = client_share(v))

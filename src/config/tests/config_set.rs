@@ -151,7 +151,7 @@ fn values_have_the_format_of_redis() {
 
 #[test]
 fn features_that_do_not_exist_cannot_be_enabled() {
-    assert!(set_error("maxmemory-policy", "allkeys-lru").contains("never evicts"));
+    assert_eq!(set(&mut Config::default(), &[("maxmemory-policy", "allkeys-lrm")]), Ok(vec!["maxmemory-policy"]));
     assert_eq!(set(&mut Config::default(), &[("maxmemory-policy", "noeviction")]), Ok(vec![]));
     assert!(invalid_line(&["--loadmodule", "x"]).1.contains("supported"));
     assert!(invalid_line(&["--slaveof", "a", "1"]).1.contains("replica"));

@@ -113,6 +113,11 @@ impl StringValue {
         if start > end { &[] } else { &bytes[start as usize..=end as usize] }
     }
 
+    /// Whether a command has modified the string in place.
+    pub(crate) fn is_edited(&self) -> bool {
+        matches!(self.0, Encoding::Raw(_))
+    }
+
     /// The bytes, to be modified. Changes the encoding to `raw`, even if nothing is written afterwards.
     pub fn raw_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Encoding::Raw(_)) {

@@ -66,6 +66,12 @@ pub(crate) fn cost_of(spec: &Spec, server_costs: &[&[DeclaredCost]], cx: &mut Co
     if spec.logs_data { cost.logging(0) } else { cost }
 }
 
+/// The cost of a command that moves an element from its first key to its second one. Workers take their jobs in this
+/// way, so unlike in Redis it runs above `maxmemory`.
+pub(crate) fn move_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::UPDATE.adding_if(cx.exists(1) && !cx.exists(2), Added::Attribute)
+}
+
 /// The cost of a command that adds data, but does nothing if its first key is missing.
 pub(super) fn growth_if_key_exists(cx: &mut CostContext<'_>) -> Cost {
     Cost::GROWTH.adding_if(cx.exists(1), Added::Unknown)

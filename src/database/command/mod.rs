@@ -175,7 +175,7 @@ pub(crate) fn apply_effects<'a>(
         if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
             continue;
         }
-        if state.receipts.apply(&argv) || state.apply_scripted(db, &argv) {
+        if state.receipts.apply(&argv) || state.apply_mark(db, &argv) {
             continue;
         }
         if let [packed_keys::EFFECT, records] = argv[..] {
@@ -229,7 +229,7 @@ fn find(name: &[u8]) -> Option<&'static DataCommand> {
     /// A restart looks up millions of names.
     static BY_FIRST_LETTER: LazyLock<[Vec<&DataCommand>; 256]> = LazyLock::new(|| {
         let mut lists = [const { Vec::new() }; 256];
-        for command in FAMILIES.iter().copied().flatten().chain(stream::EFFECTS).chain(slot::EFFECTS) {
+        for command in FAMILIES.iter().chain(&[stream::EFFECTS, slot::EFFECTS, string::EFFECTS]).copied().flatten() {
             lists[usize::from(command.spec.name.as_bytes()[0])].push(command);
         }
         lists

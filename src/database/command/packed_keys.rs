@@ -31,6 +31,7 @@ bitflags::bitflags! {
     #[derive(Clone, Copy)]
     struct Flags: u8 {
         const STRING = 1;
+        /// Together with `STRING`: the string is a cache entry.
         const HASH = 1 << 1;
         const NX = 1 << 2;
         /// Together with `NX`: a script has created the string.
@@ -88,6 +89,7 @@ impl PackedKeys {
         match value {
             Some(Value::String(string)) => {
                 flags |= Flags::STRING;
+                flags.set(Flags::HASH, origin == Origin::Cache);
                 flags.set(Flags::NX, matches!(origin, Origin::Nx | Origin::Script));
                 flags.set(Flags::PLAIN, matches!(origin, Origin::Plain | Origin::Script));
                 self.push_bytes(string.bytes(&mut IntBuffer::new()));
@@ -184,6 +186,7 @@ pub(super) fn reserve(state: &mut State, db: usize, count: &[u8]) -> Option<()> 
 impl Flags {
     fn origin(self) -> Origin {
         match self {
+            _ if self.contains(Self::STRING | Self::HASH) => Origin::Cache,
             _ if self.contains(Self::STRING | Self::NX | Self::PLAIN) => Origin::Script,
             _ if self.contains(Self::STRING | Self::NX) => Origin::Nx,
             _ if self.contains(Self::STRING | Self::PLAIN) => Origin::Plain,

@@ -9,8 +9,10 @@ use super::string::LONGEST;
 use crate::base::number::format_double;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Scalar, Value};
-use crate::database::keyspace::{LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token};
-use crate::lock::Origin;
+use crate::database::keyspace::{
+    CACHED_EFFECT, LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token,
+};
+use crate::lock::{Origin, has_default_name};
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
 
@@ -157,6 +159,9 @@ impl Packer {
         mut take: impl FnMut(Entry),
     ) {
         let origin = match origin {
+            Origin::Cache if self.level >= FeatureLevel::EIGHT => Origin::Cache,
+            Origin::Cache if self.level >= FeatureLevel::TWO && has_default_name(key) => Origin::Plain,
+            Origin::Cache => Origin::Unknown,
             Origin::Plain if self.level < FeatureLevel::TWO => Origin::Unknown,
             Origin::Script if self.level < FeatureLevel::SEVEN => Origin::Unknown,
             _ => origin,
@@ -170,11 +175,16 @@ impl Packer {
             self.effects.push(db, words);
             take_if_full(&mut self.effects);
         };
-        let is_packed = self.packed.is_some() && packed_keys::fits(value);
+        let is_packed = self.packed.is_some() && packed_keys::fits(value) && origin != Origin::Edited;
         if !is_packed {
             push_value(key, value, origin, &mut push);
             if origin == Origin::Script {
                 push(&[SCRIPTED_EFFECT, key]);
+            }
+            // Pieces look like the edits of a bitmap, which is never evicted.
+            let is_evictable = matches!(origin, Origin::Cache | Origin::Nx | Origin::Script);
+            if is_evictable && value.len() >= ENTRY_BYTES && self.level >= FeatureLevel::EIGHT {
+                push(&[CACHED_EFFECT, key]);
             }
         }
         let Some(packed) = &mut self.packed else {
@@ -214,10 +224,14 @@ impl Packer {
 
 /// Calls `push` with the effects that create the value.
 pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
+    let mut push_string = |bytes: &[u8]| match origin.effect() {
+        (name, Some(word)) => push(&[name, key, bytes, word]),
+        (name, None) => push(&[name, key, bytes]),
+    };
     match value {
-        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) => {
-            if let Some(word) = origin.word() {
-                push(&[b"SET", key, b"", word]);
+        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) || origin == Origin::Edited => {
+            if matches!(origin, Origin::Nx | Origin::Plain | Origin::Cache) {
+                push_string(b"");
             }
             let piece_bytes = effect_bytes(key);
             // The last piece first, so that the string is allocated once.
@@ -225,10 +239,7 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: im
                 push(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]);
             }
         }
-        Value::String(string) => match origin.word() {
-            Some(word) => push(&[b"SET", key, string.bytes(&mut IntBuffer::new()), word]),
-            None => push(&[b"SET", key, string.bytes(&mut IntBuffer::new())]),
-        },
+        Value::String(string) => push_string(string.bytes(&mut IntBuffer::new())),
         Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
         Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
         Value::Hash(fields) => {

@@ -1,7 +1,7 @@
 //! One database: the hash index, the items, and the timer wheels, whose links are in the items.
 
 use super::field_expiry::FieldExpiry;
-use super::key::Key;
+use super::key::{AccessTime, Key};
 use super::locks::Contention;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
@@ -157,8 +157,12 @@ impl Db {
     }
 
     pub(super) fn insert(&mut self, hash: u64, key: &[u8], value: Value, now: Millis) -> u32 {
-        let item =
-            Item { value, timer: Timer::default(), key: Key::new(key, now.seconds()), lease: LeaseInfo::default() };
+        let item = Item {
+            value,
+            timer: Timer::default(),
+            key: Key::new(key, AccessTime::at(now)),
+            lease: LeaseInfo::default(),
+        };
         let handle = self.items.insert(item);
         self.table.insert(top(hash), handle);
         if let Some(snapshot) = &mut self.snapshot {

@@ -1,6 +1,7 @@
 //! [`DbHandle`]: how a command reads and changes the keys of one database.
 
 use super::db::{Db, Garbage, Item};
+use super::key::AccessTime;
 use super::locks::Renewer;
 use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
 use super::state::State;
@@ -127,11 +128,11 @@ impl DbHandle<'_> {
     /// The value of `key`. Counts a hit or a miss and updates the access time; an expired key is a miss.
     pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
         let handle = self.find_and_count(key)?;
-        let seconds = self.now.seconds();
+        let now = AccessTime::at(self.now);
         let stamp = !self.recorder.no_touch;
         let db = self.db_mut();
         if stamp {
-            db.items[handle].key.set_accessed(seconds);
+            db.items[handle].key.set_accessed(now);
         }
         Some(db.visible_value(handle))
     }
@@ -151,14 +152,14 @@ impl DbHandle<'_> {
         self.read(key).map(|value| T::of(value).ok_or(WrongType)).transpose()
     }
 
-    /// The value of `key` for a write command: counts no hit or miss.
+    /// The value of `key` for a write command: counts no hit or miss. A string is no cache entry afterwards.
     pub fn write(&mut self, key: &[u8]) -> Option<&mut Value> {
         let (_, found) = self.find(key);
         let handle = found?;
         self.capture_before_change(handle);
-        let seconds = self.now.seconds();
+        let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
-        item.key.set_accessed(seconds);
+        item.key.set_written(now, false);
         Some(&mut item.value)
     }
 
@@ -202,10 +203,13 @@ impl DbHandle<'_> {
         self.put_by(key, value, deadline, Origin::Unknown);
     }
 
-    /// [`DbHandle::put`] for a command of the kind `by`. Returns whether the origin of the key has changed.
-    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> bool {
+    /// [`DbHandle::put`] for a command of the kind `by`. Returns the origin that its effect must name, so that
+    /// applying the effect has the same result; [`Origin::Unknown`] if it needs none.
+    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> Origin {
         let (hash, found) = self.find(key);
         let has_field_deadlines = value.has_field_deadlines();
+        let is_cache_entry = by == Origin::Cache && found.is_none_or(|handle| self.stays_cache_entry(handle, &value));
+        let by = if by == Origin::Cache { Origin::Plain } else { by };
         let (handle, has_new_origin) = match found {
             None => {
                 let handle = self.create(hash, key, value);
@@ -216,7 +220,8 @@ impl DbHandle<'_> {
                 match by {
                     Origin::Nx => self.watch_grant(handle),
                     Origin::Script => self.mark_scripted(handle, key),
-                    Origin::Unknown | Origin::Plain => {}
+                    _ if is_cache_entry => self.db_mut().items[handle].key.mark_cache_entry(),
+                    _ => {}
                 }
                 (handle, origin != Origin::Unknown)
             }
@@ -230,9 +235,9 @@ impl DbHandle<'_> {
                 if loses_deadline {
                     self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
-                let seconds = self.now.seconds();
+                let now = AccessTime::at(self.now);
                 let item = &mut self.db_mut().items[handle];
-                item.key.set_accessed(seconds);
+                item.key.set_written(now, is_cache_entry);
                 let old = std::mem::replace(&mut item.value, value);
                 self.discard(old);
                 (handle, has_new_origin)
@@ -246,7 +251,11 @@ impl DbHandle<'_> {
         } else if found.is_some() || by == Origin::Nx {
             self.begin_hold_without_new_deadline(handle);
         }
-        has_new_origin
+        match has_new_origin {
+            _ if is_cache_entry => Origin::Cache,
+            true => by,
+            false => Origin::Unknown,
+        }
     }
 
     pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
@@ -353,17 +362,15 @@ impl DbHandle<'_> {
     /// Seconds since the last access; `None` if the key does not exist.
     pub fn idle_seconds(&mut self, key: &[u8], now: Millis) -> Option<u32> {
         let (_, found) = self.find(key);
-        let now = now.seconds();
-        found.map(|handle| now.saturating_sub(self.db_mut().items[handle].key.accessed()))
+        found.map(|handle| AccessTime::at(now).seconds_since(self.db_mut().items[handle].key.accessed()))
     }
 
     /// Sets the time since the last access (RESTORE .. IDLETIME). Does nothing if the key does not exist.
     pub fn set_idle(&mut self, key: &[u8], idle_s: u64) {
         let (_, found) = self.find(key);
-        let now = self.now.seconds();
+        let accessed = AccessTime::at(self.now).earlier_by(idle_s);
         if let Some(handle) = found {
-            let idle_s = u32::try_from(idle_s).unwrap_or(u32::MAX);
-            self.db_mut().items[handle].key.set_accessed(now.saturating_sub(idle_s));
+            self.db_mut().items[handle].key.set_accessed(accessed);
         }
     }
 

@@ -9,6 +9,7 @@
 mod cluster_settings;
 mod db;
 mod db_handle;
+mod eviction;
 mod field_expiry;
 mod key;
 mod libraries;
@@ -32,8 +33,9 @@ pub use crate::lock::view::lease_info::LeaseInfo;
 pub use cluster_settings::{ClusterSettings, SettingChange, Texts};
 pub use db::{Db, Garbage};
 pub use db_handle::{DbHandle, NewDeadline};
+pub(crate) use eviction::{EvictionScan, EvictionStep};
 pub use libraries::{Libraries, LibraryChange};
-pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart, SCRIPTED_EFFECT};
+pub(crate) use locks::{BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, SCRIPTED_EFFECT};
 pub use locks::{HeldLock, LockCursor};
 pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
 pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};

@@ -222,6 +222,8 @@ pub struct Recorder {
     pub elapsed_ms: i64,
     /// Whether a script has called the last data command.
     pub(crate) is_scripted: bool,
+    /// Whether a transaction after WATCH runs. Its plain writes have a condition, so they may take a lock.
+    pub(crate) is_watched: bool,
     /// What happened to locks.
     pub locks: LockActivity,
     pub(crate) lock_records: LockRecords,
@@ -291,6 +293,7 @@ impl Recorder {
             author: 0,
             elapsed_ms: 0,
             is_scripted: false,
+            is_watched: false,
             locks: LockActivity::default(),
             lock_records: LockRecords::default(),
             observation: None,
@@ -498,7 +501,7 @@ impl Recorder {
         }
     }
 
-    /// Logs the deletion of an expired key, or of expired fields.
+    /// Logs the deletion of an expired or evicted key, or of expired fields.
     pub(super) fn log_expiry(&mut self, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.mode == RecorderMode::Executing {
             self.effects.push(db, argv);

@@ -85,7 +85,7 @@ impl Db {
                 deadline,
                 token,
             },
-            origin: self.origin(handle),
+            origin: self.stored_origin(handle),
             watchdog_limit: self.watchdog_limit(handle, extenders.watchdog),
         }
     }

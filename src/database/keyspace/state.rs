@@ -267,7 +267,7 @@ impl State {
     pub(crate) fn all_with_marks(&self) -> impl Iterator<Item = MarkedItem<'_>> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
             db.items.iter().map(move |(handle, item)| {
-                let key = (index, item.key.as_bytes(), db.origin(handle));
+                let key = (index, item.key.as_bytes(), db.stored_origin(handle));
                 (key, &item.value, self.deadline(index, handle), db.tokens.get(handle))
             })
         })

@@ -38,51 +38,13 @@ fn each_cost_has_its_highest_levels() {
 #[test]
 fn loop_of_other_writes_leaves_allowance_for_a_release_and_for_a_deadline() {
     let mut allowance = Allowance::default();
-    for _ in 0..2 {
-        allowance.begin_request();
-        let admitted = [Cost::GROWTH, NEW_KEY, Cost::RELEASE, DEADLINE]
-            .map(|cost| admitted_bytes(|bytes| allowance.take(cost, bytes, Critical)));
-        assert_eq!(admitted, [0, SMALL_WRITE_BYTES, ALLOWANCE_BYTES - SMALL_WRITE_BYTES, ALLOWANCE_BYTES]);
-    }
-}
-
-#[test]
-fn exhausted_memory_has_no_allowance_for_data() {
-    let taken = [NEW_KEY, Cost::RELEASE, DEADLINE].map(|cost| Allowance::default().take(cost, 100, Exhausted));
-    assert_eq!(taken, [false, true, true]);
+    let admitted = [Cost::GROWTH, NEW_KEY, Cost::RELEASE, DEADLINE]
+        .map(|cost| admitted_bytes(|bytes| allowance.take(cost, bytes)));
+    assert_eq!(admitted, [0, SMALL_WRITE_BYTES, ALLOWANCE_BYTES - SMALL_WRITE_BYTES, ALLOWANCE_BYTES]);
 }
 
 #[test]
 fn lock_with_a_long_name_gets_its_deadline() {
     let mut allowance = Allowance::default();
-    assert_eq!([(); 2].map(|()| allowance.take(DEADLINE, 10 * ALLOWANCE_BYTES, Normal)), [true, false]);
-}
-
-#[test]
-fn loop_leaves_half_of_the_shared_allowance_to_small_scripts() {
-    let mut allowance = Allowance::default();
-    assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, Cost::GROWTH, bytes)), ALLOWANCE_BYTES);
-    assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, DEADLINE, bytes)), ALLOWANCE_BYTES);
-    allowance.begin_request();
-    assert!(!allowance.take_shared(None, Cost::GROWTH, 4000), "a small transaction");
-    let small_script = |bytes| {
-        allowance.begin_request();
-        allowance.take_shared(Some(RunId(1)), Cost::GROWTH, bytes)
-    };
-    assert_eq!(admitted_bytes(small_script), ALLOWANCE_BYTES);
-    assert!(allowance.take_shared(None, DEADLINE, 100));
-    allowance.refill();
-    assert!(allowance.take_shared(None, Cost::GROWTH, 100));
-}
-
-#[test]
-fn script_counts_as_growing_until_the_refill() {
-    let mut allowance = Allowance::default();
-    assert!(allowance.take_shared(Some(RunId(1)), NEW_KEY, 100));
-    assert!(!allowance.take_shared(Some(RunId(2)), NEW_KEY, 10 * ALLOWANCE_BYTES));
-    assert_eq!([1, 2, 3].map(|id| allowance.is_growing(RunId(id))), [true, true, false]);
-    (0..2 * GROWING_SCRIPTS_MAX).for_each(|id| _ = allowance.take_shared(Some(RunId(id as u64)), NEW_KEY, 100));
-    assert_eq!(allowance.growing_scripts.len(), GROWING_SCRIPTS_MAX);
-    allowance.refill();
-    assert!(!allowance.is_growing(RunId(1)));
+    assert_eq!([(); 2].map(|()| allowance.take(DEADLINE, 10 * ALLOWANCE_BYTES)), [true, false]);
 }

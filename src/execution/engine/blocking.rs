@@ -9,11 +9,14 @@ use super::waiters::acknowledgements::{self, Demand, NO_LOG};
 use super::waiters::{Attempt, Wait};
 use crate::base::number::{self, TimeoutError};
 use crate::data_types::value::IntBuffer;
+use crate::database::command::cost::{DeclaredCost, move_cost};
 use crate::database::command::list::{self, End, MultiPop};
 use crate::database::command::{Access, Categories, CommandError, DataContext, Flags, Group, KeySpec, Spec, args};
 use crate::protocol::reply::{Reply, Sink};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP, WAIT, WAITAOF];
+
+pub(super) const COSTS: &[DeclaredCost] = &[BLMOVE.costs(move_cost), BRPOPLPUSH.costs(move_cost)];
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
 const POP_ACCESS: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);

@@ -90,7 +90,11 @@ impl Engine {
         if self.replica.term() == 0 {
             return;
         }
-        for (name, value) in self.local.config.cluster_values(names) {
+        let level = self.replica.state.feature_level;
+        let mut values = self.local.config.cluster_values(names);
+        // Other members do not know such a setting, so it can only have got its default value.
+        values.retain(|(name, _)| FeatureLevel(Config::level_of(name.as_bytes())) <= level);
+        for (name, value) in values {
             if self.replica.state.cluster_settings.values.get(name.as_bytes()).is_none_or(|known| **known != value) {
                 self.change_cluster_settings(SettingChange::Set { name: name.as_bytes(), value: &value });
             }
@@ -202,12 +206,12 @@ impl Engine {
     }
 
     /// Checks that all members can apply CONFIG SET of this setting.
-    pub(crate) fn check_setting_level(&self, name: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn check_setting_level(&self, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
         if name.eq_ignore_ascii_case(b"requirepass") {
             // The first change of a user stores all users of the files.
             self.check_users(&self.local.permissions.users)?;
         }
-        self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_of(name)))
+        self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_to_set(name, value)))
     }
 
     /// If this node leads, raises the feature level to the [`common_level`] of `members`. They include learners and

@@ -111,7 +111,7 @@ pub(crate) use persistence::Purpose;
 pub(crate) use planned_failover::{CopiedSession, Handover, IdleCopy};
 #[cfg(test)]
 pub(crate) use quota::limit_allocator;
-pub(crate) use quota::request_bytes;
+pub(crate) use quota::{RefusedWrites, request_bytes};
 pub(crate) use scripts::ScriptMemory;
 pub(crate) use stats::Durations;
 pub(crate) use turn::Turn;
@@ -201,6 +201,7 @@ impl Engine {
     pub(crate) fn set_config(&mut self, config: Config) {
         let was_durable = self.local.config.is_lock_queue_durable();
         self.local.set_config(config, &mut self.replica);
+        self.adopt_eviction_setting();
         if self.local.config.is_lock_queue_durable() != was_durable {
             self.review_places();
         }
@@ -238,6 +239,9 @@ impl Engine {
         if self.local.waiters.locks().has_calls() && self.leads() {
             self.serve_expired_locks();
         }
+        if self.local.quota.eviction.is_due() {
+            self.evict_before_request();
+        }
         if begins_turn && self.replica.measure_wall_step(self.read_us).is_some() && self.leads() {
             // The request may contain a Unix time.
             self.apply_wall_clock_step();
@@ -248,7 +252,6 @@ impl Engine {
         // The reply does not depend on keys that timers have changed since the last request.
         self.replica.recorder.take_ticket();
         self.dirty_before = self.replica.recorder.dirty;
-        self.local.quota.begin_request();
         reply_bytes_max
     }
 
@@ -264,6 +267,7 @@ impl Engine {
         let len_max = reply.len().saturating_add(reply_bytes_max);
         let mut out = Encoder::new(reply, client.resp3).up_to(len_max);
         let (flow, called) = self.admit(client, argv, &mut out);
+        self.end_request_quota();
         if client.is_muted() {
             out.drop_unkept();
         }

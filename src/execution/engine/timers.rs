@@ -1,4 +1,4 @@
-//! Work that time triggers: expiry of keys, timeouts, periodic tasks, and steps of the wall clock.
+//! Work that time triggers: expiry and eviction of keys, timeouts, periodic tasks, and steps of the wall clock.
 //!
 //! The caller runs the timer: it calls [`Engine::run_timers`] at the time that this returned or that
 //! [`Engine::take_next_wakeup`] returns, and [`Engine::tick`] once a second.
@@ -53,8 +53,9 @@ impl Engine {
         }
         self.notify(|observer, engine| observer.timers_run(engine));
         let all_expired = self.expire_due(start_us, budget_us);
+        let all_evicted = self.evict_due(start_us, budget_us);
         self.broadcast();
-        if all_expired { self.next_timer() } else { Some(self.replica.now) }
+        if all_expired && all_evicted { self.next_timer() } else { Some(self.replica.now) }
     }
 
     /// Deletes keys whose deadline has passed; false if `budget_us` since `start_us` were not enough for all.
@@ -99,7 +100,7 @@ impl Engine {
 
     /// Continues what had to wait because the disk was full or the log was replaced.
     pub(super) fn resume_deferred(&mut self) {
-        if self.expires_keys() && self.replica.is_expiry_due() {
+        if self.expires_keys() && self.replica.is_expiry_due() || self.can_evict() {
             self.local.timer.request(self.replica.now);
         }
         self.resume_locks();
@@ -157,7 +158,7 @@ impl Engine {
             self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
             self.used_memory();
             self.free_unused_memory();
-            self.log_quota_levels();
+            self.tend_quota();
             self.storage().save_if_due();
             self.replace_deleted_log();
             self.compact_if_due();
@@ -171,7 +172,7 @@ impl Engine {
     }
 
     /// Frees memory that earlier requests needed. Otherwise one large request could leave an empty server above
-    /// `maxmemory`, where no client can take a lock.
+    /// `maxmemory`, where no client can add data.
     fn free_unused_memory(&mut self) {
         self.local.clients.shrink_if_sparse();
         self.local.waiters.shrink_if_sparse();

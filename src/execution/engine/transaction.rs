@@ -62,6 +62,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.client.session.clear_flags(SessionFlags::TRANSACTION);
     expire_watched(cx.engine, cx.client);
     let watched_key_changed = cx.client.session.has(SessionFlags::WATCH_BROKEN);
+    let is_watched = !cx.client.watched.is_empty();
     cx.engine.local.clients.unwatch(cx.client);
     if transaction.aborted {
         return Err(CommandError::Text("EXECABORT Transaction discarded because of previous errors."));
@@ -73,6 +74,8 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
+    cx.engine.begin_transaction_quota(&transaction.queue);
+    cx.engine.replica.recorder.is_watched = is_watched;
     let mut flow = Flow::Next;
     for request in &transaction.queue {
         // Applies the limit also to replies without strings. The transaction continues in any case.
@@ -95,6 +98,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         }
         send_unless_muted(cx.client, out);
     }
+    cx.engine.replica.recorder.is_watched = false;
     Ok(flow)
 }
 

@@ -72,6 +72,9 @@ pub(crate) struct NodeStatus {
 pub(crate) struct OwnStatus {
     pub(crate) certificate: Option<CertificateExpiry>,
     pub(crate) source: Option<SourceStatus>,
+    /// See [`ClusterStatus::node_warnings`]. A report has them in another place.
+    #[borsh(skip)]
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -172,7 +175,8 @@ impl ClusterStatus {
     }
 
     /// Adds the present state of the node that describes the cluster. It must be the leader.
-    pub(crate) fn with_own(mut self, OwnStatus { certificate, source }: OwnStatus) -> Self {
+    pub(crate) fn with_own(mut self, OwnStatus { certificate, source, warnings }: OwnStatus) -> Self {
+        self.node_warnings.extend(warnings);
         self.nodes.iter_mut().filter(|node| node.id == self.seen_by).for_each(|node| node.certificate = certificate);
         Self { source, ..self }
     }

@@ -34,11 +34,11 @@ pub(in crate::lock) fn is_auxiliary(key: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::lock::LockNames;
+    use crate::lock::{LockNames, Shape};
 
     #[test]
     fn fixed_names_of_libraries_are_locks_but_their_data_are_not() {
-        let is_lock = |key: &str| LockNames::new(b"*lock*").is_lock_name(key.as_bytes(), true);
+        let is_lock = |key: &str| LockNames::new(b"*lock*").may_be_lock(key.as_bytes(), Shape::Small);
         for key in [
             "AbpBackgroundJobWorker",
             "shop:AbpBackgroundJobWorker",

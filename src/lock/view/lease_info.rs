@@ -1,7 +1,7 @@
 //! [`LeaseInfo`]: what LOCKS shows of a lock besides its key, value and deadline.
 
 use crate::base::time::{Deadline, Millis};
-use crate::lock::names::Origin;
+use crate::lock::Origin;
 
 /// When the hold of a key began, which client has it, the length of its present lease, whether the key is a lock, and
 /// which command created it. Each item contains one, in eight bytes without alignment. A key has a hold if it has a
@@ -97,7 +97,7 @@ impl LeaseInfo {
 
     pub(crate) fn set_origin(&mut self, origin: Origin) {
         let bits = match origin {
-            Origin::Unknown | Origin::Script => 0,
+            Origin::Unknown | Origin::Script | Origin::Cache | Origin::Edited => 0,
             Origin::Nx => NX,
             Origin::Plain => PLAIN,
         };

@@ -8,7 +8,7 @@ use crate::base::limits::{
 use crate::data_types::value::{Hash, Value};
 use crate::lock::format::{LockKind, MODE, Owners, kind_of, owners_of, shorten_owner};
 use crate::lock::libraries::{key_names, symfony};
-use crate::lock::names::{LockNames, Origin};
+use crate::lock::{Certainty, LockNames, Origin, Shape, has_default_name};
 
 /// Whether the view shows a key that has a deadline, or that `SET .. NX` created. O(length of the key).
 #[inline]
@@ -17,7 +17,8 @@ pub(crate) fn is_shown(key: &[u8], value: &Value, origin: Origin, names: &LockNa
         _ if names.excludes(key) => false,
         // A condition or a script suggests a lock, so `redlock:1` is enough then.
         Value::String(owner) => {
-            names.is_lock_name(key, origin == Origin::Plain) && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
+            let shape = if origin == Origin::Plain { Shape::Small } else { Shape::Token };
+            names.may_be_lock(key, shape) && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
         }
         Value::Hash(hash) if kind_of(hash).is_some() => true,
         _ => is_collection_shown(key, value, names),
@@ -27,7 +28,7 @@ pub(crate) fn is_shown(key: &[u8], value: &Value, origin: Origin, names: &LockNa
 #[inline(never)]
 fn is_collection_shown(key: &[u8], value: &Value, names: &LockNames) -> bool {
     matches!(value, Value::SortedSet(set) if symfony::is_exclusive_lock(set))
-        || names.is_lock_name(key, true) && is_small(value) && !key_names::is_auxiliary(key)
+        || names.may_be_lock(key, Shape::Small) && is_small(value) && !key_names::is_auxiliary(key)
 }
 
 /// Whether its format or `lock-names` makes a key in the view certainly a lock.
@@ -36,9 +37,9 @@ pub(crate) fn is_declared(key: &[u8], value: &Value, names: &LockNames) -> bool 
         Value::String(_) => false,
         Value::Hash(hash) if kind_of(hash).is_some() => true,
         // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
-        _ => !names.is_lock_name(key, true),
+        _ => !names.may_be_lock(key, Shape::Small),
     };
-    has_format || names.declares(key)
+    names.classify(key, if has_format { Shape::Lock } else { Shape::Token }) == Certainty::Certain
 }
 
 fn is_small(collection: &Value) -> bool {
@@ -83,7 +84,11 @@ impl OwnerSource {
         match self {
             Self::Lock => true,
             Self::String(origin) => {
-                names.is_string_lock(key, owner.len(), origin) && names.declares(key) && !names.excludes(key)
+                let is_named_lock = origin != Origin::Plain && has_default_name(key);
+                let shape = if is_named_lock { Shape::Token } else { Shape::Unproven };
+                owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
+                    && names.classify(key, shape) == Certainty::Certain
+                    && !names.excludes(key)
             }
             Self::Element => false,
         }

@@ -48,7 +48,7 @@ struct Question {
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 struct Report {
     version: String,
-    /// The number of its last committed entry.
+    /// The index of its last committed entry.
     committed: u64,
     is_loading: bool,
     /// Empty unless it leads.
@@ -108,7 +108,6 @@ struct Contact {
 pub(super) struct Reports {
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
     own: Mutex<OwnStatus>,
-    engine_warning: Mutex<Option<&'static str>>,
     /// See [`Cluster::leader_changes`].
     pub(super) leader_changes: AtomicU64,
 }
@@ -153,8 +152,7 @@ impl Cluster {
     }
 
     /// Keeps what only the engine knows for the next reports.
-    pub(crate) fn set_own_status(&self, own: OwnStatus, warning: Option<&'static str>) {
-        *self.reports.engine_warning.lock() = warning;
+    pub(crate) fn set_own_status(&self, own: OwnStatus) {
         *self.reports.own.lock() = own;
     }
 
@@ -212,7 +210,7 @@ impl Cluster {
         }
     }
 
-    /// The number of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
+    /// The index of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
     /// answer.
     pub(super) fn reported_commit(&self, node: NodeId) -> Option<u64> {
         let contacts = self.reports.contacts.lock();
@@ -226,7 +224,7 @@ impl Cluster {
             (peer.node, Follower { is_online: peer.is_online(), lag: peer.has_answered.then_some(peer.lag) })
         });
         let mut warnings = self.copies.warnings(self.clock.now());
-        warnings.extend(self.reports.engine_warning.lock().map(str::to_owned));
+        warnings.extend(self.reports.own.lock().warnings.clone());
         Report {
             warnings,
             version: VERSION.to_owned(),

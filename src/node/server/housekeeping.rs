@@ -123,7 +123,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
             if let Some(cluster) = &cluster {
                 cluster.follow_level(engine);
                 cluster.follow_settings(engine.config());
-                cluster.set_own_status(own_status(engine), engine.password_warning());
+                cluster.set_own_status(own_status(engine));
             }
         });
         let Some(limits) = limits else { continue };

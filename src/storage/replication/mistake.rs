@@ -92,6 +92,8 @@ pub(crate) enum Mistake {
     RestartMaximum,
     /// The journal does not say that a script has created a string.
     ForgetScriptedOrigin,
+    /// Eviction takes short strings that are not marked as cache entries.
+    EvictShortStrings,
 }
 
 /// Whether the test that runs in this thread makes the mistake.

@@ -9,6 +9,7 @@
 //! `stalls.rs` has slow links and disks, with the default election timeout.
 //! `zones.rs` checks what may happen while a commit is on its way.
 //! `watchdog.rs` has holders that work past their leases.
+//! `eviction.rs` turns a cache over beside idle locks.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
@@ -17,6 +18,7 @@
 mod acknowledgements;
 mod agents;
 mod bootstrap;
+mod eviction;
 mod handovers;
 mod joining;
 mod leases;

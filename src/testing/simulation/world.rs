@@ -391,7 +391,8 @@ impl World {
         ];
         config.set(&settings, false).expect("valid values");
         let background = Arc::new(Background::default());
-        let stage = Stage::with_environment(config, Box::new(wal), clock, Arc::clone(&background) as _);
+        let mut stage = Stage::with_environment(config, Box::new(wal), clock, Arc::clone(&background) as _);
+        stage.engine.simulate_memory(0);
         let (is_busy, wake_us, engine_free_us, waiting) = (false, 0, 0, Vec::new());
         node.server = Some(Server {
             stage,

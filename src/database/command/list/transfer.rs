@@ -2,14 +2,14 @@
 
 use super::End;
 use crate::data_types::value::{IntBuffer, List, StringValue};
-use crate::database::command::cost::{DeclaredCost, growth_if_key_exists};
+use crate::database::command::cost::{DeclaredCost, move_cost};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::database::keyspace::{DbHandle, WrongType};
 use crate::protocol::reply::Sink;
 
-pub(super) const COSTS: &[DeclaredCost] = &[LMOVE.costs(growth_if_key_exists), RPOPLPUSH.costs(growth_if_key_exists)];
+pub(super) const COSTS: &[DeclaredCost] = &[LMOVE.costs(move_cost), RPOPLPUSH.costs(move_cost)];
 
 const FROM: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 const TO: Access = Access::RW.union(Access::INSERT);

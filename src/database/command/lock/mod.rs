@@ -1,6 +1,7 @@
 //! Reads the holds of a lock, and stores what [`lock`](crate::lock) has decided: changes the keys, and records the
 //! events and the effects for the journal. `shared.rs` has what only shared holds need.
 
+pub(crate) mod acquisition;
 mod shared;
 
 pub(crate) use shared::{allowed_deadline, check_hold_key, is_shared_hold_key, repair_holds};

@@ -8,8 +8,10 @@ mod number;
 mod set;
 
 pub(super) use digest::has_digest;
+pub(super) use set::EFFECTS;
 
 use crate::base::event::EventClasses;
+use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::{IntBuffer, StringValue, Value};
 use crate::database::command::cost::DeclaredCost;
 use crate::database::command::{
@@ -204,7 +206,10 @@ fn append(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             value.len()
         }
         None => {
-            cx.keys.put(key, Value::String(StringValue::new(tail)), NewDeadline::None);
+            // Eviction must know that a long string was edited.
+            let value =
+                if tail.len() > TOKEN_BYTES_MAX { StringValue::from_raw(tail.into()) } else { StringValue::new(tail) };
+            cx.keys.put(key, Value::String(value), NewDeadline::None);
             tail.len()
         }
     };

@@ -16,6 +16,8 @@ use crate::database::command::{
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
 use crate::lock::{Origin, UNLOCK_LATCH_PREFIX};
 use crate::protocol::reply::Sink;
+use crate::storage::replication::FeatureLevel;
+use smallvec::SmallVec;
 
 pub(super) const COSTS: &[DeclaredCost] = &[
     SET.costs(set_cost),
@@ -24,6 +26,14 @@ pub(super) const COSTS: &[DeclaredCost] = &[
     PSETEX.costs(set_for_cost),
     GETSET.costs(getset_cost),
     GETEX.costs(getex_cost),
+];
+
+/// SET and MSET of cache entries, in the journal. Their own names cost no more bytes than the commands.
+pub(in crate::database::command) const EFFECTS: &[DataCommand] = &[
+    Command::new(Spec::new("put", -3, Group::String, WRITE).needs_level(8), put),
+    Command::new(Spec::new("mput", -3, Group::String, WRITE).needs_level(8), |cx, _| {
+        store_pairs(cx, &MSET.spec, Origin::Cache)
+    }),
 ];
 
 const SET_EVENT: Event = event("set");
@@ -218,7 +228,11 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let by = match options.condition {
         Condition::Missing => Origin::Nx,
         Condition::Always if options.is_plain => Origin::Plain,
-        Condition::Always => unconditional(cx),
+        Condition::Always => match unconditional(cx) {
+            // Like GETSET, with which some libraries take over a lock.
+            Origin::Cache if options.answers_old => Origin::Plain,
+            by => by,
+        },
         _ => Origin::Unknown,
     };
     store_by(cx, key, value, keep, by);
@@ -233,6 +247,12 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if !options.answers_old {
         out.status("OK");
     }
+    Ok(())
+}
+
+fn put(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
+    let keep = Options::parse(&cx.args[3..], &cx.keys)?.new_deadline(&cx.keys, "set")?;
+    store_by(cx, cx.args[1], cx.args[2], keep, Origin::Cache);
     Ok(())
 }
 
@@ -276,37 +296,48 @@ fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Ad
     }
 }
 
-/// The origin of a string that a command stores without a condition. A script may have checked one itself.
+/// The origin of a string that a command stores without a condition. A script may have checked one itself, and WATCH
+/// is one.
+#[inline]
 fn unconditional(cx: &DataContext<'_>) -> Origin {
-    if cx.scripted || cx.keys.recorder.mode == RecorderMode::Applying { Origin::Unknown } else { Origin::Plain }
-}
-
-/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself. The
-/// effect names the origin if that has changed.
-pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
-    let by = if cx.scripted && by == Origin::Unknown { Origin::Script } else { by };
-    let keys = &mut cx.keys;
-    let has_new_origin = keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
-    keys.changed(key, SET_EVENT);
-    match (keep, by.word().filter(|_| has_new_origin)) {
-        (NewDeadline::At(until), origin) => {
-            keys.notify(key, EXPIRE_EVENT);
-            match origin {
-                Some(word) => args::log_until(keys, &[b"SET", key, value, word, b"PXAT"], until),
-                None => args::log_until(keys, &[b"SET", key, value, b"PXAT"], until),
-            }
-        }
-        (NewDeadline::None, Some(word)) if by == Origin::Plain => keys.log(&[b"SET", key, value, word]),
-        (NewDeadline::Unchanged, Some(word)) if by == Origin::Plain => {
-            keys.log(&[b"SET", key, value, word, b"KEEPTTL"])
-        }
-        _ => {}
+    let recorder = &*cx.keys.recorder;
+    if cx.scripted || recorder.mode == RecorderMode::Applying {
+        Origin::Unknown
+    } else if recorder.is_watched || recorder.usable_level(cx.keys.state) < FeatureLevel::EIGHT {
+        Origin::Plain
+    } else {
+        Origin::Cache
     }
 }
 
-/// [`store_by`] without a deadline. An existing key keeps its origin.
-fn store(cx: &mut DataContext<'_>, key: &[u8], value: &[u8]) {
-    store_by(cx, key, value, NewDeadline::None, Origin::Unknown);
+/// Stores the value with the event `set`, and logs nothing. Returns the origin that its effect must name.
+#[inline(always)]
+fn store_unlogged(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) -> Origin {
+    let by = if cx.scripted && by == Origin::Unknown { Origin::Script } else { by };
+    let origin = cx.keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
+    cx.keys.changed(key, SET_EVENT);
+    origin
+}
+
+/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself,
+/// unless the effect must name an origin that the command does not show.
+pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+    let origin = store_unlogged(cx, key, value, keep, by);
+    let keys = &mut cx.keys;
+    match (keep, origin) {
+        (NewDeadline::At(until), _) => {
+            keys.notify(key, EXPIRE_EVENT);
+            match origin.effect() {
+                (name, Some(word)) => args::log_until(keys, &[name, key, value, word, b"PXAT"], until),
+                (name, None) => args::log_until(keys, &[name, key, value, b"PXAT"], until),
+            }
+        }
+        (NewDeadline::None, Origin::Cache) => keys.log(&[b"PUT", key, value]),
+        (NewDeadline::None, Origin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN"]),
+        (NewDeadline::Unchanged, Origin::Cache) => keys.log(&[b"PUT", key, value, b"KEEPTTL"]),
+        (NewDeadline::Unchanged, Origin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN", b"KEEPTTL"]),
+        _ => {}
+    }
 }
 
 pub(super) const SETNX: DataCommand = Command::new(
@@ -381,7 +412,7 @@ pub(super) const GETSET: DataCommand = Command::new(
 
 fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     write_string(cx.keys.read_as(cx.args[1])?, out);
-    store(cx, cx.args[1], cx.args[2]);
+    store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, Origin::Unknown);
     Ok(())
 }
 
@@ -481,7 +512,7 @@ pub(super) const MSET: DataCommand = Command::new(
 );
 
 fn mset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    store_pairs(cx, &MSET.spec)?;
+    store_pairs(cx, &MSET.spec, unconditional(cx))?;
     out.status("OK");
     Ok(())
 }
@@ -505,17 +536,30 @@ fn msetnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         out.int(0);
         return Ok(());
     }
-    store_pairs(cx, &MSETNX.spec)?;
+    store_pairs(cx, &MSETNX.spec, Origin::Unknown)?;
     out.int(1);
     Ok(())
 }
 
-fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec) -> CommandResult {
+fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: Origin) -> CommandResult {
     let (pairs, []) = cx.args[1..].as_chunks() else {
         return Err(args::arity(spec));
     };
-    for [key, value] in pairs {
-        store(cx, key, value);
+    let origins: SmallVec<[Origin; 16]> =
+        pairs.iter().map(|[key, value]| store_unlogged(cx, key, value, NewDeadline::None, by)).collect();
+    if !cx.keys.recorder.counts_growth() {
+        return Ok(());
+    }
+
+    if origins.iter().all(|origin| *origin == Origin::Cache) {
+        cx.keys.log(&[&[&b"MPUT"[..]], &cx.args[1..]].concat());
+    } else if origins.iter().any(|origin| matches!(origin, Origin::Cache | Origin::Plain)) {
+        for ([key, value], origin) in pairs.iter().zip(origins) {
+            match origin.effect() {
+                (name, Some(word)) => cx.keys.log(&[name, key, value, word]),
+                (name, None) => cx.keys.log(&[name, key, value]),
+            }
+        }
     }
     Ok(())
 }

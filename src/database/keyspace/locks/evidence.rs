@@ -3,10 +3,10 @@
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::db::Item;
 use crate::database::keyspace::{DbHandle, Recorder, State};
-use crate::lock::Origin;
 use crate::lock::libraries::registry::is_registry_lock;
 use crate::lock::usage::{Evidence, Use};
 use crate::lock::view::shown::is_declared;
+use crate::lock::{Certainty, Origin, Shape};
 
 impl Item {
     /// The evidence for an item that the view shows. It `is_promoted` if it is shown only because clients wait for it.
@@ -29,7 +29,10 @@ impl State {
         let db = &self.dbs[db];
         match db.find(self.hash(key), key).filter(|handle| db.items[*handle].lease.is_lock()) {
             Some(handle) => db.items[handle].evidence(db.contention.is_promoted(handle), recorder),
-            None => Evidence::of(recorder.locks.names.declares(key), recorder.observed().names.usage(key)),
+            None => {
+                let is_declared = recorder.locks.names.classify(key, Shape::Token) == Certainty::Certain;
+                Evidence::of(is_declared, recorder.observed().names.usage(key))
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ mod watchdog;
 
 pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
-pub(crate) use origin::SCRIPTED_EFFECT;
+pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};
 pub use scan::{HeldLock, LockCursor};
 pub(super) use scripts::ScriptTrace;
 pub(crate) use session_holds::DetachedSessions;

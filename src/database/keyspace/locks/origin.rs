@@ -2,17 +2,34 @@
 //!
 //! A string keeps its origin until it is deleted, or until a plain SET stores another value. So each way to renew a
 //! lock keeps it.
+//!
+//! A cache entry has a mark of its own, because it must also have been *created* by a plain write. Any other write
+//! removes that mark.
 
+use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::Value;
-use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
+use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
 use crate::lock::{NAME_BYTES_MAX, Origin, has_default_name, is_auxiliary_string};
 use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// `SCRIPTED key` follows the effect with which a script has created a string.
 pub(crate) const SCRIPTED_EFFECT: &[u8] = b"SCRIPTED";
+/// In a snapshot, `CACHED key` follows the pieces of a large string that eviction may take.
+pub(crate) const CACHED_EFFECT: &[u8] = b"CACHED";
 
 impl Db {
+    /// The origin for a snapshot, which also says whether eviction may take the key.
+    pub(in crate::database::keyspace) fn stored_origin(&self, handle: u32) -> Origin {
+        let item = &self.items[handle];
+        match (self.origin(handle), &item.value) {
+            (Origin::Unknown | Origin::Plain, _) if item.key.is_cache_entry() => Origin::Cache,
+            (origin, _) if item.key.is_cache_entry() => origin,
+            (_, Value::String(string)) if string.is_edited() && string.len() > TOKEN_BYTES_MAX => Origin::Edited,
+            (origin, _) => origin,
+        }
+    }
+
     pub(in crate::database::keyspace) fn origin(&self, handle: u32) -> Origin {
         let is_scripted = self.watched.as_ref().is_some_and(|watched| watched.is_scripted(handle));
         if is_scripted { Origin::Script } else { self.items[handle].lease.origin() }
@@ -20,11 +37,13 @@ impl Db {
 }
 
 impl State {
-    /// Applies [`SCRIPTED_EFFECT`]. Returns false for any other effect.
-    pub(crate) fn apply_scripted(&mut self, db: usize, argv: &[&[u8]]) -> bool {
-        let [SCRIPTED_EFFECT, key] = *argv else { return false };
-        if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
-            self.dbs[db].watched_mut().mark_scripted(handle);
+    /// Applies [`SCRIPTED_EFFECT`] or [`CACHED_EFFECT`]. Returns false for any other effect.
+    pub(crate) fn apply_mark(&mut self, db: usize, argv: &[&[u8]]) -> bool {
+        let [name @ (SCRIPTED_EFFECT | CACHED_EFFECT), key] = *argv else { return false };
+        match self.dbs[db].find(self.hash(key), key) {
+            Some(handle) if name == CACHED_EFFECT => self.dbs[db].items[handle].key.mark_cache_entry(),
+            Some(handle) => self.dbs[db].watched_mut().mark_scripted(handle),
+            None => {}
         }
         true
     }
@@ -56,15 +75,40 @@ impl DbHandle<'_> {
 
     /// Sets the origin of a string as an image states it. Does nothing for other keys.
     pub(crate) fn restore_origin(&mut self, key: &[u8], origin: Origin) {
-        if origin != Origin::Unknown
-            && let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
-            && matches!(self.state.dbs[self.db].items[handle].value, Value::String(_))
-        {
-            self.capture_before_change(handle);
-            self.end_hold(handle, HoldEnd::Released);
-            self.state.dbs[self.db].items[handle].lease.set_origin(origin);
-            self.begin_hold_without_new_deadline(handle);
+        if origin == Origin::Unknown {
+            return;
         }
+        let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) else { return };
+        self.capture_before_change(handle);
+
+        let item = &mut self.state.dbs[self.db].items[handle];
+        let Value::String(string) = &mut item.value else { return };
+        let origin = match origin {
+            Origin::Edited => {
+                string.raw_mut();
+                return;
+            }
+            Origin::Cache => {
+                item.key.mark_cache_entry();
+                if !has_default_name(key) {
+                    return;
+                }
+                Origin::Plain
+            }
+            _ => origin,
+        };
+        self.end_hold(handle, HoldEnd::Released);
+        self.state.dbs[self.db].items[handle].lease.set_origin(origin);
+        self.begin_hold_without_new_deadline(handle);
+    }
+
+    /// Whether an existing item is a cache entry after a plain write of `value`. Some libraries renew a lock with such
+    /// a write, so a short string must have been one before. In an entry, the leader has decided that already.
+    #[inline]
+    pub(in crate::database::keyspace) fn stays_cache_entry(&self, handle: u32, value: &Value) -> bool {
+        self.state.dbs[self.db].items[handle].key.is_cache_entry()
+            || self.recorder.mode == RecorderMode::Applying
+            || value.len() > TOKEN_BYTES_MAX
     }
 
     /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`

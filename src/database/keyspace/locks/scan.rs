@@ -1,5 +1,6 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
+use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, TOKEN_BYTES_MAX};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::database::keyspace::{Db, LeaseInfo, Recorder, State};
@@ -8,7 +9,7 @@ use crate::lock::view::learned::LearnedNames;
 use crate::lock::view::lease_info::NEVER;
 use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::stuck::Stuck;
-use crate::lock::{self, LockNames, Origin};
+use crate::lock::{self, Certainty, LockNames, Origin, Shape};
 
 /// A key that is a lock. Its deadline may have passed.
 #[derive(Clone, Copy)]
@@ -83,12 +84,27 @@ impl State {
         self.key_as_lock(db, key).filter(|lock| lock.lease.is_lock())
     }
 
-    /// Whether `key` is a lock in a format that UNLOCK knows, or would be one if no plain SET had created it.
-    pub(crate) fn may_be_lock(&self, db: usize, key: &[u8], names: &LockNames) -> bool {
-        self.key_as_lock(db, key).is_some_and(|item| {
-            item.lease.is_lock() && matches!(item.value, Value::String(_))
-                || item.deadline != NEVER && lock::is_lock(key, item.value, names)
-        })
+    /// [`LockNames::classify`], for which the patterns of `lock-watchdog` are names of locks, too.
+    pub(crate) fn classify(&self, key: &[u8], shape: Shape, names: &LockNames) -> Certainty {
+        let is_watched = shape != Shape::Data && self.watchdog.find(key).is_some();
+        if is_watched { Certainty::Certain } else { names.classify(key, shape) }
+    }
+
+    /// Whether `key` exists and is a lock.
+    pub(crate) fn classify_stored(&self, db: usize, key: &[u8], names: &LockNames) -> Certainty {
+        let Some(item) = self.key_as_lock(db, key) else { return Certainty::NoLock };
+        let has_deadline = item.deadline != NEVER;
+        let shape = match item.value {
+            Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Shape::Data,
+            Value::String(_) if item.is_nx() => Shape::Acquisition,
+            _ if !has_deadline => Shape::Data,
+            Value::String(_) if self.origin(db, key) == Origin::Script => Shape::Acquisition,
+            Value::String(_) => Shape::Token,
+            Value::Hash(hash) if lock::kind_of(hash).is_some() => Shape::Lock,
+            collection if collection.len() <= NAMED_LOCK_ELEMENTS_MAX => Shape::Small,
+            _ => Shape::Data,
+        };
+        self.classify(key, shape, names)
     }
 
     /// Any key, as if it were a lock; `None` if it is missing.

@@ -292,9 +292,6 @@ impl Engine {
         if log.is_some_and(|log| log.has_snapshot_under_way) {
             return;
         }
-        if log.is_none_or(|log| log.write_error.is_none()) {
-            self.local.quota.refill();
-        }
         // Only a single server omits expired keys from its snapshots.
         let omits_keys = replica.has_expired_keys() && replica.term() == 0;
         let (config, leads, now) = (&*self.local.config, replica.leads(), replica.clock.now());

@@ -7,7 +7,7 @@
 //! replication buffers. Otherwise taking and releasing locks would fill an empty server.
 
 use crate::config::Config;
-use crate::database::quota::Level;
+use crate::database::keyspace::State;
 use crate::protocol::request::Argv;
 use crate::storage::journal::Journal;
 use cap::Cap;
@@ -33,34 +33,51 @@ pub(super) struct MemoryMeter {
     pub(super) peak_bytes: u64,
     /// What the process used before it loaded any data.
     pub(super) startup_bytes: u64,
+    /// Tests share the allocator. With this, the used memory is the size of the data plus so many bytes.
+    #[cfg(test)]
+    pub(super) simulated_overhead_bytes: Option<u64>,
 }
 
 impl MemoryMeter {
     /// Measures a server without data.
     pub(super) fn at_start() -> Self {
         let bytes = ALLOCATOR.allocated() as u64;
-        Self { peak_bytes: bytes, startup_bytes: bytes }
+        Self {
+            peak_bytes: bytes,
+            startup_bytes: bytes,
+            #[cfg(test)]
+            simulated_overhead_bytes: None,
+        }
     }
 
     /// Allocated bytes. Also updates the peak.
-    pub(super) fn used_bytes(&mut self) -> u64 {
+    #[cfg_attr(not(test), expect(unused_variables, reason = "only tests measure the data instead"))]
+    pub(super) fn used_bytes(&mut self, state: &State) -> u64 {
+        #[cfg(test)]
+        if let Some(overhead_bytes) = self.simulated_overhead_bytes {
+            return overhead_bytes + state.sum_over_keys(|key, value, _| 64 + key.len() + value.memory_usage()) as u64;
+        }
         let bytes = ALLOCATOR.allocated() as u64;
         self.peak_bytes = self.peak_bytes.max(bytes);
         bytes
     }
 
-    /// The level after the server has allocated `added_bytes` more.
+    /// By how much the server exceeds `maxmemory` after it has allocated `added_bytes` more.
     #[inline(always)]
-    pub(super) fn level(&mut self, config: &Config, journal: &dyn Journal, added_bytes: usize) -> Level {
+    pub(super) fn excess_bytes(
+        &mut self,
+        state: &State,
+        config: &Config,
+        journal: &dyn Journal,
+        added_bytes: usize,
+    ) -> u64 {
         let limit_bytes = config.effective_maxmemory_bytes();
         if limit_bytes == 0 {
-            return Level::Normal;
+            return 0;
         }
-        match (self.used_bytes() + added_bytes as u64).saturating_sub(limit_bytes) {
-            0 => Level::Normal,
-            excess_bytes => {
-                Level::of_memory(excess_bytes.saturating_sub(journal.memory_bytes()), config.memory_level_bytes())
-            }
+        match (self.used_bytes(state) + added_bytes as u64).saturating_sub(limit_bytes) {
+            0 => 0,
+            excess_bytes => excess_bytes.saturating_sub(journal.memory_bytes()),
         }
     }
 }

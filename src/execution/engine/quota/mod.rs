@@ -1,15 +1,18 @@
-//! Applies the [quota](crate::database::quota) to requests: finds the levels of memory and disk, and keeps the
-//! allowance.
+//! Applies the [quota](crate::database::quota) to requests.
 //!
 //! Each kind of caller has one check: [`Engine::check_request_quota`], [`Engine::check_queued_quota`],
 //! [`Engine::check_script_quota`] and [`Engine::check_lock_change`]. They return at once unless a limit is near. Only
-//! then does `gate.rs` ask a command for its cost. This module names no data command.
+//! then does `gate.rs` ask a command for its cost, and `accounts.rs` charges what was admitted. `levels.rs` measures
+//! and reports the shortage, and `eviction.rs` prevents it. This module names no data command.
 
+mod accounts;
+mod eviction;
 mod gate;
+mod levels;
 mod memory;
 
-use crate::base::limits::SHORT_TOKEN_BYTES;
-pub(super) use gate::Request;
+pub(super) use gate::{OUT_OF_MEMORY, Request, ScriptQuota};
+pub(crate) use levels::RefusedWrites;
 #[cfg(test)]
 pub(crate) use memory::limit_allocator;
 pub(crate) use memory::request_bytes;
@@ -17,38 +20,32 @@ pub(crate) use memory::request_bytes;
 use super::Engine;
 use super::commands::Row;
 use super::scripts::ScriptCache;
-use super::transaction::{for_each_request, queued_requests, selected_db};
-use crate::base::limits::ENTRY_BYTES_MAX;
-use crate::base::limits::{KEPT_BYTES_MAX, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX};
-use crate::database::command::cost::DeclaredCost;
-use crate::database::command::{CommandError, CommandResult, Flags, Group, KeyFormat, data_bytes_in};
-use crate::database::quota::{Allowance, LARGE_ENTRY_BYTES, Level, Levels, RunId};
-use crate::database::replica::Replica;
+use super::transaction::{for_each_request, is_queued_in_transaction, queued_requests, selected_db};
+use crate::base::limits::{
+    ENTRY_BYTES_MAX, KEPT_BYTES_MAX, SHORT_TOKEN_BYTES, SMALL_WRITE_BYTES, TOKEN_BYTES_MAX, TRANSACTION_BYTES_MAX,
+};
+use crate::database::command::{CommandResult, Flags, Group};
+use crate::database::quota::{LARGE_ENTRY_BYTES, Level};
 use crate::execution::session::Client;
+use crate::lock::Certainty;
 use crate::lock::request::LockRequest;
 use crate::protocol::request::{Argv, Owned};
-use crate::script::Sha;
-use crate::storage::journal::{Effects, Full, WalStatus, WriteClass};
-use gate::Gate;
+use crate::storage::journal::{Full, WriteClass};
+use accounts::{Accounts, KEY_OVERHEAD_BYTES, Run};
+use eviction::Eviction;
+use gate::{ENTRY_TOO_LARGE, Gate, entry_bytes_with, hash_of};
+use levels::Reports;
 use memory::MemoryMeter;
-
-/// The costs that server commands declare.
-const SERVER_COSTS: &[&[DeclaredCost]] = &[super::lock::COSTS, super::blocking_stream::COSTS];
-
-pub(super) const OUT_OF_MEMORY: CommandError =
-    CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
-
-const ENTRY_TOO_LARGE: CommandError = CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal");
+use std::collections::BTreeSet;
 
 /// The state of the quota.
-#[derive(Debug)]
 pub(crate) struct Quota {
     memory: MemoryMeter,
-    allowance: Allowance,
-    /// The used memory when the running script or transaction first wrote at the level `critical` or above.
-    request_start_bytes: Option<u64>,
-    /// The levels that the log has shown last.
-    logged: Levels,
+    accounts: Accounts,
+    /// The running request, if it is near a limit.
+    run: Option<Box<Run>>,
+    pub(crate) eviction: Eviction,
+    reports: Reports,
 }
 
 impl Quota {
@@ -56,9 +53,10 @@ impl Quota {
     pub(crate) fn at_start() -> Self {
         Self {
             memory: MemoryMeter::at_start(),
-            allowance: Allowance::default(),
-            request_start_bytes: None,
-            logged: Levels::default(),
+            accounts: Accounts::default(),
+            run: None,
+            eviction: Eviction::default(),
+            reports: Reports::default(),
         }
     }
 
@@ -70,32 +68,6 @@ impl Quota {
     /// The memory that the process used before it loaded any data.
     pub(crate) fn startup_bytes(&self) -> u64 {
         self.memory.startup_bytes
-    }
-
-    /// Starts the count for a new request.
-    pub(super) fn begin_request(&mut self) {
-        self.request_start_bytes = None;
-        self.allowance.begin_request();
-    }
-
-    /// Forgets what scripts have added at the limit, because the disk has space again.
-    pub(super) fn refill(&mut self) {
-        self.allowance.refill();
-    }
-}
-
-/// The limits that were reached when a script began.
-pub(super) struct ScriptQuota {
-    began_above_maxmemory: bool,
-    /// If no write may add data: the SHA-1 of the script or of the function's name.
-    sha_at_data_limit: Option<Sha>,
-    /// Set by the first write, if no write may add data.
-    run: Option<RunId>,
-}
-
-impl ScriptQuota {
-    pub(super) fn new(began_above_maxmemory: bool, sha_at_data_limit: Option<Sha>) -> Self {
-        Self { began_above_maxmemory, sha_at_data_limit, run: None }
     }
 }
 
@@ -112,21 +84,6 @@ pub(super) enum LockChange {
     Renew { adds_connection: bool },
 }
 
-/// The class of the writes that the disk admits up to this level.
-fn write_class(level: Level) -> WriteClass {
-    match level {
-        Level::Normal => WriteClass::Growth,
-        Level::Tight => WriteClass::Update,
-        Level::Critical => WriteClass::Release,
-        Level::Exhausted => WriteClass::Deletion,
-    }
-}
-
-/// The approximate size of the next journal entry after this request.
-fn entry_bytes_with(replica: &Replica, argv: Argv<'_>) -> usize {
-    replica.recorder.effects.as_bytes().len() + Effects::bytes_of(argv)
-}
-
 /// The checks for each kind of caller.
 impl Engine {
     /// Checks the request of a client. `flags` are those of its command, and for EXEC those of all queued requests.
@@ -138,8 +95,14 @@ impl Engine {
         flags: Flags,
         argv: Argv<'_>,
     ) -> CommandResult {
-        if self.out_of_memory() && self.needs_memory(client, row, argv) {
-            return Err(OUT_OF_MEMORY);
+        self.check_request_limits(client, row, flags, argv)
+            .map_err(|error| self.refuse_request(client, row, argv, error))
+    }
+
+    #[inline(always)]
+    fn check_request_limits(&mut self, client: &Client, row: &Row, flags: Flags, argv: Argv<'_>) -> CommandResult {
+        if self.local.config.maxmemory_bytes > 0 {
+            self.check_request_memory(client, row, flags, argv)?;
         }
         if flags.contains(Flags::WRITE) {
             self.check_write(|engine| engine.request_class(client, row, argv))?;
@@ -150,49 +113,102 @@ impl Engine {
                 self.gate().check_size(request, flags.contains(Flags::DENYOOM), bytes)?;
             }
         }
-        if self.local.config.maxmemory_bytes > 0 {
-            self.check_kept_arguments(client, row, argv)?;
-        }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn check_request_memory(&mut self, client: &Client, row: &Row, flags: Flags, argv: Argv<'_>) -> CommandResult {
+        let excess_bytes = self.excess_bytes(0);
+        if excess_bytes == 0 {
+            self.local.quota.eviction.note_room();
+        } else {
+            self.begin_request_above_maxmemory(flags, excess_bytes);
+            let level = self.level_of(excess_bytes);
+            if level > Level::Normal && self.needs_memory(client, row, argv, level) {
+                return Err(OUT_OF_MEMORY);
+            }
+        }
+        self.check_kept_arguments(client, row, argv)
+    }
+
+    /// Must be called after each request that was admitted or refused.
+    #[inline(always)]
+    pub(super) fn end_request_quota(&mut self) {
+        if let Some(run) = self.local.quota.run.take() {
+            self.gate().settle(*run);
+        }
+        if self.local.quota.eviction.is_measuring() {
+            self.measure_growth();
+        }
+    }
+
+    /// Must be called before EXEC runs its `queue`. During a shortage, the whole transaction is one run.
+    pub(super) fn begin_transaction_quota(&mut self, queue: &[Owned]) {
+        if !self.out_of_memory() && self.check_journal(WriteClass::Growth).is_ok() {
+            return;
+        }
+        let is_script = |argv: &[&[u8]]| self.lookup(argv).is_ok_and(|row| row.spec.group == Group::Scripting);
+        let scripts = queue.iter().map(Owned::argv).filter(|argv| is_script(argv));
+        let scripts: BTreeSet<u64> = scripts.map(|argv| hash_of(argv.get(1))).collect();
+
+        let run = self.local.quota.run.get_or_insert_default();
+        run.is_charged = true;
+        run.transaction = (!scripts.is_empty()).then(|| hash_of(scripts));
     }
 
     /// Checks a request of a transaction that is running.
     #[inline]
     pub(super) fn check_queued_quota(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> CommandResult {
-        if !row.is(Flags::WRITE) {
-            return if row.spec.keeps_arguments && self.is_far_above_maxmemory(0) {
-                Err(OUT_OF_MEMORY)
-            } else {
-                Ok(())
-            };
-        }
-        if self.is_data_margin_used_up()
-            || entry_bytes_with(&self.replica, argv) >= LARGE_ENTRY_BYTES
-            || self.is_far_above_maxmemory(0)
+        let has_changed_data = self.has_changed_data();
+        let run = self.local.quota.run.as_ref();
+        // The transaction has lost its first change, so it must not make the others.
+        if let Some(error) = run.and_then(|run| run.refusal.as_ref())
+            && !has_changed_data
+            && row.is(Flags::WRITE | Flags::MAY_REPLICATE)
         {
-            self.gate().check_queued_write(Request::of_client(db, row, argv))?;
+            return Err(error.clone());
+        }
+        if !row.is(Flags::WRITE) {
+            return Ok(());
+        }
+
+        let begins = !has_changed_data && run.is_some_and(|run| run.is_charged);
+        if run.is_some() || entry_bytes_with(&self.replica, argv) >= LARGE_ENTRY_BYTES || self.may_lack_headroom() {
+            self.check_run(Request::of_client(db, row, argv), begins, true)?;
         }
         Ok(())
     }
 
-    /// Checks a write of a script. `is_first` says that the script has called no write before.
+    /// Checks a write of a script. `is_first` says that the script has called no write before. As in Redis 7.0, only
+    /// that write is refused because of a shortage.
     #[inline(always)]
-    pub(super) fn check_script_quota(
-        &mut self,
-        script: &mut ScriptQuota,
-        request: Request<'_>,
-        is_first: bool,
-    ) -> CommandResult {
-        self.check_write(|engine| engine.gate().write_class(request))?;
+    pub(super) fn check_script_quota(&mut self, request: Request<'_>, is_first: bool) -> CommandResult {
+        let has_changed_data = self.has_changed_data();
+        let is_disk_short = !has_changed_data && self.check_journal(WriteClass::Growth).is_err();
+        if is_disk_short {
+            let class = self.gate().write_class(request);
+            self.check_journal(class).map_err(|error| self.refuse_write(request, error))?;
+        }
+
+        let is_short = is_disk_short || request.script.is_some_and(|script| script.began_above_maxmemory);
         let bytes = entry_bytes_with(&self.replica, request.argv);
         // `client-query-buffer-limit` cannot be less than the size of a large entry.
         let is_long = bytes > SMALL_WRITE_BYTES
             && (bytes >= LARGE_ENTRY_BYTES || request_bytes(request.argv) > SMALL_WRITE_BYTES);
-        let is_limited = script.began_above_maxmemory || script.sha_at_data_limit.is_some();
-        if is_long || is_limited || self.is_far_above_maxmemory(0) {
-            self.gate().check_script_write(script, request, is_first)?;
+        if is_short || is_long || self.local.quota.run.is_some() || self.may_lack_headroom() {
+            self.check_run(request, is_short && is_first && !has_changed_data, is_first)?;
         }
         Ok(())
+    }
+
+    /// Checks a write of a script or transaction near a limit. It `begins` the run if that can still be refused whole.
+    #[cold]
+    fn check_run(&mut self, request: Request<'_>, begins: bool, is_first: bool) -> CommandResult {
+        let mut gate = self.gate();
+        let admitted = if begins { gate.check_first_write(request) } else { Ok(()) };
+        admitted
+            .and_then(|()| gate.check_headroom(request, is_first))
+            .map_err(|error| self.refuse_write(request, error))
     }
 
     /// Checks a change of the locks of a request. LOCK knows only while it runs whether it takes a lock, and a waiter
@@ -202,12 +218,12 @@ impl Engine {
         let LockRequest { db, keys, owner, mode, .. } = *request;
         let memory_level_max = match change {
             LockChange::Take | LockChange::Enqueue if !self.has_changed_data() => Level::Normal,
-            LockChange::Take | LockChange::Enqueue | LockChange::Renew { adds_connection: true } => Level::Tight,
+            LockChange::Renew { adds_connection: true } if !self.has_changed_data() => Level::Tight,
             LockChange::Grant if owner.len() > SHORT_TOKEN_BYTES => Level::Tight,
-            LockChange::Grant | LockChange::Renew { .. } => Level::Exhausted,
+            _ => Level::Exhausted,
         };
         if memory_level_max < Level::Exhausted && self.memory_level(0) > memory_level_max {
-            return Err(OUT_OF_MEMORY);
+            self.take_from_reserve(change, request)?;
         }
         match change {
             LockChange::Take => {
@@ -226,6 +242,31 @@ impl Engine {
             }
             LockChange::Enqueue | LockChange::Grant | LockChange::Renew { .. } => Ok(()),
         }
+    }
+
+    /// Lets LOCK use the reserve, because the level of memory refuses its change.
+    #[cold]
+    fn take_from_reserve(&mut self, change: LockChange, request: &LockRequest<'_>) -> CommandResult {
+        let LockRequest { db, keys, owner, mode, .. } = *request;
+        // The hold of a reader has a key of its own, with both names.
+        let copies = if mode.is_shared() { 3 } else { 1 };
+        let bytes_of = |key: &&[u8]| copies * (KEY_OVERHEAD_BYTES + key.len() + owner.len());
+        let is_admitted = owner.len() <= TOKEN_BYTES_MAX
+            && self.gate().reserve_admits(Certainty::Certain, keys.iter().map(bytes_of).sum());
+        if !is_admitted {
+            let error = self.count_refused_write(Certainty::Certain, OUT_OF_MEMORY);
+            // A grant belongs to no running request.
+            if let Some(run) = self.local.quota.run.as_mut().filter(|_| !matches!(change, LockChange::Grant)) {
+                run.refusal = Some(error.clone());
+            }
+            return Err(error);
+        }
+
+        let run = self.local.quota.run.get_or_insert_default();
+        for key in keys {
+            run.write(&self.replica.state, db, key).add(bytes_of(key), Certainty::Certain, true);
+        }
+        Ok(())
     }
 
     /// Checks the entry of a command that logs stored data. It asks for the cost only if the disk has less free space
@@ -318,11 +359,9 @@ impl Engine {
         class
     }
 
-    /// Whether the engine refuses the request while `maxmemory` is exceeded.
+    /// Whether the engine refuses the request at this `level` of memory.
     #[cold]
-    fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
-        // Another thread may have freed memory meanwhile.
-        let level = self.memory_level(0).max(Level::Tight);
+    fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>, level: Level) -> bool {
         if let Some(transaction) = client.transaction.as_ref().filter(|_| !row.is(Flags::ENDS_TRANSACTION)) {
             // Queueing any request takes memory. But some clients renew and release a lock with a short transaction,
             // which may read after its first request. Others renew many locks with one transaction.
@@ -336,13 +375,29 @@ impl Engine {
                 return true;
             }
         }
+
+        // The writes of a transaction are charged while it runs.
+        let runs_alone = client.transaction.is_none() || !is_queued_in_transaction(row) && !row.is(Flags::RUNS_QUEUE);
         let mut is_refused = false;
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+            if is_refused || !ScriptCache::of(self).request_flags(row, argv).contains(Flags::DENYOOM) {
+                return;
+            }
             // A script can declare the flag. Its cost is not known.
-            is_refused = is_refused
-                || ScriptCache::of(self).request_flags(row, argv).contains(Flags::DENYOOM)
-                    && (!row.is(Flags::DENYOOM)
-                        || level > self.gate().cost(Request::of_client(db, row, argv)).memory_level());
+            if !row.is(Flags::DENYOOM) {
+                is_refused = true;
+                return;
+            }
+
+            let request = Request::of_client(db, row, argv);
+            let mut gate = self.gate();
+            let cost = gate.cost(request);
+            if level > cost.memory_level() {
+                is_refused = !gate.reserve_admits_write(request, cost, !runs_alone && !client.watched.is_empty());
+                if !is_refused && runs_alone {
+                    gate.note_write(request, cost, true);
+                }
+            }
         });
         is_refused
     }
@@ -359,71 +414,17 @@ impl Engine {
         if keeps && self.is_far_above_maxmemory(kept_bytes()) { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
+    /// Whether the running script or transaction has changed data. If so, no shortage refuses its later writes, so that
+    /// it does not end after half of its changes.
+    pub(super) fn has_changed_data(&self) -> bool {
+        self.replica.recorder.dirty != self.dirty_before
+    }
+
     #[inline(always)]
     fn gate(&mut self) -> Gate<'_> {
         let has_changed_data = self.has_changed_data();
-        let (quota, config) = (&mut self.local.quota, &self.local.config);
-        Gate { quota, replica: &mut self.replica, journal: &*self.journal, config, has_changed_data }
-    }
-}
-
-/// The measurements.
-impl Engine {
-    /// The present levels, for INFO and metrics.
-    pub(crate) fn quota_levels(&mut self) -> Levels {
-        Levels { memory: self.memory_level(0), disk: self.disk_level() }
-    }
-
-    /// Writes a line to the log if a level has changed since the last call.
-    pub(super) fn log_quota_levels(&mut self) {
-        let levels = self.quota_levels();
-        if std::mem::replace(&mut self.local.quota.logged, levels) != levels {
-            let effect = if levels.highest() == Level::Normal { "All writes run" } else { "New locks are refused" };
-            let (memory, disk) = (levels.memory.name(), levels.disk.name());
-            tracing::warn!(limited = true, "The level of memory is {memory}, and that of the disk {disk}. {effect}");
-        }
-    }
-
-    fn disk_level(&self) -> Level {
-        if !self.replica.leads() {
-            // The journal of a follower refuses all writes of clients, whatever space it has.
-            let is_full = self.journal.status().is_some_and(|status| status.write_error.is_some());
-            return if is_full { Level::Tight } else { Level::Normal };
-        }
-        let mut levels = [Level::Normal, Level::Tight, Level::Critical].into_iter();
-        match levels.find(|level| self.check_journal(write_class(*level)).is_ok()) {
-            Some(Level::Tight) if self.is_data_margin_used_up() => Level::Critical,
-            level => level.unwrap_or(Level::Exhausted),
-        }
-    }
-
-    /// The level of memory after the server has allocated `added_bytes` more.
-    #[inline(always)]
-    fn memory_level(&mut self, added_bytes: usize) -> Level {
-        self.local.quota.memory.level(&self.local.config, &*self.journal, added_bytes)
-    }
-
-    /// Whether the server exceeds `maxmemory`.
-    #[inline(always)]
-    pub(crate) fn out_of_memory(&mut self) -> bool {
-        self.memory_level(0) > Level::Normal
-    }
-
-    /// Whether the level of memory is at least `critical` after the server has allocated `added_bytes` more.
-    #[inline(always)]
-    pub(super) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
-        self.memory_level(added_bytes) >= Level::Critical
-    }
-
-    /// Whether the journal could not compact more data, so that no write may add any.
-    pub(super) fn is_data_margin_used_up(&self) -> bool {
-        self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
-    }
-
-    /// Whether the running script or transaction has changed data. If so, the levels `tight` refuse none of its later
-    /// writes, so that it does not end after half of its changes (Redis 7.0).
-    pub(super) fn has_changed_data(&self) -> bool {
-        self.replica.recorder.dirty != self.dirty_before
+        let (Quota { memory, accounts, run, .. }, config) = (&mut self.local.quota, &self.local.config);
+        Gate { memory, accounts, run, replica: &mut self.replica, journal: &*self.journal, config, has_changed_data }
     }
 
     /// The cost of a request in database 0, in a transaction that has changed data; `None` if it is no write.
@@ -431,27 +432,6 @@ impl Engine {
     pub(crate) fn cost_after_change(&mut self, argv: Argv<'_>) -> Option<crate::database::quota::Cost> {
         let row = self.lookup(argv).ok().filter(|row| row.is(Flags::WRITE))?;
         Some(Gate { has_changed_data: true, ..self.gate() }.cost(Request::of_client(0, row, argv)))
-    }
-
-    /// Allocated bytes. Also updates the peak.
-    pub(crate) fn used_memory(&mut self) -> u64 {
-        self.local.quota.memory.used_bytes()
-    }
-
-    /// Tells the journal by how much the loaded data exceed its files, as they do after COPY.
-    pub(super) fn count_loaded_data(&mut self) {
-        let format = self.storage().key_format();
-        // The files can have the shorter format.
-        let may_exceed = |status: &WalStatus| status.log_bytes > 0 || format == KeyFormat::Commands;
-        let Some(status) = self.journal.status().filter(may_exceed) else { return };
-        let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
-        self.journal.count_unlogged(data_bytes_in(format, &self.replica.state).saturating_sub(file_bytes));
-    }
-
-    /// Tells the journal how much more memory the server uses than an empty one.
-    pub(super) fn report_used_memory(&mut self) {
-        let bytes = self.used_memory().saturating_sub(self.local.quota.startup_bytes());
-        self.journal.note_used_memory(bytes);
     }
 }
 

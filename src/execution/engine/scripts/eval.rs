@@ -5,6 +5,7 @@
 
 use crate::base::limits::SCRIPT_LOG_BYTES_MAX;
 use crate::base::number;
+use crate::database::command::lock::acquisition::ScriptInput;
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::ScriptSource;
 use crate::execution::acl::Origin;
@@ -280,8 +281,10 @@ impl ServerContext<'_> {
         if !compat && !no_writes {
             self.engine.check_writable()?;
         }
-        let out_of_memory_at_start = self.engine.out_of_memory();
-        if out_of_memory_at_start && !compat && !no_writes && !flags.contains(script::Flags::ALLOW_OOM) {
+        // A transaction that has changed data must not lose one of its scripts.
+        let began_above_maxmemory = self.engine.out_of_memory() && !self.engine.has_changed_data();
+        let allows_oom = flags.contains(script::Flags::ALLOW_OOM);
+        if began_above_maxmemory && !compat && !no_writes && !allows_oom {
             return Err(CommandError::Text(
                 "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
             ));
@@ -291,18 +294,14 @@ impl ServerContext<'_> {
         let dirty = self.engine.replica.recorder.dirty;
         self.engine.replica.recorder.lock_records.script = Default::default();
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
-        let sha_at_limit = self.engine.is_data_margin_used_up().then(|| match name {
-            ScriptName::Sha(sha) => *sha,
-            ScriptName::Function(name) => Sha::of(name),
-        });
+        let input = ScriptInput { keys, args };
         let mut host = ScriptHost {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
-            quota: ScriptQuota::new(out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM), sha_at_limit),
+            quota: ScriptQuota { name: name.as_bytes(), input, began_above_maxmemory, allows_oom },
             wrote: false,
             slow: false,
             function: if let ScriptName::Function(name) = name { Some((name, self.args)) } else { None },
-            keys,
             engine: self.engine,
             client: self.client,
         };
@@ -370,13 +369,11 @@ struct ScriptHost<'a> {
     /// The name of the running function, and the request that called it; `None` for a script.
     function: Option<(&'a [u8], Argv<'a>)>,
     read_only: bool,
-    quota: ScriptQuota,
+    quota: ScriptQuota<'a>,
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
     slow: bool,
-    /// The keys that the script was called with.
-    keys: Argv<'a>,
 }
 
 impl ScriptHost<'_> {
@@ -420,8 +417,8 @@ impl ScriptHost<'_> {
         if !self.wrote {
             self.engine.check_writable()?;
         }
-        let request = Request { db: self.client.db, row, argv, script_keys: Some(self.keys) };
-        self.engine.check_script_quota(&mut self.quota, request, !self.wrote)
+        let request = Request { db: self.client.db, row, argv, script: Some(&self.quota) };
+        self.engine.check_script_quota(request, !self.wrote)
     }
 
     /// Whether the script was killed before this command. If not, and the command writes, the script cannot be killed
@@ -465,7 +462,7 @@ impl ScriptHost<'_> {
                 if row.is(Flags::READONLY) && !self.engine.local.clients.tracking().is_empty() {
                     // Redis 7.0 tracks only the keys of the request, and 7.2 only those that the script reads. A client
                     // can rely on either rule.
-                    self.engine.local.clients.track_keys(self.client, self.keys);
+                    self.engine.local.clients.track_keys(self.client, self.quota.input.keys);
                 }
             }
             Err(error) => {

@@ -47,9 +47,11 @@ pub(super) fn status(engine: &mut Engine) -> ClusterStatus {
     of_cluster.unwrap_or_else(ClusterStatus::of_single_server).with_own(own_status(engine))
 }
 
-pub(crate) fn own_status(engine: &Engine) -> OwnStatus {
+pub(crate) fn own_status(engine: &mut Engine) -> OwnStatus {
     let certificate = engine.local.atomics.certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s });
-    OwnStatus { certificate, source: source_status(engine) }
+    let mut warnings = engine.quota_warnings();
+    warnings.extend(engine.password_warning().map(str::to_owned));
+    OwnStatus { certificate, source: source_status(engine), warnings }
 }
 
 /// The function of a command that works only with `cluster-enabled yes`.

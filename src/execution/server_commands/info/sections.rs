@@ -113,8 +113,8 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
     page.bytes("total_system_memory", total);
     scripting(engine.local.scripts.memory(), page);
     page.bytes("maxmemory", engine.local.config.effective_maxmemory_bytes());
+    page.line("maxmemory_policy", engine.local.config.private().eviction_policy.name());
     page.constants(&[
-        ("maxmemory_policy", "noeviction"),
         ("allocator_rss_ratio", "1.00"),
         ("allocator_rss_bytes", "0"),
         ("rss_overhead_ratio", "1.00"),

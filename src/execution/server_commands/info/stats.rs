@@ -25,7 +25,9 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     page.line("rejected_connections", atomics.rejected_connections.load(Ordering::Relaxed));
     page.constants(&[("sync_full", "0"), ("sync_partial_ok", "0"), ("sync_partial_err", "0")]);
     page.line("expired_keys", keys.expired);
-    page.constants(EXPIRY_AND_EVICTION);
+    page.constants(EXPIRY_CYCLES);
+    page.line("evicted_keys", engine.local.quota.eviction.evicted_keys);
+    page.constants(&[("total_eviction_exceeded_time", "0"), ("current_eviction_exceeded_time", "0")]);
     page.line("evicted_clients", engine.local.clients.closed().evicted);
     page.line("keyspace_hits", keys.hits);
     page.line("keyspace_misses", keys.misses);
@@ -64,15 +66,9 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
 const DENIED: &[(Reason, &str)] =
     &[(Reason::Auth, "auth"), (Reason::Command, "cmd"), (Reason::Key, "key"), (Reason::Channel, "channel")];
 
-/// Zero, as holdfast deletes expired keys by exact timers and evicts no keys.
-const EXPIRY_AND_EVICTION: &[(&str, &str)] = &[
-    ("expired_stale_perc", "0.00"),
-    ("expired_time_cap_reached_count", "0"),
-    ("expire_cycle_cpu_milliseconds", "0"),
-    ("evicted_keys", "0"),
-    ("total_eviction_exceeded_time", "0"),
-    ("current_eviction_exceeded_time", "0"),
-];
+/// Zero, as holdfast deletes expired keys by exact timers.
+const EXPIRY_CYCLES: &[(&str, &str)] =
+    &[("expired_stale_perc", "0.00"), ("expired_time_cap_reached_count", "0"), ("expire_cycle_cpu_milliseconds", "0")];
 
 const FORKS_AND_DEFRAGMENTATION: &[(&str, &str)] = &[
     ("latest_fork_usec", "0"),

@@ -4,6 +4,7 @@ use super::client::to_bytes;
 use crate::base::limits::SLOW_LOCK_SERIES_MAX;
 use crate::database::keyspace::{BOUNDS_MS, Histogram};
 use crate::database::quota::Levels;
+use crate::execution::engine::RefusedWrites;
 use crate::execution::server_commands::{DeadlockCounts, LockMetrics};
 use crate::execution::status::{ClusterStatus, NodeStatus, OwnStatus};
 use crate::lock::view::extensions::ExtensionCounts;
@@ -28,6 +29,9 @@ pub(super) struct Figures {
     pub(super) by_name: Vec<(String, Counts)>,
     pub(super) extensions: ExtensionCounts,
     pub(super) levels: Levels,
+    pub(super) refused_writes: RefusedWrites,
+    pub(super) evicts: bool,
+    pub(super) evicted_keys: u64,
     pub(super) deadlocks: DeadlockCounts,
     pub(super) cluster: ClusterStatus,
     pub(super) own: OwnStatus,
@@ -169,7 +173,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn own(&mut self, OwnStatus { certificate, source }: &OwnStatus) -> fmt::Result {
+    fn own(&mut self, OwnStatus { certificate, source, .. }: &OwnStatus) -> fmt::Result {
         let help = "1 while this server replicates from a Redis server and refuses all locks, otherwise 0";
         self.gauge("following", help, source.is_some().into())?;
         let help = "Unix time at which the TLS certificate of this node or its certificate authority (CA) expires; 0 \
@@ -185,12 +189,24 @@ impl Writer<'_> {
             "Connections that count toward maxclients; on the leader, this includes those forwarded by followers";
         self.gauge("clients", help, figures.clients)?;
         self.gauge("clients_max", "Value of the maxclients option", figures.maxclients)?;
-        let help = "Memory or disk space pressure: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
+        let help = "Memory or disk space pressure: 0 normal, 1 tight (no new data), 2 critical, 3 exhausted";
         let mut levels = self.0.encode_descriptor("quota_level", help, None, MetricType::Gauge)?;
         for (resource, level) in [("memory", figures.levels.memory), ("disk", figures.levels.disk)] {
             ConstGauge::new(level as i64).encode(levels.encode_family(&[("resource", resource)])?)?;
         }
-        Ok(())
+
+        let help = "Writes that got OOM or MISCONF, by whether they concern a lock, a possible lock or other data";
+        let mut family = self.0.encode_descriptor("refused_writes", help, None, MetricType::Counter)?;
+        for (resource, kind, count) in figures.refused_writes.series() {
+            ConstCounter::new(count).encode(family.encode_family(&[("resource", resource), ("kind", kind)])?)?;
+        }
+        let help = "1 if maxmemory-policy evicts keys above maxmemory, otherwise 0";
+        self.gauge("eviction_enabled", help, figures.evicts.into())?;
+        self.write(
+            "evicted_keys",
+            "Keys that this node has evicted as the leader",
+            &ConstCounter::new(figures.evicted_keys),
+        )
     }
 
     fn by_name(&mut self, totals: &[(String, Counts)]) -> fmt::Result {

@@ -196,7 +196,7 @@ fn status(acceptor: &Acceptor) -> ClusterStatus {
     if let Some(cluster) = &acceptor.cluster {
         return cluster.status();
     }
-    let mut own = OwnStatus { certificate: certificate_expiry::current(&acceptor.shared), source: None };
+    let mut own = OwnStatus { certificate: certificate_expiry::current(&acceptor.shared), ..OwnStatus::default() };
     acceptor.shared.try_with_engine(|engine| own = own_status(engine));
     ClusterStatus::of_single_server().with_own(own)
 }
@@ -249,6 +249,9 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
         by_name: lock_totals(engine),
         extensions: engine.replica.recorder.observed().extensions.clone(),
         levels: engine.quota_levels(),
+        refused_writes: engine.refused_writes(),
+        evicts: engine.evicts(),
+        evicted_keys: engine.local.quota.eviction.evicted_keys,
         deadlocks: deadlock_counts(engine),
         dropped_handovers: engine.dropped_handovers(),
         own: own_status(engine),

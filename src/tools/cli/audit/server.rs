@@ -70,7 +70,8 @@ fn warnings(info: &str, is_cluster: bool) -> Vec<Warning> {
         let text = "The server refuses INFO, so its eviction policy and its replicas were not checked.";
         warnings.push(("no-info", text.to_owned()));
     }
-    if let Some(policy) = info_field(info, "maxmemory_policy").filter(|policy| *policy != "noeviction") {
+    let evicts_locks = |policy: &&str| *policy != "noeviction" && info_field(info, "holdfast_version").is_none();
+    if let Some(policy) = info_field(info, "maxmemory_policy").filter(evicts_locks) {
         let condition = if info_field(info, "maxmemory") == Some("0") { ", once maxmemory is set" } else { "" };
         let text = format!(
             "The eviction policy {policy} can delete a held lock when the memory is full{condition}. Keep locks on a \

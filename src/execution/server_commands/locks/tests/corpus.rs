@@ -3,7 +3,7 @@
 use super::stats::pass;
 use super::{OWNER, RELEASE, TEST_AND_SET, ask, listed, redisson_lock, send};
 use crate::execution::server_commands::lock_totals;
-use crate::testing::transcript::Stage;
+use crate::testing::transcript::{Scratch, Stage};
 use xxhash_rust::xxh3::xxh3_128;
 
 const CORPUS: &str = include_str!("../../../../../redis-tests/lib/lock_corpus.tsv");
@@ -137,5 +137,50 @@ fn watchdog_gives_no_covered_lock_a_second_holder() {
     for lock in patterns(true) {
         let has_ttl = ["PX", "EX", "Redisson"].iter().any(|word| lock.acquire.contains(word));
         assert_eq!((is_lost(&lock, ""), is_lost(&lock, "* 5m")), (has_ttl, false), "{}", lock.id);
+    }
+}
+
+#[test]
+fn full_server_grants_each_lock_except_a_counter_without_the_name_of_one() {
+    for lock in patterns(true) {
+        let mut stage = Stage::with_simulated_memory(&["--maxmemory", "1mb"]);
+        stage.exceed_maxmemory(1000);
+        if lock.id == "magento" {
+            assert!(stage.ask(&format!("HINCRBY {} lock 1", lock.key(1))).starts_with("-OOM"));
+            continue;
+        }
+        let exists = format!("EXISTS {}", lock.key(1));
+        lock.take(&mut stage, "A", 1, 1);
+        lock.take(&mut stage, "B", 1, 2);
+        assert_eq!(stage.ask(&exists), ":1", "{}", lock.id);
+        lock.finish(&mut stage, 1);
+        assert_eq!(stage.ask(&exists), ":0", "{}", lock.id);
+    }
+}
+
+#[test]
+fn no_pattern_is_evicted_also_after_a_restart_or_a_migration() {
+    let all: Vec<_> = patterns(true).into_iter().chain(patterns(false)).collect();
+    let keys: Vec<_> = all.iter().zip(0..).map(|(pattern, nth)| pattern.key(nth % 19)).collect();
+    let dir = Scratch::new();
+    let options = ["--maxmemory", "100kb", "--maxmemory-policy", "allkeys-lru", "--enable-debug-command", "yes"];
+    let start = || Stage::with_simulated_memory(&[&options[..], &["--dir", dir.text()]].concat());
+
+    for restart in ["PING", "DEBUG LOADAOF", "DEBUG RELOAD", "migration"] {
+        let mut stage = start();
+        all.iter().zip(0..).for_each(|(pattern, nth)| pattern.take(&mut stage, "A", nth % 19, 1));
+        if restart == "migration" {
+            let mut source = std::mem::replace(&mut stage, start());
+            for key in &keys {
+                let payload = source.ask(&format!("DUMP {key}"));
+                send(&mut stage, "A", &[&format!("RESTORE {key} 60000 {payload} REPLACE")]);
+            }
+        } else {
+            send(&mut stage, "A", &[restart]);
+        }
+
+        stage.turn_cache_over();
+        assert_eq!(stage.ask("EXISTS turnover:0"), ":0");
+        assert_eq!(stage.ask(&format!("EXISTS {}", keys.join(" "))), format!(":{}", keys.len()), "after {restart}");
     }
 }

@@ -1,4 +1,8 @@
-//! Checks the levels that the engine reports, and the check for LOCK.
+//! The quota on a bare engine. This file checks the levels that the engine reports, and the limits of the disk.
+
+mod eviction;
+mod reserve;
+mod scripts;
 
 use super::LockChange;
 use crate::config::Config;

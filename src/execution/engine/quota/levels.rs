@@ -1,0 +1,263 @@
+//! Measures the levels of memory and disk, and reports a shortage: in the log, in counters and as a warning.
+
+use super::accounts::Accounts;
+use super::gate::{OUT_OF_MEMORY, Request, write_class};
+use crate::base::time::Millis;
+use crate::database::command::{CommandError, Flags, KeyFormat, data_bytes_in};
+use crate::database::quota::{Level, Levels};
+use crate::execution::engine::Engine;
+use crate::execution::engine::commands::Row;
+use crate::execution::engine::transaction::for_each_request;
+use crate::execution::session::Client;
+use crate::lock::Certainty;
+use crate::protocol::request::Argv;
+use crate::storage::journal::WalStatus;
+
+/// A warning about refused locks stays this long, because a shortage can come and go between two looks at it.
+const WARNING_MS: i64 = 60_000;
+/// The charges that each tick reviews in each ledger, in about a millisecond.
+const REVIEWS_PER_TICK: usize = 5000;
+
+const NOTHING_TO_EVICT: CommandError = CommandError::Text(
+    "OOM command not allowed when used memory > 'maxmemory'. No key can be evicted: maxmemory-policy evicts only \
+     strings that are neither locks nor counters",
+);
+
+/// The writes that the quota has refused, by resource and by [`Certainty`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RefusedWrites([[u64; 3]; 2]);
+
+impl RefusedWrites {
+    /// The resource, the kind of write and the count, for each of their combinations.
+    pub(crate) fn series(self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
+        ["memory", "disk"].into_iter().zip(self.0).flat_map(|(resource, counts)| {
+            ["data", "possible_lock", "lock"].into_iter().zip(counts).map(move |(kind, count)| (resource, kind, count))
+        })
+    }
+}
+
+/// What the engine has reported.
+#[derive(Default)]
+pub(super) struct Reports {
+    /// The levels that the log has shown last.
+    logged: Levels,
+    refused: RefusedWrites,
+    last_refused_lock: Option<Millis>,
+}
+
+/// The measurements.
+impl Engine {
+    /// The present levels, for INFO and metrics.
+    pub(crate) fn quota_levels(&mut self) -> Levels {
+        Levels { memory: self.memory_level(0), disk: self.disk_level() }
+    }
+
+    fn disk_level(&self) -> Level {
+        if !self.replica.leads() {
+            // The journal of a follower refuses all writes of clients, whatever space it has.
+            let is_full = self.journal.status().is_some_and(|status| status.write_error.is_some());
+            return if is_full { Level::Tight } else { Level::Normal };
+        }
+        let mut levels = [Level::Normal, Level::Tight, Level::Critical].into_iter();
+        match levels.find(|level| self.check_journal(write_class(*level)).is_ok()) {
+            Some(Level::Tight) if self.is_data_margin_used_up() => Level::Critical,
+            level => level.unwrap_or(Level::Exhausted),
+        }
+    }
+
+    /// By how much the server exceeds `maxmemory` after it has allocated `added_bytes` more.
+    #[inline(always)]
+    pub(super) fn excess_bytes(&mut self, added_bytes: usize) -> u64 {
+        self.local.quota.memory.excess_bytes(&self.replica.state, &self.local.config, &*self.journal, added_bytes)
+    }
+
+    /// The level of memory after the server has allocated `added_bytes` more.
+    #[inline(always)]
+    pub(super) fn memory_level(&mut self, added_bytes: usize) -> Level {
+        match self.excess_bytes(added_bytes) {
+            0 => Level::Normal,
+            excess_bytes => self.level_of(excess_bytes),
+        }
+    }
+
+    /// The level of a server that exceeds `maxmemory`. That is no shortage while eviction keeps up.
+    pub(super) fn level_of(&self, excess_bytes: u64) -> Level {
+        let step_bytes = self.local.config.memory_level_bytes();
+        if self.evicts() && self.local.quota.eviction.covers(excess_bytes, step_bytes) {
+            return Level::Normal;
+        }
+        Level::of_memory(excess_bytes, step_bytes)
+    }
+
+    /// Whether memory is short.
+    #[inline(always)]
+    pub(crate) fn out_of_memory(&mut self) -> bool {
+        self.memory_level(0) > Level::Normal
+    }
+
+    /// Whether the level of memory is at least `critical` after the server has allocated `added_bytes` more.
+    #[inline(always)]
+    pub(super) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
+        self.memory_level(added_bytes) >= Level::Critical
+    }
+
+    /// Whether the memory of a running script or transaction must be measured. Eviction does not run meanwhile.
+    #[inline(always)]
+    pub(super) fn may_lack_headroom(&mut self) -> bool {
+        let excess_bytes = self.excess_bytes(0);
+        excess_bytes > 0 && excess_bytes > self.local.config.memory_level_bytes()
+    }
+
+    /// Whether the journal could not compact more data, so that no write may add any.
+    pub(super) fn is_data_margin_used_up(&self) -> bool {
+        self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
+    }
+
+    /// Allocated bytes. Also updates the peak.
+    pub(crate) fn used_memory(&mut self) -> u64 {
+        self.local.quota.memory.used_bytes(&self.replica.state)
+    }
+
+    /// From now on, the used memory is the size of the data plus `overhead_bytes`.
+    #[cfg(test)]
+    pub(crate) fn simulate_memory(&mut self, overhead_bytes: u64) {
+        self.local.quota.memory.simulated_overhead_bytes = Some(overhead_bytes);
+    }
+
+    /// Tells the journal by how much the loaded data exceed its files, as they do after COPY.
+    pub(in crate::execution::engine) fn count_loaded_data(&mut self) {
+        let format = self.storage().key_format();
+        // The files can have the shorter format.
+        let may_exceed = |status: &WalStatus| status.log_bytes > 0 || format == KeyFormat::Commands;
+        let Some(status) = self.journal.status().filter(may_exceed) else { return };
+        let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
+        self.journal.count_unlogged(data_bytes_in(format, &self.replica.state).saturating_sub(file_bytes));
+    }
+
+    /// Tells the journal how much more memory the server uses than an empty one.
+    pub(in crate::execution::engine) fn report_used_memory(&mut self) {
+        let bytes = self.used_memory().saturating_sub(self.local.quota.startup_bytes());
+        self.journal.note_used_memory(bytes);
+    }
+}
+
+/// The reports.
+impl Engine {
+    /// Runs once a second. Forgets the charges after a shortage, and logs each change of a level.
+    pub(in crate::execution::engine) fn tend_quota(&mut self) {
+        self.tend_eviction();
+        let levels = self.quota_levels();
+        if levels.highest() == Level::Normal {
+            self.local.quota.accounts = Accounts::default();
+        } else {
+            self.local.quota.accounts.review(&self.replica.state, REVIEWS_PER_TICK);
+        }
+
+        if std::mem::replace(&mut self.local.quota.reports.logged, levels) != levels {
+            let effect = self.describe_effect(levels);
+            let (memory, disk) = (levels.memory.name(), levels.disk.name());
+            tracing::warn!(limited = true, "The level of memory is {memory}, and that of the disk {disk}. {effect}");
+        }
+    }
+
+    fn describe_effect(&mut self, levels: Levels) -> &'static str {
+        match levels.highest() {
+            Level::Normal => "All writes run",
+            _ if levels.disk == Level::Normal && self.gate().reserve_bytes() > 0 => {
+                "New data are refused, and new locks use their reserve"
+            }
+            _ => "New locks are refused",
+        }
+    }
+
+    /// Sentences for `holdfast status` and the dashboard, without their full stops. Only the leader refuses writes.
+    pub(crate) fn quota_warnings(&mut self) -> Vec<String> {
+        if !self.replica.leads() {
+            return Vec::new();
+        }
+        let levels = self.quota_levels();
+        let effect = self.describe_effect(levels);
+        let now = self.replica.clock.now();
+        let has_refused_lock = self.local.quota.reports.last_refused_lock.is_some_and(|at| now.since(at) < WARNING_MS);
+
+        let mut warnings = Vec::new();
+        if levels.memory > Level::Normal {
+            warnings.push(format!("The memory is full. {effect}. Raise `maxmemory`, or delete keys"));
+        }
+        if levels.disk > Level::Normal {
+            warnings.push(format!("The disk is full, or cannot be written. {effect}. Add disk space, or delete keys"));
+        }
+        if has_refused_lock {
+            warnings.push("Locks were refused in the last minute, because memory or disk space was short".to_owned());
+        }
+        warnings
+    }
+
+    pub(crate) fn refused_writes(&self) -> RefusedWrites {
+        self.local.quota.reports.refused
+    }
+
+    /// Counts a refused request of a client, if it writes. Returns the error for the client.
+    #[cold]
+    pub(super) fn refuse_request(
+        &mut self,
+        client: &Client,
+        row: &Row,
+        argv: Argv<'_>,
+        error: CommandError,
+    ) -> CommandError {
+        // A transaction counts once, as its write that is least like a lock, because that is why it was refused.
+        let mut least: Option<Certainty> = None;
+        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+            if row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
+                let certainty = self.classify_for_report(Request::of_client(db, row, argv), !client.watched.is_empty());
+                least = Some(least.map_or(certainty, |least| least.min(certainty)));
+            }
+        });
+        match least {
+            Some(certainty) => self.count_refused_write(certainty, error),
+            None => error,
+        }
+    }
+
+    /// Counts a refused write of a script or transaction. Returns the error for the client.
+    #[cold]
+    pub(super) fn refuse_write(&mut self, request: Request<'_>, error: CommandError) -> CommandError {
+        let certainty = self.classify_for_report(request, self.replica.recorder.is_watched);
+        let error = self.count_refused_write(certainty, error);
+        self.local.quota.run.get_or_insert_default().refusal = Some(error.clone());
+        error
+    }
+
+    /// Whether a write takes, renews or releases a lock. Unlike a reply, a report may use what the view has learned.
+    fn classify_for_report(&mut self, request: Request<'_>, is_watched: bool) -> Certainty {
+        let Some(key) = request.argv.get(1) else { return Certainty::NoLock };
+        let of_write = self.gate().classify(request, is_watched);
+        let recorder = &self.replica.recorder;
+        let certainty = of_write.max(self.replica.state.classify_stored(request.db, key, &recorder.locks.names));
+
+        if recorder.locks.names.excludes(key) {
+            certainty.min(Certainty::Possible)
+        } else if certainty == Certainty::Possible && recorder.observed().names.usage(key).is_certain() {
+            Certainty::Certain
+        } else {
+            certainty
+        }
+    }
+
+    /// Counts a refusal, if `error` reports a shortage. Returns the error for the client.
+    pub(super) fn count_refused_write(&mut self, certainty: Certainty, error: CommandError) -> CommandError {
+        let text = error.wire_text();
+        let Some(resource) = [&b"OOM"[..], b"MISCONF"].iter().position(|code| text.starts_with(code)) else {
+            return error;
+        };
+        let reports = &mut self.local.quota.reports;
+        reports.refused.0[resource][certainty as usize] += 1;
+        if certainty == Certainty::Certain {
+            reports.last_refused_lock = Some(self.replica.now);
+        }
+
+        let finds_nothing = self.evicts() && self.local.quota.eviction.is_stalled();
+        if error == OUT_OF_MEMORY && finds_nothing { NOTHING_TO_EVICT } else { error }
+    }
+}

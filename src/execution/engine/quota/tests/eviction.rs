@@ -1,0 +1,227 @@
+//! Which keys are evicted, and when.
+
+use crate::database::quota::Level;
+use crate::testing::transcript::{Scratch, Stage, split};
+
+const LRU: [&str; 4] = ["--maxmemory", "100kb", "--maxmemory-policy", "allkeys-lru"];
+
+/// A key, the requests that write it, and whether it stays. `$` is a long text, and `%` are long random bytes.
+const KEYS: &[(&str, &str, bool)] = &[
+    ("set", "SET set a", false),
+    ("setex", "SETEX setex 9000 a; PSETEX setex 9000000 b; EXPIRE setex 9000; GET setex", false),
+    ("mset", "MSET mset a mset2 b", false),
+    ("mixed", "SETNX mixed2 a; MSET mixed a mixed2 b", false),
+    ("multi", "MULTI; SET multi a; EXEC", false),
+    ("block:1", "SET block:1 a EX 9000", false),
+    ("long", "SET long %", false),
+    ("added", "SET added % NX", false),
+    ("scripted", "EVAL \"redis.call('setex', 'scripted', 9000, ARGV[1])\" 0 $", false),
+    ("grown", "SETNX grown a; SET grown $", false),
+    ("mixed2", "", true),
+    ("nx", "SET nx me NX EX 9000; SET nx later EX 9000", true),
+    ("getset", "SETNX getset 1.5; GETSET getset 2.5; SET getset 3.5", true),
+    ("taken", "SET taken free; EVAL \"redis.call('set', 'taken', 'me')\" 0; SET taken later", true),
+    ("swapped", "SET swapped free; SET swapped me IFEQ free", true),
+    ("watched", "WATCH watched; MULTI; SET watched me EX 9000; EXEC", true),
+    ("msetnx", "MSETNX msetnx me", true),
+    ("redlock:1", "SET redlock:1 me EX 9000", true),
+    ("orders:1", "SET orders:1 $", true),
+    ("jobs:1", "SET jobs:1 $ NX", true),
+    ("fenced", "LOCK fenced me PX 9000000", true),
+    ("stock", "SET stock 100", true),
+    ("price", "SET price 1.5; INCRBYFLOAT price 1", true),
+    ("log", "APPEND log $", true),
+    ("appended", "SET appended $; APPEND appended a", true),
+    ("ranged", "SET ranged abc; SETRANGE ranged 0 x", true),
+    ("bitmap", "SETBIT bitmap 20000 1; EXPIRE bitmap 9000", true),
+    ("bloom", "SET bloom % NX EX 9000; SETBIT bloom 1 1", true),
+    ("visitors", "PFADD visitors a; PFDEBUG TODENSE visitors", true),
+    ("queue", "RPUSH queue $", true),
+    ("hash", "HSET hash field $; EXPIRE hash 9000", true),
+];
+
+fn write_keys(stage: &mut Stage) {
+    let text = "<p>text</p>".repeat(120);
+    let random: String = (0..1300_u32).map(|nth| format!("\\x{:02x}", nth.wrapping_mul(2_654_435_761) >> 24)).collect();
+    for request in KEYS.iter().flat_map(|(_, requests, _)| requests.split("; ")).filter(|it| !it.is_empty()) {
+        let reply = stage.ask(&request.replace('$', &text).replace('%', &format!("\"{random}\"")));
+        assert!(!reply.starts_with('-'), "{request}: {reply}");
+    }
+}
+
+fn remaining_keys(stage: &mut Stage) -> Vec<&'static str> {
+    KEYS.iter().map(|(key, ..)| *key).filter(|key| stage.ask(&format!("EXISTS {key}")) == ":1").collect()
+}
+
+fn named_server(dir: &Scratch) -> Stage {
+    let names = ["--lock-names", "*lock* orders:*", "--lock-names-exclude", "orders:*", "--lock-watchdog", "jobs:* 1m"];
+    Stage::with_simulated_memory(&[&LRU[..], &names, &["--enable-debug-command", "yes", "--dir", dir.text()]].concat())
+}
+
+/// Replaces State by what a compaction and a restart make of it.
+fn compact(stage: &mut Stage, is_packed: bool) {
+    let replica = &stage.engine.replica;
+    let copy = if is_packed { replica.copy_state().expect("valid entries") } else { stage.copy_of_state() };
+    stage.engine.replica.state = copy;
+    stage.engine.replica.update_watchdog();
+}
+
+#[test]
+fn only_cache_entries_are_evicted_also_after_each_kind_of_restart() {
+    let restarts: [fn(&mut Stage); 5] = [
+        |_| (),
+        |stage| assert_eq!(stage.ask("DEBUG LOADAOF"), "+OK"),
+        |stage| assert_eq!(stage.ask("DEBUG RELOAD"), "+OK"),
+        |stage| compact(stage, true),
+        |stage| compact(stage, false),
+    ];
+    let staying: Vec<_> = KEYS.iter().filter(|(.., stays)| *stays).map(|(key, ..)| *key).collect();
+    for (nth, restart) in restarts.into_iter().enumerate() {
+        let dir = Scratch::new();
+        let mut stage = named_server(&dir);
+        write_keys(&mut stage);
+        restart(&mut stage);
+        stage.turn_cache_over();
+        assert_eq!(remaining_keys(&mut stage), staying, "restart {nth}");
+    }
+}
+
+/// DUMP has only the bytes of a value, like the files and the replication stream of Redis.
+#[test]
+fn in_doubt_a_migrated_string_stays() {
+    let dir = Scratch::new();
+    let (mut source, mut stage) = (named_server(&dir), named_server(&dir));
+    write_keys(&mut source);
+    for (key, ..) in KEYS {
+        let ttl_ms = if source.ask(&format!("TTL {key}")) == ":-1" { 0 } else { 9_000_000 };
+        let payload = source.ask(&format!("DUMP {key}"));
+        assert_eq!(stage.ask(&format!("RESTORE {key} {ttl_ms} {payload}")), "+OK", "{key}");
+    }
+    stage.turn_cache_over();
+
+    // Long texts look like cache entries, and so do random bytes with a TTL.
+    let remaining = remaining_keys(&mut stage);
+    let evicted: Vec<_> = KEYS.iter().map(|(key, ..)| *key).filter(|key| !remaining.contains(key)).collect();
+    assert_eq!(evicted, ["scripted", "grown", "log", "appended", "bloom"]);
+}
+
+#[test]
+fn large_cache_entry_is_evicted_after_a_compaction_but_no_large_bitmap() {
+    let mut stage = Stage::with_simulated_memory(&[]);
+    for request in ["SET set VALUE", "SET added VALUE NX", "SETBIT bitmap 9000000 1"] {
+        stage.ask(&request.replace("VALUE", &"x".repeat(1 << 20)));
+    }
+    (0..2).for_each(|_| compact(&mut stage, true));
+    stage.play("A: CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru\nA= +OK\nA: KEYS *\nA= [\"bitmap\"]");
+}
+
+#[test]
+fn volatile_policy_takes_only_keys_with_a_ttl() {
+    let mut stage = Stage::with_simulated_memory(&["--maxmemory", "100kb", "--maxmemory-policy", "volatile-ttl"]);
+    stage.play("A: SET kept a\nA= +OK\nA: SET evicted a EX 9000\nA= +OK");
+    stage.turn_cache_over();
+    stage.play("A: MGET kept evicted\nA= [\"a\", nil]");
+}
+
+#[test]
+fn keys_in_use_outlast_idle_ones_in_all_databases() {
+    let mut stage = Stage::with_simulated_memory(&LRU);
+    stage.play("A: SET hot a\nA= +OK\nB: SELECT 5\nB= +OK\nB: SET idle a\nB= +OK");
+    for nth in 0..200 {
+        stage.advance(100);
+        stage.play(&format!("A: GET hot\nA= \"a\"\nA: SET page:{nth} {}\nA= +OK", "x".repeat(2000)));
+        assert!(stage.engine.used_memory() < 106 << 10);
+    }
+    stage.play("B: DBSIZE\nB= :0");
+    stage.assert_replays();
+}
+
+#[test]
+fn eviction_notifies_as_a_deletion_does() {
+    let mut stage = Stage::with_simulated_memory(&["--notify-keyspace-events", "Ee"]);
+    stage.play(
+        r#"
+        A: SET page html
+        A= +OK
+        S: SUBSCRIBE __keyevent@0__:evicted
+        S~ ["subscribe"
+        T: HELLO 3
+        T~ {
+        T: CLIENT TRACKING ON
+        T= +OK
+        T: GET page
+        T= "html"
+        W: WATCH page
+        W= +OK
+        A: CONFIG SET maxmemory 10 maxmemory-policy allkeys-random
+        A= +OK
+        advance 1
+        S= ["message", "__keyevent@0__:evicted", "page"]
+        T= >["invalidate", ["page"]]
+        W: MULTI
+        W= +OK
+        W: EXEC
+        W= *nil
+        A: INFO
+        A~ .*maxmemory_policy:allkeys-random\r.*evicted_keys:1\r
+        "#,
+    );
+}
+
+#[test]
+fn without_a_key_to_evict_writes_get_the_reason_and_locks_their_reserve() {
+    let mut stage = Stage::with_simulated_memory(&LRU);
+    let job = "x".repeat(5000);
+    let refusal = (0..30).map(|_| stage.ask(&format!("RPUSH queue {job}"))).find(|reply| reply.starts_with('-'));
+    assert!(
+        refusal.is_some_and(|it| it.starts_with("-OOM command not allowed") && it.contains("No key can be evicted"))
+    );
+    stage.play("A: SET lock me NX PX 1000\nA= +OK\nA: DEL queue\nA= :1");
+    stage.turn_cache_over();
+    assert_eq!(stage.engine.quota_levels().memory, Level::Normal);
+}
+
+#[test]
+fn lower_limit_is_reached_in_slices_while_writes_continue() {
+    let mut stage = Stage::with_simulated_memory(&["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"]);
+    let pairs: String = (0..1000).map(|nth| format!(" page:{nth} html")).collect();
+    stage.send("A", split(&format!("MSET{pairs}")));
+    stage.play("A= +OK\nA: CONFIG SET maxmemory 10kb\nA= +OK\nA: SET page:new html\nA= +OK");
+    assert!(stage.engine.replica.state.key_count() > 900);
+    stage.advance(1);
+    assert!((9 << 10..=10 << 10).contains(&stage.engine.used_memory()));
+}
+
+#[test]
+fn burst_of_other_memory_does_not_empty_the_cache() {
+    let mut stage = Stage::with_simulated_memory(&LRU);
+    stage.turn_cache_over();
+    stage.advance(1);
+    let keys = stage.engine.replica.state.key_count();
+    stage.engine.simulate_memory(50 << 20);
+    stage.play("A: SET page html\nA= +OK");
+    stage.engine.tick();
+    stage.advance(500);
+    assert!(stage.engine.replica.state.key_count() >= keys - 3);
+}
+
+#[test]
+fn nothing_is_evicted_during_a_pause_or_below_feature_level_8() {
+    let mut old = Stage::with_simulated_memory(&[&LRU[..], &["--cluster-feature-level-max", "7"]].concat());
+    let mut paused = Stage::with_simulated_memory(&LRU);
+    for (stage, request) in [(&mut old, "PING"), (&mut paused, "CLIENT PAUSE 1000 WRITE")] {
+        stage.ask(&format!("SET page {}", "x".repeat(5000)));
+        stage.ask(request);
+        stage.play("A: CONFIG SET maxmemory 10\nA= +OK\nadvance 500\nA: DBSIZE\nA= :1");
+    }
+    paused.play("advance 600\nA: DBSIZE\nA= :0");
+}
+
+#[test]
+fn cluster_below_feature_level_8_accepts_only_noeviction() {
+    let mut stage = Stage::with_simulated_memory(&[]);
+    stage.lead_cluster();
+    stage.play("A: CONFIG SET maxmemory-policy allkeys-lru\nA~ -ERR 'maxmemory-policy' needs feature level 8");
+    stage.play("A: CONFIG SET maxmemory-policy noeviction\nA= +OK");
+    assert!(stage.engine.replica.state.cluster_settings.values.is_empty());
+}
