@@ -4,6 +4,8 @@ use super::{Running, client, run};
 use crate::cluster::{Cluster, SOON};
 use crate::harness::{Connection, Scratch, Server, free_port, wait_for};
 use nix::sys::signal::Signal;
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
 use std::fs::File;
 use std::io::Read;
 use std::net::TcpListener;
@@ -60,6 +62,52 @@ fn backup_may_exceed_the_output_limit_for_replicas() {
 
     let output = backup.wait_with_output().expect("it ends");
     assert_eq!(String::from_utf8_lossy(&output.stderr), "holdfast: the backup has 400000 keys.\n");
+}
+
+/// Stores `megabytes` that cannot be compressed, in keys of 64 KB.
+fn store_noise(client: &mut Connection, megabytes: usize) {
+    let mut value = vec![0; 1 << 16];
+    SmallRng::seed_from_u64(1).fill_bytes(&mut value);
+    for key in 0..megabytes * 16 {
+        let head = format!("*3\r\n$3\r\nSET\r\n$4\r\n{key:04}\r\n${}\r\n", value.len());
+        client.send_raw(&[head.as_bytes(), &value, b"\r\n"].concat());
+        assert_eq!(client.reply(), "+OK");
+    }
+}
+
+#[test]
+fn stalled_backup_stops_no_lock_and_no_other_backup() {
+    let (dir, target) = (Scratch::new("shell-backup-stalled"), Scratch::new("shell-backup-stalled-target"));
+    // Space for the data, but not for a copy.
+    let server = Server::start(&["--dir", dir.text(), "--maxmemory", "22mb"]);
+    let mut locker = server.connect();
+    store_noise(&mut locker, 16);
+
+    let mut stalled = Connection::with_small_buffer(server.port);
+    stalled.send("SYNC");
+    let mut byte = [0];
+    while byte != *b"$" {
+        stalled.socket.read_exact(&mut byte).expect("the download begins");
+    }
+    assert!(locker.ask("LOCK job a PX 1000").starts_with(':'));
+    assert_eq!(locker.ask("UNLOCK job a"), ":1");
+    assert_eq!(locker.ask("SET other data"), "+OK");
+
+    assert_eq!(run(client(server.port, "backup --json").arg(target.path().join("dump.rdb"))).json()["keys"], 257);
+    assert_eq!(dir.path().read_dir().expect("a directory").count(), 0);
+}
+
+#[test]
+fn backup_uses_memory_if_the_server_cannot_create_a_file() {
+    let (dir, target) = (Scratch::new("shell-backup-gone"), Scratch::new("shell-backup-gone-target"));
+    let log = target.path().join("log");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", log.to_str().expect("a plain name")]);
+    store_noise(&mut server.connect(), 2);
+    std::fs::remove_dir(dir.path()).expect("it is empty");
+
+    assert_eq!(run(client(server.port, "backup --json").arg(target.path().join("dump.rdb"))).json()["keys"], 32);
+    let warning = format!("is kept in memory instead of in {}: No such file", dir.text());
+    wait_for("the log has no warning", || std::fs::read_to_string(&log).expect("a log").contains(&warning));
 }
 
 #[test]

@@ -143,23 +143,29 @@ impl ImageFile {
 }
 
 impl ImageFile<Vec<u8>> {
-    /// Like [`ImageFile::create`], for an image that the server sends to a client.
+    /// Like [`ImageFile::create`], for an image in memory.
     pub fn in_memory(wall_offset_ms: i64) -> Self {
-        Self::in_memory_as(Format::REDIS_7_0, wall_offset_ms)
-    }
-
-    pub(crate) fn in_memory_as(format: Format, wall_offset_ms: i64) -> Self {
-        let image = ImageWriter::with_format(format, Vec::new(), crate::REDIS_VERSION, ImageOptions::default());
-        Self { image: image.expect("writing to memory succeeds"), wall_offset_ms }
+        Self::with_writer(Format::REDIS_7_0, Vec::new(), wall_offset_ms).expect("writing to memory succeeds")
     }
 
     /// Completes the image.
     pub fn into_bytes(self) -> Vec<u8> {
-        self.image.finish().expect("writing to memory succeeds")
+        self.into_writer().expect("writing to memory succeeds")
     }
 }
 
 impl<W: Write> ImageFile<W> {
+    /// Like [`ImageFile::create`], for an image that goes to `out`.
+    pub(crate) fn with_writer(format: Format, out: W, wall_offset_ms: i64) -> io::Result<Self> {
+        let image = ImageWriter::with_format(format, out, crate::REDIS_VERSION, ImageOptions::default())?;
+        Ok(Self { image, wall_offset_ms })
+    }
+
+    /// Completes the image.
+    pub(crate) fn into_writer(self) -> io::Result<W> {
+        self.image.finish()
+    }
+
     /// Notes how server time runs. So a lease continues after a restart as if the server had never stopped, even if the
     /// wall clock was stepped meanwhile.
     ///

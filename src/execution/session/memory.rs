@@ -19,7 +19,7 @@ impl Session {
                 + info.prefixes * PREFIX_BYTES
         };
         let multi = activity.queued.map_or(0, |_| activity.queued_bytes + size_of::<Transaction>());
-        let output = self.outbox.lock().len();
+        let output = self.outbox.lock().buffered_len();
         let own = size_of::<Self>() + size_of::<Client>();
         let login = if self.has(SessionFlags::NOT_LOGGED_IN) { LOGIN_COUNTED_BYTES } else { 0 };
         let blocked =

@@ -10,6 +10,7 @@ mod agent_link;
 mod attachment;
 mod client;
 mod client_info;
+mod download;
 mod link_move;
 mod memory;
 mod outbox;
@@ -19,6 +20,7 @@ pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
 pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
 pub(crate) use client_info::ip_of;
 pub use client_info::{Activity, ClientInfo, SharedActivity};
+pub(crate) use download::Download;
 pub(crate) use link_move::HandedLink;
 pub use outbox::{Outbox, Verdict};
 

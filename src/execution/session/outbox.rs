@@ -2,11 +2,13 @@
 //!
 //! The output is sent in order, up to the first byte whose ticket the journal has not committed.
 
-use crate::agent_protocol::frame::write_message;
+use super::download::Download;
+use crate::agent_protocol::frame::{HEADER_BYTES, write_message};
 use crate::base::time::Millis;
 use crate::config::OutputLimit;
 use crate::storage::journal::Ticket;
 use std::collections::VecDeque;
+use std::task::Waker;
 
 /// Output beyond this goes into a new buffer. One buffer would be copied each time it grows, and a message to hundreds
 /// of clients that do not read would copy hundreds of long buffers at once.
@@ -21,6 +23,23 @@ pub enum Verdict {
     Overrun,
 }
 
+/// A part of the output.
+#[derive(Debug)]
+enum Piece {
+    Bytes(Vec<u8>),
+    /// The rest of an image that is in a file.
+    Spooled(Download),
+}
+
+impl Piece {
+    fn bytes(&self) -> Option<&Vec<u8>> {
+        match self {
+            Self::Bytes(bytes) => Some(bytes),
+            Self::Spooled(_) => None,
+        }
+    }
+}
+
 /// Bytes to send, and the journal positions that they depend on.
 #[derive(Debug, Default)]
 pub struct Outbox {
@@ -28,8 +47,10 @@ pub struct Outbox {
     /// How many of `bytes` are sent already.
     sent: usize,
     /// Output after `bytes`, in pieces that are not empty.
-    later: VecDeque<Vec<u8>>,
+    later: VecDeque<Piece>,
     later_bytes: usize,
+    /// The part of `later_bytes` that is in a file.
+    spooled_bytes: usize,
     /// Where delayed output begins (in bytes since the connection began), each with the ticket of the output from there
     /// on. Invariant: each ticket depends on more than the one before.
     delayed: VecDeque<(u64, Ticket)>,
@@ -78,27 +99,47 @@ impl Outbox {
     }
 
     /// Adds the image for SYNC. It contains all data, so it may exceed the limit for as long as the client reads it.
-    pub(crate) fn push_image(&mut self, image: Vec<u8>, ticket: Option<Ticket>) {
-        // Unlike a bulk string, the image has no line end.
-        self.push(format!("${}\r\n", image.len()).as_bytes(), ticket);
-
-        if self.has_frames || image.len() <= PIECE_BYTES {
-            self.push(&image, ticket);
-        } else {
-            // No command would run during a copy. The image waits for `ticket`, because it follows its length.
-            self.later_bytes += image.len();
-            self.later.push_back(image);
+    pub(crate) fn push_image(&mut self, pieces: Vec<Vec<u8>>, ticket: Option<Ticket>) {
+        self.push_image_length(pieces.iter().map(Vec::len).sum(), ticket);
+        for piece in pieces {
+            if self.has_frames || piece.len() <= PIECE_BYTES {
+                self.push(&piece, None);
+            } else {
+                // No command would run during a copy.
+                self.later_bytes += piece.len();
+                self.later.push_back(Piece::Bytes(piece));
+            }
         }
         self.image_end = self.total_sent + self.len() as u64;
     }
 
+    /// Like [`Outbox::push_image`], for an image in a file.
+    pub(crate) fn push_spooled_image(&mut self, download: Download, ticket: Option<Ticket>) {
+        debug_assert_eq!(self.spooled_bytes, 0, "a connection gets one image");
+        self.push_image_length(download.file_bytes, ticket);
+
+        let header_bytes = if self.has_frames { download.piece_count() * HEADER_BYTES } else { 0 };
+        self.spooled_bytes = download.file_bytes + header_bytes;
+        self.later_bytes += self.spooled_bytes;
+        self.later.push_back(Piece::Spooled(download));
+        self.image_end = self.total_sent + self.len() as u64;
+    }
+
+    /// The image waits for `ticket` too, because it follows its length. Unlike a bulk string, it has no line end.
+    fn push_image_length(&mut self, bytes: usize, ticket: Option<Ticket>) {
+        self.push(format!("${bytes}\r\n").as_bytes(), ticket);
+    }
+
     fn extend(&mut self, bytes: &[u8]) {
-        let last = self.later.back_mut().unwrap_or(&mut self.bytes);
-        let fits = last.is_empty() || last.len() + bytes.len() <= PIECE_BYTES;
-        if fits {
+        let last = match self.later.back_mut() {
+            None => Some(&mut self.bytes),
+            Some(Piece::Bytes(last)) => Some(last),
+            Some(Piece::Spooled(_)) => None,
+        };
+        if let Some(last) = last.filter(|last| last.is_empty() || last.len() + bytes.len() <= PIECE_BYTES) {
             last.extend_from_slice(bytes);
         } else if !bytes.is_empty() {
-            self.later.push_back(bytes.to_vec());
+            self.later.push_back(Piece::Bytes(bytes.to_vec()));
         }
         if !self.later.is_empty() {
             self.later_bytes += bytes.len();
@@ -124,6 +165,11 @@ impl Outbox {
         self.bytes.len() - self.sent + self.later_bytes
     }
 
+    /// Bytes not yet sent that are in memory.
+    pub(crate) fn buffered_len(&self) -> usize {
+        self.len() - self.spooled_bytes
+    }
+
     /// Whether everything is sent.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -131,14 +177,15 @@ impl Outbox {
 
     /// A copy of the bytes that are not sent yet, also of those that wait for the journal.
     pub(crate) fn to_vec(&self) -> Vec<u8> {
+        debug_assert_eq!(self.spooled_bytes, 0, "a client of SYNC is not handed over");
         let mut bytes = self.bytes[self.sent..].to_vec();
-        self.later.iter().for_each(|piece| bytes.extend_from_slice(piece));
+        self.later.iter().filter_map(Piece::bytes).for_each(|piece| bytes.extend_from_slice(piece));
         bytes
     }
 
     /// The size of the buffers.
     pub fn memory_usage(&self) -> usize {
-        self.bytes.capacity() + self.later.iter().map(Vec::capacity).sum::<usize>()
+        self.bytes.capacity() + self.later.iter().filter_map(Piece::bytes).map(Vec::capacity).sum::<usize>()
     }
 
     /// Whether some output waits for the journal.
@@ -151,13 +198,58 @@ impl Outbox {
         while self.delayed.front().is_some_and(|(_, ticket)| ticket.is_covered_by(committed)) {
             self.delayed.pop_front();
         }
+        if !self.later.is_empty() && self.bytes.is_empty() {
+            self.take_next_piece();
+        }
         let end = self.delayed.front().map_or(usize::MAX, |(begin, _)| self.sent + (begin - self.total_sent) as usize);
         &self.bytes[self.sent..end.min(self.bytes.len())]
     }
 
+    /// Moves the beginning of `later` into `bytes`, unless it has not been read from its file yet.
+    #[cold]
+    fn take_next_piece(&mut self) {
+        match self.later.front_mut() {
+            None => {}
+            Some(Piece::Bytes(bytes)) => {
+                self.bytes = std::mem::take(bytes);
+                self.later.pop_front();
+            }
+            Some(Piece::Spooled(download)) => {
+                let Some(piece) = download.next_piece() else { return };
+                if self.has_frames {
+                    write_message(&piece, |part| self.bytes.extend_from_slice(part));
+                } else {
+                    self.bytes = piece;
+                }
+                self.spooled_bytes -= self.bytes.len();
+                if self.spooled_bytes == 0 {
+                    self.later.pop_front();
+                }
+            }
+        }
+        self.later_bytes -= self.bytes.len();
+    }
+
+    /// Whether some of the image for SYNC is not sent yet.
+    pub(crate) fn has_image(&self) -> bool {
+        self.total_sent < self.image_end
+    }
+
+    /// If the next output is in a file, returns true, and wakes `waker` when more of that file has been read.
+    pub(crate) fn wait_for_download(&mut self, waker: Option<&Waker>) -> bool {
+        let Some(Piece::Spooled(download)) = self.later.front_mut() else { return false };
+        download.waker = waker.cloned();
+        true
+    }
+
+    pub(super) fn take_download_waker(&mut self) -> Option<Waker> {
+        let Some(Piece::Spooled(download)) = self.later.front_mut() else { return None };
+        download.waker.take()
+    }
+
     /// Removes the first `count` bytes, which [`Outbox::ready`] has returned and which were sent.
     pub fn advance(&mut self, count: usize) {
-        if self.total_sent < self.image_end && count > 0 {
+        if self.has_image() && count > 0 {
             // The soft limit only ends a download that has stalled.
             self.soft_since = None;
         }
@@ -167,12 +259,7 @@ impl Outbox {
         debug_assert!(self.sent <= self.bytes.len(), "only bytes of the outbox are sent");
         if self.sent == self.bytes.len() {
             self.sent = 0;
-            if let Some(next) = self.later.pop_front() {
-                self.later_bytes -= next.len();
-                self.bytes = next;
-            } else {
-                self.bytes.clear();
-            }
+            self.bytes.clear();
         } else if self.sent > PIECE_BYTES && self.sent > self.bytes.len() / 4 * 3 {
             // Limits count only the unsent bytes, and the client may never read them.
             self.bytes = self.bytes[std::mem::take(&mut self.sent)..].to_vec();
@@ -191,7 +278,9 @@ impl Outbox {
         self.total_sent += self.len() as u64;
         self.bytes = Vec::new();
         self.later = VecDeque::new();
-        (self.sent, self.later_bytes) = (0, 0);
+        self.sent = 0;
+        self.later_bytes = 0;
+        self.spooled_bytes = 0;
         self.delayed.clear();
     }
 
@@ -239,7 +328,7 @@ mod tests {
     fn hard_limit_counts_only_the_output_after_an_image() {
         let limit = OutputLimit { hard_bytes: 10, ..OutputLimit::default() };
         let mut outbox = Outbox::default();
-        outbox.push_image(vec![0; 1 << 20], None);
+        outbox.push_image(vec![vec![0; 1 << 20]], None);
         outbox.push(b"123456789", None);
         assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
         outbox.push(b"0", None);
@@ -250,8 +339,9 @@ mod tests {
     fn soft_limit_ends_the_download_of_an_image_only_if_it_stalls() {
         let limit = OutputLimit { hard_bytes: 0, soft_bytes: 10, soft_s: 2 };
         let mut outbox = Outbox::default();
-        outbox.push_image(vec![0; 1 << 20], None);
+        outbox.push_image(vec![vec![0; 1 << 20]], None);
         for second in 0..=20 {
+            assert!(!outbox.ready(Ticket::MAX).is_empty());
             outbox.advance(1);
             assert_eq!(outbox.verdict(limit, Millis(second * 1000)), Verdict::Fine);
         }

@@ -23,7 +23,8 @@ const MAX_SUBSCRIBER_BUFFER_BYTES: usize = 2048;
 pub(crate) struct Link {
     pub(crate) session: Arc<Session>,
     pub(crate) writer: Writer,
-    /// The send buffer of the socket was full, and the connection does not wait for space yet.
+    /// The connection must continue the flush: the send buffer of the socket was full, and the connection does not wait
+    /// for space yet, or it is sending the image for SYNC.
     pub(crate) full: AtomicBool,
     waker: OnceLock<Waker>,
     /// Dropped after `writer`, because the socket takes a file descriptor until then.
@@ -33,7 +34,7 @@ pub(crate) struct Link {
 /// The result of a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flushed {
-    /// All output is sent, except output that waits for the journal.
+    /// All output is sent, except output that waits for the journal, and the rest of the image for SYNC.
     Done,
     /// The send buffer of the socket is full.
     Full,
@@ -76,6 +77,9 @@ impl Link {
             let wrote = if done { self.writer.try_flush().map(|()| 0) } else { self.writer.try_write(ready) };
             match wrote {
                 Ok(_) if done => {
+                    if outbox.wait_for_download(self.waker.get()) {
+                        self.full.store(true, Ordering::Relaxed);
+                    }
                     let is_subscriber = self.session.has(SessionFlags::SUBSCRIBED);
                     outbox.shrink(if is_subscriber { MAX_SUBSCRIBER_BUFFER_BYTES } else { MAX_IDLE_BUFFER_BYTES });
                     let schedule = outbox.has_delayed() && !std::mem::replace(&mut outbox.flush_scheduled, true);
@@ -91,6 +95,12 @@ impl Link {
                     // A client that receives a long reply is not idle. One whose agent receives a stamp is.
                     if count != STAMP_FRAME_BYTES || !self.session.is_link() {
                         self.session.activity.touch(now);
+                    }
+                    if outbox.has_image() {
+                        // A fast client would otherwise occupy this thread until it has all data.
+                        self.full.store(true, Ordering::Relaxed);
+                        self.wake();
+                        return Flushed::Done;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

@@ -26,7 +26,7 @@ impl Clients {
         let shown = session.info.lock().clone();
         let (waiting_bytes, buffer_bytes) = {
             let outbox = session.outbox.lock();
-            (outbox.len(), outbox.memory_usage())
+            (outbox.buffered_len(), outbox.memory_usage())
         };
         let argv_bytes: usize = own.map_or(0, |(_, argv)| argv.iter().map(|arg| arg.len()).sum());
         let query_bytes = own.map_or_else(|| session.query_buffer_bytes(), |(_, argv)| resp_bytes(argv));

@@ -146,7 +146,7 @@ pub(in crate::execution::server_commands) fn client_buffers(engine: &Engine) -> 
         let input = session.query_buffer_bytes();
         let (output, output_buffer) = {
             let outbox = session.outbox.lock();
-            (outbox.len(), outbox.memory_usage())
+            (outbox.buffered_len(), outbox.memory_usage())
         };
         buffers.largest_input = buffers.largest_input.max(input);
         buffers.largest_output = buffers.largest_output.max(output);

@@ -8,6 +8,7 @@
 //! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
 
 mod hsetex;
+mod spool;
 
 use crate::base::limits::{SYNC_COMMAND_BYTES_MAX, SYNC_UNREAD_BYTES_MAX};
 use crate::base::number;
@@ -19,10 +20,11 @@ use crate::execution::engine::persistence::SnapshotStream;
 use crate::execution::engine::{
     Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
 };
-use crate::execution::session::{Session, SessionFlags, SyncOptions};
+use crate::execution::session::{Download, Session, SessionFlags, SyncOptions};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
-use crate::storage::journal::{Effect, Entry};
+use crate::storage::journal::{Effect, Entry, Ticket};
+use spool::{Image, Spool};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -45,6 +47,8 @@ const SYNC: ServerCommand = ServerCommand::engine(
 
 /// The time between two checks whether an image is complete.
 const POLL_INTERVAL_MS: i64 = 1;
+/// The time between two empty lines to a client that waits for its image, as in Redis. Otherwise it would time out.
+const NEWLINE_INTERVAL_MS: i64 = 1000;
 
 /// The connections that have sent SYNC.
 #[derive(Default)]
@@ -54,6 +58,8 @@ pub(super) struct SyncStreams {
     /// The image that a thread writes now.
     started: Option<StartedImage>,
     next_poll: Option<Millis>,
+    /// When the waiting connections last got an empty line, or the first of them began to wait.
+    silent_since: Option<Millis>,
     /// Those that get every change.
     sessions: Vec<Arc<Session>>,
     /// The database that the streams have selected; `None` if the next effect needs a SELECT.
@@ -77,7 +83,7 @@ struct StartedImage {
     /// Who gets it.
     sessions: Vec<Arc<Session>>,
     content: Content,
-    image: Receiver<Vec<u8>>,
+    image: Receiver<Image>,
     /// The requests that follow the image: all changes since it began.
     changes: Vec<u8>,
 }
@@ -125,8 +131,8 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
 }
 
 /// All data in the RDB format. Keys past their deadline are included; a server that loads the image drops them.
-fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content) -> io::Result<Vec<u8>> {
-    let mut image = ImageFile::in_memory_as(stream.format, stream.wall_offset_ms);
+fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content, spool: Spool) -> io::Result<Image> {
+    let mut image = ImageFile::with_writer(stream.format, spool, stream.wall_offset_ms)?;
     if stream.last_token > 0 {
         image.last_token(stream.last_token)?;
     }
@@ -137,7 +143,7 @@ fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Conte
         stream.libraries.iter().try_for_each(|code| image.library(code))?;
     }
     stream.keys(|key| if options.no_keys { Ok(()) } else { image.captured_key(&key) })?;
-    Ok(image.into_bytes())
+    image.into_writer()?.finish()
 }
 
 impl SyncStreams {
@@ -145,16 +151,17 @@ impl SyncStreams {
     fn start_image(&mut self, engine: &mut Engine) {
         let Some(&(_, content)) = self.waiting.first() else { return };
         // Only one snapshot runs at a time. The first one of a log is more urgent.
-        if engine.local.persistence.is_starting_log() {
+        if engine.local.persistence.is_starting_log() || engine.local.persistence.running_snapshot().is_some() {
             return;
         }
         let (sender, image) = channel();
+        let spool = Spool::new(engine);
         let write = move |stream: SnapshotStream| {
             // This fails if the engine ends.
-            let _ = sender.send(write_image(&stream, content)?);
+            let _ = sender.send(write_image(&stream, content, spool)?);
             Ok(())
         };
-        // If another snapshot is running, or no thread can be started, the next poll tries again.
+        // If no thread can be started, the next poll tries again.
         if matches!(engine.storage().begin_snapshot(Purpose::SyncStream, Box::new(write)), Ok(true)) {
             let sessions = self.waiting.extract_if(.., |(_, other)| *other == content).map(|(session, _)| session);
             self.started = Some(StartedImage { sessions: sessions.collect(), content, image, changes: Vec::new() });
@@ -194,7 +201,7 @@ impl SyncStreams {
         const LAG_BYTES_MAX: usize = SYNC_UNREAD_BYTES_MAX / 512;
         let mut unsent_bytes = 0;
         self.sessions.retain(|session| {
-            let bytes = session.outbox.lock().len();
+            let bytes = session.outbox.lock().buffered_len();
             let must_close = unsent_bytes > SYNC_UNREAD_BYTES_MAX && bytes > LAG_BYTES_MAX;
             if must_close {
                 close_stream(engine, session);
@@ -204,12 +211,28 @@ impl SyncStreams {
         });
     }
 
+    /// Sends an empty line to each connection that waits for its image, if that is due.
+    fn send_newlines(&mut self, engine: &mut Engine) {
+        let now = engine.replica.now;
+        // The clock can go back.
+        if now.since(*self.silent_since.get_or_insert(now)).abs() < NEWLINE_INTERVAL_MS {
+            return;
+        }
+        self.silent_since = Some(now);
+
+        let started = self.started.iter().flat_map(|started| &started.sessions);
+        for session in self.waiting.iter().map(|(session, _)| session).chain(started) {
+            session.outbox.lock().push(b"\n", None);
+            engine.wake(session);
+        }
+    }
+
     /// Sends the image, and the changes since it began.
-    fn send_image(&mut self, engine: &mut Engine, started: StartedImage, mut image: Vec<u8>) {
+    fn send_image(&mut self, engine: &mut Engine, started: StartedImage, mut image: Image) {
         engine.replica.recorder.touch_all();
         let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
         let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
-        let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().len()).sum();
+        let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().buffered_len()).sum();
 
         let mut sessions = started.sessions.into_iter().peekable();
         while let Some(session) = sessions.next() {
@@ -217,18 +240,32 @@ impl SyncStreams {
                 close_stream(engine, &session);
                 continue;
             }
-            unsent_bytes += image.len() + started.changes.len();
+            unsent_bytes += image.memory_bytes() + started.changes.len();
 
             let is_last = sessions.peek().is_none() || unsent_bytes > SYNC_UNREAD_BYTES_MAX;
-            let own_image = if is_last { std::mem::take(&mut image) } else { image.clone() };
-            let mut outbox = session.outbox.lock();
-            outbox.push_image(own_image, ticket);
-            outbox.push(&started.changes, ticket);
-            drop(outbox);
+            let own_image =
+                if is_last { std::mem::replace(&mut image, Image::Memory(Vec::new())) } else { image.clone() };
+            push_image(engine, &session, own_image, ticket);
+            session.outbox.lock().push(&started.changes, ticket);
 
             engine.wake(&session);
             if !started.content.options.snapshot_only {
                 self.sessions.push(session);
+            }
+        }
+    }
+}
+
+/// Adds the image to the output of `session`. For a file, starts the thread that reads it.
+fn push_image(engine: &Engine, session: &Arc<Session>, image: Image, ticket: Option<Ticket>) {
+    match image {
+        Image::Memory(pieces) => session.outbox.lock().push_image(pieces, ticket),
+        Image::File(spooled) => {
+            let (download, reader) = Download::new(session, spooled.len);
+            session.outbox.lock().push_spooled_image(download, ticket);
+            if let Err(error) = engine.local.env.run_in_background(Box::new(move || reader.read(spooled.file()))) {
+                tracing::warn!(limited = true, "Closing SYNC client {}: cannot start a thread: {error}", session.id);
+                session.interrupt();
             }
         }
     }
@@ -250,6 +287,12 @@ impl Observer for SyncStreams {
         if let Some(started) = self.started.take() {
             match started.image.try_recv() {
                 Ok(image) => self.send_image(engine, started, image),
+                // Nobody wants the image any more, and it would delay other snapshots.
+                Err(TryRecvError::Empty) if started.sessions.is_empty() => {
+                    if engine.local.persistence.running_snapshot() == Some(Purpose::SyncStream) {
+                        engine.storage().cancel_snapshot();
+                    }
+                }
                 Err(TryRecvError::Empty) => self.started = Some(started),
                 // The snapshot was cancelled.
                 Err(TryRecvError::Disconnected) => {
@@ -261,7 +304,13 @@ impl Observer for SyncStreams {
         if self.started.is_none() {
             self.start_image(engine);
         }
+
         let is_busy = self.started.is_some() || !self.waiting.is_empty();
+        if is_busy {
+            self.send_newlines(engine);
+        } else {
+            self.silent_since = None;
+        }
         self.next_poll = is_busy.then(|| Millis(engine.replica.now.0 + POLL_INTERVAL_MS));
     }
 

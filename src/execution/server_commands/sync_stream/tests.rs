@@ -2,8 +2,10 @@
 
 use crate::data_types::rdb::{Item, read_image};
 use crate::data_types::value::{EncodingLimits, StringValue, Value};
-use crate::execution::engine::Purpose;
-use crate::testing::transcript::{Stage, split};
+use crate::execution::engine::{Environment, Purpose};
+use crate::testing::transcript::{Scratch, Stage, split};
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
 
 /// The stream since the last call, one request per line.
 fn next_requests(stage: &mut Stage) -> String {
@@ -308,6 +310,70 @@ fn changes_that_wait_for_an_image_are_limited() {
     stage.engine.replica.recorder.set_recording(true);
     (0..2).for_each(|_| stage.play(&format!("A: SET k {}\nA= +OK", "x".repeat(600_000))));
     assert_eq!(stage.engine.local.clients.closed().for_output, 1);
+}
+
+/// The snapshot stays unfinished, because no thread takes its keys.
+fn stage_with_endless_image() -> Stage {
+    #[derive(Default)]
+    struct HungThreads(parking_lot::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+    impl Environment for HungThreads {
+        fn run_in_background(&self, work: Box<dyn FnOnce() + Send>) -> std::io::Result<()> {
+            self.0.lock().push(work);
+            Ok(())
+        }
+    }
+
+    let mut stage = Stage::new();
+    stage.engine.local.env = std::sync::Arc::new(HungThreads::default());
+    stage.play("F: SYNC\nadvance 1");
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(Purpose::SyncStream));
+    stage
+}
+
+#[test]
+fn clients_get_a_newline_each_second_until_their_image_is_complete() {
+    let mut stage = stage_with_endless_image();
+    stage.play("G: SYNC\nadvance 900");
+    assert_eq!(stage.take_bytes("F"), b"");
+    stage.advance(1200);
+    assert_eq!([stage.take_bytes("F"), stage.take_bytes("G")], [b"\n\n"; 2]);
+
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    stage.advance(2100);
+    assert_eq!(stage.take_bytes("F"), b"");
+}
+
+#[test]
+fn snapshot_ends_when_its_last_client_leaves() {
+    let mut stage = stage_with_endless_image();
+    stage.play("F.close\nadvance 2");
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), None);
+}
+
+#[test]
+fn clients_share_a_spooled_image_and_get_the_changes_after_it() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    let mut noise = vec![0; 1_200_000];
+    SmallRng::seed_from_u64(1).fill_bytes(&mut noise);
+    for (key, value) in noise.chunks(400_000).enumerate() {
+        stage.send("A", vec![b"SET".to_vec(), key.to_string().into_bytes(), value.to_vec()]);
+    }
+    // Three copies in memory would exceed the limit.
+    let clients = ["F", "G", "H"];
+    clients.into_iter().for_each(|client| stage.send(client, split("SYNC")));
+    let first_bytes = next_bytes(&mut stage);
+    stage.play("B: DEL 0\nB= :1");
+
+    let changes = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*2\r\n$3\r\nDEL\r\n$1\r\n0\r\n";
+    assert_eq!(stage.engine.local.clients.closed().for_output, 0);
+    for (client, mut sent) in clients.into_iter().zip([first_bytes, Vec::new(), Vec::new()]) {
+        while !sent.ends_with(b"DEL\r\n$1\r\n0\r\n") {
+            sent.extend(stage.take_bytes(client));
+        }
+        assert_eq!(image(sent.strip_suffix(changes).expect("the changes come last")).len(), 3);
+    }
 }
 
 /// `redis-cli --rdb` makes backups. Tokens must grow after one was restored, even if the clock is late.
