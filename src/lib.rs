@@ -101,7 +101,7 @@
 //! | `certificates` | in a cluster | Reloads renewed certificates. |
 //! | `source`, `source-clock` | after REPLICAOF | Read the changes and the clock of a Redis server. |
 //! | `loading`, `early clients` | during the start | Load the data of a node, and accept the first clients. |
-//! | `background` | for one job | Writes a snapshot, opens a journal, or runs MIGRATE. |
+//! | `background` | for one job | Writes a snapshot, reads one for SYNC, opens a journal, or runs MIGRATE. |
 //! | `file removal`, `btrfs sync`, `migrate-timer` | for one job | Wait for the disk or for a timeout. |
 //!
 //! A thread that runs tokio tasks has a spare thread of the same name for blocking work (`node/net/threads.rs`).
@@ -117,6 +117,7 @@
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
+//! - `allocator`: makes the allocator reuse or return memory that was freed.
 //! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, SOON};
 use crate::export::export;
-use crate::harness::{Connection, Scratch, Server};
+use crate::harness::{Connection, Scratch, Server, process_status};
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
@@ -44,8 +44,10 @@ fn download(mut client: Connection) -> Vec<u8> {
     client.send("SYNC");
     client.socket.set_read_timeout(Some(SOON)).expect("an option");
     let (mut reader, mut head) = (BufReader::new(&client.socket), String::new());
-    reader.read_line(&mut head).expect("a reply");
-    let mut image = vec![0; head[1..].trim().parse().expect("a length")];
+    while head.trim().is_empty() {
+        assert!(reader.read_line(&mut head).expect("a reply") > 0);
+    }
+    let mut image = vec![0; head.trim()[1..].parse().expect("a length")];
     reader.read_exact(&mut image).expect("an image");
     image
 }
@@ -84,6 +86,27 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
     assert_eq!(Connection::to(new.sentinel_ports[0]).ask("PING"), "+PONG");
     new.kill(0);
     assert_restores(new, &token);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn measured_restore_stays_within_the_rule_for_memory() {
+    const MAXMEMORY_MB: u64 = 128;
+    let mut cluster = Cluster::new("backup-memory", vec!["--maxmemory".to_owned(), format!("{MAXMEMORY_MB}mb")]);
+    let dir = node_dir(&cluster, 0);
+    let source = Server::start(&["--dir", dir.to_str().expect("a plain name"), "--rdbcompression", "no"]);
+    let mut client = source.connect();
+    assert_eq!(client.ask("EVAL \"for n = 1, 25600 do redis.call('set', n, ('x'):rep(4000)) end\" 0"), "nil");
+    assert_eq!(client.ask_within("SAVE", SOON).as_deref(), Some("+OK"));
+    drop(source);
+
+    (0..3).for_each(|node| cluster.start_node(node));
+    for node in [1, 2] {
+        cluster.make_leader(node);
+        assert_eq!(cluster.connect_to_leader().ask("DBSIZE"), ":25600");
+    }
+    let peaks_mb = [0, 1, 2].map(|node| process_status(cluster.pid(node), "VmHWM") / 1024);
+    assert!(peaks_mb.iter().all(|peak_mb| *peak_mb <= (MAXMEMORY_MB + 32) * 4 / 3), "{peaks_mb:?} MB");
 }
 
 #[test]

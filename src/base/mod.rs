@@ -1,6 +1,7 @@
 //! Small building blocks that know nothing about keys or clients: limits, numbers, patterns, time, timers and the
 //! calls that differ between operating systems.
 
+pub(crate) mod allocator;
 pub mod event;
 pub mod glob;
 pub(crate) mod limits;

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 /// The folders of `src/` in reading order, each with its modules. A folder without any is a module itself. `testing`
 /// is missing, because only tests compile it.
 const FOLDERS: &[(&str, &[&str])] = &[
-    ("base", &["limits", "number", "event", "glob", "shrink", "platform", "time", "wheel"]),
+    ("base", &["limits", "number", "event", "glob", "shrink", "allocator", "platform", "time", "wheel"]),
     ("protocol", &["reply", "request", "resp"]),
     ("config", &[]),
     ("data_types", &["value", "rdb"]),
@@ -29,6 +29,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("event", &[]),
     ("glob", &[]),
     ("shrink", &[]),
+    ("allocator", &[]),
     ("platform", &[]),
     ("time", &["platform"]),
     ("wheel", &[]),
@@ -43,7 +44,7 @@ const MODULES: &[(&str, &[&str])] = &[
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
     ("journal", &["platform", "time"]),
-    ("replication", &["time", "journal"]),
+    ("replication", &["allocator", "time", "journal"]),
     // `replication` has the mistakes that the simulator plants.
     ("agent_protocol", &["time", "reply", "request", "resp", "lock", "replication"]),
     ("quota", &[]),
@@ -139,6 +140,7 @@ const MODULES: &[(&str, &[&str])] = &[
         "cluster",
         &[
             "glob",
+            "allocator",
             "platform",
             "time",
             "reply",

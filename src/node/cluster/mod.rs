@@ -65,6 +65,7 @@ pub(crate) use leadership::Leadership;
 pub(crate) use node_file::check_directory;
 pub(crate) use planned_failover::route_leaving;
 
+use crate::base::allocator::release_free_memory;
 use crate::base::limits::PEER_HANDSHAKES_MAX;
 use crate::base::time::{Clock, LoggedTime, Millis};
 use crate::config::{Config, NodeAddress};
@@ -380,6 +381,8 @@ impl Cluster {
                 // Load it first: after the bootstrap no single server can use it, and `databases` cannot change.
                 check_data(config)?;
             }
+            // The threads that start next would keep the memory of these data, and the node loads them once more.
+            release_free_memory();
             return Ok((Box::new(Memory::following()), LoggedTime::default()));
         }
         let log = self.open_log(config, guard)?;

@@ -9,6 +9,7 @@
 //! on disk, and needs no messages about snapshots itself.
 
 use super::Driver;
+use crate::base::allocator::{LARGE_BLOCK_BYTES, reclaim_large_blocks};
 use crate::storage::journal::{NodeId, SoundSnapshot, StoredHardState};
 use crate::storage::replication::jobs::{DownloadJob, DownloadOutcome, Job};
 use crate::storage::replication::members::Members;
@@ -73,6 +74,10 @@ impl Driver {
     }
 
     pub(super) fn send_part(&mut self, to: NodeId, part: SnapshotPart, bytes: Bytes) {
+        if bytes.len() > LARGE_BLOCK_BYTES {
+            // The thread of the connection has freed the messages with the earlier parts.
+            reclaim_large_blocks();
+        }
         self.send_all(vec![self.core.about_snapshot(to, SnapshotMessage::Send(part, bytes))]);
     }
 

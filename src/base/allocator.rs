@@ -1,0 +1,33 @@
+//! Makes the allocator reuse or return memory that was freed.
+//!
+//! mimalloc has a call for that, but only `unsafe` code can use it. These functions cause the same work with ordinary
+//! allocations. They do no harm if another version ignores them, and a `measured_` test in `tests/backup.rs` notices
+//! that.
+
+use std::hint::black_box;
+
+/// mimalloc gives each block above this size a page of its own.
+pub(crate) const LARGE_BLOCK_BYTES: usize = 128 << 10;
+
+/// Returns the free memory of this thread, and that which belongs to no thread, to the system. mimalloc does that
+/// before it lets an allocation fail.
+///
+/// No engine may be running, because the request counts as used memory for a moment.
+pub(crate) fn release_free_memory() {
+    /// More than fits into the address space, but less than the 2^48 bytes that mimalloc refuses without trying.
+    const IMPOSSIBLE_BYTES: usize = (1 << 48) - (1 << 32);
+    // The allocator of the thread sanitizer would abort.
+    if !cfg!(tsan) {
+        let mut impossible = Vec::<u8>::new();
+        let _ = impossible.try_reserve_exact(IMPOSSIBLE_BYTES);
+        black_box(impossible);
+    }
+}
+
+/// Makes the large blocks reusable that this thread has allocated and other threads have freed. mimalloc looks for them
+/// only once in a hundred large allocations, so a thread that passes on blocks of 1 MB would take up to 100 MB.
+pub(crate) fn reclaim_large_blocks() {
+    for _ in 0..100 {
+        black_box(Vec::<u8>::with_capacity(LARGE_BLOCK_BYTES + 1));
+    }
+}
