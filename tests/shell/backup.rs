@@ -116,7 +116,7 @@ fn failure_keeps_the_earlier_file_and_leaves_no_other() {
     let file = dir.path().join("dump.rdb");
     std::fs::write(&file, "older").expect("a file");
     for (reply, code, message) in [
-        (&b"$99\r\nREDIS0010"[..], 69, "the download has failed"),
+        (&b"\n\n$99\r\nREDIS0010"[..], 69, "the download has failed"),
         (b"$18\r\nREDIS0010\xffchecksum", 74, "damaged"),
         (b"-NOPERM no right\r\n", 77, "NOPERM"),
         (b"$99\r\n", 143, ""),

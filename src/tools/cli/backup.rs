@@ -89,8 +89,17 @@ async fn download(
     let mut client = checked_client(servers).await?;
     client.ask(|| ["REPLCONF", "rdb-only", "1"].map(Vec::from).into(), Timing::of_operator()).await?;
     let mut connection = client.into_connection().expect("a server has just answered");
+
     progress.show("the server takes a snapshot");
-    let (length, mut received) = (receive(connection.begin_sync()).await?, 0);
+    receive(connection.send_sync()).await?;
+    // Each line has its own timeout, because a large snapshot can take any time.
+    let length = loop {
+        if let Some(length) = receive(connection.read_image_length()).await? {
+            break length;
+        }
+    };
+
+    let mut received = 0;
     while received < length {
         let bytes = receive(connection.read_bytes(length - received)).await?;
         write(&bytes)?;

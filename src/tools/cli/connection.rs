@@ -129,22 +129,26 @@ impl Connection {
         }
     }
 
-    /// Sends SYNC, and returns the length of the image that follows.
-    pub(super) async fn begin_sync(&mut self) -> Result<usize, Failure> {
-        self.send([&[b"SYNC".to_vec()][..]]).await?;
-        loop {
-            let Some(end) = self.input.iter().position(|byte| *byte == b'\n') else {
-                self.fill().await?;
-                continue;
-            };
-            let line = self.read_bytes(end + 1).await?;
-            match String::from_utf8_lossy(&line).trim_end().split_at_checked(1) {
-                Some(("$", length)) => return length.parse().map_err(|_| Failure::foreign()),
-                Some(("-", error)) => return Err(Failure::Refused(error.to_owned())),
-                Some(_) => return Err(Failure::foreign()),
-                // Redis sends empty lines until its image is complete.
-                None => {}
+    /// Sends SYNC. The caller reads the reply with [`Connection::read_image_length`] and [`Connection::read_bytes`].
+    pub(super) async fn send_sync(&mut self) -> Result<(), Failure> {
+        self.send([&[b"SYNC".to_vec()][..]]).await
+    }
+
+    /// `None` for one of the empty lines that a server sends until its image is complete.
+    pub(super) async fn read_image_length(&mut self) -> Result<Option<usize>, Failure> {
+        let end = loop {
+            match self.input.iter().position(|byte| *byte == b'\n') {
+                Some(end) => break end,
+                None => self.fill().await?,
             }
+        };
+
+        let line = self.read_bytes(end + 1).await?;
+        match String::from_utf8_lossy(&line).trim_end().split_at_checked(1) {
+            Some(("$", length)) => length.parse().map(Some).map_err(|_| Failure::foreign()),
+            Some(("-", error)) => Err(Failure::Refused(error.to_owned())),
+            Some(_) => Err(Failure::foreign()),
+            None => Ok(None),
         }
     }
 
