@@ -135,7 +135,7 @@ mod tests {
             let ticket = Ticket { position: Position { term: 0, index: 1 }, question: 0 };
             session.outbox.lock().push(b"change", Some(ticket));
 
-            assert_eq!(receive(&session, ticket), encode(format!("${FILE_BYTES}\r\n").as_bytes()));
+            assert_eq!(receive(&session, Ticket::default()), encode(format!("${FILE_BYTES}\r\n").as_bytes()));
             assert_eq!(session.outbox.lock().buffered_len(), encode(b"change").len());
 
             reader.read(&file_of(&bytes));
