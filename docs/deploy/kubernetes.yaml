@@ -34,7 +34,7 @@ metadata:
 data:
   password-alternate: ""
   cluster-secret-alternate: ""
-  checksum: "b0a654c607c45ebc0a0edf04e1bf80e6c8552c67dd5de81cc32e3890e1c0cb5e"
+  checksum: "8e1701b73eb903d9a3dfbb53ab474eb98670868a5755cc4f4c2c0e9572664da7"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -228,7 +228,7 @@ spec:
             - name: HOLDFAST_CLUSTER_REJOIN
               value: "yes"
             - name: HOLDFAST_MAXMEMORY
-              value: "256mb"
+              value: "513mb"
             - name: HOLDFAST_MAXMEMORY_CLIENTS
               value: "102mb"
           ports:
@@ -294,7 +294,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: holdfast-members-28dd35
+  name: holdfast-members-a3991f
   labels:
     app.kubernetes.io/name: holdfast
   annotations:
@@ -421,7 +421,7 @@ spec:
             - { name: NAME, value: holdfast }
             - name: MEMBERS
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
-            - { name: CHECKSUM, value: "b0a654c607c45ebc0a0edf04e1bf80e6c8552c67dd5de81cc32e3890e1c0cb5e" }
+            - { name: CHECKSUM, value: "8e1701b73eb903d9a3dfbb53ab474eb98670868a5755cc4f4c2c0e9572664da7" }
             - name: NEW_RECORD
               value: |-
                 {"apiVersion":"v1","data":{"bootstrapped":"@NOW@","restored":""},"kind":"ConfigMap","metadata":{"labels":{"app.kubernetes.io/name":"holdfast"},"name":"holdfast-cluster"}}

@@ -85,9 +85,11 @@ def test_chart_refuses(values):
     assert done.returncode and WRONG[values] in done.stderr, done.stderr
 
 
-def test_maxmemory_follows_the_memory_limit_unless_it_is_set():
-    for limit, expected in {"256Mi": "64mb", "1Gi": "256mb", "1.5Gi": "512mb", "8G": "3558mb"}.items():
+def test_maxmemory_follows_the_memory_limit_and_the_volume_unless_it_is_set():
+    for limit, expected in {"256Mi": "160mb", "1Gi": "513mb", "2Gi": "768mb", "8G": "3558mb"}.items():
         assert options(f"resources.limits.memory={limit}")["HOLDFAST_MAXMEMORY"] == expected, limit
+    for size, expected in {"100Mi": "256mb", "7Gi": "736mb", "1Ti": "736mb"}.items():
+        assert options(f"storage.size={size}")["HOLDFAST_MAXMEMORY"] == expected, size
     assert options("config.maxmemory=300mb")["HOLDFAST_MAXMEMORY"] == "300mb"
 
 

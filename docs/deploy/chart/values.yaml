@@ -28,7 +28,8 @@ existingSecret: ""
 # Options of the server, for example { lock-names: "*lock* orders:*", loglevel: verbose }.
 config: {}
 
-# The resources of each node. `maxmemory` and `maxmemory-clients` are derived from the memory limit.
+# The resources of each node. `maxmemory-clients` is derived from the memory limit, and `maxmemory` from that limit and
+# from `storage.size`.
 resources:
   requests:
     cpu: 500m

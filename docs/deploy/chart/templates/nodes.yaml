@@ -30,9 +30,13 @@ metadata:
 {{- $name := include "holdfast.name" . -}}
 {{- $selector := include "holdfast.selector" . | fromYaml -}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled -}}
-{{- /* The server's rule allows three quarters of the limit, minus 32 MB. This stays below it, because a backup copies the data. */ -}}
 {{- $limit := div (include "holdfast.bytes" .Values.resources.limits.memory) 1048576 -}}
-{{- $derived := dict "maxmemory" (printf "%dmb" (max (div $limit 4) (div (sub $limit 512) 2))) "maxmemory-clients" (printf "%dmb" (div $limit 10)) "cluster-rejoin" true -}}
+{{- $volume := div (include "holdfast.bytes" .Values.storage.size) 1048576 -}}
+{{- /* The most data that the sizing guide allows for the memory and for the volume, which also takes the copy for a backup. */ -}}
+{{- $withCopyOnDisk := min (sub (div (mul $limit 3) 4) 32) (div (sub $volume 500) 9) -}}
+{{- /* If the volume is too small for that copy, the server keeps it in memory. */ -}}
+{{- $withCopyInMemory := max (div $limit 4) (div (sub $limit 512) 2) -}}
+{{- $derived := dict "maxmemory" (printf "%dmb" (max $withCopyOnDisk $withCopyInMemory)) "maxmemory-clients" (printf "%dmb" (div $limit 10)) "cluster-rejoin" true -}}
 spec:
   serviceName: {{ $name }}-nodes
   # Do not use `kubectl scale`: it adds and removes no member.
