@@ -99,6 +99,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.3.0/single",
         "tests/old-data/0.4.0/single",
         "tests/old-data/0.5.0/single",
+        "tests/old-data/0.6.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -124,6 +125,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.3.0/level-4",
         "tests/old-data/0.4.0/level-5",
         "tests/old-data/0.5.0/level-6",
+        "tests/old-data/0.6.0/level-7",
     ];
     for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
         let mut cluster = old_cluster("upgrade-levels", &files);

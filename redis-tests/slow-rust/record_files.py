@@ -7,6 +7,7 @@ servers run, as a crash leaves them. Only the reserves and the zeros at the end 
 """
 
 import os
+import shlex
 import struct
 import sys
 import time
@@ -43,10 +44,15 @@ DATA = {
     5: f"""
         LOCK @revoked a {LEASE} ; LOCKREVOKE @revoked a ? HKEYS @revoked ; LOCK @revoked a PX 1000
         LOCK @read a {LEASE} SHARED ; LOCKREVOKE @read a ? LOCK @read a PX 1000 XX SHARED ; LOCK @read b PX 1000""",
+    7: f"""
+        EVAL "redis.call('SET', KEYS[1], unpack(ARGV))" 1 @scripted a {LEASE} ? GET @scripted ; SET @scripted b NX""",
 }
 REPLY_FRAME, STAMP_FRAME = 0, 3
 # Only a cluster stores users and settings.
-OF_CLUSTER = "ACL SETUSER @user on >pw +get ~@* ? ACL DRYRUN @user GET @string ; CONFIG GET lock-shared-tokens"
+OF_CLUSTER = {
+    0: "ACL SETUSER @user on >pw +get ~@* ? ACL DRYRUN @user GET @string ; CONFIG GET lock-shared-tokens",
+    7: 'CONFIG SET lock-watchdog "@scripted 5m" ? CONFIG GET lock-watchdog',
+}
 
 
 class FixedNode(Node):
@@ -118,7 +124,7 @@ def write_with_receipt(server, key, file):
 def record(servers, level, target):
     leader, reads, waiters = servers[0], ["DBSIZE"], []
     lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().splitlines()]
-    lines += [OF_CLUSTER] * (len(servers) > 1)
+    lines += [line for needed, line in OF_CLUSTER.items() if needed <= level and len(servers) > 1]
     if level >= 2:
         take_over_from_redis(leader)
         reads.append("GET followed")
@@ -126,7 +132,7 @@ def record(servers, level, target):
     for prefix in "early:", "late:":
         for line in lines:
             writes, requests = (part.split(" ; ") for part in line.replace("@", prefix).split(" ? "))
-            text(client.ask_all([write.split() for write in writes]))
+            text(client.ask_all([shlex.split(write) for write in writes]))
             reads += requests
         if level >= 2:
             waiters.append(enqueue(leader, f"{prefix}lock", "first"))
