@@ -402,6 +402,12 @@ impl Observer for SyncStreams {
 /// what Redis 7.0 does not replicate (scripts, settings, users).
 fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
     let argv = &mut effect.argv;
+    // The writes of cache entries.
+    match argv[0].as_slice() {
+        b"PUT" => argv[0] = b"SET".into(),
+        b"MPUT" => argv[0] = b"MSET".into(),
+        _ => {}
+    }
     let deadline = match argv[0].as_slice() {
         b"LIBRARY" => return Some(Effect { argv: as_function_command(argv), ..effect }),
         name if own_effect_level(name).is_some() => return None,
