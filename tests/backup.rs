@@ -96,7 +96,8 @@ fn measured_restore_stays_within_the_rule_for_memory() {
     let dir = node_dir(&cluster, 0);
     let source = Server::start(&["--dir", dir.to_str().expect("a plain name"), "--rdbcompression", "no"]);
     let mut client = source.connect();
-    assert_eq!(client.ask("EVAL \"for n = 1, 25600 do redis.call('set', n, ('x'):rep(4000)) end\" 0"), "nil");
+    let fill = "EVAL \"local value = ('x'):rep(4000) for n = 1, 25600 do redis.call('set', n, value) end\" 0";
+    assert_eq!(client.ask_within(fill, SOON).as_deref(), Some("nil"));
     assert_eq!(client.ask_within("SAVE", SOON).as_deref(), Some("+OK"));
     drop(source);
 
