@@ -314,7 +314,8 @@ limits! {
         /// because each would get a copy.
         #[in_unit_tests(MB)]
         const SYNC_COMMAND_BYTES_MAX: usize = COPIED_BYTES_MAX;
-        /// The unread output of all clients of `SYNC` together. Above it, new ones and those that lag are disconnected.
+        /// The unread output of all clients of `SYNC` together, without images in files. Above it, new ones and those
+        /// that lag are disconnected.
         #[in_unit_tests(MB)]
         const SYNC_UNREAD_BYTES_MAX: usize = STRING_BYTES_MAX;
     }

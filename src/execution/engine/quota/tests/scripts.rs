@@ -13,7 +13,8 @@ const TAKE_JOB: &str = "local id = redis.call('rpoplpush', KEYS[1], KEYS[2]) if 
                         redis.call('set', 'job:' .. id .. ':lock', 'token', 'px', 30000) \
                         redis.call('hset', 'job:' .. id, 'processedOn', 1) return tonumber(id)";
 const FINISH_JOB: &str = "redis.call('del', KEYS[1] .. ':lock') redis.call('lrem', KEYS[2], -1, ARGV[1]) \
-                          redis.call('zadd', 'completed', 1, ARGV[1]) return redis.call('hset', KEYS[1], 'result', ARGV[2])";
+                          redis.call('zadd', 'completed', 1, ARGV[1]) \
+                          return redis.call('hset', KEYS[1], 'result', ARGV[2])";
 const BUY: &str = "redis.call('decr', KEYS[1]) redis.call('sadd', KEYS[2], ARGV[1]) \
                    redis.call('xadd', KEYS[3], '*', 'buyer', ARGV[1]) return 1";
 
