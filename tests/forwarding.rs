@@ -51,12 +51,10 @@ fn damaged_tls_record_at_a_follower_releases_no_session_lock() {
 }
 
 #[test]
-fn follower_with_an_outdated_timeout_releases_no_session_lock() {
+fn client_of_a_follower_that_does_not_read_keeps_its_session_lock() {
     let cluster = Cluster::start("forwarding-timeout", ["--lock-session-timeout", "2"].map(str::to_owned).to_vec());
     let mut holder = Connection::to(cluster.ports[(cluster.leader() + 1) % 3].0);
-    assert_eq!(holder.ask("CONFIG SET lock-session-timeout 600"), "+OK");
     assert!(holder.ask("LOCK lock a SESSION").starts_with(':'));
-    // For the kernel, a client that does not read is silent.
     holder.send(&format!("EVAL \"return string.rep('x', {VALUE_BYTES})\" 0"));
     let reply = cluster.connect_to_leader().ask_within("LOCK lock b PX 1000 BLOCK 6000", SOON);
     assert_eq!(reply.as_deref(), Some("nil"));

@@ -6,6 +6,7 @@
 //! Syncs are not here: on macOS, `sync_all` and `sync_data` of the standard library use `F_FULLFSYNC`, which also
 //! empties the cache of the drive.
 
+pub(crate) mod keepalive;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
@@ -17,6 +18,15 @@ mod tests;
 pub(crate) use linux::{clock, files, process, sockets};
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub(crate) use portable::{clock, files, process, sockets};
+
+/// What the kernel knows about the peer of a TCP connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Silence {
+    /// The time since the peer's last packet.
+    pub(crate) duration: std::time::Duration,
+    /// Whether the kernel has sent data or a probe, and waits for the answer.
+    pub(crate) awaits_answer: bool,
+}
 
 /// A process of this machine.
 #[derive(Debug, Clone)]

@@ -31,7 +31,8 @@ use crate::node::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::PermitKind;
 use crate::node::net::peer_stream::Transport;
-use crate::node::net::stream::{NewSocket, Reader, Writer, close_after_silence};
+use crate::node::net::silence::log_vanished;
+use crate::node::net::stream::{NewSocket, Reader, Writer, close_after_silence, is_unreachable};
 use crate::node::net::tls::{self};
 use crate::storage::journal::NodeId;
 use relay::Relay;
@@ -148,7 +149,6 @@ async fn pass_to_leader(
         return Box::pin(refuse(client, &departure, Some(TLS_REFUSED), dispatcher, cluster)).await.map(|()| None);
     }
     let (mut reader, writer) = client.socket.into_halves()?;
-    writer.close_after_silence(silence)?;
     finish_handshake(&mut reader, &writer, &mut departure.input).await?;
     // The HTTP port uses a Unix socket, and shows the address of its own client.
     let delay = cluster.planned.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
@@ -163,7 +163,16 @@ async fn pass_to_leader(
         has_ended(cluster.leadership(), node, cluster.leader_timeout()).await;
         sleep(cluster.planned.announcements.release_time(node)).await;
     };
-    let relayed = relay.run((&mut reader, &mut &writer), leader, moving, give_up).await;
+    let mut replies = &writer;
+    // If the client vanishes, the relay is dropped, and so the leader gets a reset.
+    let relayed = select! {
+        biased;
+        relayed = relay.run((&mut reader, &mut replies), leader, moving, give_up) => relayed,
+        failed = writer.fail_after_silence(silence) => failed,
+    };
+    if relayed.as_ref().is_err_and(is_unreachable) {
+        log_vanished(&client.info.addr);
+    }
     let Ok(Some(departure)) = relayed else {
         writer.end();
         if dispatcher.shared.stopping.load(Ordering::Relaxed) {

@@ -13,6 +13,7 @@ use super::SharedServer;
 use super::dispatcher::NewClient;
 use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
+use super::silence::log_vanished;
 use super::stream::{NewSocket, Reader};
 use crate::agent_protocol::control::BYE;
 use crate::base::limits::{LOGIN_REDUCED_INPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
@@ -277,6 +278,10 @@ impl Connection {
         }
         // The socket reports an error only once. A flush on another thread may have got it, so wait for that flush.
         drop(self.session().outbox.lock());
+        if self.session().has(SessionFlags::UNREACHABLE) {
+            log_vanished(&self.session().info.lock().addr);
+        }
+
         self.set_unauthenticated_bytes(0);
         self.shared.disconnect(&mut self.client);
     }

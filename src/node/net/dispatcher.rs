@@ -102,6 +102,10 @@ impl Dispatcher {
 
         // Other threads must find the link before the first request runs, because they may have to send its reply.
         shared.add(&link);
+        if link.session.has(SessionFlags::SESSION_LOCK) && forwarded_by.is_none() {
+            // The session has brought its locks from the leader before.
+            shared.watch_silence(&link);
+        }
         shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
         event_loop::register(shared, Connection::new(Arc::clone(shared), link, reader, client, departure));
     }

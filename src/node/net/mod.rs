@@ -9,7 +9,7 @@
 //!   client. `resolver.rs` looks up host names.
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
-//!   `channel_ports.rs` gives the channel of an agent its address.
+//!   `channel_ports.rs` gives the channel of an agent its address, and `silence.rs` notices a vanished client.
 //! - The engine: `engine_lock.rs` locks it, and `timer.rs` wakes it. `commit_watch.rs` follows its journal, and sends
 //!   the replies that have waited for a commit.
 
@@ -28,6 +28,7 @@ pub(crate) mod link;
 pub(crate) mod multiplexer;
 pub(crate) mod peer_stream;
 pub(crate) mod resolver;
+pub(crate) mod silence;
 pub(crate) mod stream;
 mod tcp_io;
 pub(crate) mod threads;
@@ -50,6 +51,7 @@ use limiter::ConnectionLimiter;
 use link::Link;
 use nix::sys::signal::{Signal, raise};
 use parking_lot::Mutex;
+use silence::WatchedLinks;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -75,6 +77,7 @@ pub(crate) struct SharedServer {
     pub(crate) clock: Arc<Clock>,
     pub(crate) registry: Arc<Registry>,
     links: DashMap<ClientId, Arc<Link>, ahash::RandomState>,
+    watched_links: WatchedLinks,
     /// One for each I/O thread.
     event_loops: Vec<EventLoop>,
     pub(crate) timer: Timer,
@@ -100,6 +103,7 @@ impl SharedServer {
             clock: engine.clock(),
             registry: engine.sessions(),
             links: DashMap::default(),
+            watched_links: WatchedLinks::default(),
             event_loops: (0..threads).map(|_| EventLoop::default()).collect(),
             timer,
             atomics: engine.atomics(),
@@ -166,6 +170,7 @@ impl SharedServer {
 
     /// Removes a connection that leaves for another leader.
     pub(crate) fn remove_link(&self, link: &Arc<Link>) {
+        self.end_silence_watch(link);
         // The next link of an agent may continue the session on this leader.
         let stays = link.session.is_detached();
         // The session may be back already, if this node leads again.

@@ -106,12 +106,17 @@ impl NewSocket {
     }
 }
 
-/// Makes the kernel close a TCP connection if the peer has not answered for `timeout`.
+/// Makes the kernel close a TCP connection if the peer has not answered, or has read nothing, for `timeout`. For a
+/// client that may read slowly, use a [`SilenceWatch`](super::silence::SilenceWatch).
 pub(crate) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::Result<()> {
-    // The kernel refuses other values.
-    let probe = (timeout / 3).clamp(Duration::from_secs(1), Duration::from_secs(i16::MAX as u64));
-    let timeout = timeout.min(Duration::from_millis(i32::MAX as u64));
+    let (probe, timeout) = keepalive_times(timeout);
     sockets::close_after_silence(socket, probe, timeout)
+}
+
+/// The time between two probes, and the timeout, within the ranges that the kernel accepts.
+pub(super) fn keepalive_times(timeout: Duration) -> (Duration, Duration) {
+    let probe = (timeout / 3).clamp(Duration::from_secs(1), Duration::from_secs(i16::MAX as u64));
+    (probe, timeout.min(Duration::from_millis(i32::MAX as u64)))
 }
 
 /// Whether a client has left if its connection ends with `error`. False after invalid TLS data, and after silence.
@@ -203,8 +208,7 @@ impl Writer {
         }
     }
 
-    /// Makes the kernel close the connection if the peer has not answered for `timeout`. No effect on a Unix socket:
-    /// its peer is on this machine.
+    /// See [`close_after_silence`]. No effect on a Unix socket: its peer is on this machine.
     pub(crate) fn close_after_silence(&self, timeout: Duration) -> io::Result<()> {
         let socket = self.socket().filter(|_| !matches!(self, Self::Unix(_)));
         socket.map_or(Ok(()), |socket| close_after_silence(&socket, timeout))
@@ -303,6 +307,7 @@ impl AsyncWrite for &Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::net::silence::SilenceWatch;
 
     /// Otherwise followers and Sentinel ports close each connection after `CONFIG SET lock-session-timeout 100000`.
     #[test]
@@ -310,6 +315,7 @@ mod tests {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         for seconds in [1, 100_000, u32::MAX.into()] {
             close_after_silence(&socket, Duration::from_secs(seconds)).expect("options in the range");
+            SilenceWatch::start(&socket, Duration::from_secs(seconds)).expect("options in the range");
         }
     }
 }

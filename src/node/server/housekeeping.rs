@@ -104,7 +104,8 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 }
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
-/// output buffer limit, or have not finished their TLS handshake in time. Frees the output buffers of idle clients.
+/// output buffer limit, have not finished their TLS handshake in time, or have vanished. Frees the output buffers of
+/// idle clients.
 async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -127,9 +128,11 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
             }
         });
         let Some(limits) = limits else { continue };
-        holders.into_iter().filter_map(|id| shared.link(id)).for_each(|link| link.shorten_keepalive(&shared));
+        shared.forget_closed_links();
+        holders.into_iter().filter_map(|id| shared.link(id)).for_each(|link| shared.watch_silence(&link));
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
+                shared.check_silence(&link);
                 if breaks_limit(&shared, &link, &limits, now, stood_still) {
                     link.session.interrupt();
                     link.wake();

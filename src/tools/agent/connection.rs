@@ -10,11 +10,13 @@ use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::base::time::Millis;
 use crate::node::net::endpoint::Stream;
-use crate::node::net::stream::{has_left, poll_read_with};
+use crate::node::net::silence::SilenceWatch;
+use crate::node::net::stream::{has_left, is_unreachable, poll_read_with};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::future::poll_fn;
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -42,10 +44,16 @@ enum LinkState {
     Open { stream: Box<dyn Stream>, is_shut_down: bool },
 }
 
+/// The socket of a client.
+pub(super) trait ClientStream: Stream + AsFd {}
+
+impl<S: Stream + AsFd> ClientStream for S {}
+
 struct Connection {
     agent: Arc<Agent>,
-    client: Box<dyn Stream>,
-    is_remote: bool,
+    client: Box<dyn ClientStream>,
+    /// For a client on another machine: its watch, and the time of the next check.
+    remote: Option<Box<(SilenceWatch, Pin<Box<Sleep>>)>>,
     relay: Relay,
     link: LinkState,
     /// Set while an idle client waits for a link, or attaches it.
@@ -61,8 +69,8 @@ struct Connection {
     timer: Option<(Millis, Pin<Box<Sleep>>)>,
 }
 
-/// Starts the task for a new client.
-pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool) -> io::Result<()> {
+/// Starts the task for a new client. It has a `watch` if it is on another machine.
+pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn ClientStream>, watch: Option<SilenceWatch>) -> io::Result<()> {
     let mut id = ConnectionId([0; 16]);
     OsRng.try_fill_bytes(&mut id.0).map_err(|error| io::Error::other(error.to_string()))?;
     let timeouts = Timeouts {
@@ -75,7 +83,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool
     let connection = Box::new(Connection {
         agent: Arc::clone(agent),
         client,
-        is_remote,
+        remote: watch.map(|watch| Box::new((watch, Box::pin(sleep(Duration::ZERO))))),
         relay,
         link: LinkState::None,
         turn: None,
@@ -148,6 +156,7 @@ impl Connection {
                 self.poll_link(cx, now),
                 self.poll_client_output(cx, now),
                 self.poll_timer(cx, now),
+                self.poll_silence(cx, now),
             ];
             self.report();
             match self.relay.phase() {
@@ -173,7 +182,23 @@ impl Connection {
         Poll::Ready(())
     }
 
+    fn poll_silence(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        let Some((watch, timer)) = self.remote.as_deref_mut() else { return Poll::Pending };
+        ready!(timer.as_mut().poll(cx));
+
+        let checked = watch.check(&self.client);
+        timer.set(sleep(*checked.as_ref().unwrap_or(&Duration::MAX)));
+        if let Err(error) = checked {
+            self.lose_client(&error, now);
+        }
+        Poll::Ready(())
+    }
+
     fn lose_client(&mut self, error: &io::Error, now: Millis) {
+        if is_unreachable(error) {
+            tracing::warn!(limited = true, "Closed the connection of a client whose machine has stopped answering");
+        }
+
         // After lost packets, the client may still work under its session locks.
         if has_left(error) { self.relay.end(CloseReason::Client, now) } else { self.relay.abort() }
     }
@@ -186,8 +211,8 @@ impl Connection {
                 let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
                 (self.route, self.is_abandoned) = (Some(route.clone()), false);
-                self.link =
-                    LinkState::Connecting(Box::pin(connect(Arc::clone(&self.agent), route, pauses, self.is_remote)));
+                let connecting = connect(Arc::clone(&self.agent), route, pauses, self.remote.is_some());
+                self.link = LinkState::Connecting(Box::pin(connecting));
             }
             (LinkState::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
                 Ok(Some(stream)) => {
@@ -360,12 +385,12 @@ async fn needs_password(server: &mut Box<dyn Stream>) -> io::Result<bool> {
 }
 
 /// Reads once. The end of the input is an error.
-fn poll_read(stream: &mut Box<dyn Stream>, cx: &mut Context<'_>, take: impl FnOnce(&[u8])) -> Poll<io::Result<()>> {
+fn poll_read(stream: &mut impl Stream, cx: &mut Context<'_>, take: impl FnOnce(&[u8])) -> Poll<io::Result<()>> {
     Poll::Ready(ready!(poll_read_with(stream, cx, take))?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into()))
 }
 
 /// Writes once. Pending if there is no output. An error discards all output.
-fn poll_write(stream: &mut Box<dyn Stream>, cx: &mut Context<'_>, output: &mut Buffer) -> Poll<io::Result<()>> {
+fn poll_write(stream: &mut impl Stream, cx: &mut Context<'_>, output: &mut Buffer) -> Poll<io::Result<()>> {
     if output.is_empty() {
         // TLS may have kept some bytes. The next read reports an error, too.
         let _ = Pin::new(stream).poll_flush(cx);

@@ -1,8 +1,8 @@
 //! The sockets on which the agent accepts its clients.
 
-use super::{Agent, connection};
-use crate::node::net::endpoint::Stream;
-use crate::node::net::stream::close_after_silence;
+use super::Agent;
+use super::connection::{self, ClientStream};
+use crate::node::net::silence::SilenceWatch;
 use crate::node::server::pause_after;
 use listenfd::ListenFd;
 use std::net::SocketAddr;
@@ -107,23 +107,21 @@ impl Listener {
     pub(super) async fn serve(self, agent: Arc<Agent>) {
         loop {
             let accepted = self.accept(agent.options.connection_timeout).await;
-            if let Err(error) = accepted.and_then(|(client, is_remote)| connection::start(&agent, client, is_remote)) {
+            if let Err(error) = accepted.and_then(|(client, watch)| connection::start(&agent, client, watch)) {
                 pause_after(&error).await;
             }
         }
     }
 
-    /// Also returns whether the client is on another machine. Its connection then ends after this `silence`.
-    async fn accept(&self, silence: Duration) -> io::Result<(Box<dyn Stream>, bool)> {
+    /// Also returns a watch if the client is on another machine. Its connection then ends after this `silence`.
+    async fn accept(&self, silence: Duration) -> io::Result<(Box<dyn ClientStream>, Option<SilenceWatch>)> {
         match self {
-            Self::Unix(listener, _) => Ok((Box::new(listener.accept().await?.0), false)),
+            Self::Unix(listener, _) => Ok((Box::new(listener.accept().await?.0), None)),
             Self::Tcp(listener) => {
                 let (client, peer) = listener.accept().await?;
                 client.set_nodelay(true)?;
-                if !is_loopback(peer) {
-                    close_after_silence(&client, silence)?;
-                }
-                Ok((Box::new(client), !is_loopback(peer)))
+                let watch = (!is_loopback(peer)).then(|| SilenceWatch::start(&client, silence)).transpose()?;
+                Ok((Box::new(client), watch))
             }
         }
     }

@@ -1,5 +1,9 @@
 //! Options, flags and addresses of sockets.
 
+use crate::base::platform::Silence;
+use nix::libc;
+use nix::sys::socket::getsockopt;
+use nix::sys::socket::sockopt::GetStruct;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::SendFlags;
 use socket2::{SockRef, TcpKeepalive};
@@ -13,11 +17,45 @@ use std::time::Duration;
 pub(crate) const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
 
 /// Makes the kernel close a TCP connection if the peer has not answered for `timeout`, and not earlier. The kernel
-/// probes an idle connection each `probe`, which is at least a second.
+/// probes an idle connection each `probe`, which is at least a second. On Linux, a peer that reads nothing for
+/// `timeout` counts as silent too.
 pub(crate) fn close_after_silence(socket: &impl AsFd, probe: Duration, timeout: Duration) -> io::Result<()> {
     let socket = SockRef::from(socket);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe))?;
     socket.set_tcp_user_timeout(Some(timeout))
+}
+
+/// The start of the kernel's `tcp_info`, which each version has. Any bytes are valid for it.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct TcpInfo {
+    _states: [u8; 2],
+    retransmits: u8,
+    probes: u8,
+    _options: [u32; 5],
+    unacked: u32,
+    _losses: [u32; 4],
+    last_data_sent_ms: u32,
+    _last_ack_sent_ms: u32,
+    last_data_received_ms: u32,
+    last_ack_received_ms: u32,
+}
+
+#[derive(Clone, Copy)]
+struct TcpInfoOption;
+
+// No crate has this option, but nix lets its users declare further ones.
+nix::getsockopt_impl!(TcpInfoOption, libc::IPPROTO_TCP, libc::TCP_INFO, TcpInfo, GetStruct<TcpInfo>);
+
+/// `None` if this is no TCP socket.
+pub(crate) fn silence(socket: &impl AsFd) -> Option<Silence> {
+    let info = getsockopt(socket, TcpInfoOption).ok()?;
+    let silent_ms = info.last_data_received_ms.min(info.last_ack_received_ms);
+
+    // Unacknowledged data alone prove nothing: a peer whose buffer is full drops them, and answers each repetition with
+    // a closed window. The count of repetitions is for a lost route, on which the kernel cannot send at all.
+    let awaits_ack = info.unacked > 0 && (info.last_data_sent_ms < silent_ms || info.retransmits > 2);
+    Some(Silence { duration: Duration::from_millis(silent_ms.into()), awaits_answer: awaits_ack || info.probes > 0 })
 }
 
 /// Makes writes to a TCP socket wait while the kernel has so many bytes that it has not sent yet.

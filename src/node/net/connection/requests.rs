@@ -69,7 +69,7 @@ impl Connection {
                     || self.last_turn_ran_lock && self.session().has(SessionFlags::CLIENT_LEFT);
                 if self.last_turn_ran_lock {
                     self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
-                    self.link.shorten_keepalive(&shared);
+                    shared.watch_silence(&self.link);
                 }
                 done
             }

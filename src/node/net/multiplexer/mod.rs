@@ -66,6 +66,8 @@ struct State {
     received_bytes: u64,
     /// The [`Multiplexer`] is dropped, or the connection has failed.
     is_closed: bool,
+    /// The error for [`MultiplexerShared::aborted`].
+    abort_reason: Option<io::ErrorKind>,
 }
 
 /// Keeps the kernel's queue for the socket of an agent short. By default it holds megabytes, and each short request
@@ -120,6 +122,12 @@ impl Multiplexer {
 
     /// Ends the connection as if its socket had failed. The channels can still read what has arrived.
     pub(crate) fn abort(&self) {
+        self.abort_with(io::ErrorKind::ConnectionAborted);
+    }
+
+    /// [`Multiplexer::abort`] with this error of the socket.
+    pub(crate) fn abort_with(&self, reason: io::ErrorKind) {
+        self.0.state.lock().abort_reason = Some(reason);
         self.0.aborted.notify_one();
     }
 

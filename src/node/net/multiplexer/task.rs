@@ -73,7 +73,7 @@ impl MultiplexerShared {
             biased;
             written = write => written,
             read = self.read_frames(reader, accept) => read,
-            () = self.aborted.notified() => Err(ErrorKind::ConnectionAborted.into()),
+            () = self.aborted.notified() => Err(self.state.lock().abort_reason.expect("it is set first").into()),
         };
 
         self.stop_writing();
@@ -97,7 +97,7 @@ impl MultiplexerShared {
             (Peer::Node(_), _) => ErrorKind::ConnectionReset,
             // The agent logs the failure once for the connection, and no line for a link that only ends.
             (Peer::Server, _) => ErrorKind::UnexpectedEof,
-            // The kernel has already waited for the agent, and that time counts for its session locks.
+            // The server has already waited for the agent, and that time counts for its session locks.
             (Peer::Agent { .. }, Err(error)) if is_unreachable(error) => error.kind(),
             // After a reset, the server would assume that the clients have left, and release their session locks.
             (Peer::Agent { .. }, _) => ErrorKind::Other,

@@ -9,8 +9,10 @@ use crate::execution::session::{ClientInfo, SessionFlags};
 use crate::node::net::dispatcher::{MAXCLIENTS_REACHED, NewClient};
 use crate::node::net::limiter::PermitKind;
 use crate::node::net::multiplexer::{Channel, Multiplexer, Peer, limit_kernel_queue};
+use crate::node::net::silence::SilenceWatch;
 use crate::node::net::stream::{NewSocket, Writer, split_channel};
 use crate::node::net::tls::ServerConfig;
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,8 +22,8 @@ use tokio::io::{AsyncWriteExt, join};
 use tokio::select;
 use tokio::time::sleep;
 
-/// How soon the socket follows a change of `lock-session-timeout`.
-const SETTINGS_PAUSE: Duration = Duration::from_secs(1);
+/// How often the socket is checked for silence, and follows a change of `lock-session-timeout`.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// How soon the expiry of the agent's certificate stops new channels.
 const VERIFIED_MS: i64 = 60_000;
 
@@ -60,23 +62,30 @@ impl Acceptor {
         let (multiplexer, task) = Multiplexer::new(Peer::Agent { is_tls }, stream, |channel| origin.accept(channel));
         select! {
             ended = task => ended,
-            ended = self.follow_session_timeout(&writer) => ended,
+            ended = self.watch_silence(&writer, &multiplexer) => ended,
             () = wait_until_unused(&multiplexer) => Err(io::Error::other("it has no channel")),
         }
     }
 
     /// Any channel may hold a session lock, so the socket always has the timeout of these. It never gets a shorter one,
     /// because holders rely on the timeout with which they took their locks. Never returns.
-    async fn follow_session_timeout(&self, writer: &Writer) -> io::Result<()> {
+    async fn watch_silence(&self, writer: &Writer, multiplexer: &Multiplexer) -> io::Result<()> {
+        let Some(socket) = writer.own_tcp_socket() else { return pending().await };
         let mut applied = Duration::ZERO;
+        let mut watch = None;
         loop {
-            let timeout = self.shared.session_timeout().max(applied);
-            if std::mem::replace(&mut applied, timeout) != timeout
-                && let Err(error) = writer.close_after_silence(timeout)
-            {
-                tracing::debug!("Cannot set options of a socket: {error}");
+            let timeout = self.shared.session_timeout();
+            if timeout > applied {
+                applied = timeout;
+                let started = SilenceWatch::start(&socket, timeout);
+                watch = started.inspect_err(|error| tracing::debug!("Cannot set options of a socket: {error}")).ok();
             }
-            sleep(SETTINGS_PAUSE).await;
+
+            sleep(CHECK_PAUSE).await;
+            if let Some(Err(error)) = watch.as_mut().map(|watch| watch.check(&socket)) {
+                // The task of the connection must end it, because that tells the channels why.
+                multiplexer.abort_with(error.kind());
+            }
         }
     }
 }
