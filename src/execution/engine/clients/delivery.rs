@@ -39,6 +39,16 @@ fn add_own_message(session: &Session, own: &mut Vec<u8>, text: &[u8]) {
     }
 }
 
+/// The text is that of Redis. It has the id instead of the address, because the caller may have locked the outbox.
+#[cold]
+fn log_overrun(session: &Session) {
+    tracing::warn!(
+        limited = true,
+        "Client id={} scheduled to be closed ASAP for overcoming of output buffer limits.",
+        session.id
+    );
+}
+
 impl Clients {
     /// A request of `client` begins. Returns the maximum length of its reply.
     #[inline]
@@ -85,6 +95,7 @@ impl Clients {
             {
                 self.closed.for_output += 1;
                 client.session.interrupt();
+                log_overrun(&client.session);
             }
         }
         if client.reply.capacity() > IDLE_REPLY_BYTES_MAX {
@@ -219,6 +230,7 @@ impl Clients {
                 } else if !session.has(SessionFlags::KILLED) {
                     self.closed.for_output += 1;
                     session.interrupt();
+                    log_overrun(&session);
                 }
                 continue;
             }
@@ -232,6 +244,7 @@ impl Clients {
                 self.closed.for_output += 1;
                 outbox.drop_all();
                 session.interrupt();
+                log_overrun(&session);
                 // The scheduled flush may wait for the journal, but the connection must close now.
                 scheduled = false;
             }
