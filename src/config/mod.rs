@@ -86,6 +86,8 @@ pub struct Config {
     ignored: BTreeSet<&'static str>,
     /// The line with an eviction policy, if that has no effect either.
     ignored_eviction: Option<SourceLine>,
+    /// A warning for each line that has replaced rules of `lock-watchdog`.
+    lost_watchdog_rules: Vec<String>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -126,6 +128,7 @@ impl Default for Config {
             save_origin: SaveOrigin::Default,
             ignored: BTreeSet::new(),
             ignored_eviction: None,
+            lost_watchdog_rules: Vec::new(),
             renames: Vec::new(),
             users: Vec::new(),
             file: None,

@@ -1,8 +1,10 @@
 //! The typed fields of the settings that are no part of the public interface. Each new setting gets its field here,
 //! because a new field in [`Settings`](super::Settings) would break programs that construct that struct.
 
+use super::eviction::EvictionPolicy;
 use super::following::SourceTls;
 use super::leadership::MoveLeader;
+use super::watchdog::WatchdogRule;
 
 /// The rows in `effective/` set these fields, and describe them.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -31,7 +33,7 @@ pub(crate) struct PrivateSettings {
     pub(crate) lock_queue_durable: bool,
     pub(crate) lock_shared_tokens: bool,
     pub(crate) lock_memory_reserve: bool,
-    pub(crate) eviction_policy: super::eviction::EvictionPolicy,
-    pub(crate) lock_watchdog: Vec<(Vec<u8>, i64)>,
+    pub(crate) eviction_policy: EvictionPolicy,
+    pub(crate) lock_watchdog: Vec<WatchdogRule>,
     pub(crate) lock_names_exclude: Vec<u8>,
 }

@@ -207,6 +207,9 @@ impl<'a> Loader<'a> {
             listed = self.config.cluster.nodes.join(",");
             words.insert(0, listed.as_bytes());
         }
+        if matches!(row.kind, Kind::Watchdog) {
+            self.config.note_watchdog_line(&words, line);
+        }
         self.config.assign(index, row, &words)
     }
 

@@ -67,7 +67,7 @@ pub(super) enum Kind {
     OomScores,
     Events,
     Percentiles,
-    /// Pairs of a key pattern and a time.
+    /// Key patterns, each with a time and optionally `connection`.
     Watchdog,
 }
 

@@ -112,7 +112,7 @@ fn values(kind: Kind) -> String {
         Kind::Dir => "path",
         Kind::Bind => "addresses",
         Kind::Nodes => "`host[:port][@cluster-port],...`",
-        Kind::Watchdog => "`pattern time ...`",
+        Kind::Watchdog => "`pattern time [connection] ...`, or `off`",
         Kind::Save => "`seconds changes ...`",
         Kind::OutputLimits => "`class hard soft seconds ...`",
         Kind::Events => "letters, as in Redis",

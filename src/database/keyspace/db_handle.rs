@@ -228,7 +228,7 @@ impl DbHandle<'_> {
             Some(handle) => {
                 self.capture_before_change(handle);
                 self.remove_item_token(handle);
-                self.watch_change(handle);
+                self.watch_replacement(handle, &value);
                 let item = &self.db_mut().items[handle];
                 let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
                 let has_new_origin = self.before_replacing(handle, &value, by, loses_deadline);

@@ -26,8 +26,8 @@ pub(crate) struct NodeSettings {
     adopted: Option<u64>,
     /// Why the feature level of the cluster does not rise.
     pub(super) level_obstacle: String,
-    /// Whether the log has said that the feature level is too low for `lock-watchdog`.
-    pub(super) is_watchdog_inactive: bool,
+    /// The feature level for which `lock-watchdog` waits, as the log has said.
+    pub(super) awaited_watchdog_level: Option<FeatureLevel>,
 }
 
 impl NodeSettings {
@@ -37,7 +37,7 @@ impl NodeSettings {
             users,
             adopted: None,
             level_obstacle: "the leader has not asked all nodes yet".to_owned(),
-            is_watchdog_inactive: false,
+            awaited_watchdog_level: None,
         }
     }
 
@@ -85,6 +85,7 @@ impl Engine {
     pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
         if config.private().lock_watchdog != self.local.config.private().lock_watchdog {
             self.replica.state.confirm_expiries(self.replica.now);
+            config.watchdog_pattern_warnings().for_each(|warning| tracing::warn!("{warning}"));
         }
         self.set_config(config);
         if self.replica.term() == 0 {
@@ -210,6 +211,9 @@ impl Engine {
         if name.eq_ignore_ascii_case(b"requirepass") {
             // The first change of a user stores all users of the files.
             self.check_users(&self.local.permissions.users)?;
+        }
+        if Config::follows_connection(name, value) {
+            self.levels().check("lock-watchdog .. connection", FeatureLevel::EIGHT)?;
         }
         self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_to_set(name, value)))
     }

@@ -55,5 +55,10 @@ pub fn config_warnings(config: &Config) -> Vec<String> {
     let password = engine::password_warning(config, FAMILIES);
     let warnings =
         [ineffective, config.eviction_warning(), password, config.bind_warning(), alone, no_writes, slow_release];
-    config.variable_warnings().into_iter().chain(warnings.into_iter().flatten()).collect()
+    config
+        .variable_warnings()
+        .into_iter()
+        .chain(warnings.into_iter().flatten())
+        .chain(config.watchdog_warnings())
+        .collect()
 }

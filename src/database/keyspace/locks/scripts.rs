@@ -22,6 +22,8 @@ pub(crate) struct ScriptTrace {
     pub(super) is_refused: bool,
     /// Whether it has called EXISTS or PTTL, as each attempt of Redisson does that takes no lock.
     pub(crate) has_probed: bool,
+    /// Whether it has changed a lock whose holder the watchdog does not know.
+    pub(super) has_claimed: bool,
 }
 
 impl DbHandle<'_> {
@@ -29,6 +31,10 @@ impl DbHandle<'_> {
     #[inline]
     pub(crate) fn note_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
         let trace = self.recorder.lock_records.script;
+        if trace.has_claimed {
+            self.confirm_claims(keys, args);
+        }
+
         if let Some(taken) = trace.taken {
             if self.recorder.observed().scripts.get(name).is_none() {
                 self.learn_script(name, keys, args, taken);
