@@ -1,22 +1,43 @@
-//! The value of `lock-watchdog`: key patterns, each followed by a time.
+//! The value of `lock-watchdog`: key patterns, each followed by a time and optionally by `connection`.
 
+use super::Config;
+use super::error::SourceLine;
 use super::value::{Reason, Value};
 
-const EXPECTED: &str = "expected key patterns, each followed by a time from 1ms to 365d with the unit ms, s, m, h or \
-                        d, for example 'orders:* 5m stock:* 30s'";
+pub(super) const NAME: &str = "lock-watchdog";
+const EXPECTED: &str = "expected `off`, or key patterns, each followed by a time from 1ms to 365d with the unit ms, s, \
+                        m, h or d, and optionally by `connection`, for example 'orders:* 5m stock:* 30s'";
 const DAY_MS: i64 = 86_400_000;
+
+/// A pattern, its time in milliseconds, and whether the rule follows the connection.
+pub(crate) type WatchdogRule = (Vec<u8>, i64, bool);
 
 /// Checks the words of the option, each of which may itself contain several.
 pub(super) fn parse(words: &[&[u8]]) -> Result<Value, Reason> {
     let parts = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace));
-    let value = Value::Words(parts.filter(|part| !part.is_empty()).map(Vec::from).collect());
+    let mut words: Vec<_> = parts.filter(|part| !part.is_empty()).map(Vec::from).collect();
+    if matches!(&words[..], [word] if word.eq_ignore_ascii_case(b"off") || word.eq_ignore_ascii_case(b"no")) {
+        // Each version can read the empty value.
+        words.clear();
+    }
+
+    let value = Value::Words(words);
     if rules(&value).is_some() { Ok(value) } else { Err(EXPECTED.into()) }
 }
 
-/// Each pattern with its time in milliseconds; `None` if the value is invalid.
-pub(super) fn rules(value: &Value) -> Option<Vec<(Vec<u8>, i64)>> {
+/// `None` if the value is invalid.
+pub(super) fn rules(value: &Value) -> Option<Vec<WatchdogRule>> {
     let Value::Words(words) = value else { return None };
-    words.chunks(2).map(|pair| Some((pair[0].clone(), milliseconds(pair.get(1)?)?))).collect()
+    let mut rest = &words[..];
+    let mut rules = Vec::new();
+    while let [pattern, time, after @ ..] = rest {
+        // Before a time, `connection` is the pattern of the next rule.
+        let follows_connection = after.first().is_some_and(|word| word.eq_ignore_ascii_case(b"connection"))
+            && after.get(1).is_none_or(|word| milliseconds(word).is_none());
+        rules.push((pattern.clone(), milliseconds(time)?, follows_connection));
+        rest = &after[usize::from(follows_connection)..];
+    }
+    rest.is_empty().then_some(rules)
 }
 
 /// The unit is required, because other options count in seconds or in milliseconds.
@@ -26,4 +47,93 @@ fn milliseconds(word: &[u8]) -> Option<i64> {
     let (number, unit_ms) = units.into_iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, ms)))?;
     let ms = (number.parse::<f64>().ok()? * unit_ms as f64).round() as i64;
     (1..=365 * DAY_MS).contains(&ms).then_some(ms)
+}
+
+impl Config {
+    /// Whether this is `lock-watchdog` with a rule that follows the connection.
+    pub(crate) fn follows_connection(name: &[u8], value: &[u8]) -> bool {
+        name.eq_ignore_ascii_case(NAME.as_bytes())
+            && parse(&[value]).is_ok_and(|value| rules(&value).iter().flatten().any(|(.., follows)| *follows))
+    }
+
+    /// Must be called before `line` gives the option these words. Notes the patterns that it removes.
+    pub(super) fn note_watchdog_line(&mut self, words: &[&[u8]], line: &SourceLine) {
+        let Some(new) = parse(words).ok().as_ref().and_then(rules) else { return };
+        let old = self.private.lock_watchdog.iter().map(|(pattern, ..)| pattern);
+        let lost = old.filter(|old| new.iter().all(|(pattern, ..)| pattern != *old));
+        let lost: Vec<_> = lost.map(|pattern| format!("`{}`", String::from_utf8_lossy(pattern))).collect();
+
+        if !lost.is_empty() && !new.is_empty() {
+            self.lost_watchdog_rules.push(format!(
+                "{}: `{NAME}` replaces its earlier value, so {} no longer applies. Put all rules into one line",
+                line.place,
+                lost.join(" and ")
+            ));
+        }
+    }
+
+    /// The warnings about rules that a later line has replaced, and those of [`Config::watchdog_pattern_warnings`].
+    pub(crate) fn watchdog_warnings(&self) -> impl Iterator<Item = String> {
+        self.lost_watchdog_rules.iter().cloned().chain(self.watchdog_pattern_warnings())
+    }
+
+    /// A warning for each pattern that is valid, but probably matches no key.
+    pub(crate) fn watchdog_pattern_warnings(&self) -> impl Iterator<Item = String> {
+        self.private.lock_watchdog.iter().filter_map(|(pattern, ..)| {
+            let pattern = String::from_utf8_lossy(pattern);
+            let (what, remedy) = if pattern.contains(['‘', '’', '“', '”', '„']) {
+                ("its curly quotes", "Remove them")
+            } else if pattern.contains(',') {
+                ("its comma", "Separate rules with spaces, and give each pattern its own time")
+            } else {
+                return None;
+            };
+            Some(format!("The pattern `{pattern}` of `{NAME}` matches only keys that contain {what}. {remedy}"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Option<Vec<WatchdogRule>> {
+        rules(&parse(&[text.as_bytes()]).ok()?)
+    }
+
+    fn warnings(file: &str) -> Vec<String> {
+        let config = Config::read(&["-".into()], &mut file.as_bytes(), &[], |_| Vec::new());
+        config.expect("it is valid").watchdog_warnings().collect()
+    }
+
+    #[test]
+    fn connection_is_a_pattern_before_a_time() {
+        let rule = |pattern: &str, ms, follows| (Vec::from(pattern), ms, follows);
+        assert_eq!(read("a 1s connection b 2s"), Some(vec![rule("a", 1000, true), rule("b", 2000, false)]));
+        assert_eq!(read("a 1s connection 2s"), Some(vec![rule("a", 1000, false), rule("connection", 2000, false)]));
+        assert_eq!(read("off 1s CONNECTION"), Some(vec![rule("off", 1000, true)]));
+        for invalid in ["connection", "a connection", "a connection 1s", "a 1s connection connection", "a 1s off"] {
+            assert_eq!(read(invalid), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn off_removes_all_rules() {
+        assert_eq!(["off", "NO", ""].map(read), [const { Some(Vec::new()) }; 3]);
+    }
+
+    #[test]
+    fn rule_that_would_get_lost_has_a_warning() {
+        for (file, expected) in [
+            (
+                "lock-watchdog a:* 1s\nlock-watchdog b:* 1s",
+                "line 2: `lock-watchdog` replaces its earlier value, so `a:*`",
+            ),
+            ("lock-watchdog a:*,b:* 1s", "`a:*,b:*` of `lock-watchdog` matches only keys that contain its comma"),
+            ("lock-watchdog “a:*” 1s", "curly quotes"),
+        ] {
+            assert!(matches!(&warnings(file)[..], [warning] if warning.contains(expected)), "{:?}", warnings(file));
+        }
+        assert_eq!(warnings("lock-watchdog a:* 1s\nlock-watchdog a:* 2s b:* 1s\nlock-watchdog off"), [""; 0]);
+    }
 }

@@ -16,14 +16,17 @@ pub(super) const LOCKS: &[Row] = &[
              agents that connect later. After a restart or a \
              failover it applies to all locks, but never shortens a lease. Only in holdfast.",
         ),
-    row("lock-watchdog", "", Kind::Watchdog)
+    row(watchdog::NAME, "", Kind::Watchdog)
         .replicated()
         .needs_level(7)
         .private(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
         .about(
             "Case-sensitive key patterns, each followed by a time in `ms`, `s`, `m`, `h` or `d`, such as \
              `orders:* 5m stock:* 30s`. A matching lock outlives its lease while its holder is connected, by at most \
-             that time. The first matching pattern applies. Only in holdfast.",
+             that time. The holder is an address and a client name, or with `connection` after the time, the \
+             connection that took the lock. The first matching pattern applies, and `off` removes all rules. A \
+             matching key that is never released stays for the whole time. `connection` needs feature level 8. Only in \
+             holdfast.",
         ),
     yes_no("lock-queue-durable", "yes")
         .replicated()

@@ -14,6 +14,7 @@ use crate::base::time::Millis;
 use crate::lock::libraries::token_sharing::MixedTokens;
 use crate::lock::overlap::{KeyClass, LateHolder, LostHold, LostHolds};
 use crate::lock::usage::Use;
+use crate::lock::watchdog::ExpiryReason;
 
 /// The client of a grant that may be part of an overlap.
 #[derive(Debug, Clone, Copy, Default)]
@@ -24,8 +25,8 @@ pub(crate) struct Grantee {
     pub(crate) has_lock_format: bool,
     /// The last deadline that a client gave that key. The server may have deleted it later.
     pub(crate) deadline: Millis,
-    /// Whether a rule of the watchdog would have extended that key.
-    pub(crate) suits_watchdog: bool,
+    /// Why the watchdog has not kept that key.
+    pub(crate) watchdog: ExpiryReason,
 }
 
 /// The tables behind LOCKS and the metrics. The keyspace reports events, and the view reads the results.

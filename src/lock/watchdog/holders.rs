@@ -2,6 +2,8 @@
 //!
 //! A holder is not one connection, because pools close connections of living processes. It is gone after one second
 //! without any, and that is final: a later connection begins a new holder, which may be a restarted process.
+//!
+//! For a rule with `connection`, the connection is a holder of its own, which is gone as soon as it closes.
 
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
@@ -9,7 +11,7 @@ use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 /// The time in which a holder can replace its last connection.
 const RECONNECT_MS: i64 = 1000;
@@ -25,17 +27,31 @@ pub(crate) struct Identity {
     pub(crate) name: Vec<u8>,
 }
 
-/// Tells the holds of one holder that it is gone. If [`ConnectedHolders`] drops its copy instead, they are in doubt.
+/// Tells the holds of one holder that it is gone, or that the server has lost track of it. Both are final.
 #[derive(Clone, Default)]
-pub(crate) struct Presence(Arc<AtomicBool>);
+pub(crate) struct Presence(Arc<AtomicU8>);
 
 impl Presence {
+    const CONNECTED: u8 = 0;
+    const GONE: u8 = 1;
+    const UNKNOWN: u8 = 2;
+
     pub(crate) fn gone() -> Self {
-        Self(Arc::new(AtomicBool::new(true)))
+        Self(Arc::new(AtomicU8::new(Self::GONE)))
     }
 
     pub(super) fn is_gone(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.0.load(Ordering::Relaxed) == Self::GONE
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == Self::UNKNOWN
+    }
+
+    fn end(&self, state: u8) {
+        if self.0.load(Ordering::Relaxed) == Self::CONNECTED {
+            self.0.store(state, Ordering::Relaxed);
+        }
     }
 
     fn has_holds(&self) -> bool {
@@ -46,7 +62,8 @@ impl Presence {
 type HolderId = u64;
 
 struct Holder {
-    identity: Identity,
+    /// `None` if the holder is one connection.
+    identity: Option<Identity>,
     clients: BTreeSet<ClientId>,
     presence: Presence,
     /// Without clients, it is gone at this time.
@@ -55,8 +72,26 @@ struct Holder {
 }
 
 impl Holder {
+    fn new(identity: Option<Identity>) -> Self {
+        let presence = Presence::default();
+        Self { identity, clients: BTreeSet::new(), presence, gone_at: Millis::default(), has_taken_lock: false }
+    }
+
     fn await_return(&mut self, left_at: Millis) {
-        self.gone_at = self.gone_at.max(Millis(left_at.0 + RECONNECT_MS));
+        let reconnect_ms = if self.identity.is_some() { RECONNECT_MS } else { 0 };
+        self.gone_at = self.gone_at.max(Millis(left_at.0 + reconnect_ms));
+    }
+
+    /// Leaves its present locks in doubt.
+    fn lose_track(&mut self) {
+        std::mem::take(&mut self.presence).end(Presence::UNKNOWN);
+    }
+}
+
+/// A leader that steps down drops all its holders, and their locks stay.
+impl Drop for Holder {
+    fn drop(&mut self) {
+        self.presence.end(Presence::UNKNOWN);
     }
 }
 
@@ -67,6 +102,8 @@ struct Connection {
     has_taken_lock: bool,
     /// The holder for which it took a lock before it changed its name. It still counts for that one.
     former: Option<HolderId>,
+    /// The holder that is only this connection, from its first lock of a rule with `connection`.
+    own: Option<HolderId>,
 }
 
 /// The holders that have a connection, or have just lost their last one.
@@ -98,24 +135,33 @@ impl ConnectedHolders {
         if !had_taken_lock {
             let Some(id) = before else { return };
             // Each connection begins without a name, so only a name that it gives up was a sign of that holder.
-            if !self.holder_mut(id).identity.name.is_empty() {
+            if self.holder_mut(id).identity.as_ref().is_some_and(|identity| !identity.name.is_empty()) {
                 self.holder_mut(id).await_return(now);
             }
             self.leave(client, id);
         } else if let Some(oldest) = std::mem::replace(&mut connection.former, before) {
             // A connection cannot count for any number of names, but its process may still hold these locks.
-            self.holder_mut(oldest).presence = Presence::default();
+            self.holder_mut(oldest).lose_track();
             self.leave(client, oldest);
         }
     }
 
     /// `client` has taken a lock. Returns what the hold must keep; `None` if its holder is unknown.
     #[inline]
-    pub(crate) fn grant(&mut self, client: ClientId) -> Option<Presence> {
+    pub(crate) fn grant(&mut self, client: ClientId, follows_connection: bool) -> Option<Presence> {
         let connection = self.connections.get_mut(&client)?;
-        let holder = self.by_id.get_mut(&connection.holder?)?;
-        connection.has_taken_lock = true;
+        let mut id = connection.holder?;
+        if follows_connection {
+            id = *connection.own.get_or_insert_with(|| {
+                self.last_id += 1;
+                self.by_id.entry(self.last_id).or_insert(Holder::new(None)).clients.insert(client);
+                self.last_id
+            });
+        } else {
+            connection.has_taken_lock = true;
+        }
 
+        let holder = self.by_id.get_mut(&id)?;
         if !std::mem::replace(&mut holder.has_taken_lock, true) {
             self.needs_keepalive.extend(&holder.clients);
         }
@@ -128,11 +174,11 @@ impl ConnectedHolders {
         let Some(connection) = self.connections.remove(&client) else { return };
         self.connections.shrink_if_sparse();
 
-        for id in connection.holder.into_iter().chain(connection.former) {
+        for id in connection.holder.into_iter().chain(connection.former).chain(connection.own) {
             let holder = self.holder_mut(id);
             match left_at {
                 Some(at) => holder.await_return(at),
-                None => holder.presence = Presence::default(),
+                None => holder.lose_track(),
             }
             self.leave(client, id);
         }
@@ -148,7 +194,7 @@ impl ConnectedHolders {
         self.checked_at = now;
         while let Some(&(_, id)) = self.absent.first().filter(|(at, _)| *at <= now) {
             self.absent.pop_first();
-            self.holder_mut(id).presence.0.store(true, Ordering::Relaxed);
+            self.holder_mut(id).presence.end(Presence::GONE);
             self.remove(id);
         }
     }
@@ -156,13 +202,7 @@ impl ConnectedHolders {
     fn join(&mut self, client: ClientId, identity: Identity) -> HolderId {
         self.last_id += 1;
         let id = *self.ids.entry(identity.clone()).or_insert(self.last_id);
-        let holder = self.by_id.entry(id).or_insert_with(|| Holder {
-            identity,
-            clients: BTreeSet::new(),
-            presence: Presence::default(),
-            gone_at: Millis::default(),
-            has_taken_lock: false,
-        });
+        let holder = self.by_id.entry(id).or_insert_with(|| Holder::new(Some(identity)));
 
         self.absent.remove(&(holder.gone_at, id));
         if holder.clients.insert(client) && holder.has_taken_lock {
@@ -187,8 +227,8 @@ impl ConnectedHolders {
     }
 
     fn remove(&mut self, id: HolderId) {
-        if let Some(holder) = self.by_id.remove(&id) {
-            self.ids.remove(&holder.identity);
+        if let Some(identity) = self.by_id.remove(&id).and_then(|mut holder| holder.identity.take()) {
+            self.ids.remove(&identity);
         }
         self.by_id.shrink_if_sparse();
         self.ids.shrink_if_sparse();
@@ -203,8 +243,12 @@ impl ConnectedHolders {
 impl ConnectedHolders {
     /// Whether `client` belongs to the holder with this presence.
     pub(crate) fn is_holder(&self, client: ClientId, presence: &Presence) -> bool {
-        let holder = self.connections.get(&client).and_then(|connection| connection.holder);
-        holder.is_some_and(|id| Arc::ptr_eq(&self.by_id[&id].presence.0, &presence.0))
+        let Some(connection) = self.connections.get(&client) else { return false };
+        connection
+            .holder
+            .into_iter()
+            .chain(connection.own)
+            .any(|id| Arc::ptr_eq(&self.by_id[&id].presence.0, &presence.0))
     }
 
     pub(crate) fn connection_count(&self) -> usize {

@@ -15,13 +15,23 @@ pub(crate) struct Extension {
     pub(crate) until: Millis,
 }
 
+/// Who works under a lock.
+enum Worker {
+    /// The client that took the lock, or has named its owner in a renewal.
+    Holder(Presence),
+    /// The only client that has changed the lock since its holder became unknown. It has not named the owner.
+    Claimant(Presence),
+    /// Several clients have changed the lock, and any of them may work. This doubt never ends.
+    Several,
+}
+
 /// The holders and the extensions of locks, and the marks of the strings that scripts have created.
 #[derive(Default)]
 pub(crate) struct WatchedHolds {
     /// One bit for each handle. Only this part is in the journal.
     scripted: Vec<u64>,
-    /// A hold that is missing here is in doubt.
-    holders: AHashMap<u32, Presence>,
+    /// A hold without a [`Worker::Holder`] is in doubt.
+    workers: AHashMap<u32, Worker>,
     /// The holds that have outlived a lease; `None` after a renewal.
     extensions: BTreeMap<u32, Option<Extension>>,
     /// [`Extension::until`] of each hold whose timer is not in the timer wheel.
@@ -41,17 +51,49 @@ impl WatchedHolds {
 
     #[inline]
     pub(crate) fn set_holder(&mut self, handle: u32, holder: Presence) {
-        self.holders.insert(handle, holder);
+        self.workers.insert(handle, Worker::Holder(holder));
     }
 
     pub(crate) fn is_holder_gone(&self, handle: u32) -> bool {
-        self.holders.get(&handle).is_some_and(Presence::is_gone)
+        matches!(self.workers.get(&handle), Some(Worker::Holder(presence)) if presence.is_gone())
     }
 
-    /// A client has changed a lock. Unless it is the holder, either of them may work now, so the lock is in doubt.
-    pub(crate) fn check_author(&mut self, handle: u32, is_holder: impl FnOnce(&Presence) -> bool) {
-        if self.holders.get(&handle).is_some_and(|presence| !is_holder(presence)) {
-            self.holders.remove(&handle);
+    /// Whether the server knows of no client that works under the lock, so that the next one to change it may claim it.
+    #[inline]
+    pub(crate) fn is_unclaimed(&self, handle: u32) -> bool {
+        self.workers.get(&handle).is_none_or(|worker| match worker {
+            Worker::Holder(presence) | Worker::Claimant(presence) => presence.is_unknown(),
+            Worker::Several => false,
+        })
+    }
+
+    pub(crate) fn set_claimant(&mut self, handle: u32, claimant: Presence) {
+        self.workers.insert(handle, Worker::Claimant(claimant));
+    }
+
+    /// A client has changed a lock that is not unclaimed. Returns whether it is the claimant.
+    pub(crate) fn check_author(&mut self, handle: u32, is_author: impl Fn(&Presence) -> bool) -> bool {
+        let Some(worker) = self.workers.get_mut(&handle) else { return false };
+        if matches!(worker, Worker::Holder(presence) | Worker::Claimant(presence) if !is_author(presence)) {
+            *worker = Worker::Several;
+        }
+        matches!(worker, Worker::Claimant(_))
+    }
+
+    /// A client has named the owner. If it is the claimant, it is the holder from now on.
+    pub(crate) fn confirm_claim(&mut self, handle: u32, is_author: impl FnOnce(&Presence) -> bool) {
+        if let Some(Worker::Claimant(presence)) = self.workers.get(&handle)
+            && is_author(presence)
+        {
+            self.set_holder(handle, presence.clone());
+        }
+    }
+
+    /// A client of another leader has changed the lock, so what this server knew of its holder is outdated.
+    #[inline]
+    pub(crate) fn forget_holder(&mut self, handle: u32) {
+        if !matches!(self.workers.get(&handle), None | Some(Worker::Several)) {
+            self.workers.remove(&handle);
         }
     }
 
@@ -85,8 +127,8 @@ impl WatchedHolds {
         if let Some(word) = self.scripted.get_mut(handle as usize / 64) {
             *word &= !(1 << (handle % 64));
         }
-        if !self.holders.is_empty() && self.holders.remove(&handle).is_some() {
-            self.holders.shrink_if_sparse();
+        if !self.workers.is_empty() && self.workers.remove(&handle).is_some() {
+            self.workers.shrink_if_sparse();
         }
         if self.was_extended(handle) {
             self.end_extension(handle);

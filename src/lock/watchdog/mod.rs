@@ -10,7 +10,8 @@
 //! - [`WatchedHolds`] has the holder and the extension of each lock in one database.
 //!
 //! An extension ends early only if the holder is known to be gone. Whatever the server forgets, as in a failover,
-//! leaves the lock *in doubt*: it stays until its release or its maximum.
+//! leaves the lock *in doubt*: it stays until its release or its maximum. A renewal that names the owner ends the
+//! doubt, unless several clients have changed the lock.
 
 mod holders;
 mod holds;
@@ -18,7 +19,7 @@ mod rules;
 
 pub(crate) use holders::{ConnectedHolders, Identity, Presence};
 pub(crate) use holds::WatchedHolds;
-pub(crate) use rules::{Rule, Rules};
+pub(crate) use rules::{COSTS, Rule, Rules};
 
 use super::{LockKind, Origin, is_auxiliary_string, kind_of};
 use crate::data_types::value::Value;
@@ -47,4 +48,18 @@ pub(crate) enum ExtensionEnd {
 impl ExtensionEnd {
     /// The values of the metric's label, in the order of the variants.
     pub(crate) const LABELS: [&str; 3] = ["released", "holder_gone", "maximum_reached"];
+}
+
+/// Why the watchdog has let a lease expire.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ExpiryReason {
+    /// It never extends such a key.
+    #[default]
+    NotCovered,
+    NoRule,
+    RuleRemoved,
+    HolderGone,
+    /// The holder of a rule with `connection` is gone.
+    ConnectionClosed,
+    MaximumReached,
 }

@@ -3,11 +3,18 @@
 use crate::base::glob;
 use crate::lock::view::stats::naming::name_of;
 
+/// The sentence that goes with each offer of the option.
+pub(crate) const COSTS: &str = "A matching key that is never released, such as a throttle, then stays until the \
+                                maximum, and so does the lock of a crashed worker that shares its address and client \
+                                name with another";
+
 /// A key pattern, and the longest time by which its locks outlive their leases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rule {
     pub(crate) pattern: Box<[u8]>,
     pub(crate) maximum_ms: i64,
+    /// Whether the holder is the connection that took the lock, instead of its address and client name.
+    pub(crate) follows_connection: bool,
     /// Whether the only wildcard is a final `*`. Each grant is compared, and a prefix is much faster than a glob.
     is_prefix: bool,
 }
@@ -17,9 +24,9 @@ pub(crate) struct Rule {
 pub(crate) struct Rules(Vec<Rule>);
 
 impl Rule {
-    fn new(pattern: &[u8], maximum_ms: i64) -> Self {
+    fn new(pattern: &[u8], maximum_ms: i64, follows_connection: bool) -> Self {
         let is_prefix = pattern.strip_suffix(b"*").is_some_and(|it| !it.iter().any(|byte| br"*?[\".contains(byte)));
-        Self { pattern: pattern.into(), maximum_ms, is_prefix }
+        Self { pattern: pattern.into(), maximum_ms, follows_connection, is_prefix }
     }
 
     #[inline]
@@ -39,18 +46,23 @@ impl Rule {
             pattern += &chunk.valid().replace(|it: char| it.is_ascii_control(), "?");
             pattern += &"?".repeat(chunk.invalid().len());
         }
-        format!("{pattern} {}{unit}", self.maximum_ms / unit_ms)
+        let holder = if self.follows_connection { " connection" } else { "" };
+        format!("{pattern} {}{unit}{holder}", self.maximum_ms / unit_ms)
     }
 }
 
 impl Rules {
-    pub(crate) fn new(option: &[(Vec<u8>, i64)]) -> Self {
-        Self(option.iter().map(|(pattern, maximum_ms)| Rule::new(pattern, *maximum_ms)).collect())
+    pub(crate) fn new(option: &[(Vec<u8>, i64, bool)]) -> Self {
+        Self(option.iter().map(|(pattern, maximum_ms, follows)| Rule::new(pattern, *maximum_ms, *follows)).collect())
     }
 
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(crate) fn follow_any_connection(&self) -> bool {
+        self.0.iter().any(|rule| rule.follows_connection)
     }
 
     /// The first rule that matches.
@@ -76,7 +88,8 @@ impl Rules {
                 _ => pattern.push(if char.is_ascii() { '?' } else { '*' }),
             }
         }
-        let added = Rule::new(pattern.as_bytes(), (2 * took_ms / MINUTE_MS + 1) * MINUTE_MS);
+        // Without `connection`, because that is safe only with some libraries.
+        let added = Rule::new(pattern.as_bytes(), (2 * took_ms / MINUTE_MS + 1) * MINUTE_MS, false);
         if !pattern.contains(char::is_alphabetic) || !added.matches(key) {
             return None;
         }
@@ -92,9 +105,9 @@ mod tests {
 
     #[test]
     fn offered_command_keeps_the_rules_and_is_safe_in_a_shell() {
-        let rules = Rules::new(&[(b"it's:*".to_vec(), 1500)]);
+        let rules = Rules::new(&[(b"it's:*".to_vec(), 1500, true)]);
         for (key, added) in [("orders:42", "orders:* 2m"), ("a'; rm $(x)\n[y]", "a???rm?* 2m")] {
-            let expected = format!(r"redis-cli CONFIG SET lock-watchdog 'it'\''s:* 1500ms {added}'");
+            let expected = format!(r"redis-cli CONFIG SET lock-watchdog 'it'\''s:* 1500ms connection {added}'");
             assert_eq!(rules.command_to_add(key.as_bytes(), 45_000), Some(expected));
         }
         assert_eq!(rules.command_to_add(b"it's:1", 1), None);

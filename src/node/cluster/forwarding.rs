@@ -27,6 +27,7 @@ use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::agent_protocol::control::CHANNELS;
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, TLS_HANDSHAKE_TIMEOUT};
 use crate::execution::session::{Client, ClientInfo, ResumeError, SessionFlags};
+use crate::node::net::SharedServer;
 use crate::node::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::PermitKind;
@@ -58,6 +59,9 @@ const SERVING: u8 = b'+';
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a client that has closed its side of the connection waits for the leader.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a new connection may be silent before it counts for the watchdog. An agent speaks sooner, and a holder has
+/// a second to replace its connection.
+const SILENT_CLIENT_DELAY: Duration = Duration::from_millis(400);
 /// How long a refused client may take to read the error.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -81,7 +85,7 @@ pub(super) struct MovingClient {
 }
 
 /// Serves a client of this node: here if this node leads, otherwise through the leader. Drops `replaceable` when the
-/// client has sent something. The client gets the error `unless_login` if the leader would serve it without a login.
+/// client needs the leader. The client gets the error `unless_login` if the leader would serve it without a login.
 pub(crate) async fn serve(
     mut client: NewClient,
     unless_login: Option<&[u8]>,
@@ -91,10 +95,14 @@ pub(crate) async fn serve(
 ) {
     let Ok((mut reader, writer)) = client.socket.open() else { return };
     let (mut closes, mut departure) = (cluster.planned.closes_clients.subscribe(), Departure::default());
+    // Boxed, so that the connection does not keep the memory for the wait.
+    let is_needed = Box::pin(leader_needs_silent_client(&dispatcher.shared, &cluster));
     select! {
-        has_request = read_first_bytes(&mut reader, &writer, &mut departure.input) => if !has_request.unwrap_or(false) {
-            return;
-        },
+        is_open = read_first_bytes(&mut reader, &writer, &mut departure.input, is_needed) => {
+            if !is_open.unwrap_or(false) {
+                return;
+            }
+        }
         _ = closes.wait_for(|closes| *closes) => return,
     }
     drop(replaceable);
@@ -317,15 +325,38 @@ async fn finish_handshake(reader: &mut Reader, writer: &Writer, input: &mut Vec<
     Ok(())
 }
 
-/// Reads enough to tell an agent from a client. False if the connection closes instead.
-async fn read_first_bytes(reader: &mut Reader, writer: &Writer, input: &mut Vec<u8>) -> io::Result<bool> {
+/// Reads enough to tell an agent from a client, or nothing if the client is silent until it `is_needed`. False if the
+/// connection closes instead.
+async fn read_first_bytes(
+    reader: &mut Reader,
+    writer: &Writer,
+    input: &mut Vec<u8>,
+    is_needed: impl Future<Output = ()>,
+) -> io::Result<bool> {
     finish_handshake(reader, writer, input).await?;
+
+    let mut is_needed = pin!(is_needed);
     while input.len() < CHANNELS.len() && CHANNELS.starts_with(input) {
-        if !read_more(reader, input).await? {
-            return Ok(false);
+        let is_silent = input.is_empty();
+        select! {
+            biased;
+            is_open = read_more(reader, input) => if !is_open? {
+                return Ok(false);
+            },
+            () = &mut is_needed, if is_silent => break,
         }
     }
     Ok(true)
+}
+
+/// Returns when the leader must learn of a client that has sent nothing: the idle connection of a pool keeps the locks
+/// of its process under `lock-watchdog`. It waits for a leader, because the client would otherwise get an error.
+async fn leader_needs_silent_client(shared: &SharedServer, cluster: &Cluster) {
+    sleep(SILENT_CLIENT_DELAY).await;
+
+    // Each fails only when the server ends.
+    let _ = shared.counts_silent_connections.subscribe().wait_for(|counts| *counts).await;
+    let _ = cluster.leadership().wait_for(|leader| *leader != Leadership::Unknown).await;
 }
 
 /// Returns when the client has closed the connection. After the leader has failed, thousands of clients may wait and

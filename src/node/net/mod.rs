@@ -57,6 +57,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stream::NewSocket;
 use timer::Timer;
+use tokio::sync::watch;
 
 /// What the connections of a process need to know about its cluster.
 pub(crate) trait ClusterNode: Send + Sync {
@@ -90,6 +91,8 @@ pub(crate) struct SharedServer {
     pub(crate) unauthenticated_input_bytes: AtomicUsize,
     /// This node stops, and takes no new clients.
     pub(crate) stopping: AtomicBool,
+    /// [`Engine::counts_silent_connections`], as of the last second.
+    pub(crate) counts_silent_connections: watch::Sender<bool>,
     /// `None` on a single server.
     cluster: Option<Arc<dyn ClusterNode>>,
     /// See [`SharedServer::serve_agent`]. Set before the first connection is accepted.
@@ -113,6 +116,7 @@ impl SharedServer {
             next_id: AtomicU64::new(1),
             unauthenticated_input_bytes: AtomicUsize::new(0),
             stopping: AtomicBool::new(false),
+            counts_silent_connections: watch::Sender::new(false),
             cluster,
             on_agent: OnceLock::new(),
         }

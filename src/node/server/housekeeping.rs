@@ -122,6 +122,8 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
             holders = engine.take_keepalive_requests();
             limits = Some(engine.config().client_output_buffer_limit);
             if let Some(cluster) = &cluster {
+                let counts = engine.counts_silent_connections();
+                shared.counts_silent_connections.send_if_modified(|known| std::mem::replace(known, counts) != counts);
                 cluster.follow_level(engine);
                 cluster.follow_settings(engine.config());
                 cluster.set_own_status(own_status(engine));

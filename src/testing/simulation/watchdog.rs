@@ -37,19 +37,26 @@ pub(super) fn play(world: &mut World) {
     panic!("server time does not reach the maximum");
 }
 
-/// Takes each kind of lock twice. The holder of the second one leaves.
-fn take_locks(world: &mut World) -> Vec<Bounds> {
+/// Keys that begin with `w` follow the client name, and those with `c` the connection. Returns the leader.
+fn turn_on(world: &mut World) -> u64 {
     world.old_until_us.clear();
     let leader = world.wait_for_leader(None);
+    let request =
+        format!("CONFIG SET lock-watchdog 'w* {MAXIMUM_MS}ms c* {MAXIMUM_MS}ms connection long* 1h connection'");
     let is_on = (0..50).any(|_| {
         world.pass(100);
-        world.ask(leader, "admin", &format!("CONFIG SET lock-watchdog 'w* {MAXIMUM_MS}ms'")).as_deref() == Some("+OK")
+        world.ask(leader, "admin", &request).as_deref() == Some("+OK")
     });
     assert!(is_on, "the feature level does not rise");
+    leader
+}
 
+/// Takes each kind of lock twice under each form of rule. The holder of the second one leaves.
+fn take_locks(world: &mut World) -> Vec<Bounds> {
+    let leader = turn_on(world);
     let take = |(nth, request): (usize, &&str)| {
-        let key = format!("w{nth}");
-        let leaves = nth >= TAKE.len();
+        let key = format!("{}{nth}", if nth < 2 * TAKE.len() { 'w' } else { 'c' });
+        let leaves = nth / TAKE.len() % 2 == 1;
         let request = request.replace("KEY", &key).replace("OWNER", "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:1");
         let request = request.replace("LEASE", &world.random.random_range(200..1500).to_string());
         world.ask(leader, &key, &format!("CLIENT SETNAME {key}")).expect("a reply");
@@ -65,7 +72,7 @@ fn take_locks(world: &mut World) -> Vec<Bounds> {
         let latest_end = lease_end + MAXIMUM_MS;
         Bounds { key, earliest_end: if leaves { lease_end } else { latest_end }, latest_end }
     };
-    TAKE.iter().chain(&TAKE).enumerate().map(take).collect()
+    TAKE.iter().cycle().take(4 * TAKE.len()).enumerate().map(take).collect()
 }
 
 /// Returns whether all locks are past their maximum.
@@ -103,6 +110,30 @@ fn fault(world: &mut World, leader: u64) {
 fn no_failover_ends_an_extension_or_restarts_its_maximum() {
     reveals(Mistake::RestartMaximum, play);
     reveals(Mistake::ForgetScriptedOrigin, play);
+}
+
+#[test]
+fn lock_follows_the_connection_that_renews_it_after_a_fault() {
+    for seed in 0..6 {
+        let mut world = World::new(seed);
+        let old = turn_on(&mut world);
+        for key in ["long-renewed", "long-in-doubt"] {
+            assert_eq!(world.ask(old, "first", &format!("SET {key} token NX PX 500")).as_deref(), Some("+OK"));
+        }
+        fault(&mut world, old);
+        world.pass(5000);
+
+        let leader = world.wait_for_leader(None);
+        let renew = r#"EVAL "return redis.call('pexpire', KEYS[1], 500)" 1 long-renewed token"#;
+        assert_eq!(world.ask(leader, "second", renew).as_deref(), Some(":1"));
+        world.pass(1000);
+        assert_eq!(world.ask(leader, "sibling", "DBSIZE").as_deref(), Some(":2"));
+
+        world.on_node(leader, |stage| stage.close("second"));
+        world.pass(200);
+        let exist = ["long-renewed", "long-in-doubt"].map(|key| world.ask(leader, "sibling", &format!("EXISTS {key}")));
+        assert_eq!(exist.each_ref().map(Option::as_deref), [Some(":0"), Some(":1")], "seed {seed}");
+    }
 }
 
 #[test]

@@ -70,14 +70,14 @@ impl DbHandle<'_> {
         let lost_at = self.now;
         let deadline = self.state.dbs[self.db].deadline(handle).map_or(lost_at, |it| it.at.min(lost_at));
 
-        let suits_watchdog = self.state.dbs[self.db].suits_watchdog(handle);
+        let watchdog = self.state.dbs[self.db].expiry_reason(handle, &self.state.watchdog);
         let is_string = matches!(self.state.dbs[self.db].items[handle].value, Value::String(_));
         self.state.visit_hold(self.db, handle, |key, owner, is_shared| {
             let is_owner =
                 is_shared || !is_string || owner.len() <= STRING_LOCK_OWNER_BYTES_MAX && may_identify_holder(owner);
             if is_owner && key.len() + owner.len() <= NAME_BYTES_MAX && !names.excludes(key) {
                 let client =
-                    Grantee { id: lease.client(), has_lock_format: is_shared || !is_string, deadline, suits_watchdog };
+                    Grantee { id: lease.client(), has_lock_format: is_shared || !is_string, deadline, watchdog };
                 let grant = Grant { owner: owner.into(), client, at };
                 let hold = LostHold { grant, is_shared, lease_ms: lease.lease_ms(), lost_at };
                 observation.lost(self.db, key, hold, class);

@@ -4,11 +4,15 @@
 //! time the timer returns to the wheel, and the same decision is made again. So there is only one way to expire.
 
 use crate::base::time::{Deadline, Millis};
-use crate::data_types::value::Value;
+use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
+use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::stats::naming::shorten_key;
-use crate::lock::watchdog::{ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
-use crate::lock::{HoldId, quoted};
+use crate::lock::view::values::may_identify_holder;
+use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
+use crate::lock::{HoldId, Origin, quoted};
+use crate::protocol::request::Argv;
+use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Db {
@@ -17,7 +21,7 @@ impl Db {
     }
 
     /// Whether a rule that matches the item would extend it.
-    pub(super) fn suits_watchdog(&self, handle: u32) -> bool {
+    fn suits_watchdog(&self, handle: u32) -> bool {
         let item = &self.items[handle];
         covers(item.key.as_bytes(), &item.value, self.origin(handle))
     }
@@ -41,6 +45,18 @@ impl Db {
         let rule = rules.find(self.items[handle].key.as_bytes())?;
         let limit = Millis(self.lease_end(handle)?.0.saturating_add(rule.maximum_ms));
         (self.suits_watchdog(handle) && !self.is_holder_gone(handle)).then_some(limit)
+    }
+
+    /// Why the watchdog does not keep an item that is expiring.
+    pub(super) fn expiry_reason(&self, handle: u32, rules: &Rules) -> ExpiryReason {
+        match rules.find(self.items[handle].key.as_bytes()) {
+            _ if !self.suits_watchdog(handle) => ExpiryReason::NotCovered,
+            None if self.was_extended(handle) => ExpiryReason::RuleRemoved,
+            None => ExpiryReason::NoRule,
+            Some(_) if !self.is_holder_gone(handle) => ExpiryReason::MaximumReached,
+            Some(rule) if rule.follows_connection => ExpiryReason::ConnectionClosed,
+            Some(_) => ExpiryReason::HolderGone,
+        }
     }
 
     /// Returns the timer of one extension that has passed to the wheel. False if there is none.
@@ -169,22 +185,83 @@ impl DbHandle<'_> {
     /// The running command has created a key that may be a lock.
     #[inline]
     pub(in crate::database::keyspace) fn watch_grant(&mut self, handle: u32) {
-        let Some(holders) = &mut self.recorder.holders else { return };
-        let db = &mut self.state.dbs[self.db];
-        if self.recorder.mode == RecorderMode::Executing
-            && self.state.watchdog.find(db.items[handle].key.as_bytes()).is_some()
-            && let Some(presence) = holders.grant(self.recorder.author)
-        {
-            db.watched_mut().set_holder(handle, presence);
+        if let Some(holder) = self.author_as_holder(handle) {
+            self.state.dbs[self.db].watched_mut().set_holder(handle, holder);
         }
     }
 
-    /// The running command stores another value or deadline in an item.
+    /// The presence of the running command's client under the rule for an item. `None` without such a rule or client.
     #[inline]
-    pub(in crate::database::keyspace) fn watch_change(&mut self, handle: u32) {
-        let Some(watched) = &mut self.state.dbs[self.db].watched else { return };
-        let holders = self.recorder.holders.as_ref().filter(|_| self.recorder.mode == RecorderMode::Executing);
-        watched.check_author(handle, |presence| holders.is_some_and(|it| it.is_holder(self.recorder.author, presence)));
+    fn author_as_holder(&mut self, handle: u32) -> Option<Presence> {
+        if self.recorder.holders.is_none() || self.recorder.mode != RecorderMode::Executing {
+            return None;
+        }
+
+        // Below that level the rule follows the address and the name, which ends no lock earlier.
+        let rule = self.state.watchdog.find(self.state.dbs[self.db].items[handle].key.as_bytes())?;
+        let follows_connection =
+            rule.follows_connection && self.recorder.usable_level(self.state) >= FeatureLevel::EIGHT;
+        self.recorder.holders.as_mut()?.grant(self.recorder.author, follows_connection)
+    }
+
+    /// The running command stores another value or deadline in an item. Returns whether its client would become the
+    /// holder by naming the owner.
+    #[inline]
+    fn watch_change(&mut self, handle: u32) -> bool {
+        let db = &mut self.state.dbs[self.db];
+        let Some(holders) = self.recorder.holders.as_ref().filter(|_| self.recorder.mode == RecorderMode::Executing)
+        else {
+            db.watched.iter_mut().for_each(|watched| watched.forget_holder(handle));
+            return false;
+        };
+
+        let claims = match db.watched.as_mut().filter(|watched| !watched.is_unclaimed(handle)) {
+            Some(watched) => watched.check_author(handle, |it| holders.is_holder(self.recorder.author, it)),
+            None => self.claim(handle),
+        };
+        self.recorder.lock_records.script.has_claimed |= claims;
+        claims
+    }
+
+    /// Makes the running command's client the claimant of an item, if that is a lock with a rule.
+    fn claim(&mut self, handle: u32) -> bool {
+        let is_covered = self.state.dbs[self.db].suits_watchdog(handle);
+        let Some(claimant) = is_covered.then(|| self.author_as_holder(handle)).flatten() else { return false };
+        self.state.dbs[self.db].watched_mut().set_claimant(handle, claimant);
+        true
+    }
+
+    /// The running command replaces the value of an item. Only a client that knows the owner can store it again.
+    #[inline]
+    pub(in crate::database::keyspace) fn watch_replacement(&mut self, handle: u32, value: &Value) {
+        if self.watch_change(handle)
+            && let Value::String(owner) = value
+        {
+            self.confirm_claim(handle, &[owner.bytes(&mut IntBuffer::new())]);
+        }
+    }
+
+    /// A script with these keys and arguments has changed a lock that is in doubt.
+    #[cold]
+    pub(super) fn confirm_claims(&mut self, keys: Argv<'_>, args: Argv<'_>) {
+        for key in keys {
+            if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) {
+                self.confirm_claim(handle, args);
+            }
+        }
+    }
+
+    /// Ends the doubt about a lock if the running command's client has claimed it, and has its owner among `words`.
+    #[cold]
+    fn confirm_claim(&mut self, handle: u32, words: &[&[u8]]) {
+        let db = &mut self.state.dbs[self.db];
+        let is_named = |owner: &[u8]| may_identify_holder(owner) && words.contains(&owner);
+        if let Some(holders) = &self.recorder.holders
+            && let Some(found) = ShownHolders::of(&db.items[handle].value, Origin::Unknown)
+            && found.owners.iter().any(|(owner, _)| is_named(owner))
+        {
+            db.watched_mut().confirm_claim(handle, |claimant| holders.is_holder(self.recorder.author, claimant));
+        }
     }
 
     /// A command such as PEXPIRE is about to set the deadline of an item.
@@ -244,10 +321,17 @@ impl DbHandle<'_> {
 
         if end == ExtensionEnd::MaximumReached {
             let key = if evidence.is_certain() { quoted(&evidence.shown_key(key)) } else { quoted(pattern) };
+            let after_crash = match rule.follows_connection {
+                true => "",
+                false => {
+                    ". If its worker has crashed, others with the same address and client name may have kept the lock, \
+                     which `connection` after the time prevents"
+                }
+            };
             tracing::warn!(
                 limited = true,
                 "Lock {key} was not released, and has reached the maximum of the lock-watchdog rule '{}'. If such keys \
-                 are meant to expire, narrow the pattern. If the work takes longer, raise the maximum",
+                 are meant to expire, narrow the pattern. If the work takes longer, raise the maximum{after_crash}",
                 rule.text()
             );
         }

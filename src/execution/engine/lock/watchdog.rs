@@ -95,26 +95,43 @@ impl Engine {
     }
 
     /// Runs once a second. Finds silent connections, which need the short keepalive too, and logs whether the feature
-    /// level keeps the watchdog off.
+    /// level keeps the watchdog, or its rules with `connection`, off.
     pub(in crate::execution::engine) fn tend_watchdog(&mut self) {
         let holders = self.replica.recorder.holders.as_ref();
         if holders.is_some_and(|it| it.connection_count() != self.local.clients.sessions().len()) {
             self.identify_silent_connections();
         }
 
-        let is_set = !self.replica.watchdog.is_empty();
-        let is_inactive = is_set && self.replica.state.watchdog_rules().is_empty();
-        let was_inactive = std::mem::replace(&mut self.local.node_settings.is_watchdog_inactive, is_inactive);
-        if is_inactive && !was_inactive {
-            let level = self.replica.recorder.usable_level(&self.replica.state);
-            tracing::warn!(
-                "lock-watchdog is inactive, because it needs feature level {} and the level is {level}. It starts when \
-                 all nodes run version 0.6.0 or later without a lower cluster-feature-level-max",
-                FeatureLevel::SEVEN
-            );
-        } else if was_inactive && !is_inactive && is_set {
-            tracing::info!("lock-watchdog is active");
+        let rules = &self.replica.watchdog;
+        let level = self.replica.recorder.usable_level(&self.replica.state);
+        let awaited = if !rules.is_empty() && self.replica.state.watchdog_rules().is_empty() {
+            Some(FeatureLevel::SEVEN)
+        } else {
+            (rules.follow_any_connection() && level < FeatureLevel::EIGHT).then_some(FeatureLevel::EIGHT)
+        };
+        if std::mem::replace(&mut self.local.node_settings.awaited_watchdog_level, awaited) == awaited {
+            return;
         }
+
+        match awaited {
+            Some(needed @ FeatureLevel::SEVEN) => tracing::warn!(
+                "lock-watchdog is inactive, because it needs feature level {needed} and the level is {level}. It \
+                 starts when all nodes run version 0.6.0 or later without a lower cluster-feature-level-max"
+            ),
+            Some(needed) => tracing::warn!(
+                "lock-watchdog ignores `connection`, because that needs feature level {needed} and the level is \
+                 {level}. It applies when all nodes run version 0.7.0 or later without a lower \
+                 cluster-feature-level-max"
+            ),
+            None if !rules.is_empty() => tracing::info!("lock-watchdog is active"),
+            None => {}
+        }
+    }
+
+    /// Whether a connection that has sent nothing can keep a lock. With a password it cannot, because it could be
+    /// anybody's.
+    pub(crate) fn counts_silent_connections(&self) -> bool {
+        !self.replica.watchdog.is_empty() && !self.local.permissions.users.asks_for_password()
     }
 
     /// See [`ConnectedHolders::take_keepalive_requests`].

@@ -159,10 +159,8 @@ impl LockMonitor {
             let evidence = Evidence::of(is_declared, observation.names.usage(&key));
             observation.stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);
 
-            let would_help = late.successor.is_some() && late.hold.grant.client.suits_watchdog;
-            let watchdog_command = engine.replica.watchdog.command_to_add(&key, late.took_ms()).filter(|_| would_help);
-            let report = LateReport { late, client, next_client, watchdog_command };
-            report.log(&key, evidence);
+            let report = LateReport { late, client, next_client };
+            report.log(&key, evidence, &engine.replica.watchdog);
             self.history.add_late(db, &key, report);
         }
     }

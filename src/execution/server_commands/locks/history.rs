@@ -154,6 +154,6 @@ fn describe(found: &Remembered<'_, Details>, engine: &Engine, clients: &ClientLa
     let user = ended_by.as_ref().map_or(Vec::new(), |client| client.user_name().to_vec());
     let ClientLabel { addr, name, .. } = ended_by.unwrap_or_default();
     fields.extend([("by-user", Reply::Bulk(user)), ("by-addr", text(&addr)), ("by-name", Reply::Bulk(name))]);
-    fields.extend(data.late.iter().flat_map(|report| report.fields(engine.replica.state.wall_offset_ms())));
+    fields.extend(data.late.iter().flat_map(|report| report.fields(key, engine)));
     map(fields)
 }

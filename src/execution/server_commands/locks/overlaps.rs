@@ -1,11 +1,13 @@
 //! [`LateReport`]: describes a holder that has [returned after its lease](crate::lock::overlap).
 
 use super::fields::text;
+use crate::execution::engine::Engine;
 use crate::lock::overlap::LateHolder;
 use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::observation::Grantee;
+use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
 use crate::protocol::reply::Reply;
 
 /// A late holder with the clients that the server knew when it returned.
@@ -13,12 +15,44 @@ pub(super) struct LateReport {
     pub(super) late: LateHolder<Grantee>,
     pub(super) client: Option<ClientLabel>,
     pub(super) next_client: Option<ClientLabel>,
-    /// The command that turns on the watchdog, if that would have prevented an overlap.
-    pub(super) watchdog_command: Option<String>,
 }
 
 impl LateReport {
+    /// The command that adds the lock to the present `rules`, if the watchdog would have prevented an overlap.
+    fn watchdog_command(&self, key: &[u8], rules: &Rules) -> Option<String> {
+        let is_covered = self.late.hold.grant.client.watchdog != ExpiryReason::NotCovered;
+        rules.command_to_add(key, self.late.took_ms()).filter(|_| is_covered && self.late.successor.is_some())
+    }
+
+    /// Why the watchdog has let the lock expire although a rule matched it: a word for programs, and the advice.
+    fn watchdog_end(&self) -> Option<(&'static str, String)> {
+        let hold = &self.late.hold;
+        let extended = seconds(hold.lost_at.since(hold.grant.client.deadline));
+        let (word, why) = match hold.grant.client.watchdog {
+            ExpiryReason::NotCovered | ExpiryReason::NoRule => return None,
+            ExpiryReason::RuleRemoved => ("rule-removed", "its rule was removed. Renew the lease while the work runs"),
+            ExpiryReason::MaximumReached => (
+                "maximum-reached",
+                "it reached the maximum of its rule. Raise that maximum, or renew the lease while the work runs",
+            ),
+            ExpiryReason::HolderGone => (
+                "holder-gone",
+                "its holder had no connection for a second. Check the network, and keep an idle connection in the pool",
+            ),
+            ExpiryReason::ConnectionClosed => (
+                "connection-closed",
+                "the connection that acquired it had closed. If the pool closes connections, remove `connection` from \
+                 the rule",
+            ),
+        };
+        Some((word, format!("The watchdog let the lock expire {extended} after its lease, because {why}")))
+    }
+
     fn remedy(&self) -> String {
+        if let Some((_, advice)) = self.watchdog_end() {
+            return advice;
+        }
+
         match self.late.since_renewal_until(self.late.hold.grant.client.deadline).map(seconds) {
             Some(gap) => {
                 format!("The holder stopped renewing for {gap}. Find out why, or make the lease much longer than that")
@@ -31,7 +65,8 @@ impl LateReport {
     }
 
     /// The line has no owners, because the value of a string may be secret.
-    pub(super) fn log(&self, key: &[u8], evidence: Evidence) {
+    pub(super) fn log(&self, key: &[u8], evidence: Evidence, rules: &Rules) {
+        let command = self.watchdog_command(key, rules);
         let key = match self.late.successor {
             // An overlap proves that the key is a lock, and the operator must know which data to check.
             Some(_) => quoted(key),
@@ -42,8 +77,10 @@ impl LateReport {
         let name = |client: &Option<ClientLabel>| client.as_ref().map_or("a client".into(), ClientLabel::to_string);
         let client = name(&self.client);
         let next = name(&self.next_client);
-        let remedy = match &self.watchdog_command {
-            Some(command) => format!("{}. Or let the server extend it: {command}", self.remedy()),
+        let remedy = match command {
+            Some(command) => {
+                format!("{}. The watchdog can help too. {COSTS}. To let the server extend it: {command}", self.remedy())
+            }
             None => self.remedy(),
         };
         let lease = seconds(self.late.hold.lease_ms);
@@ -62,8 +99,9 @@ impl LateReport {
     }
 
     /// The fields that LOCKS HISTORY adds to the expired hold.
-    pub(super) fn fields(&self, wall_offset_ms: i64) -> Vec<(&'static str, Reply)> {
+    pub(super) fn fields(&self, key: &[u8], engine: &Engine) -> Vec<(&'static str, Reply)> {
         let late = &self.late;
+        let wall_offset_ms = engine.replica.state.wall_offset_ms();
         let mut fields = vec![
             ("late", text(if late.successor.is_some() { "overlap" } else { "outlived-lease" })),
             ("lease-ms", Reply::Int(late.hold.lease_ms)),
@@ -81,7 +119,10 @@ impl LateReport {
                 ("next-client-name", Reply::Bulk(name)),
             ]);
         }
-        fields.extend(self.watchdog_command.as_ref().map(|command| ("watchdog-command", text(command))));
+        if let Some(command) = self.watchdog_command(key, &engine.replica.watchdog) {
+            fields.extend([("watchdog-command", text(&command)), ("watchdog-costs", text(COSTS))]);
+        }
+        fields.extend(self.watchdog_end().map(|(word, _)| ("watchdog-end", text(word))));
         fields
     }
 }

@@ -108,6 +108,8 @@ impl LockView<'_> {
         let is_known = hold.key != held.lock.key || held.holders.owners.len() == 1;
         pairs.extend(client_fields(self.client(hold).filter(|_| is_known)));
         pairs.push(("revocable", Reply::Int(is_revocable.into())));
+        let extension = self.engine.replica.state.extension_ms(hold.db, hold.key, self.engine.replica.now);
+        pairs.extend(extension.map(|(_, left_ms)| ("watchdog-left-ms", Reply::Int(left_ms))));
         map(pairs)
     }
 

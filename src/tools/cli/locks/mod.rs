@@ -9,7 +9,7 @@ pub(super) mod unlock;
 use super::arguments::{LocksArguments, Order};
 use super::client::{Client, ClientError, Timing};
 use super::connection::Request;
-use super::entry::{Entry, json_text, shown};
+use super::entry::{Entry, duration, json_text, shown};
 use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::base::limits::LOCKS_COUNT_MAX;
@@ -73,8 +73,11 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     if let Some(keys) = list("stuck", |row| row.text("key")) {
         outcome = outcome.with_message(format_args!("possibly stuck: {keys}"));
     }
-    if let Some(keys) = list("past-lease-ms", |row| row.text("key")) {
+    if let Some(keys) = list("past-lease-ms", with_maximum) {
         outcome = outcome.with_message(format_args!("past the lease, and kept by the watchdog: {keys}"));
+    }
+    if rows.iter().filter_map(|row| row.bytes("watchdog-command")).collect::<IndexSet<_>>().len() > 1 {
+        outcome = outcome.with_message("each command sets all rules, so get a new report after you have run one");
     }
     if let Some(names) = list("likely", |row| row.bytes("key").map(|key| shown(&name_of(key))).or(row.text("name"))) {
         outcome = outcome.with_message(format_args!(
@@ -82,6 +85,10 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
         ));
     }
     outcome
+}
+
+fn with_maximum(lock: &Entry<'_>) -> Option<String> {
+    Some(format!("{} (for up to {} more)", lock.text("key")?, duration(lock.number("watchdog-left-ms")?)))
 }
 
 /// The word after BY, and the field that it sorts by.

@@ -1,6 +1,7 @@
 //! The replies of LOCKS as tables, or as JSON.
 
 use crate::base::time::local_date;
+use crate::lock::watchdog::COSTS;
 use crate::tools::cli::columns::Align::{Left, Right};
 use crate::tools::cli::columns::{self, table};
 use crate::tools::cli::entry::{Entry, duration, exact_duration};
@@ -14,7 +15,8 @@ const OWNER: Column = ("OWNER", Left, |row| row.owner());
 const TOKEN: Column = ("TOKEN", Right, |row| Some(row.number("token")?.to_string()));
 const HELD: Column = ("HELD", Right, |row| time_of_hold(row, "held-ms"));
 const RENEWED: Column = ("RENEWED", Right, |row| Some(time_of_hold(row, "renewed-ms")? + " ago"));
-const LEFT: Column = ("LEFT", Right, |row| time_of_hold(row, "left-ms"));
+const LEFT: Column =
+    ("LEFT", Right, |row| row.number("watchdog-left-ms").map(duration).or(time_of_hold(row, "left-ms")));
 const HOLD_COUNT: Column = ("HOLD-COUNT", Right, |row| Some(row.number("holds")?.to_string()));
 const WAITERS: Column = ("WAITERS", Right, |row| Some(row.number("waiters")?.to_string()));
 const WAITED: Column = ("WAITED", Right, |row| row.number("waited-ms").map(duration));
@@ -66,7 +68,8 @@ pub(super) fn overlaps(holds: &[Entry<'_>]) -> String {
         // The server has quoted the command, and further escapes would change it.
         let command =
             hold.bytes("watchdog-command").map(|it| String::from_utf8_lossy(it).replace(char::is_control, "?"));
-        let offer = command.map_or(String::new(), |command| format!("  Or let the server extend it: {command}\n"));
+        let offer =
+            command.map_or(String::new(), |command| format!("  Or let the server extend it: {command}\n  {COSTS}.\n"));
         format!(
             "{time}  {key}{db} had an overlap of {overlap}\n  {first} had not released it when {next} acquired it.\n  \
              The lease was {lease}, and the first holder returned after {took}.\n  {remedy}.\n{offer}"

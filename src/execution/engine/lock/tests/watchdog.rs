@@ -7,8 +7,31 @@ use crate::testing::transcript::{BEGINNING, Stage, check_with, config_of};
 const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
 const TAKE: &str = "A: SET k a NX PX 2000\nA= +OK";
 
+const FORMS: [&str; 2] = ["k* 10s", "k* 10s connection"];
+
+type Doubt = fn(&mut Stage);
+
+const SECOND_CLIENTS: [Doubt; 2] =
+    [|stage| stage.play("B: PEXPIRE k 2000"), |stage| stage.play("B: GETSET k b\nA: PEXPIRE k 2000")];
+const LOST_HOLDERS: [Doubt; 4] = [
+    |stage| stage.play("B: CLIENT KILL ID 1"),
+    |stage| {
+        stage.engine.open_sessions()[0].interrupt();
+        stage.close("A");
+    },
+    |stage| stage.engine.close_connections(false),
+    |stage| {
+        stage.advance(5000);
+        stage.engine.rebuild().expect("a sound journal");
+    },
+];
+
 fn after(text: &str) -> Stage {
-    let mut stage = Stage::with_journal(config_of(&["--lock-watchdog", "k*", "10s"]), Box::new(Memory::keeping()));
+    with_rules(FORMS[0], text)
+}
+
+fn with_rules(rules: &str, text: &str) -> Stage {
+    let mut stage = Stage::with_journal(config_of(&["--lock-watchdog", rules]), Box::new(Memory::keeping()));
     stage.play("A: CLIENT SETNAME a\nA= +OK\nB: CLIENT SETNAME b\nB= +OK");
     stage.play(text);
     stage
@@ -145,31 +168,124 @@ fn silent_connection_counts_only_for_its_host() {
 
 #[test]
 fn lock_in_doubt_stays_until_its_maximum() {
-    let doubts: [fn(&mut Stage); 6] = [
-        |stage| stage.play("B: PEXPIRE k 2000"),
-        |stage| stage.play("B: GETSET k b\nA: PEXPIRE k 2000"),
-        |stage| stage.play("B: CLIENT KILL ID 1"),
-        |stage| stage.engine.open_sessions()[0].interrupt(),
-        |stage| stage.engine.close_connections(false),
-        |stage| {
-            stage.advance(5000);
-            stage.engine.rebuild().expect("a sound journal");
-        },
-    ];
-    for doubt in doubts {
-        let mut stage = after(&script("r('set', 'k', 'a', 'px', 2000)"));
-        doubt(&mut stage);
-        stage.play("A.close\nB.close");
-        assert_lasts(stage, 12_000);
+    for rules in FORMS {
+        for doubt in SECOND_CLIENTS.into_iter().chain(LOST_HOLDERS) {
+            let mut stage = with_rules(rules, &script("r('set', 'k', 'a', 'px', 2000)"));
+            doubt(&mut stage);
+            stage.play("A.close\nB.close");
+            assert_lasts(stage, 12_000);
+        }
     }
 }
 
 #[test]
+fn rule_with_connection_ignores_the_other_connections_of_the_host() {
+    let take = format!("C: CLIENT SETNAME a\nC= +OK\n{TAKE}");
+    assert_lasts(with_rules(FORMS[1], &format!("{take}\nA.close")), 2000);
+    assert_lasts(with_rules(FORMS[1], &format!("{take}\nA: RESET\nA: PEXPIRE k 2000\nC.close")), 12_000);
+    assert_lasts(with_rules(FORMS[1], &format!("{take}\nC: PEXPIRE k 2000\nC.close\nA.close")), 12_000);
+
+    let mut stage = with_rules(FORMS[1], &format!("{take}\nadvance 5000\nB: EXISTS k\nB= :1"));
+    assert_eq!(stage.engine.take_keepalive_requests(), [1]);
+    stage.play("A.close\nadvance 1\nB: EXISTS k\nB= :0");
+    assert_eq!(ends(&stage), [("k*", "holder_gone", 1)]);
+}
+
+#[test]
+fn rule_with_connection_follows_the_host_below_feature_level_8() {
+    let mut stage = Stage::with_options(&["--lock-watchdog", FORMS[1], "--cluster-feature-level-max", "7"]);
+    stage.play(&format!("{TAKE}\nB: PING\nB= +PONG\nA.close\nadvance 5000\nB: EXISTS k\nB= :1"));
+}
+
+/// The time for which `k` outlasts its lease of 2 s after `renewal`, when the connections `C` and `D` have closed.
+fn lasts_after_renewal(rules: &str, take: &str, doubt: Doubt, renewal: &str) -> i64 {
+    let mut stage = with_rules(rules, take);
+    doubt(&mut stage);
+    stage.play(&format!("C: CLIENT SETNAME c\nD: CLIENT SETNAME d\n{renewal}\nadvance 3000"));
+    assert!(stage.engine.replica.state.value(0, b"k").is_some(), "the holder is connected");
+
+    stage.play("C.close\nD.close\nadvance 1000");
+    stage.engine.replica.state.extension_ms(0, b"k", stage.clock.now()).map_or(0, |(past, left)| past + left)
+}
+
+#[test]
+fn renewal_that_names_the_owner_ends_the_doubt() {
+    let string = format!("A: SET k {OWNER} NX PX 2000");
+    let hash = script("r('hset', 'k', ARGV[1], 1) r('pexpire', 'k', 2000)");
+    let renew = format!("C: EVAL \"redis.call('pexpire', KEYS[1], 2000)\" 1 k 2000 {OWNER}");
+    for rules in FORMS {
+        for doubt in LOST_HOLDERS {
+            for (take, renewal) in [
+                (&string, &renew),
+                (&hash, &renew),
+                (&string, &format!("C: PEXPIRE k 2000\n{renew}")),
+                (&string, &format!("C: SET k {OWNER} IFEQ {OWNER} PX 2000")),
+            ] {
+                assert_eq!(lasts_after_renewal(rules, take, doubt, renewal), 0, "{rules}: {renewal}");
+            }
+        }
+    }
+}
+
+#[test]
+fn doubt_stays_without_a_proof_or_with_a_second_client() {
+    let take = format!("A: SET k {OWNER} NX PX 2000");
+    let renew = |client, owner| format!("{client}: EVAL \"redis.call('pexpire', KEYS[1], 2000)\" 1 k {owner}");
+    for rules in FORMS {
+        for renewal in [
+            "C: PEXPIRE k 2000".to_owned(),
+            renew("C", "another-owner"),
+            format!("C: PEXPIRE k 2000\nC: EVAL \"return redis.call('get', KEYS[1])\" 1 k {OWNER}"),
+            format!("D: PEXPIRE k 2000\n{}", renew("C", OWNER)),
+            format!("{}\n{}\n{0}", renew("C", OWNER), renew("D", OWNER)),
+        ] {
+            assert_eq!(lasts_after_renewal(rules, &take, LOST_HOLDERS[2], &renewal), 10_000, "{rules}: {renewal}");
+        }
+
+        assert_eq!(lasts_after_renewal(rules, &take, SECOND_CLIENTS[0], &renew("C", OWNER)), 10_000);
+        assert_eq!(lasts_after_renewal(rules, "A: SET k 1 NX PX 2000", LOST_HOLDERS[2], &renew("C", "1")), 10_000);
+    }
+}
+
+#[test]
+fn overlap_says_why_the_extension_ended() {
+    for (rules, event, end) in [
+        (FORMS[0], "advance 7001", "maximum-reached"),
+        (FORMS[0], "A.close\nadvance 1000", "holder-gone"),
+        (FORMS[1], "A.close\nadvance 1", "connection-closed"),
+        (FORMS[0], "D: CONFIG SET lock-watchdog off\nD= +OK\nadvance 1", "rule-removed"),
+    ] {
+        let mut stage = with_rules(rules, &format!("{TAKE}\nadvance 5000\n{event}"));
+        stage.play("B: SET k b NX PX 2000\nB= +OK\nC: DELIFEQ k a\nC= :0\nB: LOCKS HISTORY OVERLAPS");
+        stage.play(&format!(r#"B~ [["key", "k", .*"The watchdog let the lock expire .*"watchdog-end", "{end}""#));
+    }
+}
+
+#[test]
+fn offered_command_has_the_rules_of_the_moment() {
+    let mut stage = after("A: SET job:1 a NX PX 1");
+    stage.play(
+        r#"
+        advance 2
+        B: SET job:1 b NX PX 2000
+        B= +OK
+        A: DELIFEQ job:1 a
+        B: CONFIG SET lock-watchdog 'stock:* 30s connection'
+        B= +OK
+        B: LOCKS HISTORY OVERLAPS
+        B~ [["key", "job:1", .*lock-watchdog 'stock:* 30s connection job:* 1m'", "watchdog-costs", "A matching key
+        "#,
+    );
+}
+
+#[test]
 fn unreachable_holder_has_the_session_timeout() {
-    let mut stage = after(TAKE);
-    stage.engine.open_sessions()[0].set_flags(SessionFlags::UNREACHABLE);
-    stage.close("A");
-    assert_lasts(stage, 10_999);
+    for (rules, ms) in FORMS.into_iter().zip([10_999, 9999]) {
+        let mut stage = with_rules(rules, TAKE);
+        stage.engine.open_sessions()[0].set_flags(SessionFlags::UNREACHABLE);
+        stage.close("A");
+        assert_lasts(stage, ms);
+    }
 }
 
 #[test]
