@@ -520,7 +520,22 @@ def test_overlap_offers_the_watchdog(browser):
         assert slow.ask("LOCK", "cart:1", "owner-b", "PX", LEASE_MS, "BLOCK", 0)
         assert not slow.ask("UNLOCK", "cart:1", "owner-a")
         window.sees("redis-cli CONFIG SET lock-watchdog 'cart:* 1m'")
+        window.sees("such as a throttle")
         window.assert_readable("watchdog offer")
+
+
+def test_first_view_shows_extended_locks_and_why_an_extension_ended(browser):
+    with open_page(browser, tab="") as window:
+        window.ask("CONFIG", "SET", "lock-watchdog", "cart:* 5m stock:* 100ms")
+        slow = window.client("slow")
+        for key in ("cart:1", "cart:2", "stock:1"):
+            assert slow.ask("SET", key, "owner-a", "NX", "PX", 1)
+        assert slow.ask("LOCK", "stock:1", "owner-b", "PX", LEASE_MS, "BLOCK", 0)
+        assert not slow.ask("UNLOCK", "stock:1", "owner-a")
+
+        window.page.locator(".extended").filter(has_text="cart:").filter(has_text="up to 4 min").wait_for()
+        window.sees("it reached the maximum of its rule")
+        window.assert_readable("extensions")
 
 
 def test_extended_lock_is_past_its_lease(browser):

@@ -1,6 +1,5 @@
 """Real libraries keep their locks through work that takes five leases."""
 
-import os
 import signal
 import threading
 import time
@@ -10,11 +9,9 @@ import pytest
 from lib import IS_SHORT
 from lib.jvm import REDISSON
 from lib.waiting import wait_until
-from watchdog.workers import LEASE_S, workers
+from watchdog.workers import LEASE_S, SLACK_S, workers
 
 REDISSONS = ["redisson-3.20.0", f"redisson-{REDISSON}"]
-# What a busy machine may add to a time limit.
-SLACK_S = 5 if os.environ.get("CHECK_SPEED") == "no" else 0
 
 
 def turn_on(cluster):
@@ -105,6 +102,20 @@ def test_locks_outlast_a_shrinking_pool_and_nested_releases(cluster, library):
         wait_until("the pool closes idle connections", lambda: connections() < grown, pause_s=1)
         time.sleep(2)
         assert len(leader.ask("KEYS", "job:burst:*")) == 100
+
+
+@pytest.mark.parametrize("library", REDISSONS)
+def test_renewing_holder_is_known_again_after_a_failover(cluster, library):
+    turn_on(cluster)
+    with workers(library, cluster) as (renewing, other):
+        assert renewing.tell("job:renewed") == "locked"
+        cluster.lead(cluster.followers()[0]).close()
+        time.sleep(3 * LEASE_S)
+
+        renewing.process.kill()
+        killed_at = time.monotonic()
+        assert other.tell("job:renewed") == "locked"
+        assert time.monotonic() - killed_at < LEASE_S + 2 + SLACK_S
 
 
 def test_fair_waiters_wake_after_their_wait_slots(cluster):

@@ -22,6 +22,10 @@ def holdfast(server, *words):
     return subprocess.check_output([BINARY, *words, "--url", server.address], text=True, stderr=subprocess.STDOUT)
 
 
+def has_silent_connection(observer):
+    return b"cmd=NULL" in observer.ask("CLIENT", "LIST")
+
+
 @pytest.mark.gate
 def test_overlap_offers_a_command_whose_effect_is_visible():
     http_port = free_port()
@@ -31,12 +35,12 @@ def test_overlap_offers_a_command_whose_effect_is_visible():
         wait_until("the lease expires", lambda: server.ask("SET", "cart:7", "owner-b", "NX", "PX", 600_000))
         assert slow.ask("DELIFEQ", "cart:7", "owner-a") == 0
 
-        arguments = re.search(r"redis-cli (.*)", holdfast(server, "locks", "--overlaps"))[1]
+        arguments = re.search(r"redis-cli (.*)\n.*such as a throttle", holdfast(server, "locks", "--overlaps"))[1]
         subprocess.run(f"redis-cli -p {server.port} {arguments}", shell=True, check=True)
         assert server.ask("CONFIG", "GET", "lock-watchdog")[1] == b"pwreset:* 1s cart:* 1m"
 
         slow.ask("SET", "cart:8", "owner-a", "NX", "PX", 50)
-        wait_until("it is listed", lambda: "kept by the watchdog: cart:8" in holdfast(server, "locks"))
+        wait_until("it is listed", lambda: "kept by the watchdog: cart:8 (for up to " in holdfast(server, "locks"))
         holdfast(server, "unlock", "cart:8", "--yes")
         wait_until("it is logged", lambda: "maximum of the lock-watchdog rule 'pwreset:* 1s'" in server.log())
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -52,8 +56,8 @@ def test_holder_without_a_name_behind_a_proxy(cluster, agent, way):
     with cluster.leader().connect(60) as observer:
         observer.ask("CLIENT", "SETNAME", "observer")
         observer.ask("CONFIG", "SET", "lock-watchdog", OPTION[1])
-        with proxy.connect(60) as idle:
-            idle.ask("PING")
+        with proxy.connect(60):
+            wait_until("the silent connection counts", lambda: has_silent_connection(observer))
             proxy.ask("SET", "job:1", "a", "NX", "PX", 100)
             time.sleep(1.5)
             assert observer.ask("PTTL", "job:1") == 1000
@@ -64,6 +68,56 @@ def test_holder_without_a_name_behind_a_proxy(cluster, agent, way):
             proxy.kill()
         time.sleep(1.5)
         assert observer.ask("PTTL", "job:2") == 1000
+
+
+@pytest.mark.parametrize("way", ["agent", "follower"])
+def test_lock_follows_its_connection_behind_a_proxy(cluster, agent, way):
+    proxy = agent if way == "agent" else cluster.followers()[0]
+    with cluster.leader().connect(60) as observer, proxy.connect(60) as sibling:
+        sibling.ask("CONFIG", "SET", "lock-watchdog", "job:* 10m connection")
+        with proxy.connect(60) as holder:
+            holder.ask("SET", "job:1", "a", "NX", "PX", 100)
+            time.sleep(1.5)
+            assert observer.ask("PTTL", "job:1") == 1000
+        wait_until("the holder is gone", lambda: sibling.ask("EXISTS", "job:1") == 0)
+
+        sibling.ask("SET", "job:2", "owner-a", "NX", "PX", 100)
+        proxy.kill()
+        time.sleep(1.5)
+        assert observer.ask("PTTL", "job:2") == 1000
+
+        assert cluster.leader().ask("SET", "job:2", "owner-a", "IFEQ", "owner-a", "PX", 100)
+        wait_until("the renewal has ended the doubt", lambda: observer.ask("EXISTS", "job:2") == 0)
+
+
+def test_check_config_warns_of_lost_rules(tmp_path):
+    file = tmp_path / "holdfast.conf"
+    file.write_text("lock-watchdog orders:* 5m\nlock-watchdog cart:*,stock:* 30s\n")
+    output = subprocess.check_output([BINARY, file, "--check-config"], text=True, stderr=subprocess.STDOUT)
+    assert "`orders:*` no longer applies" in output and "its comma" in output
+
+
+def test_way_back_to_redis_finds_extended_locks():
+    """Follows docs/operating/migration.md."""
+    def try_to_move(marker):
+        pause = ["CLIENT", "PAUSE", 600_000, "WRITE"]
+        with server.connect() as operator:
+            operator.ask_all([["MULTI"], ["SET", "moved-back", marker], pause, ["EXEC"]])
+        wait_until("Redis has caught up", lambda: redis.ask("GET", "moved-back") == marker)
+        return "kept by the watchdog" not in holdfast(server, "locks", "--all", "--with-nx")
+
+    with Server(*OPTION) as server, server.connect() as holder:
+        holder.ask("EVAL", SCRIPTED_SET, 1, "job:1")
+        with Server("--replicaof", server.host, server.port, binary="redis-server") as redis:
+            wait_until("Redis replicates", lambda: b"master_link_status:up" in redis.ask("INFO", "replication"))
+            wait_until("the lease has ended", lambda: redis.ask("EXISTS", "job:1") == 0)
+            assert not try_to_move(b"1")
+
+            server.ask("CLIENT", "UNPAUSE")
+            holder.ask("PEXPIRE", "job:1", 600_000)
+            assert try_to_move(b"2")
+            redis.ask("REPLICAOF", "NO", "ONE")
+            assert redis.ask("SET", "job:1", "owner-b", "NX") is None
 
 
 @pytest.mark.forked
@@ -115,3 +169,21 @@ def test_watchdog_starts_at_the_end_of_a_rolling_upgrade():
             time.sleep(1)
             cluster.leader().kill()
             assert holder.ask("EXISTS", "job:old", "job:new") == 2
+
+
+def test_connection_applies_at_the_end_of_a_rolling_upgrade():
+    option = ("--lock-watchdog", "job:* 10m connection")
+    with Cluster([releases.program("0.6.0")] * 3) as cluster:
+        cluster.wait_for_level(7)
+        for node in cluster.nodes[:2]:
+            cluster.restart(node, option, BINARY)
+            cluster.lead(node)
+        wait_until("it is logged", lambda: "lock-watchdog ignores `connection`" in cluster.leader().log())
+        assert "feature level 8" in error_of(cluster.leader().ask, "CONFIG", "SET", "lock-watchdog", option[1])
+
+        cluster.wait_for_followers()
+        cluster.restart(cluster.nodes[2], option, BINARY)
+        cluster.wait_for_level(releases.LEVEL)
+        with cluster.leader().connect(60) as sibling:
+            cluster.leader().ask("SET", "job:1", "a", "NX", "PX", 100)
+            wait_until("the lease ends", lambda: sibling.ask("EXISTS", "job:1") == 0)

@@ -5,6 +5,7 @@ line `release`, it prints `released` or `lost`.
 """
 
 import contextlib
+import os
 import select
 import subprocess
 from pathlib import Path
@@ -19,6 +20,8 @@ from lib.waiting import LIMIT_S
 
 PROGRAMS = Path(__file__).parent / "programs"
 LEASE_S = 1
+# What a busy machine may add to a time limit.
+SLACK_S = 5 if os.environ.get("CHECK_SPEED") == "no" else 0
 
 
 def command_of(library):

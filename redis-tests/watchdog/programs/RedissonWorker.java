@@ -25,6 +25,7 @@ public class RedissonWorker {
     public static void main(String[] arguments) throws Exception {
         Config config = new Config();
         config.useSingleServer().setAddress("redis://127.0.0.1:" + arguments[0]).setClientName(arguments[1]);
+        config.setLockWatchdogTimeout(1000);
         Redisson client = (Redisson) Redisson.create(config);
         var held = new ArrayDeque<RLock>();
         for (Scanner input = new Scanner(System.in); input.hasNext(); ) {
@@ -37,7 +38,8 @@ public class RedissonWorker {
                             .forEach(grant -> grant.toCompletableFuture().join());
                     default -> {
                         held.push(lockOf(client, line));
-                        held.peek().lock(1, TimeUnit.SECONDS);
+                        // Without a lease time, Redisson renews the lock.
+                        held.peek().lock(line.equals("job:renewed") ? -1 : 1, TimeUnit.SECONDS);
                     }
                 }
                 System.out.println(line.equals("release") ? "released" : "locked");
