@@ -265,8 +265,8 @@ impl Gate<'_> {
                 return Err(error);
             }
             let run = self.run.get_or_insert_default();
-            self.accounts.scripts.note_stop(run.ids.unwrap_or_default());
             if !run.allowance.take(cost, request_bytes(request.argv)) {
+                self.accounts.scripts.note_stop(run.ids.unwrap_or_default());
                 return Err(error);
             }
         }
