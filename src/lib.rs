@@ -163,7 +163,8 @@
 //! ## `database/`: keys and the commands on them
 //!
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
-//! - [`keyspace`]: the databases. **Invariant:** no commands, no clients; every change goes through a database handle.
+//! - [`keyspace`]: the databases, and which keys eviction may take. **Invariant:** no commands, no clients; every
+//!   change goes through a database handle.
 //! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
 //!   journal. Only `apply`, which replays entries, and `snapshot`, which makes them, know what an entry is.
 //! - [`replica`]: the data set of this server, its clock and its role. **Invariant:** only a leader runs commands and

@@ -157,11 +157,6 @@ impl LockNames {
         }
     }
 
-    /// Whether its name makes `key` certainly a lock, if it is created like one.
-    pub(crate) fn declares(&self, key: &[u8]) -> bool {
-        self.classify(key, Shape::Token) == Certainty::Certain
-    }
-
     /// Whether `*lock*` is among the patterns and matches `key`.
     #[inline]
     pub(crate) fn matches_default(&self, key: &[u8]) -> bool {
@@ -195,7 +190,8 @@ mod tests {
 
     #[test]
     fn the_default_covers_compounds_of_lock_but_no_other_words() {
-        let declares = |key: &str| LockNames::new(LockNames::DEFAULT.as_bytes()).declares(key.as_bytes());
+        let names = LockNames::new(LockNames::DEFAULT.as_bytes());
+        let declares = |key: &str| names.classify(key.as_bytes(), Shape::Token) == Certainty::Certain;
         for key in "redlock:1 shedlock:a LOCKS:1 lock4j:a orderLock42 DBLock joblock clock:lock a_1_lock_2".split(' ') {
             assert!(declares(key), "{key}");
         }

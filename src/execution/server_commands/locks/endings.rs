@@ -18,6 +18,7 @@ use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::history::{HoldNote, Outcome, UNLOCK_CLIENT_NAME};
+use crate::lock::{Certainty, Shape};
 
 /// The name of the connections on which the page releases locks. Each release on such a connection is forced.
 pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
@@ -154,7 +155,8 @@ impl LockMonitor {
             let client = self.clients.find(engine, late.hold.grant.client.id).or(caller);
             let next_client = late.successor.as_ref().and_then(|next| self.clients.find(engine, next.client.id));
 
-            let is_declared = late.hold.grant.client.has_lock_format || self.names.declares(&key);
+            let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
+            let is_declared = self.names.classify(&key, shape) == Certainty::Certain;
             let observation = engine.replica.recorder.observed_mut();
             let evidence = Evidence::of(is_declared, observation.names.usage(&key));
             observation.stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);

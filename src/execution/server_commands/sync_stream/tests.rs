@@ -67,7 +67,8 @@ fn sync_sends_all_data_first() {
         expires_ms: Some(1_700_000_000_005),
         idle_s: None,
     };
-    assert_eq!(image(&start_sync(&mut stage)), [key]);
+    let origin = Item::Note { name: b"holdfast-origin".to_vec(), value: b"CACHE".to_vec() };
+    assert_eq!(image(&start_sync(&mut stage)), [origin, key]);
 }
 
 /// Encoding all keys at once would stop all clients, for seconds if there are millions.
@@ -358,7 +359,7 @@ fn clients_share_a_spooled_image_and_get_the_changes_after_it() {
     let mut noise = vec![0; 1_200_000];
     SmallRng::seed_from_u64(1).fill_bytes(&mut noise);
     for (key, value) in noise.chunks(400_000).enumerate() {
-        stage.send("A", vec![b"SET".to_vec(), key.to_string().into_bytes(), value.to_vec()]);
+        stage.send("A", vec![b"GETSET".to_vec(), key.to_string().into_bytes(), value.to_vec()]);
     }
     // Three copies in memory would exceed the limit.
     let clients = ["F", "G", "H"];

@@ -335,6 +335,14 @@ fn holder_has_time_to_set_its_name_after_a_reset_or_a_stall() {
 }
 
 #[test]
+fn data_that_mset_stores_over_a_lock_are_not_extended() {
+    let mut stage = after(&format!("{TAKE}\nadvance 5000\nA: MSET k data other data\nA: PEXPIRE k 100"));
+    assert_eq!(ends(&stage), [("k*", "released", 1)]);
+    stage.assert_replays();
+    stage.play("advance 101\nB: EXISTS k\nB= :0");
+}
+
+#[test]
 fn plain_set_ends_an_extension() {
     for (ttl, keys) in [("KEEPTTL", 0), ("EX 60", 1)] {
         let stage = after(&format!("{TAKE}\nadvance 5000\nA: SET k data {ttl}\nadvance 1\nB: DBSIZE\nB= :{keys}"));
