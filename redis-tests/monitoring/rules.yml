@@ -104,3 +104,34 @@ tests:
         exp_samples:
           - { labels: '{alertname="LockHeldTooLong", key="stuck"}', value: 1 }
           - { labels: '{alertname="LockWaitedTooLong", key="hot"}', value: 1 }
+
+  - name: a refused lock raises an alert for five minutes, and other refused writes do not
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_refused_writes_total{instance="new", resource="disk", kind="lock"}', values: 0x8 1 1 }
+      - { series: 'holdfast_refused_writes_total{instance="old", resource="memory", kind="lock"}', values: 0 7x9 }
+      - { series: 'holdfast_refused_writes_total{instance="reset", resource="memory", kind="lock"}', values: 7x8 0 0 }
+      - { series: 'holdfast_refused_writes_total{resource="memory", kind="possible_lock"}', values: 0x8 9 }
+      - { series: 'holdfast_refused_writes_total{resource="memory", kind="data"}', values: 0+9x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="HoldfastLocksRefused", instance="new", severity="critical"}', value: 1 }]
+
+  - name: full memory raises an alert unless the server evicts, also in a version without eviction
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_memory_used_bytes{instance="evicts"}', values: 101x10 }
+      - { series: 'holdfast_memory_max_bytes{instance="evicts"}', values: 100x10 }
+      - { series: 'holdfast_eviction_enabled{instance="evicts"}', values: 1x10 }
+      - { series: 'holdfast_memory_used_bytes{instance="keeps"}', values: 95x10 }
+      - { series: 'holdfast_memory_max_bytes{instance="keeps"}', values: 100x10 }
+      - { series: 'holdfast_eviction_enabled{instance="keeps"}', values: 0x10 }
+      - { series: 'holdfast_memory_used_bytes{instance="old"}', values: 95x10 }
+      - { series: 'holdfast_memory_max_bytes{instance="old"}', values: 100x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="HoldfastMemoryNearlyFull", instance="keeps"}', value: 1 }
+          - { labels: '{alertname="HoldfastMemoryNearlyFull", instance="old"}', value: 1 }

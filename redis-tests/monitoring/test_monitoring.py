@@ -2,6 +2,7 @@
 `holdfast status` must agree, also in a cluster with nodes of 0.1.1, which send no status."""
 
 import base64
+import itertools
 import json
 import re
 import subprocess
@@ -10,12 +11,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from lib import BINARY, releases
+from lib.agent import error_of
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.prometheus import RULES, dashboard_queries, start_prometheus
-from lib.waiting import wait_for
+from lib.waiting import wait_for, wait_until
 
 HERE = Path(__file__).resolve().parent
+SHORTAGE_WARNINGS = ["The memory is full", "Locks were refused in the last minute"]
 
 
 class WatchedCluster(Cluster):
@@ -66,7 +69,7 @@ def check_metrics(client, cluster, prometheus):
             wait_for([count], prometheus.values, f"count({query} > 0 < 2)")
     # The suite `third-party` has the queries that need busy locks, and the schema of Grafana.
     for title, query in dashboard_queries():
-        if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):
+        if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota|refused|evicted)", query):
             with client.check(f"dashboard: {title}: {query}"):
                 wait_for(True, lambda text: bool(prometheus.values(text)), query)
 
@@ -100,13 +103,48 @@ def check_lost_nodes(client, cluster, prometheus):
         assert cluster.leader().connect().ask("LOCK", "orders:42", "other", "PX", 1000) is None
 
 
-def check_resources(client, cluster, prometheus):
+def shortage_warnings(node):
+    """Those of `holdfast status`, whose exit code must remain 0, and those of the dashboard."""
+    done = subprocess.run([BINARY, "status", "--url", node.address], capture_output=True, text=True, check=True)
+    texts = done.stdout + done.stderr, fetch(node.http, "/nodes")[1]
+    return [[warning for warning in SHORTAGE_WARNINGS if warning in text] for text in texts]
+
+
+def check_memory(client, cluster, prometheus):
+    cluster.wait_for_level(releases.LEVEL)
+    leader = cluster.leader()
+    with client.check("a cache that turns over raises no alert and no warning"), leader.connect(60) as connection:
+        connection.ask("CONFIG", "SET", "maxmemory", "16mb", "maxmemory-policy", "allkeys-lru")
+        wait_for([1] * 3, prometheus.values, "holdfast_eviction_enabled")
+        numbers = itertools.count()
+
+        def has_evicted_for_five_scrapes():
+            for number in itertools.islice(numbers, 20):
+                connection.ask("SET", f"page:{number}", "<p>" * 10_000)
+            return prometheus.values("changes(holdfast_evicted_keys_total[1m]) >= 5")
+
+        wait_until("the cache has turned over", has_evicted_for_five_scrapes)
+        assert prometheus.values("holdfast_memory_used_bytes / holdfast_memory_max_bytes > 0.9")
+        assert prometheus.values('count_over_time(ALERTS{alertname=~"Holdfast(Quota|Memory|Locks).*"}[5m])') == []
+        assert shortage_warnings(leader) == [[], []]
     with client.check("memory is short"):
-        cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 1)
-        alerts = {("HoldfastQuotaReached", cluster.leader().http), ("HoldfastMemoryNearlyFull", cluster.leader().http)}
+        leader.ask("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", 1)
+        assert "OOM" in error_of(leader.ask, "SET", "page", "<p>")
+        alerts = {("HoldfastQuotaReached", leader.http), ("HoldfastMemoryNearlyFull", leader.http)}
         wait_for(alerts, lambda: firing(prometheus) & alerts)
-        cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 0)
+        assert prometheus.alert_texts("HoldfastLocksRefused") == []
+    with client.check("a lock is refused"):
+        assert "OOM" in error_of(leader.ask, "LOCK", "orders:43", "worker", "PX", 1000)
+        texts = wait_until("the alert fires", lambda: prometheus.alert_texts("HoldfastLocksRefused"), pause_s=0.2)
+        assert f"{leader.http} has refused locks, because it was short of memory" in texts[0]
+        for node in cluster.nodes:
+            wait_for([SHORTAGE_WARNINGS] * 2, shortage_warnings, node)
+    with client.check("the alerts end when there is memory again"):
+        leader.ask("CONFIG", "SET", "maxmemory", 0)
         wait_for(set(), firing, prometheus)
+
+
+def check_resources(client, cluster, prometheus):
     with client.check("clients reach maxclients"), ExitStack() as stack:
         leader = cluster.leader()
         connections = [leader.connect() for _ in range(30)]
@@ -170,6 +208,7 @@ def test_promtool_accepts_the_rules(client):
 def test_alerts_fire_and_end(client):
     # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
     rules = re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE)
+    rules = rules.replace('{kind="lock"}[5m]', '{kind="lock"}[15s]')
     login = {"username": "prometheus", "password": "password"}
     with (WatchedCluster() as cluster,
           start_prometheus(client, [node.http for node in cluster.nodes], rules, basic_auth=login) as prometheus):
@@ -179,4 +218,5 @@ def test_alerts_fire_and_end(client):
             wait_for([], prometheus.values, 'ALERTS{alertname!="HoldfastSlowDisk"}')
         check_metrics(client, cluster, prometheus)
         check_lost_nodes(client, cluster, prometheus)
+        check_memory(client, cluster, prometheus)
         check_resources(client, cluster, prometheus)

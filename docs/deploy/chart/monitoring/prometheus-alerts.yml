@@ -160,6 +160,18 @@ groups:
 
   - name: holdfast-resources
     rules:
+      - alert: HoldfastLocksRefused
+        # A counter also shows a shortage that begins and ends between two scrapes.
+        expr: increase(holdfast_refused_writes_total{kind="lock"}[5m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} has refused locks, because it was short of {{ $labels.resource }}'
+          description: >-
+            About {{ printf "%.0f" $value }} requests for locks got an error in the last five minutes. Raise maxmemory,
+            add disk space, or delete keys. If the locks have no `lock` in their names, add them to the server's option
+            `lock-names`, so that they can use all of the memory that is reserved for locks.
+
       - alert: HoldfastQuotaReached
         expr: holdfast_quota_level > 0
         for: 30s
@@ -168,17 +180,22 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is short of {{ $labels.resource }}'
           description: >-
-            If it is the leader or a single server, it refuses new locks. Raise maxmemory, add disk space, or delete
-            keys.
+            If it is the leader or a single server, it refuses new data. New locks fail too if the disk is full, or once
+            they have used up their reserve of memory. Raise maxmemory, add disk space, or delete keys.
 
       - alert: HoldfastMemoryNearlyFull
-        expr: holdfast_memory_used_bytes / (holdfast_memory_max_bytes > 0) > 0.9
+        # A cache with eviction is always full. If no key can be evicted, HoldfastQuotaReached fires.
+        expr: >-
+          holdfast_memory_used_bytes / (holdfast_memory_max_bytes > 0) > 0.9
+          unless holdfast_eviction_enabled == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxmemory'
-          description: Above maxmemory, holdfast refuses new locks. Raise the limit, or delete keys.
+          description: >-
+            Above maxmemory, holdfast refuses new data, and new locks depend on a small reserve. Raise the limit, or
+            delete keys. If a cache takes the memory, set maxmemory-policy.
 
       - alert: HoldfastClientsNearLimit
         expr: holdfast_clients / holdfast_clients_max > 0.9
