@@ -194,6 +194,7 @@ impl Engine {
         };
         engine.journal.keep_anchor(engine.replica.clock.anchor());
         engine.local.copy_settings(&mut engine.replica);
+        engine.adopt_eviction_setting();
         Ok(engine)
     }
 

@@ -43,10 +43,17 @@ pub(crate) struct Eviction {
 }
 
 impl Eviction {
-    /// The server is below `maxmemory`, so clients can write new keys that may be evicted.
+    /// Notes by how much the server exceeds `maxmemory` before a request with these flags.
     #[inline(always)]
-    pub(super) fn note_room(&mut self) {
-        self.is_stalled = false;
+    pub(super) fn begin_request(&mut self, flags: Flags, excess_bytes: u64) {
+        if self.setting.is_none() {
+            return;
+        }
+        // Below the limit, clients can write new keys that may be evicted.
+        self.is_stalled &= excess_bytes > 0;
+        if flags.intersects(Flags::DENYOOM | Flags::MAY_REPLICATE | Flags::BLOCKING) {
+            self.excess_before_bytes = Some(excess_bytes);
+        }
     }
 
     /// Whether eviction is about to free this excess.
@@ -80,15 +87,8 @@ impl Engine {
             && !replica.state.has_source()
     }
 
-    /// Notes the excess before a request with these flags.
-    pub(super) fn begin_request_above_maxmemory(&mut self, flags: Flags, excess_bytes: u64) {
-        if flags.intersects(Flags::DENYOOM | Flags::MAY_REPLICATE | Flags::BLOCKING) && self.evicts() {
-            self.local.quota.eviction.excess_before_bytes = Some(excess_bytes);
-        }
-    }
-
-    /// Adds what the last request has taken to the debt. It counts twice, so that the server also catches up with the
-    /// writes that have crossed the limit.
+    /// Adds what the last request has taken to the debt. It counts twice, so that the server also catches up with
+    /// memory that grows between requests.
     pub(super) fn measure_growth(&mut self) {
         let excess_bytes = self.excess_bytes(0);
         let eviction = &mut self.local.quota.eviction;

@@ -119,10 +119,8 @@ impl Engine {
     #[inline(always)]
     fn check_request_memory(&mut self, client: &Client, row: &Row, flags: Flags, argv: Argv<'_>) -> CommandResult {
         let excess_bytes = self.excess_bytes(0);
-        if excess_bytes == 0 {
-            self.local.quota.eviction.note_room();
-        } else {
-            self.begin_request_above_maxmemory(flags, excess_bytes);
+        self.local.quota.eviction.begin_request(flags, excess_bytes);
+        if excess_bytes > 0 {
             let level = self.level_of(excess_bytes);
             if level > Level::Normal && self.needs_memory(client, row, argv, level) {
                 return Err(OUT_OF_MEMORY);

@@ -193,6 +193,12 @@ fn lower_limit_is_reached_in_slices_while_writes_continue() {
 }
 
 #[test]
+fn write_that_crosses_the_limit_evicts_before_the_next_request() {
+    let mut stage = Stage::with_simulated_memory(&LRU);
+    stage.play("A: SET page html\nA= +OK\nA: SETBIT bitmap 1600000 1\nA= :0\nA: EXISTS page\nA= :0");
+}
+
+#[test]
 fn burst_of_other_memory_does_not_empty_the_cache() {
     let mut stage = Stage::with_simulated_memory(&LRU);
     stage.turn_cache_over();
