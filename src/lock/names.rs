@@ -62,6 +62,7 @@ fn spells_lock(part: &[u8]) -> bool {
 }
 
 /// Whether `key` contains the letters `lock`, whatever they mean.
+#[inline(always)]
 pub(crate) fn has_default_name(key: &[u8]) -> bool {
     key.windows(4).any(spells_lock)
 }

@@ -414,6 +414,7 @@ impl DbHandle<'_> {
     }
 
     /// Logs `argv` instead of the running command.
+    #[inline]
     pub fn log(&mut self, argv: &[&[u8]]) {
         self.recorder.log(self.db, argv);
     }

@@ -338,7 +338,7 @@ impl Engine {
 
     /// Applies the level of the disk to a write, unless its script or transaction has changed data. Calls `classify`
     /// only above the level `normal`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check_write(&mut self, classify: impl FnOnce(&mut Self) -> WriteClass) -> CommandResult {
         if self.has_changed_data() || self.check_journal(WriteClass::Growth).is_ok() {
             return Ok(());
