@@ -31,8 +31,11 @@ def redis_py(agent, key):
 def lock_command(agent, key):
     with agent.connect() as first, agent.connect() as second:
         token = first.ask("LOCK", key, "first", "PX", LEASE_MS)
+        assert token
         second.send("LOCK", key, "second", "PX", LEASE_MS, "BLOCK", 0)
         assert first.ask("LOCK", key, "third", "PX", LEASE_MS, "BLOCK", 20) is None
+        # An owner that gives up leaves the queue, which would otherwise keep its place for a while.
+        first.ask("UNLOCK", key, "third")
         assert first.ask("LOCK", key, "first", "PX", LEASE_MS, "XX") == token
         assert first.ask("UNLOCK", key, "first") == 1
         assert second.reply() > token
