@@ -21,6 +21,29 @@ fn small_maxmemory_counts_keys_and_clients_only() {
     }
 }
 
+/// Such an entry has no allocation of its own, so its eviction returns no memory to the allocator.
+#[test]
+fn cache_of_tiny_entries_stays_near_maxmemory_and_keeps_its_keys_while_idle() {
+    let server = Server::start(&["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]);
+    let mut client = server.connect();
+    for batch in 0..4000 {
+        let pairs: String = (0..100).map(|nth| format!(" {batch}:{nth} ok")).collect();
+        assert_eq!(client.ask(&format!("MSET{pairs}")), "+OK");
+    }
+    let mut number = |request: &str, label: &str| -> u64 {
+        let reply = client.ask(request);
+        let digits = reply.split_once(label).expect("the field").1;
+        digits.split(|it: char| !it.is_ascii_digit()).next().unwrap().parse().unwrap()
+    };
+    let used_bytes = number("INFO memory", "used_memory:");
+    assert!(used_bytes < 10 << 20, "{used_bytes}");
+
+    let keys = number("DBSIZE", ":");
+    std::thread::sleep(Duration::from_millis(2500));
+    let kept = number("DBSIZE", ":");
+    assert!(kept > 40_000 && kept > keys - keys / 20, "{kept} of {keys}");
+}
+
 #[test]
 fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
     const TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,7 +9,7 @@
 
 use super::db::{Item, LONG_KEY_BYTES};
 use super::key::AccessTime;
-use super::{ChangeKind, DbHandle, Event, HoldEnd};
+use super::{ChangeKind, DbHandle, Event, HoldEnd, State};
 use crate::base::event::EventClasses;
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::{Scalar, Value};
@@ -66,6 +66,13 @@ fn may_be_bitmap(bytes: &[u8], has_deadline: bool) -> bool {
     let is_sparse = count(|byte| matches!(byte, 0 | 0xff)) > sample.len() / 4;
     let is_binary = count(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()) > sample.len() / 32;
     is_sparse || is_binary && !has_deadline
+}
+
+impl State {
+    /// The memory that deleted keys have left behind for new ones. The allocator still counts it.
+    pub(crate) fn vacant_bytes(&self) -> usize {
+        self.dbs.iter().filter(|db| !db.is_empty()).map(|db| db.items.vacant_bytes()).sum()
+    }
 }
 
 impl DbHandle<'_> {

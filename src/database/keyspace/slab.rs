@@ -66,13 +66,15 @@ pub(super) struct Slab<T> {
     /// No word of `open` below this one has a bit set.
     first_open: usize,
     spare: Vec<SlabCell<T>>,
+    /// The number of chunks after the first that have memory.
+    full_size_chunks: usize,
     len: usize,
 }
 
 impl<T> Slab<T> {
     /// A slab without items.
     pub(super) const fn new() -> Slab<T> {
-        Slab { chunks: Vec::new(), open: Vec::new(), first_open: 0, spare: Vec::new(), len: 0 }
+        Slab { chunks: Vec::new(), open: Vec::new(), first_open: 0, spare: Vec::new(), full_size_chunks: 0, len: 0 }
     }
 
     /// The number of items.
@@ -147,10 +149,20 @@ impl<T> Slab<T> {
         })
     }
 
-    /// Allocated bytes, without those that the items own. O(number of chunks).
+    /// The number of cells that have memory.
+    fn capacity(&self) -> usize {
+        let first = self.chunks.first().map_or(0, |chunk| chunk.cells.capacity());
+        first + self.full_size_chunks * CHUNK + self.spare.capacity()
+    }
+
+    /// Allocated bytes that new items can use.
+    pub(super) fn vacant_bytes(&self) -> usize {
+        (self.capacity() - self.len) * size_of::<SlabCell<T>>()
+    }
+
+    /// Allocated bytes, without those that the items own.
     pub(super) fn memory_usage(&self) -> usize {
-        let cells = self.spare.capacity() + self.chunks.iter().map(|chunk| chunk.cells.capacity()).sum::<usize>();
-        cells * size_of::<SlabCell<T>>()
+        self.capacity() * size_of::<SlabCell<T>>()
             + self.chunks.capacity() * size_of::<Chunk<T>>()
             + self.open.capacity() * size_of::<u64>()
     }
@@ -170,6 +182,7 @@ impl<T> Slab<T> {
                 // The first chunk grows by doubling, so that a small slab takes little memory; the others get their
                 // final size.
                 cells.reserve_exact(CHUNK);
+                self.full_size_chunks += 1;
             }
         }
         number
@@ -191,6 +204,7 @@ impl<T> Slab<T> {
     fn release(&mut self, number: usize) {
         let chunk = &mut self.chunks[number];
         chunk.vacant = NIL;
+        self.full_size_chunks -= usize::from(number > 0);
         let mut cells = std::mem::take(&mut chunk.cells);
         cells.clear();
         if cells.capacity() > self.spare.capacity() {
@@ -290,6 +304,8 @@ mod tests {
         (0..100 * CHUNK).for_each(|item| _ = slab.insert(item));
         // Removes all chunks except the last, from the front.
         (0..99 * CHUNK).for_each(|handle| _ = slab.remove(handle as u32));
+        let cells: usize = slab.chunks.iter().map(|chunk| chunk.cells.capacity()).sum();
+        assert_eq!(slab.capacity(), cells + slab.spare.capacity());
         assert!(slab.memory_usage() < 40_000 + 2 * CHUNK * size_of::<SlabCell<usize>>(), "{}", slab.memory_usage());
         assert_eq!(slab.iter().map(|(_, &item)| item).min(), Some(99 * CHUNK));
         assert_eq!(slab.insert(5), 0);

@@ -6,6 +6,9 @@
 //! The allocator cannot say how much to evict. It also counts the buffers of clients and of the journal, and during a
 //! snapshot a deletion frees nothing at once. So each write above `maxmemory` adds to a *debt*, from which the sizes of
 //! the evicted keys are subtracted. Memory that anything else takes is made up for slowly, once a second.
+//!
+//! A deleted key leaves a vacant cell for the next one. Eviction counts these cells as free. Otherwise it would empty a
+//! cache of small entries, whose deletion returns nothing to the allocator.
 
 use crate::database::command::Flags;
 use crate::database::keyspace::{EvictionScan, EvictionStep};
@@ -16,6 +19,12 @@ use crate::storage::replication::FeatureLevel;
 const VISITS_PER_BATCH: usize = 512;
 /// The buffers of a connection are a burst if they are larger than this.
 const STEADY_BUFFER_BYTES: usize = 64 << 10;
+/// A write that crosses the limit makes this much more room, so that the next small writes share its batch.
+const EXTRA_ROOM_BYTES: u64 = 2 << 10;
+/// Vacant cells count as free up to `maxmemory` divided by this.
+const VACANCY_DIVISOR: u64 = 8;
+/// So many always count as free, because the cells are allocated in chunks of almost a megabyte.
+const SMALL_VACANCY_BYTES: u64 = 2 << 20;
 /// Each tick makes up for other memory by at most `maxmemory` divided by this.
 const TICK_DIVISOR: u64 = 16;
 
@@ -29,6 +38,8 @@ pub(crate) struct Eviction {
     backlog_bytes: u64,
     /// The large buffers of clients at the last tick. They will be freed soon, so no key makes room for them.
     burst_bytes: u64,
+    /// The vacant cells that counted as free at the last measurement.
+    vacant_bytes: u64,
     /// The excess before the running request, if that can add data.
     excess_before_bytes: Option<u64>,
     /// Whether the next request waits for a batch.
@@ -87,16 +98,39 @@ impl Engine {
             && !replica.state.has_source()
     }
 
+    /// The excess without vacant cells. They count for at most half a step, so that they cause no shortage.
+    fn excess_to_evict_bytes(&mut self) -> u64 {
+        let excess_bytes = self.excess_bytes(0);
+        if excess_bytes == 0 {
+            return 0;
+        }
+
+        let (config, quota) = (&self.local.config, &mut self.local.quota);
+        let share_bytes = (config.maxmemory_bytes / VACANCY_DIVISOR).max(SMALL_VACANCY_BYTES);
+        let limit_bytes = share_bytes.min(config.memory_level_bytes() / 2);
+        quota.eviction.vacant_bytes = quota.memory.vacant_bytes(&self.replica.state).min(limit_bytes);
+        excess_bytes.saturating_sub(quota.eviction.vacant_bytes)
+    }
+
+    /// [`EXTRA_ROOM_BYTES`], or less for a tiny cache.
+    fn extra_room_bytes(&self) -> u64 {
+        EXTRA_ROOM_BYTES.min(self.local.config.maxmemory_bytes >> 10)
+    }
+
     /// Adds what the last request has taken to the debt. It counts twice, so that the server also catches up with
     /// memory that grows between requests.
     pub(super) fn measure_growth(&mut self) {
-        let excess_bytes = self.excess_bytes(0);
         let eviction = &mut self.local.quota.eviction;
-        let grown_bytes = eviction.excess_before_bytes.take().map_or(0, |before| excess_bytes.saturating_sub(before));
-        if grown_bytes > 0 && !eviction.is_stalled {
-            eviction.debt_bytes += 2 * grown_bytes;
-            eviction.is_due = true;
+        let before_bytes = eviction.excess_before_bytes.take().unwrap_or(0).saturating_sub(eviction.vacant_bytes);
+        let grown_bytes = self.excess_to_evict_bytes().saturating_sub(before_bytes);
+        if grown_bytes == 0 || self.local.quota.eviction.is_stalled {
+            return;
         }
+
+        let extra_bytes = if before_bytes == 0 { self.extra_room_bytes() } else { 0 };
+        let eviction = &mut self.local.quota.eviction;
+        eviction.debt_bytes += 2 * grown_bytes + extra_bytes;
+        eviction.is_due = true;
     }
 
     /// Evicts one batch before a request, and leaves the rest to the timer. So a pipeline of writes pays for itself,
@@ -134,13 +168,17 @@ impl Engine {
         if !self.can_evict() {
             return false;
         }
-        let excess_bytes = self.excess_bytes(0);
+        let excess_bytes = self.excess_to_evict_bytes();
+        let due_bytes = match excess_bytes.saturating_sub(self.local.quota.eviction.burst_bytes) {
+            0 => 0,
+            bytes => bytes + self.extra_room_bytes(),
+        };
         let needs_deadline = self.local.config.private().eviction_policy.needs_deadline();
         self.update_has_listeners();
 
         let eviction = &mut self.local.quota.eviction;
         eviction.backlog_bytes = eviction.backlog_bytes.min(excess_bytes);
-        eviction.debt_bytes = eviction.debt_bytes.min(excess_bytes.saturating_sub(eviction.burst_bytes));
+        eviction.debt_bytes = eviction.debt_bytes.min(due_bytes);
         let keys_before = eviction.evicted_keys;
         let mut visits = VISITS_PER_BATCH;
         while eviction.debt_bytes > 0 {
@@ -174,7 +212,7 @@ impl Engine {
         if std::mem::replace(&mut self.local.quota.eviction.setting, setting) == setting {
             return;
         }
-        let excess_bytes = if setting.is_some() { self.excess_bytes(0) } else { 0 };
+        let excess_bytes = if setting.is_some() { self.excess_to_evict_bytes() } else { 0 };
         let eviction = &mut self.local.quota.eviction;
         eviction.debt_bytes = excess_bytes;
         eviction.backlog_bytes = excess_bytes;
@@ -186,7 +224,7 @@ impl Engine {
     pub(super) fn tend_eviction(&mut self) {
         self.log_eviction_policy();
         self.adopt_eviction_setting();
-        let excess_bytes = if self.evicts() { self.excess_bytes(0) } else { 0 };
+        let excess_bytes = if self.evicts() { self.excess_to_evict_bytes() } else { 0 };
         if excess_bytes == 0 {
             self.local.quota.eviction.burst_bytes = 0;
             self.local.quota.eviction.backlog_bytes = 0;

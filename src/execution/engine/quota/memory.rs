@@ -62,6 +62,15 @@ impl MemoryMeter {
         bytes
     }
 
+    /// The part of the used memory that new keys can take.
+    pub(super) fn vacant_bytes(&self, state: &State) -> u64 {
+        #[cfg(test)]
+        if self.simulated_overhead_bytes.is_some() {
+            return 0;
+        }
+        state.vacant_bytes() as u64
+    }
+
     /// By how much the server exceeds `maxmemory` after it has allocated `added_bytes` more.
     #[inline(always)]
     pub(super) fn excess_bytes(
