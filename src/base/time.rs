@@ -186,6 +186,7 @@ impl Clock {
     }
 
     /// Server time in microseconds. Goes back only in [`Clock::continue_from`].
+    #[inline]
     pub fn now_us(&self) -> i64 {
         self.ahead_us.load(Ordering::Relaxed) + self.machine.monotonic_us()
     }

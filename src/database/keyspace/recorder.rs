@@ -389,6 +389,7 @@ impl Recorder {
 
     /// Must be called after each command. Logs the command itself if it changed something and did not call
     /// [`Recorder::log`].
+    #[inline]
     pub fn end_command(&mut self, dirty_before: u64, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.dirty != dirty_before && !self.is_logged && self.mode == RecorderMode::Executing
         {

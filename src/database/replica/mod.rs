@@ -167,6 +167,7 @@ impl Replica {
 
     /// Sets `now` to a time that was read from the clock. No effect on a follower: its time is that of the leader, and
     /// it continues from there when it leads.
+    #[inline]
     pub fn advance_to(&mut self, now_us: i64) {
         if self.leads() {
             self.now = Millis(now_us.div_euclid(1000));

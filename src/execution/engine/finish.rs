@@ -8,6 +8,7 @@ use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Engine {
     /// Ends a command, script or transaction that a client sent, and serves the clients that its changes unblock.
+    #[inline]
     pub(crate) fn finish_command(&mut self) {
         self.finish_changes();
         if self.local.waiters.any_signalled() {

@@ -377,6 +377,7 @@ impl Engine {
     }
 
     /// The duration of the running turn up to the end of the last command.
+    #[inline]
     pub fn turn_us(&self) -> i64 {
         self.turn_start_us.map_or(0, |began_us| self.read_us - began_us)
     }

@@ -195,6 +195,7 @@ fn time_unit(word: &[u8]) -> Option<TimeUnit> {
 }
 
 /// The deadline for an option of SET or GETEX, or for the argument of SETEX.
+#[inline]
 fn deadline(keys: &DbHandle<'_>, unit: TimeUnit, time: &[u8], command: &'static str) -> Result<Deadline, CommandError> {
     let value = args::int(time)?;
     if value <= 0 && keys.recorder.mode == RecorderMode::Executing {

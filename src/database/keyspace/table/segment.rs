@@ -99,7 +99,7 @@ impl Segment {
 
     /// The entries in the order of their hashes.
     pub(super) fn entries(&self) -> impl Iterator<Item = Cell> {
-        self.cells.iter().copied().filter(|cell| !cell.is_empty())
+        self.cells.iter().filter(|cell| !cell.is_empty()).copied()
     }
 
     /// The entries whose hash is at least `hash`, which has this segment's prefix.
