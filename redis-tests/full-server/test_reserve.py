@@ -43,9 +43,13 @@ class Shop(contextlib.ExitStack):
         self.contests = self.enter_context(Contests(self.agent))
 
     def check_memory(self):
-        # The Raft log in memory does not count for `maxmemory`.
-        fields = info(self.agent)
-        assert fields["used_memory"] - fields["mem_not_counted_for_evict"] < MAXMEMORY + EXCESS_BYTES_MAX
+        def is_near_maxmemory():
+            # The Raft log in memory does not count for `maxmemory`.
+            fields = info(self.agent)
+            return fields["used_memory"] - fields["mem_not_counted_for_evict"] < MAXMEMORY + EXCESS_BYTES_MAX
+
+        # A compaction needs some more memory while it runs.
+        wait_until("the used memory is near maxmemory", is_near_maxmemory)
 
     def fill(self, writers, further_bytes):
         """Writes until the server refuses each writer, and then tries to write `further_bytes` more with each."""
