@@ -60,7 +60,8 @@ impl Segment {
         let mut cells = vec![EMPTY_CELL; capacity];
         let (mut len, mut end) = (0, 0);
         let mut last_hash = 0;
-        for entry in entries {
+        // Without link-time optimisation, a `for` loop would call the iterator for each entry.
+        entries.for_each(|entry| {
             debug_assert!(last_hash <= entry.hash, "entries are ordered by hash");
             last_hash = entry.hash;
             let index = home(entry.hash, depth, homes as u32).max(end);
@@ -69,7 +70,7 @@ impl Segment {
                 None => cells.push(entry),
             }
             (len, end) = (len + 1, index + 1);
-        }
+        });
         if end >= capacity && capacity > 0 {
             // A tiny array, or many equal hashes: adds an eighth, so that not every further insertion rebuilds the
             // segment.
@@ -99,7 +100,7 @@ impl Segment {
 
     /// The entries in the order of their hashes.
     pub(super) fn entries(&self) -> impl Iterator<Item = Cell> {
-        self.cells.iter().filter(|cell| !cell.is_empty()).copied()
+        self.cells.iter().copied().filter(|cell| !cell.is_empty())
     }
 
     /// The entries whose hash is at least `hash`, which has this segment's prefix.
