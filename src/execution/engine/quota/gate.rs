@@ -112,7 +112,8 @@ impl Gate<'_> {
         self.journal.check_space(WriteClass::Growth).is_err() || self.is_data_margin_used_up()
     }
 
-    fn is_data_margin_used_up(&self) -> bool {
+    /// Whether the journal could not compact more data, so that no write may add any.
+    pub(super) fn is_data_margin_used_up(&self) -> bool {
         self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
     }
 

@@ -52,7 +52,7 @@ impl Engine {
         Levels { memory: self.memory_level(0), disk: self.disk_level() }
     }
 
-    fn disk_level(&self) -> Level {
+    fn disk_level(&mut self) -> Level {
         if !self.replica.leads() {
             // The journal of a follower refuses all writes of clients, whatever space it has.
             let is_full = self.journal.status().is_some_and(|status| status.write_error.is_some());
@@ -60,7 +60,7 @@ impl Engine {
         }
         let mut levels = [Level::Normal, Level::Tight, Level::Critical].into_iter();
         match levels.find(|level| self.check_journal(write_class(*level)).is_ok()) {
-            Some(Level::Tight) if self.is_data_margin_used_up() => Level::Critical,
+            Some(Level::Tight) if self.gate().is_data_margin_used_up() => Level::Critical,
             level => level.unwrap_or(Level::Exhausted),
         }
     }
@@ -106,11 +106,6 @@ impl Engine {
     pub(super) fn may_lack_headroom(&mut self) -> bool {
         let excess_bytes = self.excess_bytes(0);
         excess_bytes > 0 && excess_bytes > self.local.config.memory_level_bytes()
-    }
-
-    /// Whether the journal could not compact more data, so that no write may add any.
-    pub(super) fn is_data_margin_used_up(&self) -> bool {
-        self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
     }
 
     /// Allocated bytes. Also updates the peak.

@@ -233,7 +233,7 @@ impl Engine {
             // A lock from a backup has no token yet, and a token makes the snapshot larger.
             LockChange::Renew { .. }
                 if !self.has_changed_data()
-                    && self.is_data_margin_used_up()
+                    && self.gate().is_data_margin_used_up()
                     && keys.iter().any(|key| self.replica.state.token(db, key).is_none()) =>
             {
                 Err(Full::no_space().into())
