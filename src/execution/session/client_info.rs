@@ -85,6 +85,7 @@ impl SharedActivity {
     }
 
     /// Notes that the connection sent or received bytes, or that its wait has ended.
+    #[inline]
     pub fn touch(&self, now: Millis) {
         self.last_active.store(now.0, Ordering::Relaxed);
     }

@@ -201,6 +201,7 @@ impl Session {
 
     /// The output buffer limit for the class of this connection: replicas, subscribers, or all others. In Redis 7.0 a
     /// client that monitors has no limit by default, so one that stops reading fills the memory.
+    #[inline]
     pub fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
         if self.has(SessionFlags::SYNC_STREAM) {
             limits.replica
@@ -213,6 +214,7 @@ impl Session {
 
     /// The limit that applies when the connection gets a message. Unlike requests, messages arrive whether or not the
     /// client reads, so there always is one.
+    #[inline]
     pub fn message_limit(&self, limits: &OutputLimits) -> OutputLimit {
         let limit = self.output_limit(limits);
         OutputLimit {
@@ -247,6 +249,7 @@ impl Session {
     }
 
     /// Whether any of these is set.
+    #[inline]
     pub fn has(&self, flags: SessionFlags) -> bool {
         self.flags.load(Ordering::Acquire) & flags.bits() != 0
     }

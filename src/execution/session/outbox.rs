@@ -69,6 +69,7 @@ pub struct Outbox {
 impl Outbox {
     /// Adds bytes. `ticket` is what they depend on, `None` if that is committed already. On the link of an agent,
     /// they answer no request.
+    #[inline]
     pub fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
         self.delay(ticket);
         if self.has_frames { write_message(bytes, |part| self.extend(part)) } else { self.extend(bytes) }
@@ -130,6 +131,7 @@ impl Outbox {
         self.push(format!("${bytes}\r\n").as_bytes(), ticket);
     }
 
+    #[inline]
     fn extend(&mut self, bytes: &[u8]) {
         let last = match self.later.back_mut() {
             None => Some(&mut self.bytes),
@@ -148,6 +150,7 @@ impl Outbox {
 
     /// Delays the bytes that are added next until `ticket` is committed. Output stays in order: bytes without a ticket
     /// also wait for earlier bytes that have one.
+    #[inline]
     fn delay(&mut self, ticket: Option<Ticket>) {
         let Some(ticket) = ticket else { return };
         let last = self.delayed.back().map(|(_, last)| *last);
@@ -194,6 +197,7 @@ impl Outbox {
     }
 
     /// Bytes that can be sent when `committed` is committed; empty if there are none. There may be more after them.
+    #[inline]
     pub fn ready(&mut self, committed: Ticket) -> &[u8] {
         while self.delayed.front().is_some_and(|(_, ticket)| ticket.is_covered_by(committed)) {
             self.delayed.pop_front();
@@ -236,6 +240,7 @@ impl Outbox {
     }
 
     /// If the next output is in a file, returns true, and wakes `waker` when more of that file has been read.
+    #[inline]
     pub(crate) fn wait_for_download(&mut self, waker: Option<&Waker>) -> bool {
         let Some(Piece::Spooled(download)) = self.later.front_mut() else { return false };
         download.waker = waker.cloned();
@@ -248,6 +253,7 @@ impl Outbox {
     }
 
     /// Removes the first `count` bytes, which [`Outbox::ready`] has returned and which were sent.
+    #[inline]
     pub fn advance(&mut self, count: usize) {
         if self.has_image() && count > 0 {
             // The soft limit only ends a download that has stalled.
@@ -267,6 +273,7 @@ impl Outbox {
     }
 
     /// Frees the buffer if it is empty and larger than `keep`.
+    #[inline]
     pub fn shrink(&mut self, keep: usize) {
         if self.is_empty() && self.bytes.capacity() > keep {
             self.bytes = Vec::new();
@@ -285,6 +292,7 @@ impl Outbox {
     }
 
     /// Applies `limit` as Redis applies client-output-buffer-limit.
+    #[inline]
     pub fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
         let used = self.len() as u64;
         let image_bytes = self.image_end.saturating_sub(self.total_sent);

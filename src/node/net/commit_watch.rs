@@ -75,6 +75,7 @@ impl CommitWatch {
     }
 
     /// The greatest ticket whose output can be sent.
+    #[inline]
     pub(crate) fn committed(&self) -> Ticket {
         if !self.delays_replies() {
             return Ticket::MAX;

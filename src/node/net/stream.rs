@@ -188,6 +188,7 @@ impl Reader {
 
 impl Writer {
     /// Writes as much as the socket accepts without waiting.
+    #[inline]
     pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(half) => tcp_io::try_write(half.as_ref(), bytes),
@@ -200,6 +201,7 @@ impl Writer {
 
     /// Writes bytes that the socket has not accepted yet. An error of kind `WouldBlock` if some are left. Only TLS and
     /// frames have such bytes.
+    #[inline]
     pub(crate) fn try_flush(&self) -> io::Result<()> {
         match self {
             Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => Ok(()),
