@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lib import ROOT
 
-# The commit of each release that can run in a cluster with this version. docs/operating/upgrade.md lists them.
+# The commit of each release that can run in a cluster with this version. 0.1.0, which cannot, is 323fdc7.
 COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad", "0.2.0": "deab6fd", "0.3.0": "d182644", "0.4.0": "136ef991",
            "0.5.0": "719390c3", "0.6.0": "ef8bba95"}
 LAST = "0.6.0"
