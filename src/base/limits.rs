@@ -1,9 +1,13 @@
 //! The fixed limits that a user can meet. Each comment says what is limited, what happens at the limit, and why.
 //!
-//! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Sizes of buffers,
-//! slices of work and other values that no client can observe stay beside their code. Limits that a setting changes are
-//! declared in `config`, and those of a planned failover in its timeline. This module imports nothing from the crate.
+//! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Safeguards and tuning
+//! values that this page omits are in `internal`, and sizes of buffers stay beside their code. Limits that a
+//! setting changes are declared in `config`, and those of a planned failover in its timeline. This module imports
+//! nothing from the crate.
 
+mod internal;
+
+pub(crate) use internal::*;
 use std::time::Duration;
 
 const KB: usize = 1 << 10;
@@ -46,13 +50,10 @@ pub(crate) struct Limit {
 }
 
 limits! {
-    "Base values" {
+    "Strings and names" {
         /// A string that a command creates, as in Redis. A command that would exceed it fails. It is also the default
         /// of `proto-max-bulk-len`.
         const STRING_BYTES_MAX: usize = 512 * MB;
-        /// The copies that one short request can cause, for example by naming a large value many times. Without a
-        /// limit, such a request could fill the memory. Several limits below have this value.
-        const COPIED_BYTES_MAX: usize = STRING_BYTES_MAX / 2;
         /// A name of which the server keeps many copies. A longer name of a client or its library, a longer key of a
         /// session lock, and a longer key or owner of `SHARED` or `MLOCK`, get an error.
         /// `LOCKS LIST` omits longer keys, `LOCKS` cuts longer owners, and waiters of
@@ -62,13 +63,6 @@ limits! {
         /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name
         /// of a disconnected client in `LOCKS`. The rest is cut, so that logs and metrics stay small.
         const SHOWN_NAME_BYTES_MAX: usize = 256;
-        /// The events of each kind that one command records: lock events for `LOCKS`, messages about free locks of
-        /// Spring Integration, and errors for `INFO errorstats`. The rest is dropped, because a short script can cause
-        /// millions.
-        const EVENTS_PER_COMMAND_MAX: usize = 1000;
-        /// One argument, and one inline request, of a client that must still log in, as in Redis. The client gets a
-        /// protocol error and is disconnected. Clients without a password must not take much memory or time.
-        const LOGIN_ARGUMENT_BYTES_MAX: usize = 16 * KB;
     }
 
     "Locks" {
@@ -83,36 +77,16 @@ limits! {
         const LOCK_TURN_MS: i64 = 1000;
         /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
         const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
-        /// A nested owner. The search for deadlocks treats a longer one as not nested, because it copies each enclosing
-        /// owner.
-        const NESTED_OWNER_BYTES_MAX: usize = KB;
-        /// The enclosing owners of one wait. The search for deadlocks ignores the outer ones, for the same reason.
-        const ENCLOSING_OWNERS_MAX: usize = 16;
         /// The keys of one `MLOCK` or `MUNLOCK`. More get an error, because all are in one journal entry.
         const MLOCK_KEYS_MAX: usize = 128;
         /// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A
         /// younger one is lost in a crash.
         const LOCK_PLACE_DURABLE_MS: i64 = 1000;
-        /// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then
-        /// others may take it, because these owners may be gone.
-        const LOCK_PLACE_AWAITED_MS: i64 = 2000;
         /// The search for deadlocks ignores a younger wait, so that requests pay nothing for it.
         const DEADLOCK_WAIT_MS_MIN: i64 = 1000;
         /// The keys of all long waits, plus these locks and their holders. With more, the search for deadlocks logs a
         /// warning and decides nothing, because it would delay other clients.
         const DEADLOCK_STEPS_MAX: usize = 100_000;
-        /// A lock stays free for this time when it is the turn of Redisson's clients, which must first get a message.
-        /// Then the next waiter of `LOCK` gets it.
-        const REDISSON_TURN_MS: i64 = 20;
-        /// The messages that a new subscriber of one of Redisson's semaphores gets: one for each free permit, and each
-        /// wakes one waiter. Further waiters wake at the next release.
-        const SEMAPHORE_MESSAGES_MAX: i64 = 100;
-        /// With `lock-shared-tokens`, a counter of `RFencedLock` above this does not raise the tokens of the server.
-        /// Tokens pass through Lua, which is exact up to 2^53.
-        const SHARED_TOKEN_MAX: u64 = 1 << 52;
-        /// The server ignores a fencing token of this size or more in a backup, because the next ones might not fit
-        /// into a reply.
-        const RESTORED_TOKEN_MAX: u64 = 1 << 62;
     }
 
     "Observation of locks" {
@@ -134,54 +108,22 @@ limits! {
         /// The owners that failed to take a lock, and the disconnected clients, that `LOCKS` remembers. It does not
         /// show further waiters, and forgets the oldest clients, because they count for `maxmemory`.
         const REMEMBERED_CLIENTS_MAX: usize = 10_000;
-        /// The names of these owners and their keys together. `LOCKS` does not show further waiters.
-        const REMEMBERED_OWNER_BYTES_MAX: usize = 16 * MB;
         /// The holds whose clients a leader passes on in a planned failover, apart from session locks. Those with
         /// waiters come first. The clients of the others are unknown until their next renewal. The number is limited
         /// because all requests wait during the failover.
         const HANDED_HOLDS_MAX: usize = 25_000;
-        /// The keys of these holds together.
-        const HANDED_HOLD_BYTES_MAX: usize = 2 * MB;
-        /// The keys among which the leader searches for these holds.
-        const HANDOVER_SEARCHED_KEYS_MAX: usize = 500_000;
         /// The number of unresolved and of refused deadlocks that `LOCKS DEADLOCKS` keeps. It omits the others, so that
         /// its memory is bounded.
         const DEADLOCKS_MAX: usize = 100;
-        /// `LOCKS DEADLOCKS` lists a deadlock for this time after a request got the error. Later it is only in the log.
-        const REFUSED_DEADLOCK_KEPT_MS: i64 = 60_000;
-        /// The waits of a cycle that the error `DEADLOCK` and the log name. They only count the others, so that a line
-        /// stays readable.
-        const DEADLOCK_WAITS_SHOWN_MAX: usize = 16;
-        /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
-        /// probably given up.
-        const POLLING_WAITER_MS_MAX: i64 = 1000;
-        /// A string that `SET NX` created is listed under any name after this many failed attempts by other
-        /// clients, each within `POLLING_WAITER_MS_MAX` of the previous one. Fewer attempts are probably duplicates,
-        /// which the key exists to refuse.
-        const CONTENDED_REFUSALS_MIN: usize = 3;
-        /// A name counts as a lock by its use only after this many releases, because any key may be deleted once.
-        const LOCK_RELEASES_MIN: u32 = 2;
-        /// The names whose releases the server counts. At the limit it forgets the less used half.
-        const LEARNED_NAMES_MAX: usize = 4096;
-        /// The scripts that the server knows to take a lock. At the limit it forgets them, and learns them again.
-        const LEARNED_SCRIPTS_MAX: usize = 1024;
         /// A hold from before a failover that expires within this time after it causes no report of an overlap,
         /// because the failover may have delayed its release.
         const FAILOVER_DELAY_MS_MAX: i64 = 5000;
         /// The expired holds of locks that are remembered in case their holders return, and separately those of keys
         /// that may be locks. An overlap with an older hold is not reported.
         const LOST_HOLDS_MAX: usize = 4000;
-        /// The keys and owners of these holds together, with the same effect.
-        const LOST_HOLD_BYTES_MAX: usize = 512 * KB;
-        /// The expired holds of one key, with the same effect, because each grant of that key examines them.
-        const LOST_HOLDS_PER_KEY_MAX: usize = 32;
         /// The holds of each class of `LOCKS HISTORY`. At the limit it forgets the older half of that
         /// class, because they count for `maxmemory`.
         const HISTORY_HOLDS_MAX: usize = 4096;
-        /// The keys and owners of these holds together, with the same effect.
-        const HISTORY_NAME_BYTES_MAX: usize = 512 * KB;
-        /// A hold of this length is long for `LOCKS HISTORY`, so that shorter ones do not replace it there.
-        const LONG_HOLD_MS_MIN: i64 = 1000;
         /// The time series of `holdfast_slow_lock_seconds`. Further holds and waits are omitted, because Prometheus
         /// stores each series.
         const SLOW_LOCK_SERIES_MAX: usize = 60;
@@ -195,56 +137,25 @@ limits! {
         /// The values of the label `name` in the metrics. Further names count as `other`, because Prometheus stores
         /// each series. A value is dropped after an hour without use.
         const STATS_LABELS_MAX: usize = 50;
-        /// A name counts as `other` in the metrics until it has had this many callers, so that random keys get no
-        /// label.
-        const STATS_LABEL_CALLERS_MIN: u64 = 10;
     }
 
     "Before the login" {
+        /// One argument, and one inline request, of a client that must still log in, as in Redis. The client gets a
+        /// protocol error and is disconnected. Clients without a password must not take much memory or time.
+        const LOGIN_ARGUMENT_BYTES_MAX: usize = 16 * KB;
         /// The arguments of one request, as in Redis. The client gets a protocol error and is disconnected.
         const LOGIN_ARGUMENTS_MAX: usize = 10;
-        /// The requests of one client that have not run yet, for example during `CLIENT PAUSE`. The client is
-        /// disconnected. The longest valid request fits.
-        const LOGIN_INPUT_BYTES_MAX: usize = 16 * LOGIN_ARGUMENT_BYTES_MAX;
-        /// The pending requests of all clients that have not logged in, which could otherwise take more than a
-        /// gigabyte. Above it, `LOGIN_REDUCED_INPUT_BYTES_MAX` applies to each of them.
-        const LOGIN_TOTAL_INPUT_BYTES_MAX: usize = 64 * LOGIN_INPUT_BYTES_MAX;
-        /// The requests of one client while that total is exceeded. The client is disconnected. A usual login fits.
-        const LOGIN_REDUCED_INPUT_BYTES_MAX: usize = LOGIN_ARGUMENT_BYTES_MAX / 2;
-        /// The unread replies of one client. It is disconnected, because a login needs only short replies.
-        const LOGIN_OUTPUT_BYTES_MAX: usize = LOGIN_ARGUMENT_BYTES_MAX;
-        /// Each such client counts this much more for `maxmemory-clients`, for the buffers that its connection may
-        /// keep. Above that setting, the server closes the oldest of these clients first.
-        const LOGIN_COUNTED_BYTES: usize = 32 * KB;
-        /// The arguments of such a client in a line of `MONITOR`. The rest is cut, because quoting is slow.
-        const LOGIN_MONITOR_BYTES_MAX: usize = KB;
-        /// The refused requests during one slow script that `ACL LOG` gets afterwards. It omits the others, so that
-        /// they cannot fill the memory.
-        const DEFERRED_DENIALS_MAX: usize = 1000;
-        /// The log lines of each kind in a minute that anyone on the network can cause. The rest is omitted, so that
-        /// they cannot fill the disk.
-        const LOG_LINES_PER_MINUTE_MAX: u32 = 10;
     }
 
     "TLS" {
         /// The handshake of a client. A slower client is disconnected, because it counts for `maxclients`.
         const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-        /// What a client sends for its handshake. It is disconnected, because the server keeps up to three times as
-        /// much.
-        const TLS_HANDSHAKE_BYTES_MAX: usize = 32 * KB;
         /// The intermediate certificates of a peer. The server ignores further ones, and uses only the first for each
         /// subject, because it checks signatures on all paths through them while other clients wait.
         const TLS_INTERMEDIATES_MAX: usize = 4;
-        /// A file with certificates or a key. The server refuses a larger one, because all clients wait while it reads.
-        const TLS_FILE_BYTES_MAX: u64 = 16 * MB as u64;
-        /// The remaining validity of the server's certificate, in days. With less, the log, the dashboard and `holdfast
-        /// status` warn, so that there is time to replace it.
-        const TLS_VALID_DAYS_MIN: i64 = 14;
     }
 
     "Requests and replies" {
-        /// The arguments of one request, as in Redis. The client gets a protocol error and is disconnected.
-        const ARGUMENTS_MAX: usize = i32::MAX as usize;
         /// An inline request, as in Redis. The client gets a protocol error and is disconnected.
         const INLINE_REQUEST_BYTES_MAX: usize = 64 * KB;
         /// A client with more unread replies must read some before its next request runs, so that a pipeline cannot
@@ -256,15 +167,6 @@ limits! {
         /// The count of `SRANDMEMBER`, `HRANDFIELD` and `ZRANDMEMBER`. A lower one gets an error, because other clients
         /// wait for tens of milliseconds while a million members are drawn.
         const RANDOM_COUNT_MIN: i64 = -1_000_000;
-        /// The fields and values of one entry of a stream. A larger one gets an error, as in Redis, because `dump.rdb`
-        /// could not store it.
-        const STREAM_ENTRY_BYTES_MAX: usize = 1024 * MB;
-        /// A block of a stream with several entries, whatever `stream-node-max-bytes` says. The next entry begins a new
-        /// block, because `XDEL` moves the rest of its block, and a snapshot cannot split a block.
-        const STREAM_BLOCK_BYTES_MAX: usize = MB;
-        /// The entries that a blocked `XREAD` or `XREADGROUP` without `COUNT` gets, as in Redis. The next call returns
-        /// the others.
-        const STREAM_BLOCKED_COUNT_DEFAULT: usize = 1000;
         /// The result of `SORT .. STORE`. A larger one gets an error, because `GET` can copy a large value once for
         /// each element.
         #[in_unit_tests(MB)]
@@ -273,35 +175,15 @@ limits! {
         /// because a short compressed payload could fill the memory.
         #[in_unit_tests(MB as u64)]
         const RESTORE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
-        /// A HyperLogLog in the sparse encoding, even if `hll-sparse-max-bytes` is higher. A longer one gets the dense
-        /// encoding of 12 KB. The limit is fixed, so that a restart and all nodes build the same string.
-        const SPARSE_HYPERLOGLOG_BYTES_MAX: usize = 3000;
-        /// The stars of a glob pattern (as in Redis), the bytes of one of its classes, and the quantifiers of a Lua
-        /// pattern. With more, a glob pattern does not match and a Lua function fails, because matching would take too
-        /// much time or stack.
-        const PATTERN_PARTS_MAX: usize = 1000;
         /// `MIGRATE` ends with an error after this time, even if its timeout is longer, because clients cannot renew
         /// their locks meanwhile.
         const MIGRATE_MS_MAX: u64 = 2000;
-        /// The requests of `WATCH` and of transactions that all clients together send during one slow script. Further
-        /// ones get `BUSY`, because `maxmemory` cannot be checked meanwhile.
-        const BUSY_REQUEST_BYTES_MAX: usize = 512 * KB;
     }
 
     "Messages and client-side caching" {
         /// The unread output of a client that gets a message, unless `client-output-buffer-limit` sets a hard limit.
         /// The client is disconnected, because messages arrive whether or not it reads.
         const UNREAD_MESSAGE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
-        /// The messages of one command, script or transaction for all receivers together, because each receiver gets a
-        /// copy. Above it, `EXCESS_MESSAGE_BYTES_MAX` applies.
-        const COMMAND_MESSAGE_BYTES_MAX: usize = STRING_BYTES_MAX;
-        /// What each receiver may still get after that, so that the messages of others do not cost it its connection.
-        /// A client that would get more is disconnected.
-        const EXCESS_MESSAGE_BYTES_MAX: usize = 16 * KB;
-        /// The `keymiss` events of one command, and the arguments in one line of `MONITOR`. The rest is omitted: a
-        /// short `SORT` can look up millions of keys, and a quoted byte can take four.
-        #[in_unit_tests(MB)]
-        const REPORTED_BYTES_MAX: usize = COPIED_BYTES_MAX / 4;
         /// The names of tracked keys, unless `tracking-table-max-keys` is 0: above it, the server invalidates keys.
         /// Also the keys that one script, transaction or pipeline changes under the prefixes of `BCAST` (about two
         /// million): above it, all clients in this mode get the message that all keys are invalid.
@@ -310,10 +192,6 @@ limits! {
         /// A prefix of `CLIENT TRACKING`. A longer one gets an error, because each write searches the prefixes in a
         /// time that is quadratic in their length.
         const TRACKING_PREFIX_BYTES_MAX: usize = KB;
-        /// The writes and messages of one script or transaction. With more, all clients of `SYNC` are disconnected,
-        /// because each would get a copy.
-        #[in_unit_tests(MB)]
-        const SYNC_COMMAND_BYTES_MAX: usize = COPIED_BYTES_MAX;
         /// The unread output of all clients of `SYNC` together, without images in files. Above it, new ones and those
         /// that lag are disconnected.
         #[in_unit_tests(MB)]
@@ -329,32 +207,12 @@ limits! {
         /// The texts of each of these two kinds in a cluster, or a sixteenth of `maxmemory` if that is less. A new
         /// leader does not know older scripts. They must leave most memory to the keys, because a restart keeps them.
         const STORED_SCRIPT_BYTES_MAX: usize = 64 * MB;
-        /// A small `maxmemory` does not lower that limit below this, so that the scripts of lock libraries fit.
-        const STORED_SCRIPT_BYTES_MIN: usize = MB;
-        /// The text of a script. A longer one gets an error, because Lua counts lines and the `=` of a long bracket in
-        /// 31 bits, and can crash when such a count overflows.
-        const SCRIPT_BYTES_MAX: usize = 2 * STRING_BYTES_MAX;
-        /// The line `#!lua` of a script. A longer one gets an error, because its words take many times their length.
-        const SHEBANG_BYTES_MAX: usize = INLINE_REQUEST_BYTES_MAX;
         /// The compilation of a script of 16 KB or more. It fails after this time, because all clients wait.
         const COMPILE_TIMEOUT_US: i64 = 1_000_000;
         /// The top level of a library in `FUNCTION LOAD` or `FUNCTION RESTORE`. It fails after this time, as in Redis.
         const FUNCTION_LOAD_TIMEOUT_US: i64 = 500_000;
-        /// By how much the arguments or the reply of a call in a script, also of a Lua function such as `math.max`, may
-        /// exceed the memory of Lua. The call fails. Lua stores equal strings once, so `lua-memory-limit` does not
-        /// count repetitions.
-        #[in_unit_tests(32 * MB)]
-        const SCRIPT_REPEATED_BYTES_MAX: usize = COPIED_BYTES_MAX;
         /// A message of `redis.log`. The rest is cut, so that one call cannot flood the log.
         const SCRIPT_LOG_BYTES_MAX: usize = 16 * KB;
-        /// The nesting in `cjson`, whatever its settings allow. The call fails, because the implementation recurses.
-        const JSON_DEPTH_MAX: i32 = 2000;
-        /// The nesting in `cmsgpack.pack`, as in Redis. Deeper tables become nil.
-        const MSGPACK_DEPTH_MAX: usize = 16;
-        /// The captures of a Lua pattern, as in Lua 5.1. The call fails.
-        const LUA_CAPTURES_MAX: usize = 32;
-        /// `collectgarbage('setpause')` sets at least this, because Lua would otherwise collect all the time.
-        const LUA_PAUSE_PERCENT_MIN: i32 = 120;
     }
 
     "Above maxmemory and on a full disk" {
@@ -363,9 +221,6 @@ limits! {
         /// not fill the memory of the machine. In a container, the step is at most a third of the room between
         /// `maxmemory` and the memory limit.
         const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
-        /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
-        /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.
-        const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
         /// The headroom of one script or transaction in memory: what it may take from the level `critical` on, also for
         /// its journal entry and its messages. Its further writes get `OOM`. In a container, it is an eighth of the
         /// step between the levels.
@@ -373,9 +228,6 @@ limits! {
         /// The data that scripts may add above `maxmemory`, after a first write that adds none. All scripts that add
         /// data share it equally. One that has used its share is refused before its first change.
         const SCRIPT_GROWTH_BYTES: usize = MB;
-        /// The memory above `maxmemory` that only new locks may use is `maxmemory` divided by this, but at most half
-        /// the step between the levels. Keys that are only possibly locks may use half of it.
-        const LOCK_RESERVE_DIVISOR: u64 = 16;
         /// The usual renewal or release, also as a transaction. A longer request cannot use the last part of the disk
         /// reserve, and a longer transaction cannot read above `maxmemory`.
         const SMALL_WRITE_BYTES: usize = 4 * KB;
@@ -385,21 +237,9 @@ limits! {
         const ALLOWANCE_BYTES: usize = 256 * KB;
         /// The value of a lock that is a string. A longer value counts as new data, and can be evicted.
         const TOKEN_BYTES_MAX: usize = SMALL_WRITE_BYTES / 4;
-        /// The value that a renewal with `HSET` writes: a number of holds, or the end of a lease. A longer one counts
-        /// as new data.
-        const NUMBER_BYTES_MAX: usize = 32;
-        /// The owner that gets a lock after a wait, from the memory level `critical` on. A longer one gets `OOM`. The
-        /// owners of usual lock libraries are shorter.
-        const SHORT_TOKEN_BYTES: usize = 128;
-        /// The connections that hold one session lock, from the memory level `critical` on. A further one gets `OOM`.
-        /// An owner may need several, because an interrupted connection counts until its timeout.
-        const SESSIONS_PER_LOCK_MAX: usize = 8;
         /// A transaction at the memory level `tight`, because some clients renew many locks with one. A longer one gets
         /// `OOM`.
         const TRANSACTION_BYTES_MAX: usize = 4 * MB;
-        /// The memory for a blocked request, or for the first `WATCH` of a client, from the memory level `critical` on.
-        /// A larger request gets `OOM`.
-        const KEPT_BYTES_MAX: usize = 16 * KB;
     }
 
     "Journal" {
@@ -413,26 +253,12 @@ limits! {
         /// The size of a cluster node's journal, unless its snapshot is larger. Above it, the node compacts the journal
         /// regardless of its options, because it rereads the journal whenever it loses the leadership.
         const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
-        /// The changes that a follower has received but not applied, or 1/32 of `maxmemory` if that is less. Above it,
-        /// the follower takes no more, because it can be slower than its leader for any length of time.
-        const UNAPPLIED_BYTES_MAX: usize = 256 * MB;
-        /// A small `maxmemory` does not lower that limit below this, so that a follower which loads its data can still
-        /// confirm renewals.
-        const UNAPPLIED_BYTES_MIN: usize = 8 * MB;
     }
 
     "Cluster" {
-        /// The lowest `cluster-election-timeout`. With less, a busy machine would cause elections.
-        const ELECTION_TIMEOUT_MS_MIN: i64 = 200;
-        /// The highest `cluster-election-timeout`. With more, a planned failover that fails would delay requests for
-        /// too long.
-        const ELECTION_TIMEOUT_MS_MAX: i64 = 5000;
         /// A request waits at least this long for a leader. Then it gets `READONLY`, and the connection closes. If the
         /// leader has just failed, the request waits for the election: 1.5 times `cluster-election-timeout` and 300 ms.
         const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
-        /// A node that lacks more entries is `lagging`, and its cluster is `degraded`. The leader does not hand over
-        /// to such a node.
-        const NODE_LAG_ENTRIES_MAX: u64 = 1000;
         /// `FAILOVER` without `TIMEOUT` waits this long for a slow script, or for a node that has all entries. Then it
         /// fails, and the old leader continues.
         const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -442,27 +268,6 @@ limits! {
         /// Adding or removing a member (`holdfast members`, which sends `CLUSTER MEET` and `CLUSTER FORGET`) fails if a
         /// quorum has not stored the change within this time.
         const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-        /// A node waits this long for the leader's reply to one of these commands. Then the command gets an error.
-        const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
-        /// How long `CLUSTER BOOTSTRAP` allows a new cluster. `holdfast members bootstrap` repeats it while it waits.
-        const BOOTSTRAP_PERMISSION_TIME: Duration = Duration::from_secs(20);
-        /// How long `holdfast status` warns of a process that was refused as a copy of a member.
-        const COPY_WARNING_TIME: Duration = Duration::from_secs(3600);
-        /// A connection between nodes closes if its handshake takes longer, so that strangers cannot keep it open.
-        const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-        /// A node counts as unreachable, and a disk as hung, if it has not answered for this time, or for twice
-        /// `cluster-election-timeout` if that is longer. A second later the connections to a silent machine close.
-        const PEER_SILENCE_MAX: Duration = Duration::from_secs(2);
-        /// The handshakes on the cluster port at the same time, for known addresses and again for others. One more ends
-        /// a random one, so that strangers cannot keep a node out.
-        const PEER_HANDSHAKES_MAX: usize = 64;
-        /// The arguments of a request on the Sentinel port. The client gets a protocol error and is disconnected. No
-        /// command of this port needs more.
-        const SENTINEL_ARGUMENTS_MAX: usize = 100;
-        /// One argument, and one inline request, on the Sentinel port, with the same result.
-        const SENTINEL_ARGUMENT_BYTES_MAX: usize = 4 * KB;
-        /// The channels and patterns of one client of the Sentinel port. More get an error; the port has few channels.
-        const SENTINEL_SUBSCRIPTIONS_MAX: usize = 100;
     }
 
     "holdfast agent" {
@@ -481,28 +286,8 @@ limits! {
         /// The requests that restore a connection: about 50 bytes and the name for each channel and session lock. With
         /// more, the connection closes after a failure.
         const AGENT_STATE_BYTES_MAX: usize = RECEIPT_BYTES_MAX / 2;
-        /// The leader remembers up to this many connections that it has closed on purpose, so that no agent continues
-        /// them.
-        const DISMISSED_LINKS_MAX: usize = 1 << 16;
-        /// The number of requests per connection that can be in flight. Further ones wait.
-        const AGENT_OPEN_REQUESTS_MAX: usize = 1024;
-        /// Further requests also wait once those without a reply have this size.
-        const AGENT_OPEN_REQUEST_BYTES_MAX: usize = MB;
-        /// The input of a connection that waits in the agent. A longer request closes the connection.
-        const AGENT_INPUT_BYTES_MAX: usize = 1024 * MB;
         /// The agent passes a longer reply on in parts. A failure before the last part closes the connection.
         const AGENT_WHOLE_REPLY_BYTES_MAX: usize = MB;
-        /// The requests of a new client that has closed its sending side wait only this long for a leader, because the
-        /// client may have given up on them.
-        const AGENT_HALF_CLOSED_MS: i64 = 500;
-        /// The agent switches to another node if its current node has not responded for this long and the other one
-        /// responds.
-        const AGENT_SILENCE_MS: i64 = 300;
-        /// The output that each end queues for the shared connection of an agent. Above it, clients take turns, the
-        /// server reads nothing from that agent, and replies count toward the output buffer limits of their clients.
-        const AGENT_QUEUED_BYTES_MAX: usize = 128 * KB;
-        /// A server closes a shared connection that has had no channel for this long, because it needs no login.
-        const AGENT_UNUSED_MS_MAX: i64 = 10_000;
     }
 
     "Following a Redis server" {
@@ -510,26 +295,17 @@ limits! {
         const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
         /// The server reconnects if the source sends nothing for this long. Redis sends `PING` every 10 seconds.
         const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
-        /// The pause after a connection to the source has failed.
-        const SOURCE_RETRY: Duration = Duration::from_secs(1);
     }
 
     "HTTP" {
         /// The connections to `http-port`. One more closes the oldest, so that idle ones cannot keep a health check
         /// out.
         const HTTP_CONNECTIONS_MAX: usize = 32;
-        /// The head of a request, and its body. A longer one is refused. Both have room for the name of a lock.
-        const HTTP_REQUEST_BYTES_MAX: usize = 16 * NAME_BYTES_MAX;
         /// The replies of the commands for one request. With more, the request fails, because as JSON they can take six
         /// times as much.
         const HTTP_REPLY_BYTES_MAX: u64 = 8 * MB as u64;
         /// The commands for one request. The request fails after this time, for example during `CLIENT PAUSE`.
         const HTTP_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-        /// A client must send the head of a request, and read a response, within this time. Otherwise its connection
-        /// closes, because there are only a few.
-        const HTTP_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-        /// After this time, a connection closes as soon as it has no request under way.
-        const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
     }
 
     "Subcommands" {
@@ -539,19 +315,16 @@ limits! {
         /// The timeout for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and
         /// `backup`.
         const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
-        /// How long a subcommand waits for its other URLs, to check that all belong to one cluster.
-        const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
         /// `holdfast backup` fails if the server is silent for this time, and `members add` if the new node is.
         const CLI_STALL_TIMEOUT: Duration = Duration::from_secs(300);
         /// `holdfast members add` tries to reach the new node for this time, which outlasts the usual DNS caches.
         const CLI_NEW_NODE_TIMEOUT: Duration = Duration::from_secs(60);
         /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
         const CLI_TTL_MIN: Duration = Duration::from_millis(100);
-        /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.
-        const CLI_HELPER_TIME: Duration = Duration::from_secs(2);
         /// If a process of the command still runs this long after SIGKILL, the lock is not released.
         const CLI_KILL_TIMEOUT: Duration = Duration::from_secs(3);
     }
+
     "holdfast audit" {
         /// One line of `MONITOR`. A longer line is skipped and counted, so that a large value takes no memory.
         const AUDIT_LINE_BYTES_MAX: usize = MB;
@@ -562,40 +335,16 @@ limits! {
         /// The keys that the audit follows. At the limit it forgets half of them, and held locks last.
         #[in_unit_tests(500)]
         const AUDIT_KEYS_MAX: usize = 50_000;
-        /// The keys that it follows in one run of a script. It ignores the others.
-        const AUDIT_SCRIPT_KEYS_MAX: usize = 1000;
-        /// The names that differ only in a word, such as `user:alice`. Further ones are counted as `user:*`.
-        const AUDIT_FAMILY_MEMBERS_MAX: usize = 100;
-        /// All names. Further keys are counted under a wider name, and the report has a warning.
+        /// The lock names. Further keys are counted under a wider name, and the report has a warning.
         const AUDIT_NAMES_MAX: usize = 5000;
-        /// The commands that the report lists as missing in holdfast. It omits the others.
-        const AUDIT_MISSING_COMMANDS_MAX: usize = 200;
     }
+
     "Settings, statistics and log" {
         /// The addresses in `bind`, as in Redis. More get an error.
         const BIND_ADDRESSES_MAX: usize = 16;
-        /// The nesting of `include` in config files. With more, the server does not start: a file may include itself.
-        const INCLUDE_DEPTH_MAX: usize = 16;
-        /// The invalid lines of config files that holdfast lists. A file with more is probably no config file.
-        const CONFIG_ERRORS_MAX: usize = 100;
-        /// A file with a secret, such as `requirepass-file`. With a larger one, the server does not start: it is
-        /// probably another file.
-        const SECRET_FILE_BYTES_MAX: usize = 16 * KB;
-        /// A lower `maxmemory-clients` counts as this, as in Redis, because no client could change it again.
-        const MAXMEMORY_CLIENTS_BYTES_MIN: u64 = 128 * KB as u64;
-        /// The arguments of an entry of `SLOWLOG`, as in Redis. The entry says how many it omits.
-        const SLOWLOG_ARGUMENTS_MAX: usize = 32;
-        /// A word of a request that is quoted in `SLOWLOG` or in an error, as in Redis. The rest is cut.
-        const QUOTED_WORD_BYTES_MAX: usize = 128;
-        /// The samples of one event in `LATENCY HISTORY`, as in Redis. The oldest is dropped.
-        const LATENCY_SAMPLES_MAX: usize = 160;
-        /// The error codes in `INFO errorstats`. Further ones are not listed, because scripts can return any code.
-        const ERROR_CODES_MAX: usize = 128;
         /// The log lines that wait for a slow disk or reader. Further lines are omitted, so that clients do not wait.
         /// The log says later how many are missing.
         const LOG_QUEUE_BYTES_MAX: usize = 64 * KB;
-        /// The size of that queue for error messages, which is larger because they may explain a crash.
-        const LOG_ERROR_QUEUE_BYTES_MAX: usize = 16 * LOG_QUEUE_BYTES_MAX;
     }
 }
 

@@ -7,31 +7,14 @@ use crate::execution::planned_failover::timeline;
 const INTRODUCTION: &str = "\
 These limits are built into holdfast. Each row says what is limited, what happens when the limit is reached, and why.
 The names are those of the constants in the source code, and 1 KB is 1,024 bytes. For limits that you can configure,
-such as `maxmemory`, see the [options](options.md).";
-
-/// The limits that applications meet. The page begins with them.
-const COMMON: [&str; 11] = [
-    "NAME_BYTES_MAX",
-    "LOCK_ARGUMENT_BYTES_MAX",
-    "MLOCK_KEYS_MAX",
-    "LOCK_PLACE_KEPT_MS",
-    "LOCK_PLACE_DURABLE_MS",
-    "DEADLOCK_WAIT_MS_MIN",
-    "LOCKS_COUNT_MAX",
-    "STRING_BYTES_MAX",
-    "REPLY_BYTES_MAX",
-    "EVAL_SCRIPTS_MAX",
-    "AGENT_STATE_BYTES_MAX",
-];
+such as `maxmemory`, see the [options](options.md). Safeguards against extreme input and tuning values are described
+[in the source](../../src/base/limits/internal.rs).";
 
 #[test]
 fn page_is_current() {
     let mut page = Page::new("Limits", "src/base/limits.rs and src/execution/planned_failover/timeline.rs");
     page.block(INTRODUCTION);
     let row = |limit: &Limit| [format!("`{}`", limit.name), value(limit), limit.doc.trim().to_owned()];
-    let find = |name| TOPICS.iter().flat_map(|(_, limits)| *limits).find(|limit| limit.name == name).expect(name);
-    page.block("## Limits that applications meet");
-    page.table(["limit", "value", "meaning"], COMMON.into_iter().map(find).map(row));
     for (topic, limits) in TOPICS.iter().chain(timeline::TOPICS) {
         page.block(&format!("## {topic}"));
         page.table(["limit", "value", "meaning"], limits.iter().map(row));

@@ -10,17 +10,10 @@ use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
 holdfast uses the option names and the file format of `redis.conf`, including `include`, `rename-command` and `user`.
-[`holdfast.conf`](../deploy/holdfast.conf) is a sample.
-[Environment variables](../operating/config.md#environment-variables) such as `HOLDFAST_HTTP_PORT` override the file,
-and the [command line](#command-line) overrides both. Every secret can also be read
-[from a file](../operating/config.md#secrets), for example with `requirepass-file`.
+[Configuration](../operating/config.md) shows how to set them, and how to read secrets from files. A size is a number of
+bytes, or a number with a unit: `kb`, `mb` or `gb`. The Kubernetes units `Ki`, `Mi` and `Gi` work too.
 
-If an option is unknown or has an unsupported value, holdfast [lists all errors](../operating/config.md) and does not
-start. A size is a number of bytes, or a number with a unit: `kb`, `mb` or `gb`. The Kubernetes units `Ki`, `Mi` and
-`Gi` work too.
-
-`CONFIG SET` changes an option while the server is running, and `CONFIG REWRITE` saves the current values to the config
-file. In the tables below, the `CONFIG SET` column says where such a change applies:";
+In the tables below, the `CONFIG SET` column says where a change on a running server applies:";
 
 const CHANGES: [[&str; 2]; 5] = [
     ["no", "Changing the option requires a restart."],
@@ -135,9 +128,9 @@ fn change(row: &Row) -> &'static str {
     }
 }
 
-/// The text of `--help`, from its usage on.
+/// The text of `--help`, from its usage up to the common options, which the page has already described.
 fn help() -> &'static str {
     let main = include_str!("../../main.rs");
     let usage = &main[main.find("Usage: ").expect("the help has a usage")..];
-    usage.split_once("\";").expect("the help ends").0
+    usage.split_once("\nCommon options").expect("the help lists the common options").0
 }

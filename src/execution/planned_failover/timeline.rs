@@ -1,6 +1,6 @@
 //! Each duration of a planned failover, and how the durations depend on each other.
 //!
-//! Those that a client can notice are declared as in `base/limits.rs`, and appear on the same page of the manual. Many
+//! Those that users need to know are declared as in `base/limits.rs`, and appear on the same page of the manual. Many
 //! were tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.
 
 use crate::base::limits::{FAILOVER_TIMEOUT, limits};
@@ -9,17 +9,9 @@ use std::time::Duration;
 
 limits! {
     "A planned failover" {
-        /// A node must say within this time and two round trips whether it can lead. Otherwise the leader prefers
-        /// another successor.
-        const READINESS_MS_MAX: i64 = 300;
-        /// The leader waits this long for the best successor to get ready. Then it takes the next best.
-        const BEST_SUCCESSOR_MS_MAX: i64 = 300;
-        /// A node must confirm the announcement within this time and four round trips. Otherwise its clients may lose
-        /// their connections.
+        /// A node must confirm the announcement of the failover within this time and four round trips. Otherwise its
+        /// clients may lose their connections.
         const ANNOUNCEMENT_MS_MAX: i64 = 1000;
-        /// While it still serves, the leader sends the idle connections of agents to its successor for up to this long.
-        /// The rest follow while requests wait.
-        const COPY_MS_MAX: i64 = 1500;
         /// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile
         /// it commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise
         /// the change fails, and the old leader runs the requests.
@@ -27,19 +19,8 @@ limits! {
         /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor
         /// that is not elected gives up earlier, so this matters only if no node leads.
         const ELECTION_MS_MAX: i64 = 2000;
-        /// For this time after the announcement, the nodes keep connections open that have no leader. It grows with the
-        /// wait for the election (`ELECTION_MS_MAX`).
-        const RELEASE_MS_MAX: i64 = 5000;
-        /// A forwarded connection closes if the old leader takes longer to return its unexecuted requests.
-        const DEPARTURE_MS_MAX: i64 = 5000;
         /// A connection closes if the new leader takes longer to accept it.
         const RESUMPTION_MS_MAX: i64 = 3000;
-        /// The new leader keeps the state of connections that have not arrived for this time, because a client must
-        /// first read all replies of the old leader. Then these connections close.
-        const HANDOVER_MS_MAX: i64 = 30_000;
-        /// The corresponding timeout for blocked clients. If their node has failed, they would take locks that no
-        /// client gets.
-        const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
         /// The memory for the keys that one connection watches. With more, its next `EXEC` fails after the change.
         const HANDOVER_WATCH_BYTES_MAX: usize = 64 * 1024;
         /// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this
@@ -48,60 +29,86 @@ limits! {
         /// The corresponding delay for clients that subscribe on the Sentinel port, and so get a message about the new
         /// leader.
         const SENTINEL_MESSAGE_MS_MAX: i64 = 200;
-        /// The rest of these delays after the client has sent `QUIT`. It must first move its subscriptions, because a
-        /// reply can make it subscribe.
-        const SENTINEL_QUIT_MS: i64 = 300;
-        /// A client polls if it has asked for the leader within this time, and stays connected. Redisson asks a random
-        /// node each time.
-        const SENTINEL_POLL_MS_MAX: i64 = 10_000;
-        /// A client also polls if it has asked for the leader and the replicas within this time, and then left.
-        /// Redisson does that at its start.
-        const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
-    }
-
-    "Automatic choice of the leader" {
-        /// Another node must be better for this time before the leader hands over, unless its disk is full or hangs.
-        const BETTER_NODE_MS_MIN: i64 = 10_000;
-        /// A node of the same priority is better if its commits are shorter by this time, and by a third. Smaller
-        /// differences are not worth a change.
-        const COMMIT_GAIN_MS_MIN: i64 = 10;
-        /// After a leader has tried to hand over to a better node, none does so for this time, unless its disk is full
-        /// or hangs.
-        const MOVE_COOLDOWN_MS: i64 = 60_000;
-        /// After a manual failover, the leader does not hand over by itself for this long, unless its disk is full or
-        /// hangs, so that the operator can work on the old leader.
-        const FAILOVER_COOLDOWN_MS: i64 = 600_000;
     }
 
     "Graceful shutdown" {
         /// After SIGTERM, a leader looks for a successor for up to this long. Then it stops without one.
         const STOP_TRANSFER_MS_MAX: i64 = 3000;
-        /// Until this time after SIGTERM, the node waits for its connections to reach the successor.
-        const STOP_MOVE_MS_MAX: i64 = 3200;
-        /// Until this time after SIGTERM, the leader *drains* the connections of the node: it closes each one when its
-        /// client waits for no reply.
-        const STOP_DRAIN_MS_MAX: i64 = 4400;
-        /// The node waits this long for the leader to confirm that it keeps the session locks of the remaining
-        /// connections. Otherwise these end with a reset.
-        const STOP_NOTICE_MS_MAX: i64 = 1000;
-        /// The remaining connections have this time to get their last replies.
-        const STOP_CLOSE_MS_MAX: i64 = 2000;
         /// The process ends this long after SIGTERM, even if a client has not read its reply.
         const STOP_MS_MAX: i64 = 4700;
-        /// The drain closes subscribers that name no library after this time. They come first, because Redisson opens
-        /// only two connections at a time, in the order in which they have closed.
-        const DRAIN_SUBSCRIBERS_MS: i64 = 150;
-        /// It closes another connection after this time without a byte.
-        const DRAIN_REST_MS: i64 = 200;
-        /// The writes of clients that name no library wait this long if they have the address of such a subscriber, so
-        /// that it can subscribe again first. So do their drained pipelines.
-        const DRAIN_DELAY_MS: i64 = 700;
-        /// An agent that stops closes such a subscriber last. Then the writes through the next agent wait this long.
-        const DRAIN_AGENT_DELAY_MS: i64 = 1500;
-        /// After this time the drain closes all connections, after the replies to the requests that have run.
-        const DRAIN_MS_MAX: i64 = 1000;
     }
 }
+
+// The steps of a planned failover
+
+/// A node must say within this time and two round trips whether it can lead. Otherwise the leader prefers another
+/// successor.
+pub(crate) const READINESS_MS_MAX: i64 = 300;
+/// The leader waits this long for the best successor to get ready. Then it takes the next best.
+pub(crate) const BEST_SUCCESSOR_MS_MAX: i64 = 300;
+/// While it still serves, the leader sends the idle connections of agents to its successor for up to this long. The
+/// rest follow while requests wait.
+pub(crate) const COPY_MS_MAX: i64 = 1500;
+/// For this time after the announcement, the nodes keep connections open that have no leader. It grows with the wait
+/// for the election (`ELECTION_MS_MAX`).
+pub(crate) const RELEASE_MS_MAX: i64 = 5000;
+/// A forwarded connection closes if the old leader takes longer to return its unexecuted requests.
+pub(crate) const DEPARTURE_MS_MAX: i64 = 5000;
+/// The new leader keeps the state of connections that have not arrived for this time, because a client must first read
+/// all replies of the old leader. Then these connections close.
+pub(crate) const HANDOVER_MS_MAX: i64 = 30_000;
+/// The corresponding timeout for blocked clients. If their node has failed, they would take locks that no client gets.
+pub(crate) const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
+/// The rest of the delay for a client of the Sentinel port after it has sent `QUIT`. It must first move its
+/// subscriptions, because a reply can make it subscribe.
+pub(crate) const SENTINEL_QUIT_MS: i64 = 300;
+/// A client polls if it has asked for the leader within this time, and stays connected. Redisson asks a random node
+/// each time.
+pub(crate) const SENTINEL_POLL_MS_MAX: i64 = 10_000;
+/// A client also polls if it has asked for the leader and the replicas within this time, and then left. Redisson does
+/// that at its start.
+pub(crate) const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
+
+// The steps of a graceful shutdown
+
+/// Until this time after SIGTERM, the node waits for its connections to reach the successor.
+pub(crate) const STOP_MOVE_MS_MAX: i64 = 3200;
+/// Until this time after SIGTERM, the leader *drains* the connections of the node: it closes each one when its client
+/// waits for no reply.
+pub(crate) const STOP_DRAIN_MS_MAX: i64 = 4400;
+/// The node waits this long for the leader to confirm that it keeps the session locks of the remaining connections.
+/// Otherwise these end with a reset.
+pub(crate) const STOP_NOTICE_MS_MAX: i64 = 1000;
+/// The remaining connections have this time to get their last replies.
+pub(crate) const STOP_CLOSE_MS_MAX: i64 = 2000;
+/// The drain closes subscribers that name no library after this time. They come first, because Redisson opens only two
+/// connections at a time, in the order in which they have closed.
+pub(crate) const DRAIN_SUBSCRIBERS_MS: i64 = 150;
+/// It closes another connection after this time without a byte.
+pub(crate) const DRAIN_REST_MS: i64 = 200;
+/// The writes of clients that name no library wait this long if they have the address of such a subscriber, so that it
+/// can subscribe again first. So do their drained pipelines.
+pub(crate) const DRAIN_DELAY_MS: i64 = 700;
+/// An agent that stops closes such a subscriber last. Then the writes through the next agent wait this long.
+pub(crate) const DRAIN_AGENT_DELAY_MS: i64 = 1500;
+/// After this time the drain closes all connections, after the replies to the requests that have run.
+pub(crate) const DRAIN_MS_MAX: i64 = 1000;
+
+// Automatic choice of the leader
+
+/// Another node must be better for this time before the leader hands over, unless its disk is full or hangs.
+pub(crate) const BETTER_NODE_MS_MIN: i64 = 10_000;
+/// A node of the same priority is better if its commits are shorter by this time, and by a third. Smaller differences
+/// are not worth a change.
+pub(crate) const COMMIT_GAIN_MS_MIN: i64 = 10;
+/// After a leader has tried to hand over to a better node, none does so for this time, unless its disk is full or
+/// hangs.
+pub(crate) const MOVE_COOLDOWN_MS: i64 = 60_000;
+/// After a manual failover, the leader does not hand over by itself for this long, unless its disk is full or hangs, so
+/// that the operator can work on the old leader.
+pub(crate) const FAILOVER_COOLDOWN_MS: i64 = 600_000;
+
+// Pauses
 
 /// The pause between two looks at the other nodes, at a slow script, or at a leader that changes again.
 pub(crate) const RETRY_PAUSE_MS: i64 = 20;
