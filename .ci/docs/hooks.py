@@ -1,4 +1,4 @@
-"""Makes a site of pages that are written for GitHub: adds the navigation and the files that the pages link to."""
+"""Makes a site of pages that are written for GitHub: adds the navigation, linked files and redirects."""
 
 import os
 import re
@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 from pygments.lexers import find_lexer_class_for_filename
 
@@ -19,6 +20,20 @@ CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 LIST_ITEM = re.compile(r"^((-|\d\.) .*\n)((?:\n*  .*\n)+)", re.MULTILINE)
 NOT_SEARCHED = "---\nsearch: { exclude: true }\n---\n"
 RANKED_LOWER = "---\nsearch: { boost: 0.3 }\n---\n"
+
+# Former pages, and the pages that have their content now.
+REDIRECTS = {
+    "internals/disk-reserve.html": "internals/quota.html#disk-reserve",
+    "reference/subcommands.html": "operating/command-line.html",
+}
+# The script keeps the anchor of the old link, because the sections have kept their headings.
+REDIRECT_PAGE = """<!doctype html>
+<meta charset="utf-8">
+<title>Moved</title>
+<script>location.replace(location.hash ? "{page}" + location.hash : "{url}")</script>
+<noscript><meta http-equiv="refresh" content="0; url={url}"></noscript>
+<a href="{url}">This page has moved.</a>
+"""
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -85,3 +100,18 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
         else:
             files.append(File.generated(config, site_path(path), content=NOT_SEARCHED + page_of(path, pending)))
     files.append(File.generated(config, "assets/iframe-worker.js", abs_src_path=str(HERE / "iframe-worker.js")))
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """Writes the redirects, and fails if one would replace a page or lead nowhere."""
+    site = Path(config.site_dir)
+    for old, new in REDIRECTS.items():
+        page, _, anchor = new.partition("#")
+        target = site / page
+        if (site / old).exists():
+            raise PluginError(f"The redirect from {old} would replace a page.")
+        if not target.is_file() or (anchor and f'id="{anchor}"' not in target.read_text()):
+            raise PluginError(f"The redirect from {old} leads to {new}, which does not exist.")
+
+        url = os.path.relpath(new, Path(old).parent)
+        (site / old).write_text(REDIRECT_PAGE.format(url=url, page=url.partition("#")[0]))
