@@ -122,6 +122,7 @@ impl Engine {
         let recorder = Recorder::new(self.wants_entries());
         let lost = std::mem::replace(&mut self.replica.recorder, recorder);
         self.replica.recorder.stats = lost.stats;
+        self.replica.recorder.observation = lost.observation.map(|it| Box::new(it.after_journal_loss()));
         self.replica.recorder.settings.is_replicated = lost.settings.is_replicated;
         // The newest RDB file may contain lost changes, so it must be saved again.
         self.replica.recorder.dirty = lost.dirty + 1;

@@ -1,9 +1,14 @@
-//! [`Ring`]: the newest holds that have ended, in bounded memory. Each release of a lock adds one, so that needs
-//! neither an allocation nor a lookup.
+//! [`History`]: the holds that have ended. Each class of holds has a [`Ring`] of its own, so that frequent ones do not
+//! replace rare ones.
 
-use crate::base::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
+use super::clients::ClientLabel;
+use super::ring::{Remembered, Ring};
+use crate::base::limits::LONG_HOLD_MS_MIN;
 use crate::base::time::Millis;
+use crate::lock::overlap::LateHolder;
+use crate::lock::watchdog::ExpiryReason;
 use crate::protocol::request::ClientId;
+use std::cmp::Reverse;
 
 /// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
 pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";
@@ -63,109 +68,138 @@ pub(crate) struct EndedHold {
     pub(crate) ended_by: ClientId,
 }
 
-/// At least the newest half of [`HISTORY_HOLDS_MAX`] holds, unless their names are long. Each has further data `T`.
-pub(crate) struct Ring<T> {
-    newer: Generation<T>,
-    older: Generation<T>,
+/// The client of a grant that may be part of an overlap.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Grantee {
+    /// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
+    pub(crate) id: u64,
+    /// Whether the key that it has lost was more than a string. When it returns, the key is gone.
+    pub(crate) has_lock_format: bool,
+    /// The last deadline that a client gave that key. The server may have deleted it later.
+    pub(crate) deadline: Millis,
+    /// Why the watchdog has not kept that key.
+    pub(crate) watchdog: ExpiryReason,
 }
 
-struct Generation<T> {
-    holds: Vec<Record<T>>,
-    /// The key and the owner of each hold, one after the other.
-    names: Vec<u8>,
+/// A late holder with the clients that the server knew when it returned.
+pub(crate) struct LateReport {
+    pub(crate) late: LateHolder<Grantee>,
+    pub(crate) client: Option<ClientLabel>,
+    pub(crate) next_client: Option<ClientLabel>,
 }
 
-struct Record<T> {
-    hold: EndedHold,
-    data: T,
-    names_start: u32,
-    key_len: u16,
-    owner_len: u16,
+/// The client that held a lock, and the one whose request ended the hold.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Participants {
+    pub(crate) holder: Option<ClientLabel>,
+    pub(crate) ended_by: Option<ClientLabel>,
 }
 
-/// One hold in a [`Ring`].
-pub(crate) struct Remembered<'a, T> {
+/// What the history keeps of a hold that was not fast, had waiters, or was not released by its holder.
+pub(crate) struct Details {
+    pub(crate) outcome: Outcome,
+    pub(crate) waited_ms: i64,
+    /// `None` for routine holds. Other holds stay in the history for longer than the server remembers their clients.
+    pub(crate) participants: Option<Box<Participants>>,
+    /// Set if the holder has returned after its lease.
+    pub(crate) late: Option<Box<LateReport>>,
+}
+
+/// A hold in the history.
+pub(crate) type PastHold<'a> = Remembered<'a, Details>;
+
+const OF_FAST_HOLD: &Details = &Details { outcome: Outcome::Released, waited_ms: 0, participants: None, late: None };
+
+/// A hold for [`History::add`].
+pub(crate) struct NewEntry<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) owner: &'a [u8],
-    pub(crate) hold: &'a EndedHold,
-    pub(crate) data: &'a T,
+    pub(crate) hold: EndedHold,
+    pub(crate) note: Option<HoldNote>,
+    pub(crate) outcome: Outcome,
 }
 
-const _: () = assert!(NAME_BYTES_MAX <= u16::MAX as usize, "a record stores the lengths in 16 bits");
+impl NewEntry<'_> {
+    /// Whether the hold was released, and both it and the wait for it were short.
+    pub(crate) fn is_routine(&self) -> bool {
+        self.outcome == Outcome::Released && self.hold.held_ms.max(self.waited_ms()) < LONG_HOLD_MS_MIN
+    }
 
-impl<T> Default for Ring<T> {
-    fn default() -> Self {
-        let empty = || Generation { holds: Vec::new(), names: Vec::new() };
-        Self { newer: empty(), older: empty() }
+    fn waited_ms(&self) -> i64 {
+        self.note.map_or(0, |note| note.waited_ms)
     }
 }
 
-impl<T> Ring<T> {
-    /// Adds a hold, unless its key and owner together are longer than [`NAME_BYTES_MAX`].
+/// The newest holds of each class.
+#[derive(Default)]
+pub(super) struct History {
+    /// Short holds without waiters that their holders have released.
+    fast: Ring<()>,
+    contended: Ring<Details>,
+    long: Ring<Details>,
+    /// Expired, or released with its session.
+    abandoned: Ring<Details>,
+    forced: Ring<Details>,
+    /// Expired holds move to one of these two when their holders return.
+    outlived: Ring<Details>,
+    overlaps: Ring<Details>,
+}
+
+impl History {
     #[inline(always)]
-    pub(crate) fn add(&mut self, key: &[u8], owner: &[u8], hold: EndedHold, data: T) {
-        let bytes = key.len() + owner.len();
-        if bytes > NAME_BYTES_MAX {
-            return;
+    pub(super) fn add_fast(&mut self, key: &[u8], owner: &[u8], hold: EndedHold) {
+        self.fast.add(key, owner, hold, ());
+    }
+
+    pub(super) fn add(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
+        let NewEntry { key, owner, hold, note, outcome } = entry;
+        let ring = match outcome {
+            Outcome::Forced | Outcome::Revoked => &mut self.forced,
+            Outcome::Expired | Outcome::SessionClosed => &mut self.abandoned,
+            Outcome::Released if !entry.is_routine() => &mut self.long,
+            Outcome::Released if note.is_some() => &mut self.contended,
+            Outcome::Released => return self.add_fast(key, owner, hold),
+        };
+        ring.add(key, owner, hold, Details { outcome, waited_ms: entry.waited_ms(), participants, late: None });
+    }
+
+    pub(super) fn add_late(&mut self, db: usize, key: &[u8], report: LateReport) {
+        let (grant, ended) = (report.late.hold.grant.clone(), report.late.hold.lost_at);
+        let is_same =
+            |it: PastHold<'_>| (it.hold.ended, it.hold.db, it.key, it.owner) == (ended, db, key, &*grant.owner);
+        let (order, waited_ms) = self.abandoned.remove(is_same).map_or((0, 0), |(hold, it)| (hold.order, it.waited_ms));
+        let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client.id, ended_by: 0 };
+        let ring = if report.late.successor.is_some() { &mut self.overlaps } else { &mut self.outlived };
+        let late = Some(Box::new(report));
+        ring.add(key, &grant.owner, hold, Details { outcome: Outcome::Expired, waited_ms, participants: None, late });
+    }
+
+    pub(super) fn without_fast_holds(self) -> Self {
+        Self { fast: Ring::default(), ..self }
+    }
+
+    /// At most `count` holds, newest first.
+    pub(super) fn newest(
+        &self,
+        count: usize,
+        only_overlaps: bool,
+        is_wanted: impl Fn(&PastHold<'_>) -> bool,
+    ) -> Vec<PastHold<'_>> {
+        if only_overlaps {
+            return self.overlaps.iter().filter(is_wanted).take(count).collect();
         }
-        if self.newer.holds.len() == HISTORY_HOLDS_MAX / 2
-            || self.newer.names.len() + bytes > HISTORY_NAME_BYTES_MAX / 2
-        {
-            self.forget_older();
+
+        let fast = self.fast.iter();
+        let fast = fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
+        let mut found: Vec<_> = fast.filter(&is_wanted).take(count).collect();
+        for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {
+            found.extend(ring.iter().filter(&is_wanted).take(count));
         }
-        let Generation { holds, names } = &mut self.newer;
-        let (names_start, key_len, owner_len) = (names.len() as u32, key.len() as u16, owner.len() as u16);
-        holds.push(Record { hold, data, names_start, key_len, owner_len });
-        names.extend_from_slice(key);
-        names.extend_from_slice(owner);
-    }
+        // These are in the order in which their holders returned.
+        found.extend(self.outlived.iter().chain(self.overlaps.iter()).filter(&is_wanted));
 
-    /// The next holds use the memory of the forgotten ones.
-    #[cold]
-    fn forget_older(&mut self) {
-        std::mem::swap(&mut self.newer, &mut self.older);
-        self.newer.holds.clear();
-        self.newer.names.clear();
-    }
-
-    /// All holds, newest first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Remembered<'_, T>> {
-        [&self.newer, &self.older].into_iter().flat_map(|it| it.holds.iter().rev().map(|record| it.read(record)))
-    }
-
-    /// Removes the newest hold that `is_wanted`. O(number of newer holds).
-    pub(crate) fn remove(&mut self, is_wanted: impl Fn(Remembered<'_, T>) -> bool) -> Option<(EndedHold, T)> {
-        [&mut self.newer, &mut self.older].into_iter().find_map(|generation| {
-            let at = generation.holds.iter().rposition(|record| is_wanted(generation.read(record)))?;
-            let Record { hold, data, .. } = generation.holds.remove(at);
-            Some((hold, data))
-        })
-    }
-}
-
-impl<T> Generation<T> {
-    fn read<'a>(&'a self, record: &'a Record<T>) -> Remembered<'a, T> {
-        let (key, rest) = self.names[record.names_start as usize..].split_at(record.key_len.into());
-        Remembered { key, owner: &rest[..record.owner_len.into()], hold: &record.hold, data: &record.data }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_holds_are_kept_within_both_limits() {
-        let hold = EndedHold { order: 0, db: 0, ended: Millis(0), held_ms: 0, client: 0, ended_by: 0 };
-        for owner in [vec![b'o'; 3], vec![b'o'; 4000]] {
-            let (mut ring, count) = (Ring::default(), 3 * HISTORY_HOLDS_MAX + 7);
-            (0..count).for_each(|nth| ring.add(nth.to_string().as_bytes(), &owner, hold, nth));
-            ring.add(&[b'k'; NAME_BYTES_MAX], &owner, hold, 0);
-            for (found, nth) in ring.iter().zip((0..count).rev()) {
-                assert_eq!((found.key, found.owner, *found.data), (nth.to_string().as_bytes(), &owner[..], nth));
-            }
-            let most = HISTORY_HOLDS_MAX.min(HISTORY_NAME_BYTES_MAX / (owner.len() + 5));
-            assert!((most / 2..=most).contains(&ring.iter().count()), "{} of {most}", ring.iter().count());
-        }
+        found.sort_unstable_by_key(|found| Reverse((found.hold.ended, found.hold.order)));
+        found.truncate(count);
+        found
     }
 }

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The [`Usage`] of each name whose keys are created like locks.
 #[derive(Default)]
-pub(crate) struct LearnedNames {
+pub(super) struct LearnedNames {
     /// By the hash of the name.
     usages: IndexMap<u64, Usage, ahash::RandomState>,
     cache: ShapeCache,
@@ -23,13 +23,13 @@ pub(crate) struct LearnedNames {
 impl LearnedNames {
     /// Counts a use of `key`. Returns the usage of its name.
     #[inline]
-    pub(crate) fn count(&mut self, key: &[u8], what: Use) -> Usage {
+    pub(super) fn count(&mut self, key: &[u8], what: Use) -> Usage {
         let index = self.index(key);
         self.count_at(index, what)
     }
 
     /// A request that may have compared `owner` has deleted `key`. [`LearnedNames::judge_releases`] must follow.
-    pub(crate) fn count_conditional_release(&mut self, key: &[u8], owner: &[u8]) {
+    pub(super) fn count_conditional_release(&mut self, key: &[u8], owner: &[u8]) {
         let index = self.index(key);
         if !may_identify_holder(owner) {
             self.count_at(index, Use::Release);
@@ -44,7 +44,7 @@ impl LearnedNames {
     /// That request has ended. It has released a lock if it names both the key and its owner. A job queue also compares
     /// the id of a finished job with keys that its script builds, but these are not locks.
     #[inline]
-    pub(crate) fn judge_releases(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
+    pub(super) fn judge_releases(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
         if !self.unjudged.is_empty() {
             self.count_unjudged(keys, args);
         }
@@ -75,17 +75,13 @@ impl LearnedNames {
     }
 
     /// The usage of the name of `key`.
-    pub(crate) fn usage(&self, key: &[u8]) -> Usage {
+    pub(super) fn usage(&self, key: &[u8]) -> Usage {
         let index = self.cache.get(shape_hash(key), key).or_else(|| self.usages.get_index_of(&xxh3_64(&name_of(key))));
         index.map_or_else(Usage::default, |index| self.usages[index])
     }
 
-    pub(crate) fn is_lock(&self, key: &[u8]) -> bool {
-        self.usage(key).is_lock()
-    }
-
     /// Whether a verdict has changed since the last call, so that existing keys must be judged again.
-    pub(crate) fn take_change(&mut self) -> bool {
+    pub(super) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
 
@@ -118,7 +114,7 @@ pub(crate) struct AcquiringScript {
 
 /// The scripts and functions that have taken a lock, by the hashes of their names.
 #[derive(Default)]
-pub(crate) struct LearnedScripts(AHashMap<u64, AcquiringScript>);
+pub(super) struct LearnedScripts(AHashMap<u64, AcquiringScript>);
 
 /// Most names are a SHA-1, which needs no second hash. Both ends count, because a function may have such a long name.
 #[inline]
@@ -132,11 +128,11 @@ fn script_id(name: &[u8]) -> u64 {
 
 impl LearnedScripts {
     #[inline]
-    pub(crate) fn get(&self, name: &[u8]) -> Option<AcquiringScript> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<AcquiringScript> {
         if self.0.is_empty() { None } else { self.0.get(&script_id(name)).copied() }
     }
 
-    pub(crate) fn insert(&mut self, name: &[u8], script: AcquiringScript) {
+    pub(super) fn insert(&mut self, name: &[u8], script: AcquiringScript) {
         if self.0.len() == LEARNED_SCRIPTS_MAX {
             self.0.clear();
         }
@@ -154,11 +150,11 @@ mod tests {
         for what in [Use::Take, Use::Release].repeat(2) {
             names.count(b"b2b:7", what);
         }
-        assert!(names.take_change() && !names.is_lock(b"b3b:7"));
+        assert!(names.take_change() && !names.usage(b"b3b:7").is_lock());
         for nth in 0..3 * LEARNED_NAMES_MAX {
             let word: Vec<u8> = nth.to_string().bytes().map(|digit| digit - b'0' + b'k').collect();
             assert!(!names.count(&word, Use::Take).is_lock() && names.usages.len() <= LEARNED_NAMES_MAX);
         }
-        assert!(names.is_lock(b"b2b:42") && !names.take_change());
+        assert!(names.usage(b"b2b:42").is_lock() && !names.take_change());
     }
 }

@@ -3,13 +3,17 @@
 pub(crate) mod activity;
 pub(crate) mod attempts;
 pub(crate) mod clients;
+pub(crate) mod deadlocks;
+pub(crate) mod digest;
 pub(crate) mod extensions;
 pub(crate) mod fair_order;
 pub(crate) mod history;
 pub(crate) mod learned;
 pub(crate) mod lease_info;
 pub(crate) mod observation;
+mod ring;
 pub(crate) mod shown;
+pub(crate) mod slow;
 pub(crate) mod stats;
 pub(crate) mod stuck;
 pub(crate) mod top_locks;

@@ -141,7 +141,7 @@ impl State {
             item.lease.is_candidate()
                 && !db.was_extended(handle)
                 && (!item.lease.is_lock() || db.contention.is_promoted(handle))
-                && !item.is_known_lock(&recorder.locks.names, &recorder.observed().names)
+                && !item.is_known_lock(&recorder.locks.names, recorder.observation.as_deref())
                 && (item.lease.origin() == Origin::Nx || !is_registry_lock(key, &item.value))
         })
     }
@@ -159,7 +159,7 @@ impl State {
         if let Some(handle) = db.find(hash, key)
             && db.contention.promoted.remove(&handle)
             && !db.was_extended(handle)
-            && !db.items[handle].is_known_lock(&recorder.locks.names, &recorder.observed().names)
+            && !db.items[handle].is_known_lock(&recorder.locks.names, recorder.observation.as_deref())
         {
             db.set_lock(handle, false);
         }

@@ -18,7 +18,7 @@ impl Item {
             // The scripts of its waiters have compared the owner.
             Evidence::Use
         } else {
-            Evidence::of(false, recorder.observed().names.usage(key))
+            Evidence::of(false, recorder.observed().usage_of(key))
         }
     }
 }
@@ -31,7 +31,7 @@ impl State {
             Some(handle) => db.items[handle].evidence(db.contention.is_promoted(handle), recorder),
             None => {
                 let is_declared = recorder.locks.names.classify(key, Shape::Token) == Certainty::Certain;
-                Evidence::of(is_declared, recorder.observed().names.usage(key))
+                Evidence::of(is_declared, recorder.observed().usage_of(key))
             }
         }
     }
@@ -45,7 +45,7 @@ impl DbHandle<'_> {
         self.recorder.lock_records.is_comparing = false;
 
         if let Some(observation) = &mut self.recorder.observation {
-            observation.names.judge_releases(&[key], &[owner]);
+            observation.comparing_request_ended(&[key], &[owner]);
         }
         existed
     }
@@ -61,9 +61,9 @@ impl DbHandle<'_> {
             && may_compare
             && let Value::String(owner) = value
         {
-            observation.names.count_conditional_release(key.as_bytes(), owner.bytes(&mut IntBuffer::new()));
+            observation.released_conditionally(key.as_bytes(), owner.bytes(&mut IntBuffer::new()));
         } else {
-            observation.names.count(key.as_bytes(), what);
+            observation.used(key.as_bytes(), what);
         }
     }
 }

@@ -115,10 +115,7 @@ impl DbHandle<'_> {
         }
         let id = self.counter_id(hash);
         if let Some(observation) = &mut self.recorder.observation {
-            observation.mixed_tokens.remember(id);
-            if count.is_some() {
-                observation.mixed_tokens.warn_if_mixed(id, &counter);
-            }
+            observation.token_issued(id, count.map(|_| &counter[..]));
         }
         next
     }
@@ -130,7 +127,7 @@ impl DbHandle<'_> {
         }
         if !self.recorder.settings.shares_tokens {
             let id = self.counter_id(self.state.hash(key));
-            self.recorder.observed_mut().mixed_tokens.warn_if_mixed(id, key);
+            self.recorder.observed_mut().token_counter_incremented(id, key);
         }
         self.recorder.settings.shares_tokens
     }

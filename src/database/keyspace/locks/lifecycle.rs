@@ -25,8 +25,8 @@ use crate::lock::shared::{Reader, as_shared, is_hold_key};
 use crate::lock::usage::{Evidence, Use};
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{EndedHold, HoldNote};
-use crate::lock::view::learned::LearnedNames;
 use crate::lock::view::lease_info::NEVER;
+use crate::lock::view::observation::Observation;
 use crate::lock::view::shown::{OwnerSource, ShownHolders, ShownKind, is_shown};
 use crate::lock::{self, HoldId, LockKind, LockNames, Origin};
 
@@ -37,8 +37,9 @@ impl Item {
     }
 
     /// Whether the item looks like a lock, or clients use its name as one.
-    pub(super) fn is_known_lock(&self, names: &LockNames, learned: &LearnedNames) -> bool {
-        self.looks_like_lock(names) || self.is_judged_by_use(names) && learned.is_lock(self.key.as_bytes())
+    pub(super) fn is_known_lock(&self, names: &LockNames, observation: Option<&Observation>) -> bool {
+        self.looks_like_lock(names)
+            || self.is_judged_by_use(names) && observation.is_some_and(|it| it.usage_of(self.key.as_bytes()).is_lock())
     }
 
     /// Whether the item is a candidate that could be a lock, so that the use of its name decides.
@@ -130,7 +131,7 @@ impl DbHandle<'_> {
             && item.is_judged_by_use(names)
             && let Some(observation) = &mut recorder.observation
         {
-            let usage = observation.names.count(key, Use::Take);
+            let usage = observation.used(key, Use::Take);
             is_lock = usage.is_lock();
             is_guess = !usage.is_certain();
         }
@@ -263,8 +264,7 @@ impl DbHandle<'_> {
                 // `begin_hold` has not counted the grant of a candidate.
                 observation.granted(key, true, self.now);
             }
-            observation.ended(key, owner, &hold, false);
-            return observation.fast_holds.add(key, owner, hold, ());
+            return observation.released_fast(key, owner, hold);
         }
 
         self.report_end(handle, lease, end, hold, note, is_by_holder);

@@ -7,7 +7,7 @@ use crate::database::keyspace::{DbHandle, LeaseInfo, Recorder, State};
 use crate::lock::libraries::redisson::WRITER_SUFFIX;
 use crate::lock::overlap::{Grant, KeyClass, LostHold};
 use crate::lock::shared::{as_shared, is_hold_key};
-use crate::lock::view::observation::Grantee;
+use crate::lock::view::history::Grantee;
 use crate::lock::view::shown::{ShownHolders, ShownKind};
 use crate::lock::view::values::may_identify_holder;
 use crate::lock::{LockKind, sole_owner};
@@ -48,13 +48,12 @@ impl DbHandle<'_> {
     #[inline(always)]
     pub(super) fn note_grant(&mut self, handle: u32) {
         let Some(observation) = &mut self.recorder.observation else { return };
-        let lost = observation.lost_holds();
-        if lost.is_empty() {
+        if !observation.has_lost_holds() {
             return;
         }
 
         let item = &self.state.dbs[self.db].items[handle];
-        if lost.concerns(item.key.as_bytes()) || is_hold_key(item.key.as_bytes()) {
+        if observation.has_lost_hold_of(item.key.as_bytes()) || is_hold_key(item.key.as_bytes()) {
             self.state.visit_hold(self.db, handle, |key, owner, is_shared| {
                 observation.entered(self.db, key, owner, is_shared, item.lease.client(), self.now);
             });
@@ -104,7 +103,7 @@ impl DbHandle<'_> {
     /// A command has failed to release, renew or check the lock `key`, because `owner` does not hold it.
     #[inline]
     pub(crate) fn note_absent_owner(&mut self, key: &[u8], owner: &[u8]) {
-        if self.recorder.observation.as_ref().is_some_and(|it| it.lost_holds().concerns(key)) {
+        if self.recorder.observation.as_ref().is_some_and(|it| it.has_lost_hold_of(key)) {
             self.note_return(key, &[owner]);
         }
     }

@@ -5,8 +5,8 @@ use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::database::keyspace::{Db, LeaseInfo, Recorder, State};
 use crate::lock::shared::is_hold_key;
-use crate::lock::view::learned::LearnedNames;
 use crate::lock::view::lease_info::NEVER;
+use crate::lock::view::observation::Observation;
 use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::stuck::Stuck;
 use crate::lock::{self, Certainty, LockNames, Origin, Shape};
@@ -161,7 +161,7 @@ impl State {
     /// is necessary after `names` have changed, after State was rebuilt, and at least every 24 days: it also calls
     /// `LeaseInfo::limit_age`.
     pub fn recheck_locks(&mut self, cursor: &mut LockCursor, count: usize, names: &LockNames, now: Millis) -> bool {
-        self.recheck_next(cursor, count, names, &LearnedNames::default(), now)
+        self.recheck_next(cursor, count, names, None, now)
     }
 
     /// [`State::recheck_locks`], which also knows the names that clients use as locks.
@@ -172,10 +172,7 @@ impl State {
         recorder: &Recorder,
         now: Millis,
     ) -> bool {
-        match &recorder.observation {
-            Some(observation) => self.recheck_next(cursor, count, &recorder.locks.names, &observation.names, now),
-            None => self.recheck_locks(cursor, count, &recorder.locks.names, now),
-        }
+        self.recheck_next(cursor, count, &recorder.locks.names, recorder.observation.as_deref(), now)
     }
 
     fn recheck_next(
@@ -183,12 +180,12 @@ impl State {
         cursor: &mut LockCursor,
         count: usize,
         names: &LockNames,
-        learned: &LearnedNames,
+        observation: Option<&Observation>,
         now: Millis,
     ) -> bool {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
-            handles.for_each(|handle| db.recheck_lock(handle, names, learned, now));
+            handles.for_each(|handle| db.recheck_lock(handle, names, observation, now));
             return true;
         }
         false
@@ -197,16 +194,16 @@ impl State {
     /// [`State::recheck_observed_locks`] for one key.
     pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder, now: Millis) {
         if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
-            self.dbs[db].recheck_lock(handle, &recorder.locks.names, &recorder.observed().names, now);
+            self.dbs[db].recheck_lock(handle, &recorder.locks.names, recorder.observation.as_deref(), now);
         }
     }
 }
 
 impl Db {
-    fn recheck_lock(&mut self, handle: u32, names: &LockNames, learned: &LearnedNames, now: Millis) {
+    fn recheck_lock(&mut self, handle: u32, names: &LockNames, observation: Option<&Observation>, now: Millis) {
         let Some(item) = self.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { return };
         item.lease.limit_age(now);
-        let is_lock = item.is_known_lock(names, learned)
+        let is_lock = item.is_known_lock(names, observation)
             || self.contention.is_promoted(handle)
             || !names.excludes(self.items[handle].key.as_bytes()) && self.was_extended(handle);
         self.set_lock(handle, is_lock);

@@ -36,7 +36,7 @@ impl DbHandle<'_> {
         }
 
         if let Some(taken) = trace.taken {
-            if self.recorder.observed().scripts.get(name).is_none() {
+            if self.recorder.observed().acquiring_script(name).is_none() {
                 self.learn_script(name, keys, args, taken);
             }
         } else if !has_written && !trace.is_refused {
@@ -44,8 +44,8 @@ impl DbHandle<'_> {
         }
 
         let observation = self.recorder.observed_mut();
-        observation.names.judge_releases(keys, args);
-        if !observation.lost_holds().is_empty() {
+        observation.comparing_request_ended(keys, args);
+        if observation.has_lost_holds() {
             self.match_lost_holds(name, keys, args, trace);
         }
     }
@@ -55,8 +55,8 @@ impl DbHandle<'_> {
     fn match_lost_holds(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, trace: ScriptTrace) {
         for (nth, key) in keys.iter().enumerate() {
             let observation = self.recorder.observed_mut();
-            if observation.lost_holds().concerns(key) {
-                let acquires = observation.scripts.get(name).is_some_and(|script| nth >= script.key);
+            if observation.has_lost_hold_of(key) {
+                let acquires = observation.acquiring_script(name).is_some_and(|script| nth >= script.key);
                 observation.attempted(self.db, key, |owner| {
                     acquires && args.contains(&owner) || trace.has_probed && is_acquiring_thread(args, owner)
                 });
@@ -72,7 +72,7 @@ impl DbHandle<'_> {
             && let Some(found) = ShownHolders::of(&item.value, Origin::Unknown)
         {
             let owner = args.iter().position(|arg| *arg == found.first_owner());
-            self.recorder.observed_mut().scripts.insert(name, AcquiringScript { key, owner });
+            self.recorder.observed_mut().script_acquired(name, AcquiringScript { key, owner });
         }
     }
 
@@ -88,7 +88,7 @@ impl DbHandle<'_> {
             && matches!(self.peek(key), Some(Value::SortedSet(set)) if symfony::has_format(set) && !set.contains(owner))
         {
             self.count_refused_lock(key, owner);
-        } else if let Some(script) = self.recorder.observed().scripts.get(name)
+        } else if let Some(script) = self.recorder.observed().acquiring_script(name)
             && let Some((key, value)) = keys.iter().skip(script.key).find_map(|key| Some((key, self.peek(key)?)))
         {
             match (script.owner.and_then(|nth| args.get(nth)), value) {

@@ -317,7 +317,7 @@ impl DbHandle<'_> {
         let evidence = self.state.evidence(self.db, key, self.recorder);
         let is_named = evidence.is_certain() && pattern.starts_with(b"*");
         let name = if is_named { shorten_key(key) } else { pattern[..].into() };
-        self.recorder.observed_mut().extensions.count(&name, end);
+        self.recorder.observed_mut().extension_ended(&name, end);
 
         if end == ExtensionEnd::MaximumReached {
             let key = if evidence.is_certain() { quoted(&evidence.shown_key(key)) } else { quoted(pattern) };

@@ -1,7 +1,6 @@
 //! Follows each caller from its first failed attempt until it gets the lock or gives up.
 
 use super::monitor::{LockMonitor, PAUSE_MS};
-use super::slow::SlowEntry;
 use super::waits::{LockView, has_subscribers};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
@@ -13,7 +12,7 @@ use crate::lock::libraries::registry::{REGISTRY_WAIT_MS, is_registry_owner};
 use crate::lock::shared::hold_key;
 use crate::lock::view::attempts::{Attempts, Caller, Retries, Sign};
 use crate::lock::view::shown::ShownHolders;
-use crate::lock::view::stats::LockStats;
+use crate::lock::view::slow::SlowEntry;
 use crate::lock::view::values::identifies_caller;
 use crate::lock::watchdog::VISIBLE_TTL_MS;
 
@@ -57,7 +56,7 @@ impl LockMonitor {
         }
         let is_subscribed_thread = || is_redisson_owner(owner) && has_subscribers(engine, key, false);
         if let Some(earlier) = self.attempts.add(key, owner, attempts, is_subscribed_thread) {
-            count_departure(&mut engine.replica.recorder.observed_mut().stats, key, &earlier, now);
+            engine.replica.recorder.observed_mut().caller_left(key, &earlier, now);
         }
         if self.next_sweep.is_none() {
             engine.local.timer.request(*self.next_sweep.insert(Millis(now.0 + SWEEP_PAUSE_MS)));
@@ -78,7 +77,7 @@ impl LockMonitor {
         } else if is_identified {
             Caller::Identified
         } else {
-            replica.recorder.observed_mut().stats.count_unknown_wait(key, replica.now);
+            replica.recorder.observed_mut().anonymous_caller_refused(key, replica.now);
             Caller::Anonymous
         }
     }
@@ -93,8 +92,8 @@ impl LockMonitor {
         );
         // The waiters of a former leader have gone to the next one.
         if engine.replica.leads() {
-            let stats = &mut engine.replica.recorder.observed_mut().stats;
-            departures.into_iter().for_each(|(key, attempts)| count_departure(stats, &key, &attempts, now));
+            let observation = engine.replica.recorder.observed_mut();
+            departures.into_iter().for_each(|(key, attempts)| observation.caller_left(&key, &attempts, now));
         }
         if !is_done {
             self.next_sweep = Some(Millis(now.0 + PAUSE_MS));
@@ -135,10 +134,10 @@ impl LockMonitor {
             return;
         }
         recorder.locks.waits.record(waited_ms);
-        recorder.observed_mut().stats.count_wait(key, waited_ms, false, now);
+        recorder.observed_mut().wait_succeeded(key, waited_ms, now);
         if waited_ms >= recorder.locks.slow_ms {
             let wait = LockView { engine, monitor: self }.ongoing_wait(key, owner, &attempts);
-            self.slow.add_ended(SlowEntry { end: Some((now, "taken")), ..wait }, now);
+            engine.replica.recorder.observed_mut().slow_ended(SlowEntry { end: Some((now, "taken")), ..wait }, now);
         }
     }
 }
@@ -156,16 +155,5 @@ fn sign_of_waiting(engine: &Engine, key: &[u8], owner: &[u8], attempts: &Attempt
         Sign::Place
     } else {
         Sign::None
-    }
-}
-
-/// Counts a caller that has left without the lock.
-fn count_departure(stats: &mut LockStats, key: &[u8], attempts: &Attempts, now: Millis) {
-    match attempts.waited_in_vain_ms(now) {
-        _ if attempts.caller != Caller::Identified => {}
-        Some(waited_ms) => stats.count_wait(key, waited_ms, true, now),
-        // Some clients use a new value for each attempt.
-        None if attempts.owner_is_value => stats.count_unknown_wait(key, now),
-        None => stats.count_refusal(key, now),
     }
 }

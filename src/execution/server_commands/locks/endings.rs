@@ -3,10 +3,7 @@
 //! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
 //! server compares the two clients, and checks whether the request names the owner.
 
-use super::history::{NewEntry, Participants};
 use super::monitor::LockMonitor;
-use super::overlaps::LateReport;
-use super::slow::{Owner, SlowEntry, SlowKind};
 use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
 use crate::execution::engine::{Call, Engine};
@@ -17,7 +14,8 @@ use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::history::{HoldNote, Outcome, UNLOCK_CLIENT_NAME};
+use crate::lock::view::history::{HoldNote, LateReport, NewEntry, Outcome, Participants, UNLOCK_CLIENT_NAME};
+use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::{Certainty, Shape};
 
 /// The name of the connections on which the page releases locks. Each release on such a connection is forced.
@@ -112,12 +110,15 @@ impl LockMonitor {
             }
             _ => note,
         };
-        self.history.add(engine, NewEntry { key, owner, hold, note, outcome }, &self.clients);
+
+        let entry = NewEntry { key, owner, hold, note, outcome };
+        let participants = (!entry.is_routine()).then(|| Box::new(Participants::of(&hold, engine, &self.clients)));
+        engine.replica.recorder.observed_mut().outcome_decided(entry, participants);
     }
 
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
     /// purpose.
-    fn note_slow_ending(&mut self, engine: &Engine, ending: &Ending<'_>) {
+    fn note_slow_ending(&self, engine: &mut Engine, ending: &Ending<'_>) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
         let is_confirmed = ending.end == HoldEnd::Released || ending.details.note.is_none_or(|note| !note.is_promoted);
         let is_lock = is_confirmed && !matches!(stored, Stored::ReadHold | Stored::SharedHold | Stored::UnlistedString);
@@ -141,7 +142,7 @@ impl LockMonitor {
             slow.log_expiry(hold.ended);
         }
         if is_slow {
-            self.slow.add_ended(slow, hold.ended);
+            engine.replica.recorder.observed_mut().slow_ended(slow, hold.ended);
         }
     }
 
@@ -157,13 +158,11 @@ impl LockMonitor {
 
             let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
             let is_declared = self.names.classify(&key, shape) == Certainty::Certain;
-            let observation = engine.replica.recorder.observed_mut();
-            let evidence = Evidence::of(is_declared, observation.names.usage(&key));
-            observation.stats.count_late_holder(&key, late.successor.is_some(), late.returned_at);
+            let evidence = Evidence::of(is_declared, engine.replica.recorder.observed().usage_of(&key));
 
             let report = LateReport { late, client, next_client };
             report.log(&key, evidence, &engine.replica.watchdog);
-            self.history.add_late(db, &key, report);
+            engine.replica.recorder.observed_mut().late_holder_confirmed(db, &key, report);
         }
     }
 

@@ -1,8 +1,8 @@
 //! [`Held`]: the holders of a key, without the names that a user may not see.
 
-use super::digest::digest;
 use super::readable::ShowsOwner;
 use crate::database::keyspace::HeldLock;
+use crate::lock::view::digest::digest;
 use crate::lock::view::shown::ShownHolders;
 
 /// A key that has holders, as one user may see it.

@@ -1,12 +1,12 @@
 //! The values that the server exports to Prometheus.
 
-use super::deadlocks::DeadlockCounts;
 use super::fields::map;
 use super::monitor::LockMonitor;
 use super::waits::LockView;
 use super::with_monitor;
 use crate::database::keyspace::Histogram;
 use crate::execution::engine::Engine;
+use crate::lock::view::deadlocks::DeadlockCounts;
 use crate::lock::view::stats::Counts;
 use crate::protocol::reply::Reply;
 
@@ -84,10 +84,9 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
 
 /// The counters of each label.
 pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
-    engine.replica.recorder.observed_mut().stats.totals(engine.replica.now)
+    engine.replica.recorder.observed_mut().totals_by_label(engine.replica.now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
-    let leads = engine.leads();
-    engine.local.observer::<LockMonitor>().deadlocks.counts(leads)
+    engine.replica.recorder.observed().deadlock_counts(engine.leads())
 }

@@ -5,7 +5,6 @@ mod attempts;
 mod clients;
 mod cursor;
 mod deadlocks;
-mod digest;
 mod endings;
 mod fields;
 mod handover;
@@ -18,7 +17,6 @@ mod overlaps;
 mod readable;
 mod report;
 mod search;
-mod slow;
 mod slow_reply;
 mod slow_scan;
 mod stats;
@@ -26,7 +24,7 @@ mod stats;
 mod tests;
 mod waits;
 
-pub(crate) use deadlocks::DeadlockCounts;
+pub(crate) use crate::lock::view::deadlocks::DeadlockCounts;
 pub(crate) use endings::PAGE_CLIENT_NAME;
 pub use metrics::{LockMetrics, lock_metrics};
 pub(crate) use metrics::{deadlock_counts, lock_totals};
@@ -225,7 +223,7 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let found = monitor.slow.reply(LockView { engine, monitor }, max_count, redacts, readable.owner_filter(engine));
+        let found = slow_reply::reply(LockView { engine, monitor }, max_count, redacts, readable.owner_filter(engine));
         if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);
@@ -246,7 +244,7 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|history");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        monitor.history.reply(engine, &monitor.clients, max_count, &search, only_overlaps, readable.filter(engine))
+        history::reply(engine, &monitor.clients, max_count, &search, only_overlaps, readable.filter(engine))
     });
     reply.replay(out);
     Ok(Flow::Next)
@@ -260,9 +258,6 @@ fn deadlocks(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     };
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|deadlocks");
-    let reply = with_monitor(cx.engine, |engine, monitor| {
-        monitor.deadlocks.reply(max_count, engine.replica.now, readable.filter(engine))
-    });
-    reply.replay(out);
+    deadlocks::reply(cx.engine, max_count, readable.filter(cx.engine)).replay(out);
     Ok(Flow::Next)
 }

@@ -1,11 +1,9 @@
-//! [`LockMonitor`]: the state of the LOCKS commands. It passes events on, and schedules the scans.
+//! [`LockMonitor`] follows the clients that wait for locks, and schedules the scans. It keeps no counter and no
+//! history, but reports what it finds to the [observation](crate::lock::view::observation).
 
 use super::clients::ClientLabels;
-use super::deadlocks::DeadlockLog;
 use super::endings::Ending;
-use super::history::History;
 use super::list::ListRequest;
-use super::slow::SlowLockLog;
 use super::waits::LockView;
 use crate::base::time::Millis;
 use crate::config::Config;
@@ -43,9 +41,6 @@ pub(super) struct SlowScan {
 pub(in crate::execution::server_commands) struct LockMonitor {
     pub(super) attempts: FailedAttempts,
     pub(super) clients: ClientLabels,
-    pub(super) slow: SlowLockLog,
-    pub(super) deadlocks: DeadlockLog,
-    pub(super) history: History,
     /// The LOCKS LIST requests whose scans have not finished.
     pub(super) list_requests: Vec<ListRequest>,
     pub(super) slow_scan: Option<SlowScan>,
@@ -131,7 +126,7 @@ impl Observer for LockMonitor {
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
         if let Some(attempts) = self.attempts.remove(db, key, owner) {
             let now = engine.replica.now;
-            engine.replica.recorder.observed_mut().stats.count_wait(key, now.since(attempts.first), true, now);
+            engine.replica.recorder.observed_mut().gave_up(key, now.since(attempts.first), now);
         }
     }
 
@@ -140,20 +135,21 @@ impl Observer for LockMonitor {
     }
 
     fn deadlocks_found(&mut self, engine: &mut Engine, cycles: &[Cycle]) {
-        self.deadlocks.update(engine, cycles, &self.clients, &self.attempts);
+        self.report_deadlocks(engine, cycles);
     }
 
     fn deadlock_refused(&mut self, engine: &mut Engine, cycle: &Cycle) {
-        self.deadlocks.add_refused(engine, cycle, &self.clients);
+        let found = self.deadlock_of(engine, cycle);
+        engine.replica.recorder.observed_mut().deadlock_refused(cycle, found);
     }
 
     fn timers_run(&mut self, engine: &mut Engine) {
         let now = engine.replica.now;
-        engine.replica.recorder.observed_mut().stats.advance(now);
+        engine.replica.recorder.observed_mut().time_passed(now);
         if self.next_sweep.is_some_and(|next| next <= now) {
             self.sweep(engine);
         }
-        if self.recheck.is_none() && engine.replica.recorder.observed_mut().names.take_change() {
+        if self.recheck.is_none() && engine.replica.recorder.observed_mut().take_verdict_change() {
             self.next_recheck = self.next_recheck.min(self.recheck_pause_end.max(now));
         }
         if self.next_timer().is_none_or(|next| next > now) {
@@ -186,7 +182,6 @@ impl Observer for LockMonitor {
     }
 
     fn leadership_began(&mut self) {
-        self.deadlocks.forget_probable();
         self.next_sweep = Some(Millis(0));
         // A slice at a time, so that clients of a new leader do not wait until all keys are checked.
         self.recheck = Some(LockCursor::default());

@@ -1,21 +1,13 @@
-//! [`LateReport`]: describes a holder that has [returned after its lease](crate::lock::overlap).
+//! Describes a holder that has [returned after its lease](crate::lock::overlap).
 
 use super::fields::text;
 use crate::execution::engine::Engine;
-use crate::lock::overlap::LateHolder;
 use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::observation::Grantee;
+use crate::lock::view::history::LateReport;
 use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
 use crate::protocol::reply::Reply;
-
-/// A late holder with the clients that the server knew when it returned.
-pub(super) struct LateReport {
-    pub(super) late: LateHolder<Grantee>,
-    pub(super) client: Option<ClientLabel>,
-    pub(super) next_client: Option<ClientLabel>,
-}
 
 impl LateReport {
     /// The command that adds the lock to the present `rules`, if the watchdog would have prevented an overlap.

@@ -2,26 +2,26 @@
 
 use super::fields::{client_fields, text};
 use super::readable::ShowsOwner;
-use super::slow::{SlowEntry, SlowKind, SlowLockLog};
 use super::waits::LockView;
+use crate::lock::view::slow::{SlowEntry, SlowKind};
 use crate::protocol::reply::Reply;
 
-impl SlowLockLog {
-    /// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
-    /// others wait, then the waits, then other holds, which may last long on purpose. If it `redacts`, it has only what
-    /// the log and the metrics may show.
-    pub(super) fn reply(&self, view: LockView<'_>, count: usize, redacts: bool, shows_owner: impl ShowsOwner) -> Reply {
-        let mut ongoing: Vec<_> = self.ongoing.iter().collect();
-        ongoing.sort_by_key(|slow| match slow.kind {
-            SlowKind::Hold if view.monitor.attempts.of(slow.db, &slow.key).next().is_some() => 0,
-            SlowKind::Wait => 1,
-            SlowKind::Hold if slow.stuck.is_some() => 2,
-            SlowKind::Hold => 3,
-        });
-        let entries = ongoing.into_iter().chain(&self.ended).filter(|slow| !redacts || slow.evidence.is_certain());
-        let hides_owner = |slow: &SlowEntry| redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
-        Reply::Array(entries.take(count).map(|slow| slow.reply(view, redacts, hides_owner(slow))).collect())
-    }
+/// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
+/// others wait, then the waits, then other holds, which may last long on purpose. If it `redacts`, it has only what
+/// the log and the metrics may show.
+pub(super) fn reply(view: LockView<'_>, count: usize, redacts: bool, shows_owner: impl ShowsOwner) -> Reply {
+    let observation = view.engine.replica.recorder.observed();
+    let mut ongoing: Vec<_> = observation.slow_now().collect();
+    ongoing.sort_by_key(|slow| match slow.kind {
+        SlowKind::Hold if view.monitor.attempts.of(slow.db, &slow.key).next().is_some() => 0,
+        SlowKind::Wait => 1,
+        SlowKind::Hold if slow.stuck.is_some() => 2,
+        SlowKind::Hold => 3,
+    });
+    let entries =
+        ongoing.into_iter().chain(observation.slow_earlier()).filter(|slow| !redacts || slow.evidence.is_certain());
+    let hides_owner = |slow: &SlowEntry| redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
+    Reply::Array(entries.take(count).map(|slow| slow.reply(view, redacts, hides_owner(slow))).collect())
 }
 
 impl SlowEntry {

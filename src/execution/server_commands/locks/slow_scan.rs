@@ -1,7 +1,6 @@
 //! Finds the holds and waits that are slow now. If there are too many to list, each name gets its share.
 
 use super::monitor::{LockMonitor, SlowScan, scan_slice};
-use super::slow::{Owner, SlowEntry, SlowKind};
 use super::waits::LockView;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
@@ -11,6 +10,7 @@ use crate::lock::LockName;
 use crate::lock::usage::Evidence;
 use crate::lock::view::attempts::Attempts;
 use crate::lock::view::fair_order::fair_order;
+use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::view::top_locks::OldestLocks;
 use indexmap::{IndexMap, IndexSet};
 
@@ -78,7 +78,7 @@ impl LockMonitor {
         if let Some(next) = next_wait.filter(|at| *at > now).min() {
             self.next_slow_scan = self.next_slow_scan.min(next.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
         }
-        self.slow.update(ongoing, now);
+        engine.replica.recorder.observed_mut().slow_locks_found(ongoing, now);
     }
 }
 

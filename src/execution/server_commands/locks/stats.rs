@@ -70,16 +70,17 @@ fn write_stats(
     may_read: impl Fn(&[u8]) -> bool,
 ) {
     let replica = &view.engine.replica;
-    let (stats, wall_offset_ms) = (&replica.recorder.observed().stats, replica.state.wall_offset_ms());
-    let first_minute = stats.minute() + 1 - options.minutes;
+    let observation = replica.recorder.observed();
+    let wall_offset_ms = replica.state.wall_offset_ms();
+    let names = observation.minutes_by_name(options.minutes);
     let mut found = Vec::new();
-    for (name, row) in stats.rows().filter(|(name, _)| options.search.matches_key(name) && may_read(&any_key(name))) {
-        let minutes = row.minutes(stats.minute()).filter(move |(number, _)| *number >= first_minute);
+    for (name, is_guess, minutes) in
+        names.filter(|(name, ..)| options.search.matches_key(name) && may_read(&any_key(name)))
+    {
         let sum = Period::sum(minutes.clone().map(|(_, period)| period));
         let running = running.get(name).copied();
         found.extend(
-            (running.is_some() || !sum.is_empty())
-                .then(|| (name, running.unwrap_or_default(), sum, minutes, row.is_guess())),
+            (running.is_some() || !sum.is_empty()).then(|| (name, running.unwrap_or_default(), sum, minutes, is_guess)),
         );
     }
     found.sort_by_key(|(name, running, Period { counts, .. }, _, is_guess)| {
@@ -88,7 +89,7 @@ fn write_stats(
     });
     found.truncate(options.count);
     out.map(3);
-    write_number(out, "since", stats.since().0.max(first_minute * MINUTE_MS) + wall_offset_ms);
+    write_number(out, "since", observation.start_of_minutes(options.minutes).0 + wall_offset_ms);
     write_number(out, "now", replica.now.0 + wall_offset_ms);
     out.bulk(b"found");
     out.array(found.len());
@@ -130,13 +131,15 @@ struct Running {
 /// Each of these names has a row afterwards.
 fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u8>, Running> {
     let mut locks: Vec<_> = LockView { engine, monitor }.awaited().collect();
-    locks.extend(monitor.slow.ongoing.iter().map(|slow| ((slow.db, slow.key.clone()), 0)));
+    locks.extend(engine.replica.recorder.observed().slow_now().map(|slow| ((slow.db, slow.key.clone()), 0)));
     let (state, recorder, now) = (&engine.replica.state, &mut engine.replica.recorder, engine.replica.now);
     locks.retain(|((db, key), _)| !state.is_unconfirmed_lock(*db, key, recorder));
-    let (stats, mut by_name) = (&mut recorder.observed_mut().stats, AHashMap::<_, Running>::new());
-    stats.advance(now);
+
+    let observation = recorder.observed_mut();
+    observation.time_passed(now);
+    let mut by_name = AHashMap::<_, Running>::new();
     for ((db, key), waiters) in locks {
-        let running = by_name.entry(stats.name(&key, now).to_vec()).or_default();
+        let running = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
         let waits = monitor.attempts.of(db, &key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
         running.waiters += waiters;
         running.waiting_ms += waits.map(|(_, attempts)| now.since(attempts.first)).sum::<i64>();

@@ -247,7 +247,7 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
     Figures {
         server: lock_metrics(engine),
         by_name: lock_totals(engine),
-        extensions: engine.replica.recorder.observed().extensions.clone(),
+        extensions: engine.replica.recorder.observed().ended_extensions().clone(),
         levels: engine.quota_levels(),
         refused_writes: engine.refused_writes(),
         evicts: engine.evicts(),

@@ -2,6 +2,7 @@
 
 use super::{OTHER, OWNER, ask, listed, redisson_lock};
 use crate::base::limits::HISTORY_HOLDS_MAX;
+use crate::config::Config;
 use crate::testing::transcript::{Stage, check};
 
 #[test]
@@ -157,4 +158,19 @@ fn a_user_sees_only_keys_that_it_may_read() {
         "A: ACL SETUSER u on nopass %R~mine %W~written +locks|history (~other +set)\nA= +OK\nA: AUTH u x\nA= +OK",
     );
     assert_eq!(listed(&mut stage, "LOCKS HISTORY COUNT 1"), ["mine"]);
+}
+
+#[test]
+fn unusual_holds_are_remembered_after_the_journal_has_lost_entries() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    stage.play("A: LOCK orders:42 a PX 600000\nadvance 600001");
+    journal.commit_all();
+    journal.lose();
+    stage.engine.tick();
+
+    for request in ["LOCKS HISTORY", "LOCKS SLOW"] {
+        stage.play(&format!("B: {request}"));
+        journal.commit_all();
+        stage.play(r#"B~ [[.*"orders:42", .*"expired", .*]]"#);
+    }
 }

@@ -1,40 +1,40 @@
 //! The log of slow locks: holds and waits of at least `lock-log-slower-than`. It lists all that have not ended yet, and
 //! the newest ones that have.
 
+use super::attempts::Attempts;
+use super::clients::ClientLabel;
 use super::digest::digest;
+use super::shown::OwnerSource;
+use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
 use crate::lock::usage::Evidence;
-use crate::lock::view::attempts::Attempts;
-use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::shown::OwnerSource;
-use crate::lock::view::stuck::Stuck;
 use crate::lock::{Origin, quoted};
 use std::collections::VecDeque;
 
 /// Whether a client held a lock or waited for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SlowKind {
+pub(crate) enum SlowKind {
     Hold,
     Wait,
 }
 
 /// The owner that holds a lock or waits for it.
 #[derive(Debug, Clone)]
-pub(super) struct Owner {
-    pub(super) name: Vec<u8>,
-    pub(super) source: OwnerSource,
+pub(crate) struct Owner {
+    pub(crate) name: Vec<u8>,
+    pub(crate) source: OwnerSource,
 }
 
 impl Owner {
     /// An owner that has failed to take a lock.
-    pub(super) fn waiting(name: &[u8], attempts: &Attempts) -> Self {
+    pub(crate) fn waiting(name: &[u8], attempts: &Attempts) -> Self {
         let source = if attempts.owner_is_value { OwnerSource::String(Origin::Unknown) } else { OwnerSource::Lock };
         Self { name: name.to_vec(), source }
     }
 
     /// The name for the log and for metrics, which must not contain the value of a key.
-    pub(super) fn redacted(&self) -> Vec<u8> {
+    pub(crate) fn redacted(&self) -> Vec<u8> {
         let is_harmless = self.source == OwnerSource::Lock || self.name.is_empty();
         if is_harmless { self.name.clone() } else { digest(&self.name).into_bytes() }
     }
@@ -42,28 +42,28 @@ impl Owner {
 
 /// One long hold or wait.
 #[derive(Debug, Clone)]
-pub(super) struct SlowEntry {
-    pub(super) kind: SlowKind,
-    pub(super) db: usize,
-    pub(super) key: Box<[u8]>,
-    pub(super) owner: Owner,
-    pub(super) evidence: Evidence,
+pub(crate) struct SlowEntry {
+    pub(crate) kind: SlowKind,
+    pub(crate) db: usize,
+    pub(crate) key: Box<[u8]>,
+    pub(crate) owner: Owner,
+    pub(crate) evidence: Evidence,
     /// Set once a scan has found the hold stuck, so that waiters that come and go cause only one warning.
-    pub(super) stuck: Option<Stuck>,
-    pub(super) began: Millis,
+    pub(crate) stuck: Option<Stuck>,
+    pub(crate) began: Millis,
     /// When and how it ended; `None` if it has not ended.
-    pub(super) end: Option<(Millis, &'static str)>,
-    pub(super) client: Option<ClientLabel>,
+    pub(crate) end: Option<(Millis, &'static str)>,
+    pub(crate) client: Option<ClientLabel>,
 }
 
 impl SlowEntry {
     /// Whether both entries are about the same hold or wait.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    fn is_same(&self, other: &Self) -> bool {
         (self.kind, self.db, &self.key, &self.owner.name) == (other.kind, other.db, &other.key, &other.owner.name)
     }
 
     /// The duration so far.
-    pub(super) fn ms(&self, now: Millis) -> i64 {
+    pub(crate) fn ms(&self, now: Millis) -> i64 {
         self.end.map_or(now, |(at, _)| at).since(self.began)
     }
 
@@ -75,7 +75,7 @@ impl SlowEntry {
     }
 
     /// Logs that the lease of a lock has expired.
-    pub(super) fn log_expiry(&self, now: Millis) {
+    pub(crate) fn log_expiry(&self, now: Millis) {
         let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;
         tracing::warn!(limited = true, "The lease of lock {key} ran out after {seconds:.1} s, owner {owner}{client}");

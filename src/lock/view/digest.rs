@@ -9,12 +9,12 @@ use std::sync::LazyLock;
 /// Has a random key, which never leaves the process. Without it, a reader could find a short value by trying all.
 static KEYED: LazyLock<Hmac<Sha256>> = LazyLock::new(|| {
     let mut secret = [0; 32];
-    OsRng.try_fill_bytes(&mut secret).expect("the engine has got random numbers at its start");
+    OsRng.try_fill_bytes(&mut secret).expect("the server has got random numbers at its start");
     Hmac::new_from_slice(&secret).expect("a key has any length")
 });
 
 /// `digest:` and twelve hexadecimal digits. Equal values have equal digests until the process ends.
-pub(super) fn digest(value: &[u8]) -> String {
+pub(crate) fn digest(value: &[u8]) -> String {
     let mac = KEYED.clone().chain_update(value).finalize().into_bytes();
     format!("digest:{:012x}", mac[..6].iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
