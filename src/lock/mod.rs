@@ -75,6 +75,7 @@ pub(crate) mod request;
 pub(crate) mod revocation;
 pub(crate) mod sessions;
 pub(crate) mod shared;
+mod spelling;
 pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod view;
@@ -86,10 +87,11 @@ pub use names::LockNames;
 
 pub(crate) use format::{Holder, fields, is_valid_owner};
 pub(crate) use format::{kind_of, quoted, sole_owner};
-pub(crate) use names::{Certainty, Shape, has_default_name, has_word_lock, is_auxiliary_string};
+pub(crate) use names::{Certainty, Shape, is_auxiliary_string};
 pub(crate) use origin::Origin;
 pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
+pub(crate) use spelling::{has_default_name, has_word_lock};
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
 pub const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;

@@ -1,14 +1,26 @@
 //! [`LockNames::classify`] says whether a key is certainly a lock, possibly one, or none. The quota, eviction and the
 //! reports all ask it.
 //!
-//! Most libraries store a lock as a string with the name of its owner. Such a string differs from other data only in
-//! the name of its key, and in the command that created it. The answer depends only on these and on the settings, never
-//! on what the view has learned from clients, so it may decide a reply.
+//! Most libraries store a lock as an ordinary string, so the server combines two hints: the [`Shape`] of the value, and
+//! whether the key matches the setting `lock-names`. With `lock-names *lock* orders:*`, the answers are:
+//!
+//! | shape | `orders:1` | `lock:1` | `redlock:1` | `clock:1` |
+//! |---|---|---|---|---|
+//! | `Lock` | certain | certain | certain | certain |
+//! | `Acquisition` | certain | certain | certain | possible |
+//! | `Token` | certain | certain | certain | no |
+//! | `Small` | certain | certain | no | no |
+//! | `Unproven` | certain | no | no | no |
+//! | `Data` | no | no | no | no |
+//!
+//! The default pattern `*lock*` is no plain glob, because it must not match `clock`. `spelling.rs` has its rules.
+//!
+//! The answer never depends on what the server has learned from earlier requests, so it may decide a reply.
 
 use super::libraries::key_names::is_library_lock;
 use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
-use super::view::stats::naming::name_of;
+use super::spelling::{has_word_lock, mentions_lock, mentions_lock_outside_ids};
 use crate::base::glob;
 
 /// How sure the server is that a key is a lock.
@@ -21,20 +33,20 @@ pub(crate) enum Certainty {
     Certain,
 }
 
-/// What the value of a key, or the write that creates it, says about it. The less it says, the more the name must say.
+/// How much the value of a key, or the write that creates it, resembles a lock. The strongest resemblance comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// Only locks have this format, so any name will do.
+    /// A format that only locks have, such as the hash of LOCK or Redisson.
     Lock,
-    /// It is written like a lock, for example with `SET .. NX`. It is possibly one under any name.
+    /// A write with which libraries acquire a lock, such as `SET .. NX`.
     Acquisition,
-    /// A short string or a counter. `*lock*` also matches compounds such as `redlock`.
+    /// A short string or a counter.
     Token,
-    /// A small collection, or a short string from a plain SET. `*lock*` matches only the whole word.
+    /// A small collection, or a short string from a plain SET.
     Small,
-    /// Only a pattern that the operator has written counts, and not `*lock*`.
+    /// Nothing suggests a lock, but an operator may declare it one with a pattern other than `*lock*`.
     Unproven,
-    /// No name makes it a lock.
+    /// A value that cannot be a lock.
     Data,
 }
 
@@ -48,62 +60,9 @@ pub struct LockNames {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NamePattern {
-    /// `*lock*`, which is no plain glob: it does not match `clock`, `blocklist` or `unlock-code`.
+    /// `*lock*`.
     Default,
     Glob(Vec<u8>),
-}
-
-/// Whether these four bytes are `lock`, in any case. The server checks most new strings, and this is much faster than
-/// a glob.
-#[inline(always)]
-fn spells_lock(part: &[u8]) -> bool {
-    const LOWER_CASE: u32 = 0x2020_2020;
-    part.try_into().is_ok_and(|part| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock"))
-}
-
-/// Whether `key` contains the letters `lock`, whatever they mean.
-#[inline(always)]
-pub(crate) fn has_default_name(key: &[u8]) -> bool {
-    key.windows(4).any(spells_lock)
-}
-
-/// Whether `key` contains `lock` as in `redlock` and `lockfile`, but not as in `clock`, `block` and `unlock`.
-#[inline]
-fn mentions_lock(key: &[u8]) -> bool {
-    // The usual key is decided by its first match.
-    key.windows(4)
-        .position(spells_lock)
-        .is_some_and(|at| at == 0 || !key[at - 1].is_ascii_alphabetic() || has_compound(key))
-}
-
-#[inline(never)]
-fn has_compound(key: &[u8]) -> bool {
-    key.windows(4).enumerate().any(|(at, part)| spells_lock(part) && is_compound(&key[..at], part))
-}
-
-/// Whether the letters `lock` still mean a lock when they follow `before`.
-fn is_compound(before: &[u8], lock: &[u8]) -> bool {
-    let follows = |end: &str| before[before.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end.as_bytes());
-    let is_other_word = ["b", "c", "un"].into_iter().any(follows);
-    !is_other_word || lock == b"Lock" || ["job", "sync"].into_iter().any(follows)
-}
-
-/// Whether a programmer has put `lock` into this key. About one random token in 30,000 contains it by chance.
-fn mentions_lock_outside_ids(key: &[u8]) -> bool {
-    let mut words = key.split(|byte| !byte.is_ascii_alphanumeric());
-    words.any(|word| mentions_lock(word) && word.iter().all(u8::is_ascii_alphabetic)) || mentions_lock(&name_of(key))
-}
-
-/// Whether `lock` is a word of `key`, as in `a:lock`, `lock_1` and `OrderLock`, but not in `blocklist`.
-pub(crate) fn has_word_lock(key: &[u8]) -> bool {
-    let is_boundary = |at: usize| match (key[..at].last(), key.get(at)) {
-        (Some(before), Some(after)) if before.is_ascii_alphabetic() && after.is_ascii_alphabetic() => {
-            before.is_ascii_lowercase() && after.is_ascii_uppercase()
-        }
-        _ => true,
-    };
-    let mut parts = key.windows(4).enumerate();
-    parts.any(|(at, part)| part.eq_ignore_ascii_case(b"lock") && is_boundary(at) && is_boundary(at + part.len()))
 }
 
 impl LockNames {
@@ -122,6 +81,7 @@ impl LockNames {
         Self { patterns: words(patterns).map(parse).collect(), excluded: Vec::new() }
     }
 
+    /// Adds the patterns of `lock-names-exclude`. They affect only [`LockNames::excludes`].
     pub(crate) fn excluding(self, patterns: &[u8]) -> Self {
         Self { excluded: words(patterns).map(Vec::from).collect(), ..self }
     }
@@ -134,6 +94,7 @@ impl LockNames {
 
     /// Whether `key` is a lock if it has this shape.
     pub(crate) fn classify(&self, key: &[u8], shape: Shape) -> Certainty {
+        // A key in which `lock` is only part of a random id, as in `reset:x7Lock9qTz`, may be a secret token.
         let is_declared = || self.matches(key, || mentions_lock_outside_ids(key) || is_library_lock(key));
         match shape {
             Shape::Lock => Certainty::Certain,
@@ -164,7 +125,9 @@ impl LockNames {
         mentions_lock(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
     }
 
-    /// Hold keys, and the results of Redisson's releases, match no pattern.
+    /// Whether any pattern matches `key`. The rule for `*lock*` depends on the shape, so the caller passes it.
+    ///
+    /// An [auxiliary string](is_auxiliary_string) never matches, although its key contains that of its lock.
     #[inline]
     fn matches(&self, key: &[u8], matches_default: impl Fn() -> bool) -> bool {
         let matches = |pattern: &NamePattern| match pattern {
@@ -179,7 +142,7 @@ fn words(setting: &[u8]) -> impl Iterator<Item = &[u8]> {
     setting.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty())
 }
 
-/// Whether a script of Redisson stores this string beside a lock.
+/// Whether a script of Redisson stores this string beside a lock: the result of a release, or the lease of a reader.
 #[inline]
 pub(crate) fn is_auxiliary_string(key: &[u8]) -> bool {
     key.starts_with(UNLOCK_LATCH_PREFIX) || is_nth_hold_key(key)
@@ -195,6 +158,12 @@ mod tests {
         let declares = |key: &str| names.classify(key.as_bytes(), Shape::Token) == Certainty::Certain;
         for key in "redlock:1 shedlock:a LOCKS:1 lock4j:a orderLock42 DBLock joblock clock:lock a_1_lock_2".split(' ') {
             assert!(declares(key), "{key}");
+        }
+        for key in "runlock dblock app:runlock:1 DBLOCK myDblock cronjoblock weblock proclock_7".split(' ') {
+            assert!(declares(key), "{key}");
+        }
+        for key in "userunlock:1 roadblock ipblock:1 subblock datablock vclock".split(' ') {
+            assert!(!declares(key), "{key}");
         }
         for key in "wall-clock wallclock Blocking:1 ADBLOCK unlock-code:7 userUnlock:1 reset:x7Lock9qTz".split(' ') {
             assert!(!declares(key), "{key}");
