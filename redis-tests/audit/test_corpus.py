@@ -35,7 +35,8 @@ def new_key(pattern, chance):
 
 
 class Process:
-    def __init__(self, connection, row, chance):
+    def __init__(self, connection, row, chance, lua_name):
+        self.lua_name = lua_name
         self.connection, self.row, self.chance, self.id = connection, row, chance, uuid.UUID(bytes=chance.randbytes(16))
         self.key = self.value = None
 
@@ -43,7 +44,7 @@ class Process:
         return self.connection.ask(command, self.key, *words)
 
     def script(self, source):
-        return self.connection.ask("EVAL", source, 1, self.key, self.value)
+        return self.connection.ask("EVAL", source.replace("redis.", f"{self.lua_name}."), 1, self.key, self.value)
 
     def watched(self, command, *words):
         self.connection.ask_all([("WATCH", self.key), ("GET", self.key), ("MULTI",), (command, self.key, *words),
@@ -94,10 +95,10 @@ class Process:
         }[self.row[step]]()
 
 
-def audit_row(server, row):
+def audit_row(server, row, lua_name):
     chance = random.Random(row["id"])
     with watching(server) as audit, server.connect() as first, server.connect() as second:
-        holder, rival = Process(first, row, chance), Process(second, row, chance)
+        holder, rival = Process(first, row, chance, lua_name), Process(second, row, chance, lua_name)
         for _ in range(ROUNDS):
             key = new_key(row["key"], chance)
             assert holder.acquire(key), row["id"]
@@ -109,15 +110,16 @@ def audit_row(server, row):
         return audit.finish()
 
 
-@pytest.mark.parametrize("kind", [pytest.param("redis-7.0", marks=pytest.mark.gate), "redis-6.2", "redis-8.8",
-                                  "valkey-9.1", "holdfast"])
-def test_finds_the_labelled_mistakes_and_no_others(kind):
+@pytest.mark.parametrize(("kind", "lua_name"), [
+    pytest.param("redis-7.0", "redis", marks=pytest.mark.gate), ("redis-6.2", "redis"), ("redis-8.8", "redis"),
+    ("valkey-9.1", "redis"), ("valkey-9.1", "server"), ("holdfast", "redis"), ("holdfast", "server")])
+def test_finds_the_labelled_mistakes_and_no_others(kind, lua_name):
     labelled, found, listed = set(), set(), set()
     likely = set()
     with start_server(kind) as server:
         for row in ROWS:
             mistakes = set(row["mistakes"].replace("constant", "constant-owner").split()) - {"-", "no-renewal"}
-            report = audit_row(server, row)
+            report = audit_row(server, row, lua_name)
             assert (report["skipped-lines"], report["missing-commands"]) == (0, [])
             labelled |= {(row["id"], mistake) for mistake in mistakes}
             found |= {(row["id"], mistake) for mistake in findings(report)}

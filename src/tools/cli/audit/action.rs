@@ -81,6 +81,9 @@ pub(super) enum Action<'a> {
     Store(Owner, Ttl, &'a [OwnerId]),
     /// A script with these arguments has failed to take the lock. In a hash, it has looked for this owner.
     Refusal(&'a [OwnerId], Option<Owner>),
+    /// A script that has not succeeded yet has tested the key. It is the return of a lost hold if it names the owner of
+    /// one, and otherwise a refusal.
+    Probe(&'a [OwnerId], Option<Owner>),
     /// Asks whether one of these owners holds the lock.
     Check(&'a [OwnerId]),
     /// A script that releases or renews locks has found none of these owners.
@@ -105,7 +108,7 @@ pub(super) enum Action<'a> {
     Read,
     Watch,
     Increment,
-    /// GETDEL or RENAME.
+    /// Uses the key as data, as GETDEL and RENAME do.
     Consume,
 }
 

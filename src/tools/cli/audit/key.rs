@@ -28,6 +28,9 @@ struct Hold {
     lease: Lease,
     /// A script has stored it without NX, as scripts also do with data.
     is_stored: bool,
+    /// Its TTL is still that of the script that took it. A client that needs several keys takes each with a provisional
+    /// lease, and sets the final one when it has all of them.
+    may_be_provisional: bool,
     is_in_transaction: bool,
 }
 
@@ -124,7 +127,14 @@ impl Visit<'_> {
             Action::Attempt(owner, ttl) => self.attempt(owner, ttl),
             Action::Store(owner, ttl, arguments) => self.store(owner, ttl, arguments),
             Action::Refusal(owners, field) => self.refuse(owners, field),
-            Action::Check(owners) | Action::Mismatch(owners) if !self.key.is_held_by(owners) => self.come_back(owners),
+            Action::Probe(owners, field) => {
+                if !self.come_back(owners) {
+                    self.refuse(owners, field);
+                }
+            }
+            Action::Check(owners) | Action::Mismatch(owners) if !self.key.is_held_by(owners) => {
+                self.come_back(owners);
+            }
             // Some libraries release after each failed attempt, so this one has probably failed.
             Action::Mismatch(_) => self.retract_unsure_hold(),
             Action::Release(guard) => self.release(guard),
@@ -264,14 +274,19 @@ impl Visit<'_> {
     }
 
     fn store(&mut self, owner: Owner, ttl: Ttl, arguments: &[OwnerId]) {
-        if self.key.is_held_by(&[owner.id]) || self.key.is_held_by(arguments) {
-            return self.prolong(Some(owner), ttl);
+        let is_new = !self.key.is_held_by(&[owner.id]) && !self.key.is_held_by(arguments);
+        if is_new {
+            self.lose(self.event.time, false);
+            self.grant(owner, ttl, true);
+            self.key.demand = Demand::default();
+            self.count_hold();
+        } else {
+            self.prolong(Some(owner), ttl);
         }
-        self.lose(self.event.time, false);
-        self.grant(owner, ttl, true);
-        self.key.hold.as_mut().expect("it was just granted").is_stored = true;
-        self.key.demand = Demand::default();
-        self.count_hold();
+
+        let hold = self.key.hold.as_mut().expect("it was just granted or prolonged");
+        hold.is_stored |= is_new;
+        hold.may_be_provisional = true;
     }
 
     fn grant(&mut self, owner: Owner, ttl: Ttl, is_sure: bool) {
@@ -289,7 +304,15 @@ impl Visit<'_> {
         self.row.count_lease(ttl);
         self.row.has_lock_format |= owner.is_some_and(|owner| owner.form == Form::Redisson);
         let (holder, lease) = (self.holder(is_sure), Lease::new(ttl, self.event));
-        Hold { owner, holder, since: self.event.time, lease, is_stored: false, is_in_transaction: self.event.is_atomic }
+        Hold {
+            owner,
+            holder,
+            since: self.event.time,
+            lease,
+            is_stored: false,
+            may_be_provisional: false,
+            is_in_transaction: self.event.is_atomic,
+        }
     }
 
     /// Makes `holder` the successor of the lost holds.
@@ -348,8 +371,12 @@ impl Visit<'_> {
         self.count_hold();
 
         let Some(hold) = &mut self.key.hold else { return };
-        if matches!((&hold.lease, ttl), (Lease::Missing(_), Ttl::Ms(_))) {
-            if !(hold.is_in_transaction && self.event.is_atomic) {
+        // Neither the first TTL of a hold nor the one that replaces a provisional lease is a renewal.
+        let is_first = matches!((&hold.lease, ttl), (Lease::Missing(_), Ttl::Ms(_)));
+        let is_final =
+            std::mem::take(&mut hold.may_be_provisional) && is_blind && self.event.is_atomic && owner.is_none();
+        if is_first || is_final {
+            if is_first && !(hold.is_in_transaction && self.event.is_atomic) {
                 self.note(Rule::TwoStep);
             }
             self.row.count_lease(ttl);
@@ -473,13 +500,17 @@ impl Visit<'_> {
         }
     }
 
-    fn come_back(&mut self, owners: &[OwnerId]) {
+    /// Returns whether one of the owners had lost its hold.
+    fn come_back(&mut self, owners: &[OwnerId]) -> bool {
         let now = self.event.time;
-        if let Some(late) = self.lost.returned(self.event.db as usize, self.event.key, any_of(owners), now) {
-            let are_sure = late.successor.iter().chain([&late.hold.grant]).all(|grant| grant.client.is_sure.get());
-            let how = if late.hold.grant.client.is_identified { Use::CheckedRelease } else { Use::Release };
-            self.note_late(&late, how, are_sure && now.since(late.hold.lost_at) >= EDGE_MS);
-        }
+        let Some(late) = self.lost.returned(self.event.db as usize, self.event.key, any_of(owners), now) else {
+            return false;
+        };
+
+        let are_sure = late.successor.iter().chain([&late.hold.grant]).all(|grant| grant.client.is_sure.get());
+        let how = if late.hold.grant.client.is_identified { Use::CheckedRelease } else { Use::Release };
+        self.note_late(&late, how, are_sure && now.since(late.hold.lost_at) >= EDGE_MS);
+        true
     }
 
     fn note_late(&mut self, late: &LateHolder<Holder>, how: Use, is_proven: bool) {

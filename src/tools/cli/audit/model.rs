@@ -87,7 +87,7 @@ fn may_reveal_lock(event: &Event<'_>, action: Action<'_>) -> bool {
     match action {
         Action::Attempt(owner, _) | Action::Store(owner, Ttl::Ms(_), _) => owner.form != Form::Data,
         Action::Enter { .. } | Action::Watch => true,
-        Action::Refusal(..) => event.role == KeyRole::Main,
+        Action::Refusal(..) | Action::Probe(..) => event.role == KeyRole::Main,
         Action::Renew(.., guard) => !matches!(guard, Guard::None),
         Action::Increment | Action::Store(..) => has_word_lock(event.key),
         _ => false,

@@ -23,18 +23,25 @@ pub(super) fn remedy(finding: &Finding, row: &Row) -> (&'static str, String) {
             "Find out why the holder's renewals paused, or use a lease that outlasts such a pause",
             if is_redisson { watchdog_setting("<longer-lease-ms>") } else { renew("<longer-lease-ms>") },
         ),
-        Rule::Overlap | Rule::OutlivedLease | Rule::NearLease if is_redisson => {
-            // Redisson sends the same script whether its caller waits or not.
+        Rule::Overlap | Rule::OutlivedLease | Rule::NearLease | Rule::BlindRenewal if is_redisson => {
+            // Redisson sends the same script whether its caller waits or not, and with or without a leaseTime.
             let mut calls = "tryLock(wait, lease, unit) -> tryLock(wait, unit); lock(lease, unit) -> lock()".to_owned();
             if lease_ms > Some(WATCHDOG_LEASE_MS) {
                 calls = format!("{calls}; {}", watchdog_setting(&lease));
             }
-            ("Remove only the leaseTime, so that the watchdog renews the lock, or use a longer lease", calls)
+            let advice = match finding.rule {
+                Rule::BlindRenewal => "Leave the renewal to the watchdog, which checks the owner",
+                _ => {
+                    "If the call has a leaseTime, raise it, or remove it so that the watchdog renews the lock. \
+                      Otherwise find out why no renewal came"
+                }
+            };
+            (advice, calls)
         }
         Rule::Overlap | Rule::OutlivedLease | Rule::NearLease => {
             ("Use a longer lease, or renew it during the work and stop if that fails", renew(&lease))
         }
-        Rule::NeverReleased if is_redisson => (
+        Rule::NeverReleased if is_redisson && row.is_renewed => (
             "Check whether the holder's thread has missed its unlock(), because the watchdog then renews forever",
             "HGETALL key".to_owned(),
         ),

@@ -6,7 +6,7 @@ use super::line::Line;
 use crate::base::limits::{AUDIT_SCRIPT_KEYS_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::lock::is_auxiliary_string;
-use crate::lock::libraries::redisson::{WRITER_SUFFIX, is_token_counter};
+use crate::lock::libraries::redisson::{WRITER_SUFFIX, is_acquiring_thread, is_redisson_owner, is_token_counter};
 use ahash::{AHashMap, RandomState};
 use indexmap::IndexMap;
 use smallvec::SmallVec;
@@ -59,6 +59,8 @@ pub(super) struct Scripts {
     keys: Vec<u64>,
     arguments: Vec<OwnerId>,
     token: Option<Owner>,
+    /// Whether its arguments are those of an attempt, by the same rule as on the server. True for unknown libraries.
+    may_acquire: bool,
     /// Whether it has read any key, because a lock may keep its owner in a second one.
     has_read: bool,
     steps: IndexMap<(u32, SmallVec<[u8; 64]>), Steps, RandomState>,
@@ -75,6 +77,7 @@ impl Scripts {
         self.arguments.extend(arguments.iter().copied().map(owner_id));
         self.keys.extend(keys.iter().copied().take(AUDIT_SCRIPT_KEYS_MAX).map(xxh3_64));
         self.token = only_token(arguments);
+        self.may_acquire = arguments.iter().all(|it| !is_redisson_owner(it) || is_acquiring_thread(arguments, it));
     }
 
     /// Takes a command of the running script.
@@ -102,7 +105,7 @@ impl Scripts {
             // One script of Redisson renews many locks, so its arguments also name the owners of other keys.
             let owners = steps.field.as_ref().map_or(&self.arguments[..], |field| std::slice::from_ref(&field.id));
             let guard = if self.has_read { Guard::Passed(owners) } else { Guard::None };
-            let Some(action) = steps.action(owners, guard, known) else { continue };
+            let Some(action) = steps.action(owners, guard, known, self.may_acquire) else { continue };
             purpose = match action {
                 Action::Attempt(..) | Action::Store(..) | Action::Enter { .. } => Some(Purpose::Acquire),
                 Action::Release(_) | Action::Renew(..) => purpose.or(Some(Purpose::ReleaseOrRenew)),
@@ -162,7 +165,13 @@ impl Steps {
         }
     }
 
-    fn action<'a>(&self, owners: &'a [OwnerId], guard: Guard<'a>, purpose: Option<Purpose>) -> Option<Action<'a>> {
+    fn action<'a>(
+        &self,
+        owners: &'a [OwnerId],
+        guard: Guard<'a>,
+        purpose: Option<Purpose>,
+        may_acquire: bool,
+    ) -> Option<Action<'a>> {
         let ttl_or = |ttl| self.ttl.unwrap_or(ttl);
         let tests_owner = self.reads_value || self.field.is_some();
         Some(match self.write {
@@ -177,6 +186,12 @@ impl Steps {
             Some(Write::CountUp { owner, is_writer: false }) if self.reads_mode && owner.form != Form::Word => {
                 Action::Enter { owner: owner.id, ttl: ttl_or(Ttl::Kept), is_shared: true }
             }
+            // The script has built this field, so it names no owner of the whole key, which may have several.
+            Some(Write::CountUp { owner, is_writer: false })
+                if owner.form == Form::Token && !owners.contains(&owner.id) =>
+            {
+                Action::Consume
+            }
             Some(Write::CountUp { owner, .. }) if self.is_read => Action::Store(owner, ttl_or(Ttl::Kept), &[]),
             Some(Write::RemoveField) if self.field.is_some() => Action::Leave(self.field?.id),
             Some(_) => Action::Extend(self.ttl?),
@@ -186,7 +201,8 @@ impl Steps {
                 (None, _) if !self.is_read => return None,
                 (None, Some(Purpose::Acquire)) => Action::Refusal(owners, self.field),
                 (None, _) if self.reads_ttl => Action::Refusal(owners, self.field),
-                (None, None) if self.tests_existence => Action::Refusal(owners, self.field),
+                (None, None) if self.tests_existence && may_acquire => Action::Refusal(owners, self.field),
+                (None, None) if self.tests_existence => Action::Probe(owners, self.field),
                 (None, None) => Action::Check(owners),
                 (None, Some(Purpose::ReleaseOrRenew)) => Action::Mismatch(owners),
             },

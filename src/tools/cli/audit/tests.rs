@@ -107,11 +107,49 @@ fn overlap_is_certain_only_with_a_proof() {
 
 #[test]
 fn refused_script_of_redisson_is_no_return() {
-    let take =
-        |owner| format!("150 a:1 EVALSHA take 1 k 100 {owner} | exists k | hincrby k {owner} 1 | pexpire k 100;");
     let refusal = "1 a:1 EVALSHA take 1 k 100 @A | exists k | hexists k @A | pttl k;";
-    assert_finds(&[&take("@A"), &take("@B"), "1 a:1 HEXISTS k @A"].concat(), "overlap");
-    assert_finds(&[&take("@A"), &take("@B"), refusal, "1 a:1 HEXISTS k @A"].concat(), "");
+    assert_finds(&[&take_hash("@A"), &take_hash("@B"), "1 a:1 HEXISTS k @A"].concat(), "overlap");
+    assert_finds(&[&take_hash("@A"), &take_hash("@B"), refusal, "1 a:1 HEXISTS k @A"].concat(), "");
+}
+
+fn take_hash(owner: &str) -> String {
+    format!("150 a:1 EVALSHA take 1 k 100 {owner} | exists k | hincrby k {owner} 1 | pexpire k 100;")
+}
+
+#[test]
+fn script_that_has_never_succeeded_is_a_return_unless_it_may_be_an_attempt() {
+    for (arguments, expected) in [("0 100 @A", "overlap"), ("100 @A", ""), ("0 100 @C", "")] {
+        let script = format!("1 a:1 EVALSHA new 1 k {arguments} | exists k;");
+        assert_finds(&[take_hash("@A"), take_hash("@B"), script].concat(), expected);
+    }
+}
+
+#[test]
+fn final_lease_of_a_grant_is_no_renewal() {
+    let take = &take_hash("@A")[..];
+    let expire = "40 a:2 EVALSHA expire 1 k 900 | pexpire k 900;";
+    let release = "1 a:1 EVALSHA free 1 k 0 100 @A | hexists k @A | del k;";
+    for (requests, expected) in [
+        (&[take, expire, release][..], ""),
+        (&[take, expire, take, expire, release], ""),
+        (&[take, expire, expire, release], "blind-renewal"),
+        (&[take, "1 a:1 PEXPIRE k 900;", release], "blind-renewal"),
+        (&[take, expire, "900 a:1 PING;", &take_hash("@B"), "1 a:1 HEXISTS k @A"], "overlap"),
+    ] {
+        assert_finds(&requests.concat(), expected);
+        let report = report(&requests.concat()).to_string();
+        assert!(!report.contains("'GET'") && !report.contains("last renewal"), "{report}");
+    }
+}
+
+#[test]
+fn watchdog_is_blamed_only_for_a_lock_that_it_renews() {
+    let refusal = "1000 b:1 EVALSHA take 1 k 3000 @B | exists k | hexists k @B | pttl k;";
+    for renewal in ["", "0 a:1 EVALSHA renew 1 k 3000 @A | hexists k @A | pexpire k 3000;"] {
+        let finding = &report(&[refusal, renewal].concat().repeat(60))["locks"][0]["findings"][0];
+        assert_eq!(finding["id"], "never-released");
+        assert_eq!(finding.to_string().contains("watchdog"), !renewal.is_empty());
+    }
 }
 
 #[test]
