@@ -98,7 +98,8 @@ func newClient(addresses []*redis.Options, rdb redis.UniversalClient, config *Co
 	c := &Client{prefix: config.KeyPrefix, reporter: &reporter{config.Logger, config.Listener}}
 	c.nodes = newNodes(addresses, rdb, config.Timeout, c.reporter)
 	c.leases.nodes = c.nodes
-	c.urgent, c.renewals = newPipeline(c.nodes, batchesInFlight), newPipeline(c.nodes, 1)
+	c.urgent = newPipeline(c.nodes, batchesInFlight)
+	c.renewals = newRenewalPipeline(c.nodes)
 	c.inner.open, c.inner.shutDown = context.WithCancel(context.Background())
 	c.outer.open, c.outer.shutDown = context.WithCancel(c.inner.open)
 	c.waits = newWaits(c.inner.open, c.nodes, c.urgent)

@@ -3,6 +3,7 @@ package holdfast
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -96,6 +97,11 @@ func isTemporary(err error) bool {
 		return isReply(err, "READONLY", "LOADING", "BUSY ", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "NOREPLICAS", serverFull)
 	}
 	return err != nil && !errors.Is(err, redis.ErrClosed)
+}
+
+func isTimeout(err error) bool {
+	cause, ok := errors.AsType[net.Error](err)
+	return ok && cause.Timeout()
 }
 
 const serverFull = "ERR max number of clients"

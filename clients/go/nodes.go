@@ -38,6 +38,7 @@ type nodes struct {
 	searching  chan struct{}         // has one element during a search, and guards chosenAt
 	chosenAt   time.Time
 	burst      burst // of all pipelines
+	turns      turns // of the pipelines that do not block
 
 	hasHolds    atomic.Bool
 	breaks      atomic.Uint32 // how often a pipeline that had worked has failed
@@ -232,6 +233,7 @@ func (n *nodes) moveTo(address *redis.Options) bool {
 		return false
 	}
 	n.current.Store(visitAt(n.open, address, n.baseTimeout, n.cluster))
+	n.turns.setShortage(0)
 	return true
 }
 

@@ -26,6 +26,7 @@ type pipeline struct {
 	wake  chan struct{} // lingering senders receive from it
 
 	isBlocking bool        // it uses the connections for requests that block
+	isRenewing bool        // it goes first when batches must take turns
 	hasReplied atomic.Bool // since its last failure
 
 	mu       sync.Mutex
@@ -42,6 +43,12 @@ func newPipeline(nodes *nodes, depth int) *pipeline {
 func newBlockingPipeline(nodes *nodes) *pipeline {
 	p := newPipeline(nodes, 1)
 	p.isBlocking = true
+	return p
+}
+
+func newRenewalPipeline(nodes *nodes) *pipeline {
+	p := newPipeline(nodes, 1)
+	p.isRenewing = true
 	return p
 }
 
@@ -124,16 +131,37 @@ func (p *pipeline) run() {
 		if p.hasQueue() {
 			p.nodes.burst.await()
 		}
+
+		// The turn comes first, so that the requests that arrive during the wait join the batch.
+		p.beginTurn()
 		if batch = p.take(batch[:0]); len(batch) > 0 {
 			p.finish(batch, p.attempt(batch))
 			continue
 		}
+		p.endTurn()
+
 		linger.Reset(lingerTime)
 		select {
 		case <-p.wake:
 		case <-linger.C:
 			return
 		}
+	}
+}
+
+func (p *pipeline) beginTurn() {
+	timeout := p.nodes.timeout
+	if p.isRenewing {
+		timeout = p.nodes.patience
+	}
+	if !p.isBlocking {
+		p.nodes.turns.begin(p.isRenewing, timeout)
+	}
+}
+
+func (p *pipeline) endTurn() {
+	if !p.isBlocking {
+		p.nodes.turns.end(p.isRenewing)
 	}
 }
 
@@ -182,13 +210,20 @@ func (p *pipeline) finish(batch, failed []*request) {
 	p.hasFree = true
 }
 
-// attempt delivers the replies of the current node, and returns the requests that need another attempt.
+// attempt delivers the replies of the current node, ends the turn, and returns the requests that need another attempt.
 func (p *pipeline) attempt(batch []*request) []*request {
 	v, failed, cause := p.nodes.current.Load(), batch, errNoNode
 	if v != nil && v.ctx.Err() == nil {
-		if failed, cause = p.exchange(v, batch); cause == nil {
-			return nil
-		}
+		failed, cause = p.exchange(v, batch)
+	}
+	p.endTurn()
+	if cause == nil {
+		return nil
+	}
+
+	// A timeout is no refusal: a slow server needs more connections instead of fewer.
+	if !p.isBlocking && !isTimeout(cause) && p.nodes.mayBeFull(v, cause) {
+		p.nodes.turns.setShortage(shortageTime)
 	}
 	err := p.nodes.failOver(v, cause, failed[0].attempts)
 	if err == nil {

@@ -2,7 +2,9 @@
 
 import contextlib
 import resource
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from lib.proxy import Proxy
 from lib.server import Server
@@ -13,11 +15,19 @@ from libraries.stage import Stage
 
 # Python and Node.js look for unused connections every 30 seconds.
 IDLE_S = 33
+# In each direction. A busy client then has a request in flight nearly all the time.
+DELAY_S = 0.1
 
 
 def fill(admin):
     """The server keeps its connections, but accepts no new one, even in place of a closed one."""
     admin.ask("CONFIG", "SET", "maxclients", 1)
+
+
+def forbid_new_files(driver):
+    """The soft limit applies only to new files."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.prlimit(driver.process.pid, resource.RLIMIT_NOFILE, (3, hard))
 
 
 def keeps_its_lock(driver, admin, refuse_connections):
@@ -52,11 +62,67 @@ def keeps_its_lock_on_a_full_cluster(library):
 
 
 def keeps_its_lock_at_the_limit_of_open_files(library):
-    """The soft limit applies only to new files."""
     with Server() as server, Stage(library, [server]) as stage, server.connect() as admin:
-        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        keeps_its_lock(stage.driver, admin,
-                       lambda: resource.prlimit(stage.driver.process.pid, resource.RLIMIT_NOFILE, (3, hard)))
+        keeps_its_lock(stage.driver, admin, lambda: forbid_new_files(stage.driver))
+
+
+@contextlib.contextmanager
+def busy(driver):
+    """The client takes and releases another lock without a pause."""
+    def work():
+        while not done.is_set():
+            driver.lock("other").held().release()
+
+    done = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        worker = pool.submit(work)
+        try:
+            yield
+        finally:
+            done.set()
+        worker.result()
+
+
+def keeps_its_lock_while_busy(library, nodes, how="urls", *, lacks_files=False):
+    """The renewals and the release must get their turn on the only connection. The first node leads."""
+    with contextlib.ExitStack() as stack:
+        proxies = [stack.enter_context(Proxy(node.port)) for node in nodes]
+        driver = stack.enter_context(Stage(library, nodes, how=how, entrances=proxies)).driver
+        admin = stack.enter_context(nodes[0].connect())
+        holder = driver.lock("job", ttl_s=TTL_S).held()
+        first = admin.ask("PEXPIRETIME", "job")
+
+        if lacks_files:
+            forbid_new_files(driver)
+        else:
+            fill(admin)
+        for proxy in proxies:
+            proxy.delay_s = DELAY_S
+
+        with busy(driver):
+            wait_until("the lock outlasts its first lease, or is lost",
+                       lambda: admin.ask("PEXPIRETIME", "job") >= first + 1000 * TTL_S or not holder.is_quiet())
+            assert holder.is_quiet(), driver.state()
+            holder.release()
+
+
+def keeps_its_lock_while_busy_on_a_full_server(library, how="urls"):
+    with Server() as server:
+        keeps_its_lock_while_busy(library, [server], how)
+
+
+def keeps_its_lock_while_busy_through_a_given_client(library):
+    keeps_its_lock_while_busy_on_a_full_server(library, "client")
+
+
+def keeps_its_lock_while_busy_on_a_full_cluster(library):
+    with started() as cluster:
+        keeps_its_lock_while_busy(library, [cluster.leader(), *cluster.followers()])
+
+
+def keeps_its_lock_while_busy_at_the_limit_of_open_files(library):
+    with Server() as server:
+        keeps_its_lock_while_busy(library, [server], lacks_files=True)
 
 
 def stays_with_a_full_leader_although_a_follower_answers(library):
@@ -113,7 +179,10 @@ def checks_its_holds_after_a_restart_that_only_an_observer_notices(library):
         holder.loses("deleted")
 
 
-SHORT = [keeps_its_lock_on_a_full_server, checks_its_holds_after_a_reconnect]
+SHORT = [keeps_its_lock_on_a_full_server, keeps_its_lock_while_busy_on_a_full_server,
+         checks_its_holds_after_a_reconnect]
 ALL = [*SHORT, keeps_its_lock_on_a_full_cluster, keeps_its_lock_at_the_limit_of_open_files,
+       keeps_its_lock_while_busy_through_a_given_client, keeps_its_lock_while_busy_on_a_full_cluster,
+       keeps_its_lock_while_busy_at_the_limit_of_open_files,
        stays_with_a_full_leader_although_a_follower_answers, keeps_an_idle_connection_for_a_long_lease,
        checks_its_holds_after_a_given_client_reconnects, checks_its_holds_after_a_restart_that_only_an_observer_notices]
