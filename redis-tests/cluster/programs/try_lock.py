@@ -15,7 +15,7 @@ LIBRARY, PORTS = sys.argv[1], [int(port) for port in sys.argv[2:]]
 
 async def with_glide():
     addresses = [glide.NodeAddress("127.0.0.1", port) for port in PORTS]
-    client = await glide.GlideClient.create(glide.GlideClientConfiguration(addresses, request_timeout=10_000))
+    client = await glide.GlideClient.create(glide.GlideClientConfiguration(addresses, request_timeout=3000))
     return await client.set(KEY, "token", conditional_set=glide.ConditionalChange.ONLY_IF_DOES_NOT_EXIST)
 
 
