@@ -4,6 +4,7 @@
     instructions.py BINARY [BINARY ...]
     instructions.py --agent BINARY       a direct client, and one behind `holdfast agent`
     instructions.py --follower BINARY [BINARY ...]    what a follower needs to apply one entry of each cycle
+    instructions.py --messages BINARY [BINARY ...]    what the delivery of a message to one of 500 subscribers needs
 
 Unlike times, these counts hardly depend on the load of the machine. With several binaries, the table compares each with
 the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count. The environment
@@ -18,17 +19,21 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from hashlib import sha1
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "redis-tests"))
 
 from lib.nodes import Cluster, Node
+from lib.resp import encode
 from lib.waiting import wait_until
 
 CYCLES = int(os.environ.get("CYCLES", "20000"))
 PIPELINE = 16
+SUBSCRIBERS = 500
+# So many, because the server also checks each connection periodically, which adds more on a busy machine.
+MESSAGES = 500
 APPLY = "holdfast::database::command::apply"
 OWNER = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
 ACQUIRE, RELEASE = ((Path(__file__).parent / name).read_text() for name in ("acquire.lua", "release.lua"))
@@ -171,7 +176,36 @@ def compare_followers(binaries: list[str]) -> None:
         print(f"| {name} |", " | ".join(f"{it:.0f} ({it / counts[0]:.3f}x)" for it in counts), "|", flush=True)
 
 
+def message_count(binary: str, messages: int) -> int:
+    """Each message is received before the next one is published, so that no two share a write."""
+    def publish(publisher: socket.socket) -> None:
+        subscribers = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(SUBSCRIBERS)]
+        for subscriber in subscribers:
+            subscriber.connect(publisher.getpeername())
+            subscriber.sendall(encode("SUBSCRIBE", "news"))
+            subscriber.recv(1024)
+
+        expected = encode("message", "news", "0")
+        for _ in range(messages):
+            ask(publisher, [["PUBLISH", "news", "0"]])
+            if any(subscriber.recv(1024) != expected for subscriber in subscribers):
+                sys.exit("a subscriber has not received the message")
+
+    # The subscribers outlive the server, which would otherwise close a varying number of them before it ends.
+    with ExitStack() as stack:
+        return count(binary, False, [], lambda _: [], 0, prepare=publish)
+
+
+def compare_messages(binaries: list[str]) -> None:
+    counts = [(message_count(it, MESSAGES) - message_count(it, 0)) / MESSAGES / SUBSCRIBERS for it in binaries]
+    print("| |", " | ".join(binaries), "|\n|---|" + "---:|" * len(binaries))
+    print("| a delivered message |", " | ".join(f"{it:.0f} ({it / counts[0]:.3f}x)" for it in counts), "|")
+
+
 def main(arguments: list[str]) -> None:
+    if arguments[0] == "--messages":
+        compare_messages(arguments[1:])
+        return
     if arguments[0] == "--follower":
         compare_followers(arguments[1:])
         return

@@ -81,6 +81,13 @@ def train_single_server(has_journal: bool) -> None:
             server.start()
 
 
+def train_cache() -> None:
+    with Server("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru") as server:
+        with server.connect(LIMIT_S) as connection:
+            send(connection, [["SET", f"page:{n}", "x" * (50 + n % 700)] for n in range(60_000)], 16)
+        end(server)
+
+
 def train_cluster() -> None:
     with Cluster(options=("--cluster-election-timeout", "5000", "--cluster-move-leader", "no")) as cluster:
         cluster.wait_for_level(LEVEL)
@@ -98,4 +105,5 @@ def train_cluster() -> None:
 if __name__ == "__main__":
     train_single_server(has_journal=False)
     train_single_server(has_journal=True)
+    train_cache()
     train_cluster()

@@ -3,6 +3,7 @@
 //! ```text
 //! load ADDRESS CLIENTS WORK_MS resp PIPELINE STEP...     a step is the start of the expected reply, then the request
 //! load ADDRESS CLIENTS WORK_MS etcd NAME                 `Lock` and `Unlock` of the lock service
+//! load ADDRESS                                           no load, but the server of `answer.rs`
 //! ```
 //!
 //! `#` in a step or a name stands for a number that differs for each client, and for each cycle of a pipeline. A client
@@ -11,6 +12,7 @@
 //! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their
 //! time in seconds, and the median and the 99th percentile of the first step, which takes the lock, in milliseconds.
 
+mod answer;
 mod etcd;
 mod resp;
 
@@ -35,6 +37,10 @@ fn main() -> Result<()> {
 }
 
 async fn start(arguments: &[String]) -> Result<()> {
+    if let [address] = arguments {
+        return answer::serve(address).await;
+    }
+
     let [address, count, work_ms, protocol, first, steps @ ..] = arguments else {
         return Err("too few arguments".into());
     };

@@ -4,9 +4,10 @@ import contextlib
 import sys
 import tempfile
 import time
+from collections import Counter
 
 from lib.agent import Agent
-from lib.fleet import Fleet
+from lib.fleet import CLOSE, ERROR, LOST_LEASE, Fleet
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.releases import LEVEL
@@ -14,11 +15,10 @@ from lib.resp import ErrorReply
 from lib.secure import Certificates, SecureCluster
 from lib.server import Server
 from load import REDISSON_CYCLE, Load, alternate, cpu_seconds, load_scripts, resident_bytes, resp
-from markdown import figure, ratio, rounded, table
+from markdown import compared, figure, rounded, table
 from setup import Setup, on_server_core
 
-ROUNDS, SECONDS, CONNECTS = 9, 0.8, 500
-# Latency limits the rate of few clients, and the CPU that of many.
+ROUNDS, SECONDS, CONNECTS = 15, 0.5, 300
 BUSY_CLIENTS = 50, 500
 AGENTS, POOL_SIZES, FAILOVERS = 200, (25, 250, 500), 3
 
@@ -35,17 +35,17 @@ def busy_clients(setup: Setup, clients: int) -> list[list[str]]:
         direct, behind = (stack.enter_context(Load(resp(each.address, REDISSON_CYCLE, clients), [leader.process.pid]))
                           for each in (leader, agent))
         alternate(setup, {"direct": direct, "through the agent": behind}, ROUNDS, SECONDS)
-    return [[f"{clients} clients: rate, relative to direct connections", ratio(behind.rates(), direct.rates())],
-            [f"{clients} clients: the leader's CPU time per cycle, relative to direct connections",
-             ratio(direct.rates_per_cpu_second(), behind.rates_per_cpu_second())]]
+    return [[f"{clients} clients: cycles per second", *compared(behind.rates(), direct.rates())],
+            [f"{clients} clients: cycles per CPU second of the leader",
+             *compared(behind.rates_per_cpu_second(), direct.rates_per_cpu_second())]]
 
 
 def short_connections(setup: Setup) -> list[str]:
-    def cost(agent: Agent) -> float:
+    def rate(agent: Agent) -> float:
         before = cpu_seconds(server.process.pid)
         for _ in range(CONNECTS):
             agent.ask("SET", "job", "owner", "NX", "PX", 1)
-        return cpu_seconds(server.process.pid) - before
+        return CONNECTS / (cpu_seconds(server.process.pid) - before)
 
     with contextlib.ExitStack() as stack:
         certificates, port = Certificates(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
@@ -53,14 +53,14 @@ def short_connections(setup: Setup) -> list[str]:
             server = stack.enter_context(Server("--tls-port", port, *certificates.options))
         agents = [stack.enter_context(Agent([f"rediss://127.0.0.1:{port}"], "--cacert", certificates.ca)),
                   stack.enter_context(Agent([server]))]
-        with_tls, without = zip(*([cost(agent) for agent in agents] for _ in setup.rounds(ROUNDS)), strict=True)
-    return ["a new connection for each request: the server's CPU time with TLS, relative to without",
-            ratio(with_tls, without)]
+        with_tls, without = zip(*([rate(agent) for agent in agents] for _ in setup.rounds(ROUNDS)), strict=True)
+    return ["requests per CPU second of the server", *compared(with_tls, without)]
 
 
 def overhead(setup: Setup) -> str:
     rows = [row for clients in BUSY_CLIENTS for row in busy_clients(setup, clients)]
-    return table(["through the agent", "ratio"], [*rows, short_connections(setup)])
+    return (table(["Redisson's cycle", "through the agent", "direct", "ratio"], rows) + "\n"
+            + table(["a new connection for each request", "with TLS", "without", "ratio"], [short_connections(setup)]))
 
 
 def fleet_row(pool_size: int, failovers: int) -> list[str]:
@@ -81,7 +81,7 @@ def fleet_row(pool_size: int, failovers: int) -> list[str]:
                 try:
                     old.kill() if crashes else old.manage("FAILOVER")
                 except ErrorReply as error:
-                    problems.append(f"FAILOVER: {error}")
+                    problems.append((ERROR, f"FAILOVER: {error}"))
                 # Long enough for a lease to expire.
                 time.sleep(6)
             if crashes:
@@ -91,14 +91,17 @@ def fleet_row(pool_size: int, failovers: int) -> list[str]:
                 time.sleep(2)
             pauses[crashes].append(clients.pause_ms)
             problems += clients.problems
-    print(f"  {count} connections: {pauses}", *set(problems), flush=True)
-    return [f"{count:,}", *map(figure, pauses.values()), str(len(problems)), rounded(kilobytes)]
+
+    print(f"  {count} connections: {pauses}", *Counter(problems).items(), flush=True)
+    kinds = Counter(kind for kind, _ in problems)
+    return [f"{count:,}", *map(figure, pauses.values()), *(f"{kinds[kind]:,}" for kind in (ERROR, CLOSE, LOST_LEASE)),
+            rounded(kilobytes)]
 
 
 def fleet(setup: Setup) -> str:
-    head = ["connections", "planned failover: pause, ms", "crash: pause, ms", "errors, closes and lost leases",
-            "KB per connection on the leader"]
-    return table(head, [fleet_row(pool_size, len(setup.rounds(FAILOVERS))) for pool_size in POOL_SIZES])
+    head = ["connections", "planned failover: pause, ms", "crash: pause, ms", "errors", "closed connections",
+            "lost leases", "KB per connection on the leader"]
+    return table(head, [fleet_row(setup.count(size), len(setup.rounds(FAILOVERS))) for size in POOL_SIZES])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The longest pause of a fleet, and of one client, while the leader crashes, hangs, or hands over."""
+"""The longest pause of a fleet, and of one client, while the leader crashes, hangs, or resigns."""
 
 import contextlib
 import signal
@@ -53,7 +53,7 @@ def clients(nodes: Holdfast | Etcd, follower: int, pauses_ms: list[float], error
             yield
             time.sleep(3)
         pauses_ms.append(nodes.fleet.pause_ms)
-        errors += nodes.fleet.problems
+        errors += map(": ".join, nodes.fleet.problems)
         return
     with Load(nodes, nodes.lasting_endpoint(follower), pause_s=0.001, timeout=TIMEOUTS_S[type(nodes)]) as load:
         yield
@@ -63,7 +63,7 @@ def clients(nodes: Holdfast | Etcd, follower: int, pauses_ms: list[float], error
 
 
 def fail_over(nodes: Holdfast | Etcd, leader: int, errors: list[str]) -> None:
-    """A leader gives up if the handover takes too long. That counts as an error, and the pause covers both attempts."""
+    """A leader gives up if the failover takes too long. That counts as an error, and the pause covers both attempts."""
     try:
         nodes.fail_over(leader)
     except ErrorReply as error:
@@ -107,4 +107,5 @@ def measure(setup: Setup) -> str:
     print(*set(errors), sep="\n")
     head = ["pause, ms: median (longest)", "holdfast, fleet with TLS", "holdfast, one client",
             f"{short_version(setup.etcd)}, one client"]
-    return table(head, rows) + f"\nIn all these failovers, the clients of holdfast got {len(errors)} errors.\n"
+    return (table(head, rows) + "\nIn all these failovers, the clients of holdfast had "
+            f"{len(errors)} errors, closed connections or lost leases.\n")

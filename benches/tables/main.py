@@ -15,9 +15,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import agents
+import eviction
 import failover
 import memory
 import one_server
+import redis_benchmark
 import ten_million
 import three_nodes
 import zones
@@ -30,6 +32,7 @@ PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
 # The page has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
 ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
     "one-server": one_server.in_memory,
+    "redis-benchmark": redis_benchmark.measure,
     "fsync": one_server.with_fsync,
     "three-nodes": three_nodes.measure,
     "zones": zones.latency,
@@ -38,6 +41,7 @@ ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
     "fleet": agents.fleet,
     "agent": agents.overhead,
     "memory": memory.measure,
+    "eviction": eviction.measure,
 }
 TABLES = {**ON_THE_PAGE, "ten-million": ten_million.measure}
 # Only a table that hangs takes so long.

@@ -46,6 +46,9 @@ class Setup:
     def rounds(self, count: int) -> range:
         return range(1 if self.is_short else count)
 
+    def count(self, count: int) -> int:
+        return count // 10 if self.is_short else count
+
     def seconds(self, seconds: float) -> float:
         return seconds / 5 if self.is_short else seconds
 

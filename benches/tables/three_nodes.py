@@ -12,10 +12,10 @@ from lib.processes import free_port, running
 from lib.releases import LEVEL
 from lib.waiting import wait_until
 from load import LOCK, REDISSON_CYCLE, Load, alternate, load_scripts, resp
-from markdown import figure, ratio, table
+from markdown import average, figure, ratio, table
 from setup import Setup, on_server_core, short_version
 
-ROUNDS, SECONDS = 9, 0.8
+ROUNDS, SECONDS = 12, 0.6
 
 
 def start_etcd(setup: Setup, stack: contextlib.ExitStack) -> str:
@@ -57,6 +57,8 @@ def measure(setup: Setup) -> str:
         loads = {name: stack.enter_context(Load(command)) for name, command in commands.items()}
         alternate(setup, loads, ROUNDS, SECONDS)
         assert cluster.leader() is leader, "the leader has changed"
+
+    rates = {name: average(each.rates()) for name, each in loads.items()}
     return table(["cycle", "per second", "ratio to etcd", "time to lock: median, ms", "p99, ms"], [
-        [name, figure(each.rates()), ratio(each.rates(), loads[etcd].rates()), figure(each.medians_ms()),
-         figure(each.p99s_ms())] for name, each in loads.items()])
+        [name, rates[name], ratio(rates[name], rates[etcd]), figure(each.medians_ms()), figure(each.p99s_ms())]
+        for name, each in loads.items()])

@@ -10,7 +10,7 @@ from lib.processes import running
 from lib.resp import Connection
 from lib.waiting import wait_until
 from load import LOCK, OWNER, SET_NX, Load, alternate, load_scripts, resp
-from markdown import figure, ratio, table
+from markdown import average, figure, ratio, table
 from network.clusters import PORT, Etcd, Holdfast
 from network.lab import CLIENT, Lab, address
 from setup import Setup, short_version
@@ -85,6 +85,8 @@ def busy_key(setup: Setup) -> str:
             f"{short_version(setup.etcd)}, `Lock`": etcd.load(load.etcd(etcd.address, "busy", RIVALS, WORK_MS)),
         }
         alternate(setup, loads, ROUNDS, HAND_OVER_SECONDS)
+
+    rates = {name: average(each.rates()) for name, each in loads.items()}
     return table([f"{RIVALS} clients on one key", "handovers per second", "ratio to Redis", "wait: p99, ms"], [
-        [name, figure(each.rates()), ratio(each.rates(), of_redis.rates()), figure(each.p99s_ms())]
+        [name, rates[name], ratio(rates[name], average(of_redis.rates())), figure(each.p99s_ms())]
         for name, each in loads.items()])

@@ -20,6 +20,8 @@ from lib.waiting import LIMIT_S
 
 CALLERS, HOLDERS, LEASE_MS = 10, 20, 5000
 CONNECTIONS_PER_PROCESS = 10_000
+# The kinds of problems.
+ERROR, CLOSE, LOST_LEASE = "error", "close", "lost lease"
 
 
 class Fleet(contextlib.ExitStack):
@@ -47,11 +49,11 @@ class Fleet(contextlib.ExitStack):
 
     @contextlib.contextmanager
     def working(self):
-        """Afterwards, `pause_ms` is the longest request, and `problems` has all errors, lost leases and closes."""
+        """Afterwards, `pause_ms` is the longest request, and `problems` has the kind and the text of each problem."""
         self._tell("start")
         yield
         self.pause_ms = max(self._tell("stop"))
-        self.problems = [problem for problems in self._tell("check") for problem in problems]
+        self.problems = [tuple(problem) for problems in self._tell("check") for problem in problems]
 
 
 class Load:
@@ -59,16 +61,22 @@ class Load:
 
     def __init__(self, processes, pool_size, *ports):
         self.processes, self.problems = processes, []
+        self.broken = set()
         self.pool = [Connection(port, timeout=LIMIT_S) for port in ports for _ in range(pool_size)]
         self.ask_all(b"OK", "AUTH", PASSWORD)
         assert not self.problems, self.problems[:5]
 
     @contextlib.contextmanager
-    def noting_problems(self):
+    def noting_problems(self, connection):
         try:
             yield
-        except (OSError, ErrorReply, AssertionError) as error:
-            self.problems.append(repr(error))
+        except (ErrorReply, AssertionError) as error:
+            self.problems.append((ERROR, repr(error)))
+        except OSError as error:
+            # Each later request on this connection fails too, but it counts only once.
+            if connection not in self.broken:
+                self.broken.add(connection)
+                self.problems.append((CLOSE if isinstance(error, ConnectionError) else ERROR, repr(error)))
 
     def ask_all(self, expected, *words):
         for start in range(0, len(self.pool), 200):
@@ -76,29 +84,45 @@ class Load:
                 with contextlib.suppress(OSError):
                     connection.send(*words)
             for connection in part:
-                with self.noting_problems():
+                with self.noting_problems(connection):
                     assert connection.reply() == expected
 
-    def timed(self, pool, *words):
+    def timed(self, connection, *words):
         start = time.monotonic()
         try:
-            return random.choice(pool).ask(*words)
+            return connection.ask(*words)
         finally:
             self.times.append(time.monotonic() - start)
 
+    def takes(self, connection, *words):
+        with self.noting_problems(connection):
+            assert self.timed(connection, *words), "a free lock is refused"
+            return True
+        return False
+
+    def has_lost(self, connection, *words):
+        """Renews or releases a lock. An error does not say that the lease is lost, so the holder continues."""
+        with self.noting_problems(connection):
+            if self.timed(connection, *words) != 1:
+                self.problems.append((LOST_LEASE, words[0]))
+                return True
+        return False
+
     def call(self, pool):
         while not self.stops.wait(0.02):
-            key, own = f"orders:{random.getrandbits(40)}", [random.choice(pool)]
-            with self.noting_problems():
-                assert self.timed(own, "LOCK", key, "me", "PX", 30_000) and self.timed(own, "UNLOCK", key, "me") == 1
+            key = f"orders:{random.getrandbits(40)}"
+            connection = random.choice(pool)
+            if self.takes(connection, "LOCK", key, "me", "PX", 30_000):
+                self.has_lost(connection, "UNLOCK", key, "me")
 
     def hold(self, pool):
         key = f"job:{random.getrandbits(40)}"
-        with self.noting_problems():
-            self.timed(pool, "SET", key, "me", "NX", "PX", LEASE_MS)
-            while not self.stops.wait(LEASE_MS / 3000):
-                assert self.timed(pool, "PEXPIRE", key, LEASE_MS), "a renewed lease is lost"
-            assert self.timed(pool, "DEL", key), "a renewed lease is lost"
+        if not self.takes(random.choice(pool), "SET", key, "me", "NX", "PX", LEASE_MS):
+            return
+        while not self.stops.wait(LEASE_MS / 3000):
+            if self.has_lost(random.choice(pool), "PEXPIRE", key, LEASE_MS):
+                return
+        self.has_lost(random.choice(pool), "DEL", key)
 
     def start(self):
         self.stops, self.times = threading.Event(), []
@@ -118,6 +142,7 @@ class Load:
 
     def check(self):
         self.ask_all(b"PONG", "PING")
+        self.pool = [connection for connection in self.pool if connection not in self.broken]
         problems, self.problems = self.problems, []
         return problems
 

@@ -1,24 +1,13 @@
-#!/usr/bin/env python3
-"""Measures eviction with `allkeys-lru`: the hit ratio and the cost of a SET beside Redis 8.8, and the delay of locks.
+"""Eviction with `allkeys-lru`: the hit ratio and the cost of a SET beside Redis, and the delay of locks."""
 
-The two sides of each row take turns within one run, so that a change in the speed of the machine affects both. The
-servers run on one core, and the clients on another. HOLDFAST_BIN names the server. Exits with 1 if a row misses its
-target.
-"""
-
-import argparse
 import contextlib
 import itertools
 import random
 import re
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
-from pathlib import Path
-
-sys.path[:0] = [str(Path(__file__).resolve().parent / folder) for folder in ("../redis-tests", "tables")]
 
 from lib import BINARY
 from lib.nodes import Cluster
@@ -26,12 +15,14 @@ from lib.processes import Worker
 from lib.releases import LEVEL
 from lib.resp import Connection
 from lib.server import Server, ServerProcess
-from setup import from_conda, on_server_core
+from load import cpu_seconds
+from markdown import compared, ratio, rounded, table
+from setup import Setup, on_server_core, short_version
 
 MB = 1 << 20
 MAXMEMORY = 32 * MB
 POLICY = ["--maxmemory-policy", "allkeys-lru"]
-ROUNDS = 7
+ROUNDS = 15
 
 # The hit ratio. The rate is fixed, because the servers know the last access of a key only roughly.
 ENTRY = b"x" * 400
@@ -40,23 +31,17 @@ READS_PER_SECOND, READS_PER_BATCH = 40_000, 200
 READ_SECONDS = 40
 
 # The cost of a SET.
-SETS_PER_ROUND = 400_000
+SETS_PER_ROUND = 200_000
 
 # The delay of locks.
 PAGE = b"<p>A cached page.</p>" * 240
 PAGES_PER_BATCH = 20
 WRITE_MB_PER_SECOND = 10
-LOCK_SECONDS = 3
+LOCK_SECONDS = 1.2
 
 
 def info(server: ServerProcess, field: str) -> int:
     return int(re.findall(rf"(?m)^{field}:(\d+)", server.ask("INFO").decode())[0])
-
-
-def cpu_seconds(server: Server) -> float:
-    """Of all its threads, with their time in the kernel."""
-    threads = Path(f"/proc/{server.process.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
 def store(connection: Connection, keys: list[str], value: bytes) -> None:
@@ -64,18 +49,9 @@ def store(connection: Connection, keys: list[str], value: bytes) -> None:
     assert replies <= {b"OK"}, replies
 
 
-def report(what: str, measured: str, compared: str, result: str, target: str, is_met: bool) -> bool:
-    print(f"| {what} | {measured} | {compared} | {result} | {target}{'' if is_met else ' (missed)'} |", flush=True)
-    return is_met
-
-
-def describe(ratios: list[float]) -> str:
-    return f"{statistics.median(ratios):.2f}x ({min(ratios):.2f} to {max(ratios):.2f})"
-
-
 @contextlib.contextmanager
-def holdfast_and_redis() -> Iterator[list[Server]]:
-    binaries = BINARY, from_conda("redis")
+def holdfast_and_redis(setup: Setup) -> Iterator[list[Server]]:
+    binaries = BINARY, setup.new_redis
     with contextlib.ExitStack() as stack:
         with on_server_core():
             servers = [stack.enter_context(Server("--appendonly", "no", "--maxmemory", MAXMEMORY, *POLICY, binary=each))
@@ -83,10 +59,10 @@ def holdfast_and_redis() -> Iterator[list[Server]]:
         yield servers
 
 
-def measure_hit_ratio(scale: float) -> bool:
+def hit_ratio(setup: Setup) -> list[list[str]]:
     """An application reads keys with a Zipf distribution, and writes those that it misses."""
     chance = random.Random(1)
-    with holdfast_and_redis() as servers:
+    with holdfast_and_redis(setup) as servers:
         connections = [server.connect() for server in servers]
         # Both caches begin full, with keys that are never read. The data are four times what fits into Redis.
         for connection in connections:
@@ -94,7 +70,7 @@ def measure_hit_ratio(scale: float) -> bool:
         keys = [f"entry:{number:07}" for number in range(4 * connections[1].ask("DBSIZE"))]
         weights = list(itertools.accumulate(rank**-ZIPF_EXPONENT for rank in range(1, len(keys) + 1)))
 
-        batches = int(READ_SECONDS * scale * READS_PER_SECOND / READS_PER_BATCH)
+        batches = setup.count(READ_SECONDS * READS_PER_SECOND // READS_PER_BATCH)
         misses: list[list[int]] = [[], []]
         start = time.monotonic()
         for batch in range(batches):
@@ -108,38 +84,32 @@ def measure_hit_ratio(scale: float) -> bool:
         sizes = [connection.ask("DBSIZE") for connection in connections]
 
     # The first half warms the caches up.
-    ours, theirs = (100 - 100 * statistics.mean(counts[batches // 2 :]) / READS_PER_BATCH for counts in misses)
-    return report(f"hit ratio, {len(keys):,} keys", f"{ours:.1f} % with {sizes[0]:,} keys",
-                  f"Redis: {theirs:.1f} % with {sizes[1]:,} keys", f"{ours - theirs:+.1f} points", "at least -2",
-                  ours - theirs >= -2)
+    hits = ([100 - 100 * count / READS_PER_BATCH for count in counts[batches // 2 :]] for counts in misses)
+    return [["hits, % of reads", *compared(*hits)], ["entries that fit", *compared(*([size] for size in sizes))]]
 
 
 def sets_per_cpu_second(server: Server, count: int) -> float:
     """Nearly each key is new. redis-benchmark fails if a reply is an error."""
-    before = cpu_seconds(server)
+    before = cpu_seconds(server.process.pid)
     command = f"redis-benchmark -p {server.port} -t set -n {count} -r 2000000000 -d 100 -c 50 -P 16 -q"
     subprocess.run(command.split(), check=True, stdout=subprocess.DEVNULL)
-    return count / (cpu_seconds(server) - before)
+    return count / (cpu_seconds(server.process.pid) - before)
 
 
-def measure_set(scale: float) -> bool:
-    count = int(SETS_PER_ROUND * scale)
-    with holdfast_and_redis() as servers:
+def evicting_sets(setup: Setup) -> list[str]:
+    count = setup.count(SETS_PER_ROUND)
+    with holdfast_and_redis(setup) as servers:
         for server in servers:
             while not info(server, "evicted_keys"):
                 sets_per_cpu_second(server, SETS_PER_ROUND // 4)
-        rounds = [[sets_per_cpu_second(server, count) for server in servers] for _ in range(ROUNDS)]
-
-    ours, theirs = map(statistics.median, zip(*rounds, strict=True))
-    ratios = [holdfast / redis for holdfast, redis in rounds]
-    return report("pipelined `SET` that evicts, per CPU second", f"{ours:,.0f}", f"Redis: {theirs:,.0f}",
-                  describe(ratios), "at least 1.5x", statistics.median(ratios) >= 1.5)
+        rounds = [[sets_per_cpu_second(server, count) for server in servers] for _ in setup.rounds(ROUNDS)]
+    return ["pipelined `SET`s that evict, per CPU second", *compared(*zip(*rounds, strict=True))]
 
 
 def write_pages(leader: ServerProcess, prefix: str, seconds: float) -> float:
     """Returns the megabytes per second that it has reached."""
     start, written = time.monotonic(), 0
-    with leader.connect() as connection:
+    with leader.connect(60) as connection:
         while time.monotonic() < start + seconds:
             store(connection, [f"{prefix}:{written + number}" for number in range(PAGES_PER_BATCH)], PAGE)
             written += PAGES_PER_BATCH
@@ -151,7 +121,7 @@ def time_locks(leader: ServerProcess, prefix: str, seconds: float) -> tuple[list
     """Returns the milliseconds of each LOCK, and the rate of the writes beside them."""
     writer, end = Worker(write_pages, leader, prefix, seconds), time.monotonic() + seconds
     times_ms = []
-    with leader.connect() as connection:
+    with leader.connect(60) as connection:
         while (start := time.monotonic()) < end:
             assert connection.ask("LOCK", "order", "owner", "PX", 30_000)
             times_ms.append(1000 * (time.monotonic() - start))
@@ -159,11 +129,11 @@ def time_locks(leader: ServerProcess, prefix: str, seconds: float) -> tuple[list
     return times_ms, writer.result()
 
 
-def p99(times: list[float]) -> float:
-    return sorted(times)[len(times) * 99 // 100]
+def percentile(times: list[float], percent: int) -> float:
+    return sorted(times)[len(times) * percent // 100]
 
 
-def measure_lock(scale: float) -> bool:
+def lock_delay(setup: Setup) -> str:
     """One cluster is full, and the other has room for all writes."""
     with contextlib.ExitStack() as stack:
         with on_server_core():
@@ -176,33 +146,18 @@ def measure_lock(scale: float) -> bool:
             cluster.wait_for_followers()
 
         leaders = [cluster.leader() for cluster in clusters]
-        rounds = [[time_locks(leader, f"round-{number}", LOCK_SECONDS * scale) for leader in leaders]
-                  for number in range(ROUNDS)]
+        rounds = [[time_locks(leader, f"round-{number}", LOCK_SECONDS) for leader in leaders]
+                  for number in setup.rounds(ROUNDS)]
         assert [info(leader, "evicted_keys") > 0 for leader in leaders] == [True, False]
 
-    full, roomy = ([p99(times_ms) for times_ms, _ in side] for side in zip(*rounds, strict=True))
-    ratios = [evicting / other for evicting, other in zip(full, roomy, strict=True)]
-    rate = statistics.median(rate for sides in rounds for _, rate in sides)
-    return report(f"p99 of `LOCK` on three nodes, beside {rate:.1f} MB/s of evicting writes",
-                  f"{statistics.median(full):.2f} ms", f"with room: {statistics.median(roomy):.2f} ms",
-                  describe(ratios), "at most 1.2x", statistics.median(ratios) <= 1.2)
+    sides = list(zip(*rounds, strict=True))
+    rows = [["cache writes, MB per second", *compared(*([rate for _, rate in side] for side in sides))]]
+    for name, percent in ("median", 50), ("p99", 99):
+        shown = [rounded(statistics.median(percentile(times_ms, percent) for times_ms, _ in side), 3) for side in sides]
+        rows.append([f"time to lock: {name}, ms", *shown, ratio(*shown)])
+    return table(["three nodes", "full, evicting", "with free memory", "ratio"], rows)
 
 
-ROWS = {"hits": measure_hit_ratio, "set": measure_set, "lock": measure_lock}
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"{', '.join(ROWS)} (default: all)")
-    parser.add_argument("--short", action="store_true", help="only check that everything works")
-    options = parser.parse_args()
-    if unknown := set(options.rows) - set(ROWS):
-        parser.error(f"unknown rows: {', '.join(sorted(unknown))}")
-
-    print("| | holdfast | compared with | result | target |\n|---|---:|---:|---:|---|", flush=True)
-    results = [ROWS[row](0.1 if options.short else 1) for row in options.rows or ROWS]
-    sys.exit(0 if options.short or all(results) else 1)
-
-
-if __name__ == "__main__":
-    main()
+def measure(setup: Setup) -> str:
+    head = ["one server", "holdfast", short_version(setup.new_redis), "ratio"]
+    return table(head, [*hit_ratio(setup), evicting_sets(setup)]) + "\n" + lock_delay(setup)
