@@ -49,8 +49,10 @@ pub(super) struct Behaviour {
     pub(super) may_change_table: bool,
     /// It tests two values for equality, and neither is a constant.
     pub(super) may_compare_tables: bool,
-    /// It does more with `redis` than read fields.
+    /// It does more with `redis` or `server` than read fields.
     pub(super) uses_redis_as_value: bool,
+    /// It reads the global `server`, which is Valkey's name for `redis`.
+    pub(super) reads_server: bool,
     /// It has a loop, a function, or [`HOOK_PERIOD`] instructions.
     pub(super) may_reach_hook: bool,
 }
@@ -71,6 +73,7 @@ pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
             may_change_table: true,
             may_compare_tables: true,
             uses_redis_as_value: true,
+            reads_server: true,
             may_reach_hook: true,
         };
     }
@@ -114,7 +117,10 @@ impl Behaviour {
         let reads_item = code.get(at + 1).is_some_and(replaces_by_item);
         match constants.get(code[at].bx()).copied().unwrap_or_default() {
             b"KEYS" | b"ARGV" => self.may_change_table |= !reads_item,
-            b"redis" => self.uses_redis_as_value |= !reads_item,
+            name @ (b"redis" | b"server") => {
+                self.uses_redis_as_value |= !reads_item;
+                self.reads_server |= name == b"server";
+            }
             name => self.may_change_table |= !HARMLESS.contains(&name),
         }
     }

@@ -69,7 +69,7 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
                         scratch.numbers.reserve(count * number::MAX_LEN);
                     }
                     let mut buffer = [0; number::MAX_LEN];
-                    let text = number::format(&mut buffer, number, 17);
+                    let text = number::format_argument(&mut buffer, number);
                     let start = scratch.numbers.as_mut_ptr().add(scratch.numbers.len());
                     scratch.numbers.extend_from_slice(text);
                     std::slice::from_raw_parts(start, text.len())

@@ -12,7 +12,8 @@ use mlua::ffi::{self, lua_State};
 
 use super::bytecode::Behaviour;
 use super::compile::compile_text;
-use super::stack::{bytes, push, set_field};
+use super::redis::set_redis;
+use super::stack::{bytes, push};
 use super::vm::{ARGV, ENVIRONMENT_METATABLE, KEYS, REDIS, SCRIPT_NAME, set_arguments};
 
 /// With more or longer arguments, a run gets new tables, which do not stay.
@@ -34,23 +35,25 @@ fn are_small(items: &[&[u8]]) -> bool {
     items.len() <= KEPT_ITEMS_MAX && items.iter().map(|item| item.len()).sum::<usize>() <= KEPT_BYTES_MAX
 }
 
-/// Replaces the function on top, which was compiled from `source`, by one that looks up `redis`, `KEYS` and `ARGV` only
-/// once in each run. The script may only read items of these tables. Otherwise the text of an error could change from
-/// "global 'redis'" to "local 'redis'".
+/// Replaces the function on top, which was compiled from `source`, by one that looks up `redis` (or `server`), `KEYS`
+/// and `ARGV` only once in each run. The script may only read items of these tables. Otherwise the text of an error
+/// could change from "global 'redis'" to "local 'redis'".
 ///
 /// # Safety
 /// As [`Environment::new`].
-pub(super) unsafe fn compile_with_locals(l: *mut lua_State, source: &[u8]) {
-    /// Has no line break, so that errors keep their line numbers.
-    const LOCALS: &[u8] = b"local redis, KEYS, ARGV = redis, KEYS, ARGV;";
+pub(super) unsafe fn compile_with_locals(l: *mut lua_State, source: &[u8], behaviour: Behaviour) {
     /// For longer scripts, a second compilation takes too much time and memory.
     const SOURCE_BYTES_MAX: usize = 4096;
     if source.len() > SOURCE_BYTES_MAX {
         return;
     }
+
+    let api = if behaviour.reads_server { "server" } else { "redis" };
+    // Without a line break, so that errors keep their line numbers.
+    let locals = format!("local {api}, KEYS, ARGV = {api}, KEYS, ARGV;");
     // SAFETY: by contract. `compile_text` raises no error.
     unsafe {
-        match compile_text(l, &[LOCALS, source].concat(), SCRIPT_NAME.as_ptr()) {
+        match compile_text(l, &[locals.as_bytes(), source].concat(), SCRIPT_NAME.as_ptr()) {
             0 => ffi::lua_replace(l, -2),
             // The script needs almost all the locals, registers or upvalues that Lua allows.
             _ => ffi::lua_pop(l, 1),
@@ -66,9 +69,9 @@ impl Environment {
     pub(super) unsafe fn new(l: *mut lua_State, behaviour: Behaviour) -> Self {
         // SAFETY: by contract; the main stack is as `Vm::new` laid it out.
         unsafe {
-            ffi::lua_createtable(l, 0, 3);
+            ffi::lua_createtable(l, 0, 4);
             ffi::lua_pushvalue(l, REDIS);
-            set_field(l, -2, b"redis");
+            set_redis(l);
             ffi::lua_pushvalue(l, ENVIRONMENT_METATABLE);
             ffi::lua_setmetatable(l, -2);
             ffi::lua_pushvalue(l, -1);

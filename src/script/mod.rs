@@ -1,4 +1,4 @@
-//! Lua 5.1 as Redis 7.0 offers it to EVAL and to functions.
+//! Lua 5.1 as Redis 7.0 offers it to EVAL and to functions, with the names that Valkey 9.1 adds.
 //!
 //! [`Vm`] compiles, caches and runs scripts. A script reaches the server only through [`Host`]. This module uses no
 //! other module but [`crate::protocol::reply`] and the parser of quoted words. Only here is `unsafe` allowed.
@@ -7,7 +7,7 @@
 //! reply), `return_value.rs` (from the script's return value to the client's reply), `sandbox.rs` (the globals that
 //! scripts see), `string_library.rs` and `pattern.rs` (pattern matching), `environment.rs` (fewer lookups and copies
 //! for short scripts), `string_table.rs` (each string once), `layout.rs` (Lua's structures), `lib/` (cjson, cmsgpack,
-//! struct, bit); then `functions.rs` and `library.rs` (libraries of functions, which have a VM of their own).
+//! struct, bit, os); then `functions.rs` and `library.rs` (libraries of functions, which have a VM of their own).
 //!
 //! Invariant: a Lua error leaves a C function by `longjmp`, which runs no destructors. So no frame between the raise
 //! and the `lua_pcall` that catches it may own memory. While Rust code with destructors runs (the host, the sinks), the

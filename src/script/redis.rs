@@ -1,4 +1,4 @@
-//! The table `redis`, except `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
+//! The table `redis`, except `redis.call`, `redis.pcall` and `redis.acl_check_cmd`. Valkey calls it `server`.
 
 use std::ffi::c_int;
 
@@ -11,11 +11,24 @@ use super::state::state;
 use super::{Limits, LogLevel, call};
 use crate::protocol::reply::before_nul;
 
+/// The release of Valkey whose names scripts can use.
+const VALKEY_VERSION: (u8, u8, u8) = (9, 1, 0);
+
+/// Pops the table, and stores it under both of its names in the globals below it.
+pub(super) unsafe fn set_redis(l: *mut lua_State) {
+    // SAFETY: the allocator is infallible, and the stack has two free slots.
+    unsafe {
+        ffi::lua_pushvalue(l, -1);
+        set_field(l, -3, b"server");
+        set_field(l, -2, b"redis");
+    }
+}
+
 /// Pushes the table.
 pub(super) unsafe fn push_redis(l: *mut lua_State, limits: &Limits, kind: SandboxKind) {
     // SAFETY: setting up, with an infallible allocator and a fresh stack.
     unsafe {
-        ffi::lua_createtable(l, 0, 24);
+        ffi::lua_createtable(l, 0, 32);
         add_function(l, b"call", call::call);
         add_function(l, b"pcall", call::pcall);
         add_function(l, b"acl_check_cmd", call::acl_check_cmd);
@@ -38,11 +51,14 @@ pub(super) unsafe fn push_redis(l: *mut lua_State, limits: &Limits, kind: Sandbo
 pub(super) unsafe fn add_constants(l: *mut lua_State, limits: &Limits, kind: SandboxKind) {
     // SAFETY: as above.
     unsafe {
-        let (major, minor, patch) = limits.version;
-        add_text(l, b"REDIS_VERSION", format!("{major}.{minor}.{patch}").as_bytes());
-        let number = u32::from_be_bytes([0, major, minor, patch]);
-        let numbers: [(&[u8], u32); 10] = [
-            (b"REDIS_VERSION_NUM", number),
+        add_text(l, b"SERVER_NAME", b"holdfast");
+        for (name, (major, minor, patch)) in [("REDIS_VERSION", limits.version), ("VALKEY_VERSION", VALKEY_VERSION)] {
+            add_text(l, name.as_bytes(), format!("{major}.{minor}.{patch}").as_bytes());
+            ffi::lua_pushnumber(l, f64::from(u32::from_be_bytes([0, major, minor, patch])));
+            set_field(l, -2, format!("{name}_NUM").as_bytes());
+        }
+
+        let numbers: [(&[u8], u32); 9] = [
             (b"LOG_DEBUG", 0),
             (b"LOG_VERBOSE", 1),
             (b"LOG_NOTICE", 2),
@@ -54,7 +70,7 @@ pub(super) unsafe fn add_constants(l: *mut lua_State, limits: &Limits, kind: San
             (b"REPL_ALL", 3),
         ];
         // A library that is being loaded sees no `REPL_` constants.
-        let len = if kind == SandboxKind::Library { 5 } else { numbers.len() };
+        let len = if kind == SandboxKind::Library { 4 } else { numbers.len() };
         for (name, value) in &numbers[..len] {
             ffi::lua_pushnumber(l, f64::from(*value));
             set_field(l, -2, name);

@@ -1,4 +1,4 @@
-//! The globals that scripts see: those of Redis 7.0, write-protected.
+//! The globals that scripts see: those of Redis 7.0 and Valkey 9.1, write-protected.
 //!
 //! Lua 5.1 has no read-only tables. A protected table is therefore an empty one, the *proxy*, whose metatable reads
 //! fields from the real table and refuses writes. This file replaces the functions that bypass metatables (`rawset`,
@@ -87,15 +87,18 @@ pub(super) unsafe fn set_up(l: *mut lua_State, limits: &Limits, kind: SandboxKin
         replace_in_libraries(l);
         if kind == SandboxKind::Scripts {
             add_function(l, b"__redis__err__handler", error::message_handler);
+            push_field(l, -1, b"__redis__err__handler");
+            set_field(l, -2, b"__server__err__handler");
         } else {
             library::set_up(l, limits);
         }
         redis::push_redis(l, limits, kind);
-        set_field(l, -2, b"redis");
+        protect(l);
+        redis::set_redis(l);
         lib::open(l);
         variadic::limit_arguments(l);
         for name in
-            [b"redis".as_slice(), b"string", b"table", b"math", b"coroutine", b"cjson", b"cmsgpack", b"struct", b"bit"]
+            [b"os".as_slice(), b"string", b"table", b"math", b"coroutine", b"cjson", b"cmsgpack", b"struct", b"bit"]
         {
             push_field(l, -1, name);
             protect(l);

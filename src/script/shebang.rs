@@ -60,7 +60,7 @@ pub(super) fn parse(source: &[u8]) -> Result<(Flags, &[u8]), Vec<u8>> {
         return Err(b"ERR Invalid script shebang".to_vec());
     };
     let Some(words) = split_words(&source[..end]) else { return Err(b"ERR Invalid engine in script shebang".to_vec()) };
-    if words[0] != b"#!lua" {
+    if !words[0].eq_ignore_ascii_case(b"#!lua") {
         return Err([b"ERR Unexpected engine in script shebang: ", words[0].as_slice()].concat());
     }
     let mut flags = Flags::empty();

@@ -326,7 +326,7 @@ impl Vm {
                 let mut environment = None;
                 if !self.limits.deprecated_api && !behaviour.assigns_global {
                     if !behaviour.may_change_table && !behaviour.uses_redis_as_value {
-                        compile_with_locals(l, body);
+                        compile_with_locals(l, body, behaviour);
                     }
                     ffi::lua_pushvalue(l, GLOBALS);
                     ffi::lua_setfenv(l, -2);

@@ -1,4 +1,4 @@
-//! The libraries that Redis adds to Lua: `bit`, `struct`, `cmsgpack`, `cjson`.
+//! The libraries that Redis adds to Lua: `bit`, `struct`, `cmsgpack`, `cjson`, `os`.
 //!
 //! Functions that encode or decode data own buffers, which a Lua error would leak. So they run in [`guarded`]: the
 //! allocator is infallible, they return errors as values, and `guarded` raises the error when the buffers are freed.
@@ -9,6 +9,7 @@ mod cjson_decode;
 mod cjson_encode;
 mod cmsgpack;
 mod lua_struct;
+mod os;
 
 use std::ffi::{CStr, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,6 +32,8 @@ pub(super) unsafe fn open(l: *mut lua_State) {
         set_field(l, -2, b"cmsgpack");
         cjson::push_library(l);
         set_field(l, -2, b"cjson");
+        os::push_library(l);
+        set_field(l, -2, b"os");
     }
 }
 

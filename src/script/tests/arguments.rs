@@ -38,11 +38,16 @@ const CHANGING: [&str; 14] = [
     "return table.concat(ARGV, ' ')",
 ];
 
+/// The script as written for Redis and for Valkey.
+fn with_both_names(source: &str) -> [String; 2] {
+    [source.to_owned(), source.replace("redis", "server")]
+}
+
 #[test]
 fn only_scripts_that_cannot_change_a_table_have_an_environment() {
     let mut vm = Vm::new(Limits::default());
     for (sources, expected) in [(&READING[..], true), (&CHANGING[..], false)] {
-        for source in sources {
+        for source in sources.iter().copied().flat_map(with_both_names) {
             let script = vm.load(source.as_bytes(), false).expect("it compiles");
             assert_eq!(vm.has_environment(&script), expected, "{source}");
         }
@@ -129,9 +134,9 @@ fn locals_for_redis_and_the_arguments_change_no_reply() {
         "return (function() return ARGV[9].field end)()",
         "local KEYS = KEYS[1] return {KEYS, ...}",
     ];
-    for source in READING.into_iter().chain(special) {
+    for source in READING.into_iter().chain(special).flat_map(with_both_names) {
         // A long script gets no locals.
-        let [short, long] = [source.to_owned(), source.to_owned() + &" ".repeat(5000)].map(|source| {
+        let [short, long] = [source.clone(), source.clone() + &" ".repeat(5000)].map(|source| {
             let reply = run(&mut Vm::new(Limits::default()), &source, &[b"key"], &[b"argument"]);
             format!("{reply:?}").replace(&Sha::of(source.as_bytes()).to_string(), "")
         });

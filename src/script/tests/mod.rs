@@ -53,3 +53,8 @@ fn cmsgpack_matches_redis() {
 fn cjson_matches_redis() {
     run(include_str!("../cases/cjson.case"));
 }
+
+#[test]
+fn scripts_of_valkey_and_later_versions_of_redis_work() {
+    run(include_str!("../cases/later-versions.case"));
+}

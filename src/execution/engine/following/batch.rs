@@ -66,6 +66,12 @@ impl Engine {
     fn check_source_changes(&mut self, changes: &SourceChanges) -> CommandResult {
         self.levels().check("replicaof", FeatureLevel::TWO)?;
         self.levels().check_effects(&changes.effects)?;
+        let codes = changes.effects.borrowed().filter_map(|(_, argv)| match LibraryChange::from_effect(&argv)? {
+            LibraryChange::Load { code, .. } => Some(code),
+            LibraryChange::Delete(_) | LibraryChange::Flush => None,
+        });
+        self.check_library_level(codes)?;
+
         let bytes = changes.effects.as_bytes().len();
         if !changes.adds_data {
             self.check_journal(WriteClass::Release)?;

@@ -156,7 +156,8 @@ fn counted_scores_and_flushed_slots_are_followed() {
 
 #[test]
 fn command_of_a_later_level_waits_until_all_members_can_apply_it() {
-    for command in ["ZUNIONSTORE u 1 a AGGREGATE COUNT", "CLUSTER FLUSHSLOT 7"] {
+    let library = r##"FUNCTION LOAD "#!lua name=l\nserver.register_function('f', function() end)""##;
+    for (command, needed) in [("ZUNIONSTORE u 1 a AGGREGATE COUNT", 3), ("CLUSTER FLUSHSLOT 7", 3), (library, 8)] {
         let mut stage = Stage::new();
         stage.lead_cluster();
         let allow = |stage: &mut Stage, level| {
@@ -167,7 +168,7 @@ fn command_of_a_later_level_waits_until_all_members_can_apply_it() {
         let link = follow(&mut stage);
         assert_eq!(feed(&mut stage, &link, &["ZUNIONSTORE u 2 AGGREGATE COUNT"]), Stored::Done, "these are keys");
         assert_eq!(feed(&mut stage, &link, &[command]), Stored::Later);
-        stage.play("A: INFO replication\nA~ .*source_error:.*needs feature level 3");
+        stage.play(&format!("A: INFO replication\nA~ .*source_error:.*needs feature level {needed}"));
         allow(&mut stage, None);
         assert_eq!(feed(&mut stage, &link, &[command]), Stored::Done);
     }
