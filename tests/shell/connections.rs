@@ -19,6 +19,25 @@ fn without_a_server_the_exit_code_is_69() {
 }
 
 #[test]
+fn the_text_of_an_error_does_not_lead_to_the_reset() {
+    // Like an older version, this node answers even `INFO nodes` with its error.
+    const ERROR: &str = "READONLY You can't write against a read only replica. (no leader: 1 of 3 nodes reachable)";
+    let node = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = node.local_addr().expect("an address").port();
+    std::thread::spawn(move || {
+        for mut stream in node.incoming().flatten() {
+            if stream.read(&mut [0; 1024]).is_ok_and(|length| length > 0) {
+                let _ = stream.write_all(format!("-{ERROR}\r\n").as_bytes());
+            }
+        }
+    });
+
+    let ended = run(&mut lock(port, "k", "true"));
+    assert!(ended.errors.contains(ERROR) && !ended.errors.contains("members reset"), "{}", ended.errors);
+    ended.assert_failure(69, "Run `holdfast status`");
+}
+
+#[test]
 fn wait_covers_a_server_that_starts_late() {
     let port = free_port();
     let early = Running::start(&mut lock(port, "-w 1m k", "echo ran"));

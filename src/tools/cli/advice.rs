@@ -1,7 +1,10 @@
 //! The next step after a failure. The system names what it saw, but not what the user must change.
+//!
+//! No advice depends on the wording of an error, which differs between versions and operating systems.
 
 use super::address::Address;
-use super::connection::Failure;
+use super::connection::{Failure, Symptom};
+use crate::execution::status::ClusterStatus;
 use crate::node::net::endpoint::Socket;
 
 pub(super) const NO_MAJORITY: &str = "A cluster needs a majority of its nodes (a quorum): start the nodes that \
@@ -9,58 +12,68 @@ pub(super) const NO_MAJORITY: &str = "A cluster needs a majority of its nodes (a
     reset`";
 const NO_LEADER_YET: &str = "A majority of the nodes answers, so try again. If they elect no leader, check their logs \
     and disks: they may be loading their data, or be unable to write";
+const ASK_STATUS: &str = "Run `holdfast status` to see whether the cluster has a leader and a quorum";
 
-/// The advice for a cluster without a leader. `reports` has what nodes have said, such as `2 of 3 nodes reachable`.
-pub(super) fn without_leader(reports: &str) -> &'static str {
-    let words: Vec<_> = reports.split(' ').collect();
-    let is_quorum = |words: &[&str]| match words {
-        [reachable, "of", voters, "node" | "nodes"] => {
-            matches!((reachable.parse::<usize>(), voters.parse::<usize>()), (Ok(count), Ok(all)) if count > all / 2)
-        }
-        _ => false,
-    };
-    if words.windows(4).any(is_quorum) { NO_LEADER_YET } else { NO_MAJORITY }
+/// The advice after nodes have refused a request as if they had no leader. `views` has the reply of each to
+/// `INFO nodes`, or `None` if its version or the user's permissions allow none.
+///
+/// A reset can lose data, so it is mentioned only if each of these nodes has confirmed that it reaches no quorum.
+pub(super) fn without_leader(views: &[Option<&ClusterStatus>]) -> Option<&'static str> {
+    let known = || views.iter().flatten();
+    if views.is_empty() || known().any(|status| status.leader().is_some()) {
+        None
+    } else if known().any(|status| status.voters() > 0 && !status.lacks_quorum()) {
+        Some(NO_LEADER_YET)
+    } else if views.iter().all(Option::is_some) && known().any(|status| status.lacks_quorum()) {
+        Some(NO_MAJORITY)
+    } else {
+        Some(ASK_STATUS)
+    }
 }
-
-/// Parts of the text of a failure, and the advice for them.
-type Hint = (&'static [&'static str], &'static str);
-
-const WITH_TLS: &[Hint] = &[
-    (&["no reply", "handshake eof"], "if this port has no TLS, write redis://"),
-    (&["reset", "Broken pipe", "closed"], "check that the server accepts the certificate in --cert"),
-];
-const WITHOUT_TLS: &[Hint] =
-    &[(&["closed the connection", "reset", "not in the Redis protocol"], "if this port has TLS, write rediss://")];
-const ALWAYS: &[Hint] =
-    &[(&["Connection refused"], "check that the server is running, and that --url or HOLDFAST_URL is correct")];
 
 /// Describes the failure of an address that has never answered.
 pub(super) fn explain(address: &Address, failure: &Failure) -> String {
-    let hints: &[Hint] = match (failure, &address.socket) {
-        (Failure::Refused(_), _) | (_, Socket::Unix(_)) => &[],
-        _ if address.uses_tls() => WITH_TLS,
-        _ => WITHOUT_TLS,
-    };
     let text = failure.text();
-    match hints.iter().chain(ALWAYS).find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {
-        Some((_, hint)) => format!("{address}: {text} ({hint})"),
+    match hint(address, failure.symptom()) {
+        Some(hint) => format!("{address}: {text} ({hint})"),
         None => format!("{address}: {text}"),
+    }
+}
+
+fn hint(address: &Address, symptom: Symptom) -> Option<&'static str> {
+    match (symptom, address.uses_tls()) {
+        (Symptom::NoListener, _) => Some("check that the server is running, and that --url or HOLDFAST_URL is correct"),
+        _ if matches!(address.socket, Socket::Unix(_)) => None,
+        (Symptom::NoReply, true) => Some("if this port has no TLS, write redis://"),
+        (Symptom::Closed, true) => Some("check that the server accepts the certificate in --cert"),
+        (Symptom::Closed | Symptom::OtherProtocol, false) => Some("if this port has TLS, write rediss://"),
+        _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::without_leader;
+    use super::*;
+    use crate::execution::status::NodeStatus;
+
+    fn reaching(reachable: usize, voters: usize) -> Option<ClusterStatus> {
+        let nodes = (0..voters).map(|nth| NodeStatus { is_reachable: nth < reachable, ..NodeStatus::default() });
+        Some(ClusterStatus { nodes: nodes.collect(), ..ClusterStatus::default() })
+    }
 
     #[test]
     fn reset_is_suggested_only_if_no_node_reaches_a_quorum() {
-        for (reports, suggests_reset) in [
-            ("1 of 3 nodes reachable", true),
-            ("2 of 4 nodes reachable", true),
-            ("1 of 1 node reachable", false),
-            ("a: (no leader: 1 of 3 nodes reachable); b: (no leader: 2 of 3 nodes reachable)", false),
+        for (views, expected) in [
+            (vec![reaching(1, 3)], Some(NO_MAJORITY)),
+            (vec![reaching(2, 4), reaching(0, 0)], Some(NO_MAJORITY)),
+            (vec![reaching(1, 1)], Some(NO_LEADER_YET)),
+            (vec![reaching(1, 3), reaching(2, 3)], Some(NO_LEADER_YET)),
+            (vec![reaching(1, 3), None], Some(ASK_STATUS)),
+            (vec![reaching(0, 0)], Some(ASK_STATUS)),
+            (vec![reaching(1, 3), Some(ClusterStatus::of_single_server())], None),
+            (vec![], None),
         ] {
-            assert_eq!(without_leader(reports).contains("members reset"), suggests_reset, "{reports}");
+            assert_eq!(without_leader(&views.iter().map(Option::as_ref).collect::<Vec<_>>()), expected, "{views:?}");
         }
     }
 }

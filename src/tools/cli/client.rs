@@ -4,12 +4,13 @@
 //! attempt continue, and takes the first reply. So a hung node costs little time, and a slow one is never cut off.
 
 use super::address::Address;
-use super::advice::{explain, without_leader};
+use super::advice::explain;
 use super::arguments::Servers;
 use super::connection::{Connection, Failure, Request};
 use super::console;
 use super::identity::{Identity, OwnCluster, describe_separate};
 use super::outcome::{Exit, Outcome};
+use super::quorum_check::QuorumCheck;
 use super::system::{Uptime, now, sleep_until};
 use crate::base::limits::{CLI_LIST_TIMEOUT, CLI_SURVEY_TIME};
 use crate::node::net::tls::Connector;
@@ -65,8 +66,8 @@ pub(super) struct Answer {
 
 #[derive(Debug)]
 pub(super) enum ClientError {
-    /// No server has answered in time. The text has the last failure of each address.
-    NoServer(String),
+    /// No server has answered in time. `failures` has the last failure of each address.
+    NoServer { failures: String, advice: Option<&'static str> },
     /// The error reply of a server.
     Refused(String),
 }
@@ -81,10 +82,10 @@ impl ClientError {
 impl From<ClientError> for Outcome {
     fn from(error: ClientError) -> Self {
         match error {
-            ClientError::NoServer(failures) if failures.contains("(no leader: ") => {
-                Exit::Unavailable.because(format_args!("no server: {failures}")).with_message(without_leader(&failures))
+            ClientError::NoServer { failures, advice } => {
+                let outcome = Exit::Unavailable.because(format_args!("no server: {failures}"));
+                if let Some(advice) = advice { outcome.with_message(advice) } else { outcome }
             }
-            ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
             ClientError::Refused(error) => match error.split(' ').next() {
                 Some("NOAUTH") => {
                     Exit::NoPermission.because("the server needs a password: set REDISCLI_AUTH or --password-file")
@@ -212,6 +213,7 @@ impl Client {
         mut timing: Timing,
     ) -> Result<Answer, ClientError> {
         let mut attempts = JoinSet::new();
+        let mut quorum_check = QuorumCheck::default();
         let (mut next_attempt_at, mut started) = (now(), 0_u64);
         let mut has_contact = self.has_answer;
         if !has_contact {
@@ -238,24 +240,30 @@ impl Client {
                     return Ok(Answer { reply, sent_at, is_repeated: started > 1 });
                 }
                 Err(failure) => {
-                    has_contact |= !matches!(failure, Failure::Unreachable(_));
+                    has_contact |= !matches!(failure, Failure::Unreachable(..));
                     if failure.is_refused_login() {
                         // Each other address gets one attempt.
                         let round = timing.blocks_for + timing.patience * self.addresses.len() as u32;
                         timing.give_up_at = timing.give_up_at.min(now() + round);
                     }
+                    if failure.may_lack_leader() {
+                        quorum_check.ask(index, &self.addresses[index], self.tls.as_ref());
+                    }
                     self.note_failure(index, failure)?;
                 }
             }
             let is_final =
-                |failure: &&Failure| matches!(failure, Failure::Unreachable(_)) || failure.is_refused_login();
+                |failure: &&Failure| matches!(failure, Failure::Unreachable(..)) || failure.is_refused_login();
             let have_all_failed = self.failures.values().filter(is_final).count() == self.addresses.len();
             if have_all_failed && (!has_contact || self.refused_login().is_some()) {
                 break;
             }
             next_attempt_at = next_attempt_at.min(now() + RETRY_PAUSE);
         }
-        Err(self.refused_login().unwrap_or_else(|| ClientError::NoServer(self.failures().unwrap_or_default())))
+
+        let advice = quorum_check.advice(&self.failures);
+        let failures = self.failures().unwrap_or_default();
+        Err(self.refused_login().unwrap_or(ClientError::NoServer { failures, advice }))
     }
 
     fn refused_login(&self) -> Option<ClientError> {

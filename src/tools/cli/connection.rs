@@ -17,42 +17,78 @@ pub(super) type Request = Vec<Vec<u8>>;
 #[derive(Debug)]
 pub(super) enum Failure {
     /// Nothing accepts a connection at the address, or it does not speak the protocol.
-    Unreachable(String),
+    Unreachable(String, Symptom),
     /// The connection has closed or hangs. The request may have run.
-    Interrupted(String),
+    Interrupted(String, Symptom),
     /// The server has replied with this error.
     Refused(String),
     /// The server shares no locks with the other addresses, so it has not got the request.
     Separate(String),
 }
 
+/// How a connection has failed.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Symptom {
+    NoListener,
+    /// The server has not answered a request or a TLS handshake.
+    NoReply,
+    Closed,
+    OtherProtocol,
+    Other,
+}
+
+impl Symptom {
+    fn of(error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::ConnectionRefused => Self::NoListener,
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::UnexpectedEof => Self::Closed,
+            _ => Self::Other,
+        }
+    }
+}
+
 impl Failure {
     fn unreachable(error: io::Error) -> Self {
-        Self::Unreachable(Side::Client.explain(&error))
+        // While a client connects, only the TLS handshake reads.
+        let symptom = if error.kind() == io::ErrorKind::UnexpectedEof { Symptom::NoReply } else { Symptom::of(&error) };
+        Self::Unreachable(Side::Client.explain(&error), symptom)
     }
 
     fn of_transfer(error: io::Error) -> Self {
         match error.kind() {
             // In TLS 1.3, a client learns only after the handshake that the server refuses its certificate.
             io::ErrorKind::InvalidData => Self::unreachable(error),
-            _ => Self::Interrupted(Side::Client.explain(&error)),
+            _ => Self::Interrupted(Side::Client.explain(&error), Symptom::of(&error)),
         }
     }
 
     pub(super) fn no_reply() -> Self {
-        Self::Interrupted("no reply".to_owned())
+        Self::Interrupted("no reply".to_owned(), Symptom::NoReply)
     }
 
     fn foreign() -> Self {
-        Self::Unreachable("the reply is not in the Redis protocol".to_owned())
+        Self::Unreachable("the reply is not in the Redis protocol".to_owned(), Symptom::OtherProtocol)
     }
 
     pub(super) fn is_refused_login(&self) -> bool {
         matches!(self, Self::Refused(error) if error.starts_with("NOAUTH") || error.starts_with("WRONGPASS"))
     }
 
+    /// Whether the error has a code with which a node without a leader refuses requests. So does a replica.
+    pub(super) fn may_lack_leader(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.starts_with("READONLY") || error.starts_with("CLUSTERDOWN"))
+    }
+
+    pub(super) fn symptom(&self) -> Symptom {
+        match self {
+            Self::Unreachable(_, symptom) | Self::Interrupted(_, symptom) => *symptom,
+            Self::Refused(_) | Self::Separate(_) => Symptom::Other,
+        }
+    }
+
     pub(super) fn text(&self) -> &str {
-        let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text) | Self::Separate(text)) = self;
+        let (Self::Unreachable(text, _) | Self::Interrupted(text, _) | Self::Refused(text) | Self::Separate(text)) =
+            self;
         text
     }
 }
@@ -165,7 +201,7 @@ impl Connection {
         const READ_BYTES: usize = 64 * 1024;
         self.input.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? {
-            0 => Err(Failure::Interrupted("the server has closed the connection".to_owned())),
+            0 => Err(Failure::Interrupted("the server has closed the connection".to_owned(), Symptom::Closed)),
             _ => Ok(()),
         }
     }

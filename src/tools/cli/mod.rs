@@ -26,6 +26,7 @@ mod lock;
 mod locks;
 mod outcome;
 mod password;
+mod quorum_check;
 mod signals;
 mod status;
 mod survey;

@@ -5,7 +5,7 @@ use super::advice;
 use super::arguments::StatusArguments;
 use super::client::{ClientError, is_temporary};
 use super::columns::{Align, Column, table};
-use super::connection::{Connection, Failure};
+use super::connection::{Connection, Failure, Symptom};
 use super::outcome::{Exit, Outcome};
 use super::survey::Survey;
 use crate::base::limits::CLI_SERVER_TIMEOUT;
@@ -78,7 +78,7 @@ pub(super) fn explain(failures: &[(Address, Failure)]) -> Outcome {
         return ClientError::Refused(failure.text().to_owned()).into();
     }
     let lines: Vec<_> = failures.iter().map(|(address, failure)| advice::explain(address, failure)).collect();
-    ClientError::NoServer(lines.join("; ")).into()
+    ClientError::NoServer { failures: lines.join("; "), advice: None }.into()
 }
 
 fn has_no_leader(error: &str) -> bool {
@@ -91,7 +91,7 @@ pub(super) async fn ask_patiently(address: &Address, tls: Option<&Connector>) ->
     let attempts = async {
         loop {
             last = match ask(address, tls).await {
-                Err(failure @ Failure::Interrupted(_)) => failure,
+                Err(failure @ Failure::Interrupted(..)) => failure,
                 Err(Failure::Refused(error)) if is_temporary(&error) && !has_no_leader(&error) => {
                     Failure::Refused(error)
                 }
@@ -111,7 +111,7 @@ async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus
         status = from_older_leader(&text(&reply));
     }
     let foreign = "it is no holdfast, or the Sentinel port of an older version";
-    let mut status = status.ok_or_else(|| Failure::Unreachable(foreign.to_owned()))?;
+    let mut status = status.ok_or_else(|| Failure::Unreachable(foreign.to_owned(), Symptom::Other))?;
     if let Some(leader) = status.nodes.iter_mut().find(|node| node.role == Role::Leader) {
         // A single server does not know the address at which clients reach it.
         leader.address.get_or_insert_with(|| address.to_string());

@@ -59,7 +59,7 @@ fn missing_leader(survey: &Survey) -> Outcome {
     let advice = if survey.status.nodes.is_empty() {
         "Give the URL of a member"
     } else {
-        without_leader(&survey.status.reach())
+        without_leader(&[Some(&survey.status)]).unwrap_or_default()
     };
     Exit::Unavailable.because(format_args!("{}: {}. {advice}", survey.address, survey.status.summary()))
 }

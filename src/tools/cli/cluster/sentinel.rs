@@ -8,7 +8,7 @@ use crate::node::net::endpoint::Socket;
 use crate::tools::cli::address::Address;
 use crate::tools::cli::advice::explain;
 use crate::tools::cli::client::ClientError;
-use crate::tools::cli::connection::{Connection, Failure};
+use crate::tools::cli::connection::{Connection, Failure, Symptom};
 use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::status::text;
 use crate::tools::cli::survey::Survey;
@@ -41,7 +41,7 @@ impl Sentinel {
         let node = ClusterStatus::from_info(&text(&reply)).and_then(|status| status.seen_by);
         // After a tunnel or a port mapping, the address may lead to another cluster.
         if node != survey.status.seen_by && !survey.status.nodes.iter().any(|member| member.id == node) {
-            return Err(Failure::Unreachable("it is no node of this cluster".to_owned()));
+            return Err(Failure::Unreachable("it is no node of this cluster".to_owned(), Symptom::Other));
         }
         Ok(Self { connection, node })
     }

@@ -172,7 +172,7 @@ impl Hold {
         loop {
             let timing = self.timing(Duration::ZERO, now() + CLI_SERVER_TIMEOUT);
             match (self.client.ask(|| self.claim.lock(self.ttl, &[]), timing).await, wait_end) {
-                (Err(ClientError::NoServer(_)), Some(end)) if now() < end => {
+                (Err(ClientError::NoServer { .. }), Some(end)) if now() < end => {
                     sleep_until(end.min(now() + RETRY_PAUSE)).await;
                 }
                 (result, _) => return result,
@@ -248,7 +248,9 @@ impl Hold {
             Ok(Answer { is_repeated: true, .. }) => true,
             Ok(Answer { reply, .. }) => reply == OwnedFrame::Integer(self.claim.keys.len() as i64),
             Err(error) if is_replaced(&error) => false,
-            Err(ClientError::NoServer(why) | ClientError::Refused(why)) => return Release::Failed(why),
+            Err(ClientError::NoServer { failures: why, .. } | ClientError::Refused(why)) => {
+                return Release::Failed(why);
+            }
         };
         // After the deadline, the lease may have ended when the command was long over.
         if was_held || now() >= self.deadline() { Release::Done } else { Release::WasLost }
