@@ -52,6 +52,8 @@ pub(crate) struct HoldNote {
     pub(crate) is_promoted: bool,
     /// Whether another caller has tried to store the same value, which therefore identifies no holder.
     pub(crate) has_common_value: bool,
+    /// Whether a caller was refused when the hold had lasted for longer than one lease.
+    pub(crate) has_refused_past_lease: bool,
 }
 
 /// A hold that has ended, without its key and owner.

@@ -13,19 +13,31 @@ const WITHOUT_TTL_MS_MIN: i64 = 2000;
 pub(crate) enum Stuck {
     NeverExpires,
     Awaited,
-    /// Redisson renews a forgotten lock for as long as its process runs.
-    OfRedisson,
+    /// Redisson renews a forgotten lock for as long as its process runs. Long work looks the same, so this
+    /// applies only once the hold has kept a caller out. That caller may not wait, as with `tryLock()`.
+    RefusesPastLease,
 }
 
 impl Stuck {
-    /// `slow_ms` is `lock-log-slower-than`.
-    pub(crate) fn of(value: &Value, held_ms: i64, has_ttl: bool, waiters: usize, slow_ms: i64) -> Option<Self> {
-        let is_of_redisson = |kind| !matches!(kind, LockKind::Lock | LockKind::Shared);
-        match value {
+    /// `slow_ms` is `lock-log-slower-than`. `has_refused_past_lease` may cost a lookup.
+    pub(crate) fn of(
+        value: &Value,
+        held_ms: i64,
+        has_ttl: bool,
+        waiters: usize,
+        slow_ms: i64,
+        has_refused_past_lease: impl FnOnce() -> bool,
+    ) -> Option<Self> {
+        let kind = if let Value::Hash(hash) = value { kind_of(hash) } else { None };
+        match kind {
             _ if !has_ttl => (held_ms >= WITHOUT_TTL_MS_MIN).then_some(Self::NeverExpires),
             _ if held_ms < slow_ms => None,
+            // The key of a busy group is old, however short each hold is.
+            Some(LockKind::Multi) => None,
             _ if waiters > 0 => Some(Self::Awaited),
-            Value::Hash(hash) if kind_of(hash).is_some_and(is_of_redisson) => Some(Self::OfRedisson),
+            Some(LockKind::Redisson | LockKind::Read | LockKind::Write) => {
+                has_refused_past_lease().then_some(Self::RefusesPastLease)
+            }
             _ => None,
         }
     }
@@ -34,7 +46,7 @@ impl Stuck {
         match self {
             Self::NeverExpires => "it never expires",
             Self::Awaited => "others are waiting for it",
-            Self::OfRedisson => "Redisson keeps renewing a lock that a thread has forgotten to unlock",
+            Self::RefusesPastLease => "its lease has been extended, and another caller was refused",
         }
     }
 }

@@ -15,7 +15,7 @@ groups:
           summary: '{{ $labels.key }} has been held for {{ humanizeDuration $value }} by {{ $labels.owner }}'
           description: >-
             Client {{ $labels.client }} holds the lock {{ $labels.key }} (database {{ $labels.db }} of
-            {{ $labels.instance }}). It has waiters, has no TTL, or belongs to Redisson, so check whether this client
+            {{ $labels.instance }}). It has waiters, has no TTL, or has refused callers, so check whether this client
             hangs. `holdfast locks --match KEY` shows the lock, and `holdfast unlock KEY --revoke` revokes a lease.
             If it is held on purpose, as by a leader with standbys, add it to the server's option `lock-names-exclude`.
 

@@ -125,12 +125,19 @@ impl State {
         }
     }
 
-    /// Notes that another caller has tried to store the value that the lock `key` has.
-    pub(crate) fn note_common_value(&mut self, db: usize, key: &[u8]) {
+    /// Changes the note of the hold of `key`, if that is a lock.
+    pub(crate) fn note_hold(&mut self, db: usize, key: &[u8], change: impl FnOnce(&mut HoldNote)) {
         let (hash, db) = (self.hash(key), &mut self.dbs[db]);
         if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.is_lock()) {
-            db.contention.note(handle).has_common_value = true;
+            change(db.contention.note(handle));
         }
+    }
+
+    /// See [`HoldNote::has_refused_past_lease`].
+    pub(super) fn has_refused_past_lease(&self, db: usize, key: &[u8]) -> bool {
+        let db = &self.dbs[db];
+        let note = db.find(self.hash(key), key).and_then(|handle| db.contention.notes.get(&handle));
+        note.is_some_and(|note| note.has_refused_past_lease)
     }
 
     /// Whether only refusals suggest that `key` is a lock. A rate limiter or a duplicate filter causes them, too.

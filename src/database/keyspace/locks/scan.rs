@@ -40,8 +40,9 @@ impl HeldLock<'_> {
     }
 
     /// Why the lock may be stuck, if so many owners wait for it.
-    pub(crate) fn stuck(&self, waiters: usize, slow_ms: i64, now: Millis) -> Option<Stuck> {
-        Stuck::of(self.value, self.lease.age_ms(now), self.deadline != NEVER, waiters, slow_ms)
+    pub(crate) fn stuck(&self, state: &State, waiters: usize, slow_ms: i64, now: Millis) -> Option<Stuck> {
+        let has_refused = || state.has_refused_past_lease(self.db, self.key);
+        Stuck::of(self.value, self.lease.age_ms(now), self.deadline != NEVER, waiters, slow_ms, has_refused)
     }
 
     /// Whether `SET .. NX` or SETNX created the key.

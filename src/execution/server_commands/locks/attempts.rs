@@ -25,7 +25,9 @@ impl LockMonitor {
     pub(super) fn refused(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), call: Call<'_>) {
         let (scripted, now) = (owner.is_empty(), engine.replica.now);
         let owner = if scripted { script_owner(call.argv).unwrap_or_default() } else { owner };
-        let retries = match engine.replica.state.key_as_lock(db, key) {
+        let lock = engine.replica.state.key_as_lock(db, key);
+        let is_past_lease = lock.is_some_and(|lock| lock.lease.age_ms(now) > lock.lease.lease_ms());
+        let retries = match lock {
             _ if engine.local.waiters.locks().has_place(db, key, owner) => Retries::Queued,
             None => return,
             Some(lock) if scripted && matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
@@ -51,6 +53,9 @@ impl LockMonitor {
         attempts.owner_is_value =
             !scripted && retries != Retries::Queued && !matches!(call.row.spec.name, "lock" | "mlock");
         engine.replica.state.note_contention(db, key, None);
+        if is_past_lease {
+            engine.replica.state.note_hold(db, key, |note| note.has_refused_past_lease = true);
+        }
         if attempts.owner_is_value {
             attempts.caller = Self::judge_value(engine, (db, key, owner));
         }
@@ -70,7 +75,7 @@ impl LockMonitor {
         let held = held.bytes(&mut buffer);
         let is_identified = identifies_caller(value, held);
         if value == held {
-            replica.state.note_common_value(db, key);
+            replica.state.note_hold(db, key, |note| note.has_common_value = true);
         }
         if replica.state.is_unconfirmed_lock(db, key, &replica.recorder) {
             Caller::MaybeDuplicate

@@ -47,7 +47,7 @@ impl LateReport {
 
         match self.late.since_renewal_until(self.late.hold.grant.client.deadline).map(seconds) {
             Some(gap) => {
-                format!("The holder stopped renewing for {gap}. Find out why, or make the lease much longer than that")
+                format!("No renewal came for {gap}. Find out why, or make the lease much longer than that")
             }
             None => format!(
                 "Renew the lease while the work runs, or make it much longer than {}",

@@ -82,7 +82,7 @@ impl LockView<'_> {
         let replica = &self.engine.replica;
         let lock =
             replica.state.lock(db, key).filter(|_| !replica.state.is_unconfirmed_lock(db, key, &replica.recorder))?;
-        lock.stuck(self.count_waiters(db, key), replica.recorder.locks.slow_ms, replica.now)
+        lock.stuck(&replica.state, self.count_waiters(db, key), replica.recorder.locks.slow_ms, replica.now)
     }
 
     /// What the waiters take a key for.

@@ -35,7 +35,7 @@ impl LockMonitor {
             state.scan_locks(cursor, count, |lock| {
                 let held_ms = lock.lease.age_ms(now);
                 if held_ms >= slow_ms {
-                    let is_alarming = lock.stuck(0, slow_ms, now).is_some()
+                    let is_alarming = lock.stuck(state, 0, slow_ms, now).is_some()
                         && state.evidence(lock.db, lock.key, recorder).is_certain();
                     let oldest = if is_alarming { &mut *stuck } else { &mut *found };
                     oldest.offer(held_ms, lock.db, lock.key);

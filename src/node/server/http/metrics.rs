@@ -305,7 +305,7 @@ impl Collector for Metrics {
         for (labels, seconds) in &self.slow {
             ConstGauge::new(*seconds).encode(slow.encode_family(labels)?)?;
         }
-        let help = "Slow holds that may be stuck: the lock has waiters, has no TTL, or belongs to Redisson";
+        let help = "Slow holds that may be stuck: the lock has waiters, has no TTL, or has refused callers";
         let mut stuck = out.0.encode_descriptor("stuck_lock_seconds", help, None, MetricType::Gauge)?;
         for ([_what, labels @ ..], seconds) in &self.stuck {
             ConstGauge::new(*seconds).encode(stuck.encode_family(labels)?)?;

@@ -63,7 +63,7 @@ fn other_releases_make_a_likely_lock_until_lock_names_confirms_it() {
 }
 
 #[test]
-fn a_long_hold_is_stuck_only_with_waiters_without_a_ttl_or_in_redisson() {
+fn a_long_hold_is_stuck_only_with_waiters_or_without_a_ttl() {
     let redisson = redisson_lock("lock", OWNER);
     for (take, attempt, is_stuck) in [
         ("SET lock a NX EX 900", "PING", false),
@@ -71,7 +71,7 @@ fn a_long_hold_is_stuck_only_with_waiters_without_a_ttl_or_in_redisson() {
         ("LOCK lock a SESSION", "PING", false),
         ("SET lock a NX EX 900", "SET lock b NX EX 900", true),
         ("SETNX lock a", "PING", true),
-        (&redisson, "PING", true),
+        (&redisson, "PING", false),
     ] {
         let mut stage = Stage::new();
         send(&mut stage, "A", &[take]);
@@ -83,6 +83,31 @@ fn a_long_hold_is_stuck_only_with_waiters_without_a_ttl_or_in_redisson() {
             }
         }
     }
+}
+
+#[test]
+fn a_renewed_lock_of_redisson_is_stuck_once_it_refuses_a_caller_past_its_lease() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &[&redisson_lock("job", OWNER)]);
+
+    let attempt = redisson_lock("job", OTHER);
+    for (request, is_stuck) in [(&attempt[..], false), ("PING", false), (&attempt, true), ("PING", true)] {
+        send(&mut stage, "A", &["PEXPIRE job 30000"]);
+        send(&mut stage, "B", &[request]);
+        pass(&mut stage, 20_000);
+        assert_eq!(ask(&mut stage, "A", "LOCKS SLOW").contains(r#""stuck", :1"#), is_stuck);
+    }
+}
+
+#[test]
+fn the_age_of_a_group_of_locks_does_not_make_it_stuck() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &[&format!("HSET g a {OWNER} a:{OWNER}:lock_count 1"), "PEXPIRE g 30000"]);
+    pass(&mut stage, 11_000);
+    send(&mut stage, "B", &["SUBSCRIBE redisson_lock__channel:{g}"]);
+
+    let list = ask(&mut stage, "A", "LOCKS LIST");
+    assert!(list.contains(r#""waiters", :1"#) && !list.contains("stuck"), "{list}");
 }
 
 #[test]
@@ -108,7 +133,7 @@ fn the_overlap_of_a_leader_has_a_label_and_counts_from_its_last_renewal() {
     send(&mut stage, "A", &[&format!("DELIFEQ redbeat::lock {OWNER}")]);
 
     let report = ask(&mut stage, "A", "LOCKS HISTORY OVERLAPS");
-    assert!(report.contains("The holder stopped renewing for 7.0 s."), "{report}");
+    assert!(report.contains("No renewal came for 7.0 s."), "{report}");
     assert_eq!(labels(&mut stage), ["redbeat::lock", "other"]);
 }
 
