@@ -17,7 +17,7 @@ const OF_OTHER_VERSIONS: &str = "\
     @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
     arring arscan arseek arset \
-    client|capa client|import-source script|show \
+    client|import-source script|show \
     cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
     cluster|slot-stats cluster|syncslots clusterscan trimslots \
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset \

@@ -37,6 +37,7 @@ const CLIENT: ServerCommand = Command {
         SETNAME,
         GETNAME,
         SETINFO,
+        CAPA,
         NO_EVICT,
         NO_TOUCH,
         UNBLOCK,
@@ -115,6 +116,21 @@ fn setinfo(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     out.status("OK");
     Ok(Flow::Next)
 }
+
+/// A follower forwards its clients, so it never needs Valkey's only capability, `redirect`. The command logs nothing,
+/// and needs the level from which all nodes accept its name in an ACL rule.
+const CAPA: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "8.0.0",
+        summary: "Accepts the capabilities of a Valkey client, and ignores them.",
+        syntax: "capability [capability ...]",
+        ..Spec::new("capa", -3, Group::Connection, OWN).needs_level(2)
+    },
+    |_, out| {
+        out.status("OK");
+        Ok(Flow::Next)
+    },
+);
 
 const NO_EVICT: ServerCommand = ServerCommand::engine(
     Spec {

@@ -65,6 +65,8 @@ fn names_libraries_and_flags_are_listed() {
         A= +OK
         A: CLIENT SETINFO LIB-VER 3.27
         A= +OK
+        A: CLIENT CAPA redirect unknown
+        A= +OK
         A: CLIENT SETINFO lib-x 1
         A= -ERR Unrecognized option 'lib-x'
         A: CLIENT SETINFO Lib-Name "a b"

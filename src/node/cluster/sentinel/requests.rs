@@ -101,7 +101,7 @@ impl Subscriber {
                 Handshake::write_hello_reply(&self.client, "sentinel", None, None, out);
             }
             (b"CLIENT", [word, ..]) => match &*word.to_ascii_uppercase() {
-                b"SETINFO" | b"SETNAME" | b"TRACKING" => out.status("OK"),
+                b"CAPA" | b"SETINFO" | b"SETNAME" | b"TRACKING" => out.status("OK"),
                 b"ID" => out.int(self.client.session.id as i64),
                 _ => return Err(CommandError::unknown_subcommand(word, b"client")),
             },
