@@ -65,8 +65,8 @@ def connect(server, db, protocol=2):
 def reference_program(version):
     if version == "7.0":
         return "redis-server"
-    assert version == "8.8", f"no reference server {version}"
-    return subprocess.check_output([HERE.parent / "conda-server", "redis"], text=True).strip() + "/redis-server"
+    name = {"8.8": "redis", "valkey": "valkey"}[version]
+    return subprocess.check_output([HERE.parent / "conda-server", name], text=True).strip() + f"/{name}-server"
 
 
 def first_difference(expected, found):

@@ -131,6 +131,39 @@ def test_image_of_a_cluster_node(version):
             assert connect(loaded).ask("MGET", "a", "b") == [b"1", b"2"], f"{version}: image of a cluster"
 
 
+def test_libraries_of_valkey():
+    """Libraries that use the name `server` arrive by each way of a migration."""
+    def load(name):
+        release = "function(keys, args) return server.call('delifeq', keys[1], args[1]) end"
+        source.ask("FUNCTION", "LOAD", f"#!lua name={name}\nserver.register_function('{name}', {release})")
+
+    def check(target):
+        for name in ("early", "late"):
+            target.ask("SET", "lock", "mine")
+            assert target.ask("FCALL", name, 1, "lock", "mine") == 1
+
+    options = ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", 0]
+    with Server(*options, binary=program("valkey 9.1")) as source, Server("--appendonly", "yes") as target:
+        load("early")
+        target.ask("REPLICAOF", "127.0.0.1", source.port)
+        wait_until("holdfast follows", lambda: b"source_state:following" in target.ask("INFO", "replication"))
+        load("late")
+        wait_until("both libraries arrive", lambda: len(target.ask("FUNCTION", "LIST")) == 2)
+        target.ask("REPLICAOF", "NO", "ONE")
+        check(target)
+
+        target.kill()
+        check(target.start())
+
+        target.ask("FUNCTION", "RESTORE", source.ask("FUNCTION", "DUMP"), "FLUSH")
+        check(target)
+
+        source.ask("SAVE")
+        for appendonly in ("no", "yes"):
+            with started_on(source.directory, BINARY, "--appendonly", appendonly) as loaded:
+                check(loaded)
+
+
 def test_unsupported_types():
     binary = program("redis 8.8")
     for kind, command in [("array", "ARSET odd 5 x 12 1.5"), ("vectorset", "VADD odd VALUES 2 1 2 x")]:
