@@ -2,14 +2,15 @@
 //! of commands, but no connections, clock or files.
 //!
 //! In reading order: `catalog` (the names in rules; `foreign` has commands that only Redis has), `commands` and
-//! `selector` (a selector allows commands, keys and channels), `user` (passwords and selectors), `users` (all users,
-//! and files with `user` lines), `request` (the request to check), `log` (ACL LOG).
+//! `selector` (a selector allows commands, keys and channels), `user` (passwords and selectors), `users` (all users),
+//! `file` and `wrong_word` (the text of an ACL file), `request` (the request to check), `log` (ACL LOG).
 //!
 //! Invariant: parsing the rules that `describe` returns creates an equal user.
 
 mod catalog;
 mod commands;
 mod error;
+mod file;
 mod foreign;
 mod log;
 mod password;
@@ -19,6 +20,7 @@ mod selector;
 mod tests;
 mod user;
 mod users;
+mod wrong_word;
 
 pub use catalog::Catalog;
 pub(crate) use foreign::is_foreign_command;

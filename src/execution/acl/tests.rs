@@ -113,7 +113,9 @@ fn invalid_file_changes_nothing_and_reports_all_errors() {
                     category name in ACL. u.acl:11: The password hash must be exactly 64 characters and contain only \
                     lowercase hexadecimal characters. WARNING: ACL errors detected, no change to the previously active \
                     ACL rules was performed";
-    assert_eq!(error.as_deref(), Some(expected.as_bytes()));
+    let error = String::from_utf8(error.expect("an error")).expect("text");
+    let of_redis: String = error.split_inclusive(". ").filter(|sentence| !sentence.contains(": check word")).collect();
+    assert_eq!(of_redis, expected.replace("definition.", "definition. "));
     let error = fresh().loaded("f", b"user \xff +\xfe\n", false).err().unwrap_or_default();
     assert!(error.starts_with(b"f:1: Error in applying operation '+\xfe': Unknown command"), "byte for byte");
     assert!(fresh().loaded("u.acl", b"  user a  on \r\n#x\n", false).is_ok(), "spaces are forgiven");
@@ -135,11 +137,50 @@ fn duplicate_declaration_is_refused() {
     assert!(users.asks_for_password() && !users.default_is_unrestricted());
 }
 
+fn error_of_file(file: &str) -> String {
+    String::from_utf8(fresh().loaded("f", file.as_bytes(), false).err().expect(file)).expect("text")
+}
+
+#[test]
+fn an_error_in_a_file_quotes_the_wrong_word() {
+    for (line, word) in [
+        ("usr a on", "1, 'usr'"),
+        ("user a onn >p", "3, 'onn'"),
+        ("user a on, >p", "3, 'on,'"),
+        ("user a on >p allkey +@all", "5, 'allkey'"),
+        ("user a on >p @all", "5, '@all'"),
+        ("user a on >p ~* get", "6, 'get'"),
+        ("user a ~* ~jobs:*", "4, '~jobs:*'"),
+        ("user a on jobs:*", "4, 'jobs:*'"),
+        ("user a (+get ~a) ( +set %X~b )", "7, '%X~b'"),
+        ("user a (+get ~a) (+get ~b", "5, '(+get'"),
+        ("user a db=1", "3, 'db=1'"),
+    ] {
+        let error = error_of_file(line);
+        assert!(error.contains(&format!(". f:1: check word {word}. WARNING")), "{line}: {error}");
+    }
+}
+
+#[test]
+fn an_error_in_a_file_quotes_no_password_and_no_hash() {
+    let mistakes = "X;> X;> -X;>my X;~* >my ~X;<X;#X0;!X;# X;\">X\";on>X;password=X;+@all,>X;+@all\u{a0}>X;\
+        ~* ~a,#X;(>X);(>X;(+get X);(+nosuch >X);\nX;\n>X;\nuser b,>X\nuser b,>X";
+    for secret in ["hunter2", "swordfish", "nopass1", &"5e".repeat(32)] {
+        for mistake in mistakes.split(';') {
+            let error = error_of_file(&format!("user a on {}", mistake.replace('X', secret)));
+            assert!(!error.contains(secret), "{mistake}: {error}");
+        }
+    }
+    for line in ["user a >the one", "user a >tea time", "user a on hunter2"] {
+        assert!(error_of_file(line).contains("f:1: check word 4, which is not shown"), "{line}");
+    }
+}
+
 #[test]
 fn rules_of_other_versions_load_unless_they_restrict_databases() {
     let load = |rules: &str| fresh().loaded("f", format!("user a on {rules}").as_bytes(), false);
     let plain = text(&load("+@all (+get)").expect("valid"));
-    let later = "alldbs +@all -@array -COMMANDLOG -script|show (ALLDBS +get +client|capa +@json)";
+    let later = "alldbs +@all -@array -COMMANDLOG -script|show (ALLDBS +get +client|import-source +@json)";
     assert_eq!(text(&load(later).expect("valid")), plain);
     for rules in ["db=0,1", "DB=1", "resetdbs", "alldbs (+get db=2)"] {
         let error = String::from_utf8(load(rules).err().expect(rules)).expect("text");

@@ -35,6 +35,11 @@ impl Users {
         Self::with_default_user(Arc::new(catalog))
     }
 
+    /// Only the default user, as in [`Users::new`].
+    pub(super) fn initial(&self) -> Self {
+        Self::with_default_user(Arc::clone(&self.catalog))
+    }
+
     fn with_default_user(catalog: Arc<Catalog>) -> Self {
         let mut user = User::new(&catalog, true);
         for rule in [&b"on"[..], b"nopass", b"~*", b"+@all"] {
@@ -45,7 +50,7 @@ impl Users {
         Self { catalog, by_name, default, default_allows_all: true }
     }
 
-    fn put(&mut self, name: &[u8], user: User) {
+    pub(super) fn put(&mut self, name: &[u8], user: User) {
         let user = Arc::new(user);
         if name == DEFAULT {
             self.default_allows_all = user.allows_all();
@@ -124,7 +129,7 @@ impl Users {
     /// Creates users from the rules that [`Users::changes_since`] has returned, maybe on a server of another version.
     /// A user with an invalid rule gets no permissions and cannot log in. Also returns a text for each such user.
     pub fn adopted<'a>(&self, rules: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> (Self, Vec<String>) {
-        let mut users = Self::with_default_user(Arc::clone(&self.catalog));
+        let mut users = self.initial();
         let mut errors = Vec::new();
         for (name, rules) in rules {
             users.put(name, User::new(&self.catalog, false));
@@ -212,82 +217,6 @@ impl Users {
         self.put(name, user);
         Ok(())
     }
-
-    /// Creates the users of an ACL file, which replace all of these. Spaces and tabs separate its words.
-    ///
-    /// # Errors
-    /// All errors of the file, with the texts of redis-server 7.0.15.
-    pub fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
-        let mut users = Self::with_default_user(Arc::clone(&self.catalog));
-        let mut seen = BTreeSet::new();
-        let mut errors = Vec::new();
-        for (at, line) in text.split(|byte| *byte == b'\n').enumerate() {
-            let line = line.trim_ascii();
-            if !line.is_empty() && !line.starts_with(b"#") {
-                let number = (at + 1).to_string();
-                let place = format!("{path}:{number}");
-                let errors_before = errors.len();
-                users.load_line(place.as_bytes(), number.as_bytes(), line, all_channels, &mut seen, &mut errors);
-                if let Some(code) = find_invisible(line).filter(|_| errors.len() > errors_before) {
-                    errors.extend(format!("{place} contains the invisible character U+{code:04X}. ").bytes());
-                }
-            }
-        }
-        if errors.is_empty() {
-            return Ok(users);
-        }
-        errors.extend(b"WARNING: ACL errors detected, no change to the previously active ACL rules was performed");
-        Err(errors)
-    }
-
-    fn load_line<'a>(
-        &mut self,
-        place: &[u8],
-        number: &[u8],
-        line: &'a [u8],
-        all_channels: bool,
-        seen: &mut BTreeSet<&'a [u8]>,
-        errors: &mut Vec<u8>,
-    ) {
-        let words: Vec<&[u8]> = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
-        let (name, rules) = match &words[..] {
-            [keyword, name, rules @ ..] if keyword.eq_ignore_ascii_case(b"user") => (name, rules),
-            _ => {
-                return errors.extend(quoting(&[place, b" should start with user keyword followed by the username. "]));
-            }
-        };
-        if has_spaces(name) {
-            return errors.extend(quoting(&[b"'", place, b"': username '", name, b"' contains invalid characters. "]));
-        }
-        if !seen.insert(name) {
-            return errors.extend(quoting(&[b"WARNING: Duplicate user '", name, b"' found on line ", number, b". "]));
-        }
-        let Ok(rules) = merge_selectors(rules) else {
-            return errors.extend(quoting(&[place, b": Unmatched parenthesis in selector definition."]));
-        };
-        let mut user = User::new(&self.catalog, all_channels);
-        let mut has_reported_error = false;
-        for rule in rules {
-            match user.apply(&self.catalog, all_channels, &rule) {
-                Ok(()) => {}
-                Err(RuleError::Unknown) => {
-                    let error = format!("': {}. ", RuleError::Unknown);
-                    errors.extend(quoting(&[place, b": Error in applying operation '", &rule, error.as_bytes()]));
-                }
-                Err(error) if !std::mem::replace(&mut has_reported_error, true) => {
-                    errors.extend(quoting(&[place, format!(": {error}. ").as_bytes()]));
-                }
-                Err(_) => {}
-            }
-        }
-        self.put(name, user);
-    }
-}
-
-/// The code of the first character that looks like a space or like nothing, and does not separate words.
-fn find_invisible(line: &[u8]) -> Option<u32> {
-    let is_invisible = |c: &char| c.is_whitespace() || c.is_control() || matches!(c, '\u{200b}' | '\u{feff}');
-    to_text(line).chars().filter(|c| !c.is_ascii_whitespace()).find(is_invisible).map(u32::from)
 }
 
 fn to_text(word: &[u8]) -> String {
@@ -298,7 +227,7 @@ fn to_text(word: &[u8]) -> String {
 ///
 /// # Errors
 /// The first word of a selector that is not closed.
-fn merge_selectors<'a>(rules: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
+pub(super) fn merge_selectors<'a>(rules: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut merged: Vec<Vec<u8>> = Vec::new();
     let mut open: Option<&[u8]> = None;
     for rule in rules {

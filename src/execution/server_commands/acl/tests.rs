@@ -233,7 +233,7 @@ fn users_are_loaded_from_options_and_files() {
     );
     stage.play("A: ACL SETUSER b %RW~* ~key\nA= +OK\nA: ACL SAVE\nA= +OK\nA: ACL LOAD\nA= +OK");
     std::fs::write(&path, "user a onn\n").expect("written");
-    stage.play("A: ACL LOAD\nA~ -ERR .*:1: Syntax error. WARNING: ACL errors detected, no change .*");
+    stage.play("A: ACL LOAD\nA~ -ERR .*:1: Syntax error. .*:1: check word 3, 'onn'. WARNING: ACL errors detected.*");
     std::fs::remove_file(&path).expect("removed");
     stage.play("A: ACL LOAD\nA~ -ERR Error loading ACLs, opening file '.*': No such file or directory");
 }
