@@ -6,6 +6,7 @@
 //! Each grant and each release comes here, so the usual case derives no name and allocates nothing: a cache maps a hash
 //! of the key without its digits to the row.
 
+mod base64;
 mod crowding;
 mod labels;
 pub(crate) mod naming;

@@ -2,6 +2,7 @@
 //!
 //! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
+use super::base64;
 use crate::base::limits::STATS_NAME_BYTES_MAX;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -97,6 +98,12 @@ pub(crate) fn name_of(key: &[u8]) -> Name {
         key.push(b'0');
         key.extend_from_slice(tail);
     }
+    // A single digit stands for each long id, so that the separators inside it do not count.
+    while let Some(id) = base64::find_id(&key) {
+        key[id.start] = b'0';
+        key.drain(id.start + 1..id.end);
+    }
+
     for (segment, separator) in segments(&key) {
         if name.ends_with(b"://") {
             // The rest of a URL is one id.
