@@ -173,7 +173,10 @@ impl State {
         recorder: &Recorder,
         now: Millis,
     ) -> bool {
-        self.recheck_next(cursor, count, &recorder.locks.names, recorder.observation.as_deref(), now)
+        match recorder.observation.as_deref() {
+            None => self.recheck_locks(cursor, count, &recorder.locks.names, now),
+            observation => self.recheck_next(cursor, count, &recorder.locks.names, observation, now),
+        }
     }
 
     fn recheck_next(
