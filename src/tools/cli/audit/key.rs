@@ -276,7 +276,10 @@ impl Visit<'_> {
     fn store(&mut self, owner: Owner, ttl: Ttl, arguments: &[OwnerId]) {
         let is_new = !self.key.is_held_by(&[owner.id]) && !self.key.is_held_by(arguments);
         if is_new {
-            self.lose(self.event.time, false);
+            // A waiter often enters just at the deadline. Then its script proves that the lease has expired.
+            let is_due = matches!(self.key.hold, Some(Hold { lease: Lease::Until { deadline, .. }, .. })
+                if deadline.since(self.event.time) <= EDGE_MS);
+            self.lose(self.event.time, is_due);
             self.grant(owner, ttl, true);
             self.key.demand = Demand::default();
             self.count_hold();

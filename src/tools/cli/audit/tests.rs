@@ -125,6 +125,14 @@ fn script_that_has_never_succeeded_is_a_return_unless_it_may_be_an_attempt() {
 }
 
 #[test]
+fn script_that_enters_at_the_deadline_proves_the_expiry() {
+    for (pause, expected) in [("100", "overlap"), ("50", "overlap?")] {
+        let next = take_hash("@B").replacen("150", pause, 1);
+        assert_finds(&[&take_hash("@A"), &next, "10 a:1 HEXISTS k @A"].concat(), expected);
+    }
+}
+
+#[test]
 fn final_lease_of_a_grant_is_no_renewal() {
     let take = &take_hash("@A")[..];
     let expire = "40 a:2 EVALSHA expire 1 k 900 | pexpire k 900;";
