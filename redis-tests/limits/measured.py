@@ -5,10 +5,13 @@ import os
 import resource
 import time
 
+from lib import BINARY
 from lib.server import Server
 
 CORES = os.sched_getaffinity(0)
 SERVER_CORE, LOAD_CORE = 0, max(CORES)
+# The binary, and the name of its thread that serves clients.
+REDIS = "redis-server"
 
 
 def free_files(count):
@@ -40,8 +43,9 @@ def run_as_others():
 class MeasuredServer(Server):
     """A server on its own core, if that is permitted. Otherwise the system chooses the core."""
 
-    def __init__(self, *options):
-        super().__init__(*options, wrapper=["taskset", "--cpu-list", SERVER_CORE] if SERVER_CORE in CORES else [])
+    def __init__(self, *options, binary=BINARY):
+        wrapper = ["taskset", "--cpu-list", SERVER_CORE] if SERVER_CORE in CORES else []
+        super().__init__(*options, binary=binary, wrapper=wrapper)
 
     def restart(self):
         """Kills the server and starts it again with the same files. Returns the seconds until it answers."""
@@ -71,7 +75,7 @@ class MeasuredServer(Server):
         for path in glob.glob(f"/proc/{self.process.pid}/task/*") + glob.glob("/proc/[0-9]*"):
             try:
                 with open(f"{path}/comm") as name:
-                    if name.read().startswith("io-" if "/task/" in path else "ksoftirqd/"):
+                    if name.read().startswith(("io-", REDIS) if "/task/" in path else "ksoftirqd/"):
                         files.append(os.open(f"{path}/schedstat", os.O_RDONLY))
             except OSError:
                 pass  # The process has ended.

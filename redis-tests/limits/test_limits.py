@@ -5,6 +5,8 @@ priority if that is permitted. A busy machine must not look like a slow server. 
 the time in which the server's I/O thread waits for its core, or in which the host of a virtual machine stalls a core.
 The delay of an `expired` event does not contain stalls either. The output also shows the values with waits and stalls.
 Measurements that still depend on other load have several attempts. All of them are printed, and the best one counts.
+
+Two latencies depend so much on the speed of the machine that their limit is a share of Redis's in the same run.
 """
 
 import os
@@ -13,6 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from lib import BINARY
+from lib.downloads import install
 from lib.resp import Connection, encode
 from lib.waiting import WaitedInVain, wait_until
 from limits import measured
@@ -21,11 +25,20 @@ from limits.observers import Crowd, ExpiryWatcher, Prober, percentile
 CROWD = 10_000
 MILLION = 1_000_000
 CHANNEL = b"redisson_lock__channel:{order}"
+MESSAGE = b"0"
+MESSAGE_BYTES = len(encode("message", CHANNEL, MESSAGE))
+# Each attempt publishes ten messages one after the other, and then ten together.
+BURSTS = [1] * 10 + [10]
 ACQUIRE = (Path(__file__).parents[2] / "benches/acquire.lua").read_text()
 OWNER = b"8743c9c0-0795-4907-87fd-6c719a6b4586:1"
 ATTEMPTS = 5
 # A stall also delays the keys that expire shortly after it, because the server first deletes those that it has missed.
 CATCH_UP_NS = 20_000_000
+# Redis writes a message to all subscribers before it reads the next request. holdfast serves requests in between, and
+# would be near 100 % if it stopped doing so.
+PING_PERCENT_OF_REDIS = 25
+# Redis looks for expired keys ten times a second, and falls behind by seconds. A delay of one such period exceeds this.
+EVENT_PERCENT_OF_REDIS = 1
 
 pytestmark = [pytest.mark.idle, pytest.mark.forked]
 
@@ -35,6 +48,12 @@ def keep_off_server_core():
     os.sched_setaffinity(0, {measured.LOAD_CORE})
     yield
     os.sched_setaffinity(0, measured.CORES)
+
+
+@pytest.fixture
+def redis():
+    install(measured.REDIS)
+    return measured.REDIS
 
 
 def show(name, value, limit, unit, note=""):
@@ -82,9 +101,10 @@ class Attempts:
         assert not self.missed(), self.missed()
 
 
-def test_connections():
+def test_connections(redis):
     """Ten thousand idle connections, which then subscribe to one channel."""
     measured.free_files(CROWD + 500)
+    redis_ms = longest_ping_ms(redis)
     with measured.MeasuredServer("--maxclients", str(CROWD + 100)) as server:
         control = Connection(server.port)
         before = server.rss_bytes()
@@ -99,77 +119,103 @@ def test_connections():
         assert control.ask("LOCK", "order", "holder", "PX", 3_600_000)
         crowd.pipe.send("subscribe")
         crowd.receive()
-        publish_to(server, control, crowd)
+
+        attempts = Attempts({
+            f"PING while {CROWD:,} subscribers receive messages, longest": (PING_PERCENT_OF_REDIS, "% of Redis"),
+            f"PING while {CROWD:,} subscribers receive messages, p99": (5, "ms"),
+        }, most=3 * ATTEMPTS)  # More attempts, because the machine often causes the longest of a thousand PINGs.
+        while not attempts.over():
+            pings_ms = publish_to(server, crowd)
+            attempts.add(100 * pings_ms[-1] / redis_ms, percentile(pings_ms, 0.99))
+        attempts.report()
+
+        published = attempts.count * sum(BURSTS)
+        complete = crowd.stop().count(published * MESSAGE_BYTES)
+        all_of(f"subscribers that received all {published} messages", complete, CROWD, "subscribers")
 
 
-def publish_to(server, control, crowd):
-    message = b"0"
-    # Each attempt publishes ten messages one after the other, and then ten together.
-    rounds, size = 10, len(encode("message", CHANNEL, message))
-    attempts = Attempts({
-        f"PING while {CROWD:,} subscribers receive messages, longest": (5, "ms"),
-        f"PING while {CROWD:,} subscribers receive messages, p99": (5, "ms"),
-    }, most=3 * ATTEMPTS)  # More attempts, because the machine often causes the longest of a thousand PINGs.
-    published, delivered_ms = 0, []
-    while not attempts.over():
-        prober = Prober(server)
-        for number in range(rounds + 1):
+def longest_ping_ms(binary):
+    """The best of three attempts, so that a stall of the machine does not widen the limit."""
+    with measured.MeasuredServer("--maxclients", str(CROWD + 100), binary=binary) as server:
+        crowd = Crowd(server.port, CROWD, CHANNEL)
+        crowd.receive()
+        crowd.pipe.send("subscribe")
+        crowd.receive()
+        best_ms = min(publish_to(server, crowd)[-1] for _ in range(3))
+        crowd.stop()
+    return best_ms
+
+
+def publish_to(server, crowd):
+    """Returns the sorted times of the PINGs meanwhile."""
+    prober = Prober(server)
+    delivered_ms = []
+    with server.connect() as control:
+        for burst in BURSTS:
             start = time.monotonic()
-            for _ in range(rounds if number == rounds else 1):
-                assert control.ask("PUBLISH", CHANNEL, message) == CROWD
-                published += 1
-            with suppress(WaitedInVain):
-                wait_until("all is received", lambda: crowd.count() >= published * CROWD * size, 10, pause_s=0.002)
-            if number < rounds:
-                delivered_ms.append((time.monotonic() - start) * 1000)
-        found = prober.latencies()
-        attempts.add(found.own_ms[-1], percentile(found.own_ms, 0.99))
-        print(f"  ten messages in turn, then ten together: {found.text()}")
-    attempts.report()
-    got = crowd.stop()
-    complete = sum(1 for count in got if count == published * size)
-    all_of(f"subscribers that received all {published} messages", complete, CROWD, "subscribers")
-    print(f"  a message reached all subscribers within {sorted(delivered_ms)[len(delivered_ms) // 2]:.0f} ms (median)")
+            expected = crowd.count() + burst * CROWD * MESSAGE_BYTES
+            for _ in range(burst):
+                assert control.ask("PUBLISH", CHANNEL, MESSAGE) == CROWD
+            wait_until("all is received", lambda expected=expected: crowd.count() >= expected, pause_s=0.002)
+            delivered_ms.append((time.monotonic() - start) * 1000)
+
+    found = prober.latencies()
+    print(f"  {Path(server.binary).name}: a message reached all subscribers within "
+          f"{percentile(sorted(delivered_ms), 0.5):.0f} ms (median); {found.text()}")
+    return found.own_ms
 
 
 def test_expiry():
     """A million keys that expire within one second. A slow machine cannot delete them that fast, so the later attempts
     allow two seconds."""
     # More attempts, because the host of a virtual machine can take the core of the server for milliseconds.
-    attempts = Attempts({
-        "PING while a million keys expire, p99": (10, "ms"),
-        "delay of an `expired` event, p99": (5, "ms"),
-    }, most=3 * ATTEMPTS)
-    lead_s, fewest = 8, MILLION
+    attempts = Attempts({"PING while a million keys expire, p99": (10, "ms")}, most=3 * ATTEMPTS)
     while not attempts.over():
-        within_s = 1 if attempts.count < 2 else 2
-        with measured.MeasuredServer("--notify-keyspace-events", "Ex") as server:
-            control = Connection(server.port)
+        ping_ms, _ = expire(BINARY, within_s=1 if attempts.count < 2 else 2)
+        attempts.add(ping_ms)
+    attempts.report()
+
+
+def test_expired_events(redis):
+    """A million keys that expire within four seconds. With less time, the delay would show only how far a saturated
+    core falls behind."""
+    _, redis_ms = expire(redis, within_s=4)
+    attempts = Attempts({"delay of an `expired` event, p99": (EVENT_PERCENT_OF_REDIS, "% of Redis")}, most=3 * ATTEMPTS)
+    while not attempts.over():
+        _, delay_ms = expire(BINARY, within_s=4)
+        attempts.add(100 * delay_ms / redis_ms)
+    attempts.report()
+
+
+def expire(binary, within_s):
+    """Returns the p99 of a PING and of the delay of an event, while a million keys expire."""
+    for lead_s in 8, 16, 32, 64:
+        with measured.MeasuredServer("--notify-keyspace-events", "Ex", binary=binary) as server:
             watcher = ExpiryWatcher(server.port, 9, MILLION)
             base_ms = int(time.time() * 1000) + lead_s * 1000
-            fill_with_deadlines(control, base_ms, within_s)
-            if control.ask("DBSIZE") < MILLION or time.time() * 1000 > base_ms - 500:
-                watcher.stop()
-                if lead_s > 60:
-                    raise RuntimeError("a million keys cannot be set in a minute")
-                lead_s *= 2
-                continue
-            time.sleep(max(0, base_ms / 1000 - 0.2 - time.time()))
-            prober = Prober(server)
-            time.sleep(max(0, base_ms / 1000 - time.time()))
-            begin = time.monotonic_ns()
-            with suppress(WaitedInVain):
-                wait_until("all have expired", lambda: watcher.count() >= MILLION, 15, pause_s=0.002)
-            end = time.monotonic_ns()
-            found = prober.latencies(begin, end)
-            late, all_late, met = lateness_ms(watcher.stop(), base_ms, within_s, found)
-            fewest = min(fewest, met)
-            attempts.add(percentile(found.own_ms, 0.99), percentile(late, 0.99))
-            print(f"  expiry within {within_s} s took {(end - begin) / 1e9:.2f} s, delay of events "
-                  f"p50 {percentile(late, 0.5):.2f}, longest {late[-1]:.2f} ms; with stalls p99 "
-                  f"{percentile(all_late, 0.99):.2f} ms; {found.text()}")
-    attempts.report()
-    all_of("expired events that arrived", fewest, MILLION, "events")
+            fill_with_deadlines(server.connect(), base_ms, within_s)
+            if time.time() * 1000 < base_ms - 500:
+                return watch_expiry(server, watcher, base_ms, within_s)
+            watcher.stop()
+    raise RuntimeError("a million keys cannot be set in a minute")
+
+
+def watch_expiry(server, watcher, base_ms, within_s):
+    time.sleep(max(0, base_ms / 1000 - 0.2 - time.time()))
+    prober = Prober(server)
+    time.sleep(max(0, base_ms / 1000 - time.time()))
+    begin = time.monotonic_ns()
+    with suppress(WaitedInVain):
+        wait_until("all have expired", lambda: watcher.count() >= MILLION, 120, pause_s=0.002)
+    end = time.monotonic_ns()
+
+    found = prober.latencies(begin, end)
+    late, all_late, met = lateness_ms(watcher.stop(), base_ms, within_s, found)
+    print(f"  {Path(server.binary).name}: expiry within {within_s} s took {(end - begin) / 1e9:.2f} s, delay of events "
+          f"p50 {percentile(late, 0.5):.2f}, p99 {percentile(late, 0.99):.2f}, longest {late[-1]:.2f} ms; with stalls "
+          f"p99 {percentile(all_late, 0.99):.2f} ms; {found.text()}")
+    all_of("expired events that arrived", met, MILLION, "events")
+    return percentile(found.own_ms, 0.99), percentile(late, 0.99)
 
 
 def deadline_after_ms(number, within_s):
