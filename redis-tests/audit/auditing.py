@@ -64,6 +64,12 @@ def watching(server, url=None):
         yield Audit(server, process)
 
 
+def guide_table(heading):
+    """The rows of the guide's table whose first column has this heading, by their first cells."""
+    section = (ROOT / "docs/guides/audit.md").read_text().partition(f"\n| {heading} |")[2].partition("\n\n")[0]
+    return {name: cells for name, *cells in (line.strip("| ").split(" | ") for line in section.splitlines()[2:])}
+
+
 def findings(report, certainty=None):
     found = [finding for lock in report["locks"] for finding in lock["findings"]]
     return {finding["id"] for finding in found if certainty in (None, finding["certainty"])}

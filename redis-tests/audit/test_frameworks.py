@@ -5,14 +5,13 @@ import signal
 import subprocess
 
 import pytest
-from audit.auditing import findings, start_server, watching
+from audit.auditing import findings, guide_table, start_server, watching
 from audit.frameworks import java, node, php, python
-from lib import BINARY, ROOT
+from lib import BINARY
 from lib.processes import dialogue, running
 from lib.waiting import LIMIT_S, wait_until
 
-SECTION = (ROOT / "docs/guides/audit.md").read_text().partition("\n| framework |")[2].partition("\n\n")[0]
-TABLE = {name: cells for name, *cells in (line.strip("| ").split(" | ") for line in SECTION.splitlines()[2:])}
+TABLE = guide_table("framework")
 HOLDERS = {
     "Redisson": (java, "redisson"),
     "Spring Integration": (java, "registry"),
