@@ -602,7 +602,7 @@ fn imported_files<'a>(tree: &'a Tree, file: &File) -> Vec<&'a str> {
             let inside = format!("{path}/{name}");
             let source = format!("{inside}.rs");
             found.extend(tree.file(&source).map(|file| file.path.as_str()));
-            if tree.files.iter().any(|file| file.path.starts_with(&format!("{inside}/"))) {
+            if tree.has_directory(&inside) {
                 path = inside;
             }
         }

@@ -62,7 +62,15 @@ impl Tree {
 
     /// The file at `path`.
     pub(crate) fn file(&self, path: &str) -> Option<&File> {
-        self.files.iter().find(|file| file.path == path)
+        let at = self.files.binary_search_by_key(&path, |file| &file.path).ok()?;
+        Some(&self.files[at])
+    }
+
+    /// Whether any file lies below `path`.
+    pub(crate) fn has_directory(&self, path: &str) -> bool {
+        let prefix = format!("{path}/");
+        let first = self.files.partition_point(|file| file.path < prefix);
+        self.files.get(first).is_some_and(|file| file.path.starts_with(&prefix))
     }
 
     /// Rust files.
