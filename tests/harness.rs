@@ -4,7 +4,7 @@ use crate::text;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -285,7 +285,9 @@ impl Connection {
             match self.stream.read(&mut buf) {
                 Ok(0) => return None,
                 Ok(count) => self.bytes.extend_from_slice(&buf[..count]),
-                Err(_) => {}
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+                // A reset, or an alert of TLS.
+                Err(_) => return None,
             }
         }
     }
@@ -314,7 +316,7 @@ impl Connection {
             match self.stream.read(&mut [0; 65536]) {
                 Ok(0) => return true,
                 Ok(_) => {}
-                Err(error) => return error.kind() == std::io::ErrorKind::ConnectionReset,
+                Err(error) => return error.kind() == ErrorKind::ConnectionReset,
             }
         }
     }
