@@ -1,6 +1,6 @@
 # `make run` and `make test` need only Rust and a C compiler.
 
-.PHONY: run cluster package release test check docs reference bench bench-release redis-tests
+.PHONY: run cluster package release test test-all check docs reference bench bench-release redis-tests
 
 # Options of the server: make run ARGS="--port 7777"
 run:
@@ -54,9 +54,21 @@ endif
 release:
 	.ci/release $(PROFILE)
 
-# The same random cases in each run. redis-tests/slow-rust runs the skipped tests, and other seeds.
+# Without optimisation the tests build quickly but run slowly, so that profile has fewer random cases, and skips the
+# tests of tests/slow.txt.
+TEST_PROFILE = dev
+ifeq ($(TEST_PROFILE),dev)
+FEWER_CASES = TEST_CASES_PERCENT=10 PROPTEST_CASES=32
+SKIP_SLOW = $$(sed -n 's/^[a-z]/--skip=&/p' tests/slow.txt)
+endif
+
+# The same random cases in each run. redis-tests/slow-rust runs the tests that are always skipped, and other seeds.
 test:
-	PROPTEST_RNG_SEED=1 cargo test --profile ci --tests --no-fail-fast -- --skip ::measured_ --skip btrfs --skip xfs
+	PROPTEST_RNG_SEED=1 $(FEWER_CASES) cargo test --profile $(TEST_PROFILE) --tests --no-fail-fast -- \
+		--skip ::measured_ --skip btrfs --skip xfs $(SKIP_SLOW)
+
+test-all:
+	$(MAKE) test TEST_PROFILE=ci
 
 check:
 	cargo fmt --check
@@ -72,7 +84,7 @@ docs:
 
 # Writes docs/reference/{commands,options,limits,metrics}.md from the declarations in the code.
 reference:
-	UPDATE_REFERENCE=1 cargo test --profile ci --lib --test integration reference::
+	UPDATE_REFERENCE=1 cargo test --lib --test integration reference::
 
 bench:
 	benches/run

@@ -14,7 +14,7 @@ GUARANTEES = (ROOT / "docs/concepts/guarantees.md").read_text()
 
 @pytest.fixture(scope="module")
 def gate():
-    """The names of the tests that have the marker `gate`, and of the Rust tests that `make test` does not skip."""
+    """The names of the tests that have the marker `gate`, and of the Rust tests that `make test-all` runs."""
     listing = subprocess.check_output([sys.executable, "-m", "pytest", "--collect-only", "-qq", "-m", "gate"],
                                       cwd=ROOT / "redis-tests", text=True)
     names = set(re.findall(r"\.py::(\w+)", listing))

@@ -1,4 +1,4 @@
-"""Runs the Rust tests that `make test` leaves out, and compares the public interface with that of the last release."""
+"""Runs the Rust tests that `make test-all` skips, and compares the public interface with that of the last release."""
 
 import os
 import re

@@ -1,7 +1,8 @@
 //! Code that only tests use: `fuzz` mutates input, `replay` checks that the journal rebuilds the data, `simulation`
-//! runs a cluster with faults, and `transcript` runs requests on a bare engine.
+//! runs a cluster with faults, `size` scales random tests, and `transcript` runs requests on a bare engine.
 
 mod fuzz;
 mod replay;
 mod simulation;
+pub(crate) mod size;
 pub(crate) mod transcript;

@@ -11,6 +11,7 @@ use crate::database::quota::{Added, Purpose};
 use crate::execution::engine::{Commands, Family};
 use crate::execution::server_commands::FAMILIES;
 use crate::storage::journal::Memory;
+use crate::testing::size::{cases, seeds};
 use crate::testing::transcript::{BEGINNING, Stage, split, state_of};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -141,7 +142,7 @@ fn every_command_that_writes_has_a_request() {
 
 #[test]
 fn entries_of_random_commands_rebuild_the_same_state() {
-    for seed in 0..80 {
+    for seed in seeds(80) {
         let mut generator = Generator::new(seed);
         for _ in 0..400 {
             generator.step();
@@ -153,7 +154,7 @@ fn entries_of_random_commands_rebuild_the_same_state() {
 
 #[test]
 fn snapshot_scan_between_random_commands_returns_the_initial_state() {
-    for seed in 0..120 {
+    for seed in seeds(120) {
         let mut generator = Generator::new(seed);
         for _ in 0..150 {
             generator.step();
@@ -184,7 +185,7 @@ fn no_request_adds_more_data_than_its_cost_says() {
     const OVERHEAD_BYTES: usize = 128;
     const WRITE_NUMBERS: &[&str] = &["INCR", "DECR", "INCRBY", "DECRBY", "HINCRBY", "HSET", "HMSET"];
     let mut checked = 0;
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut generator = Generator::new(seed);
         for _ in 0..400 {
             let request = generator.request();
@@ -206,12 +207,12 @@ fn no_request_adds_more_data_than_its_cost_says() {
             };
             let shown = argv.join(&b' ');
             assert!(added_bytes <= bytes_max, "{} adds {added_bytes} bytes with {cost:?}", shown.escape_ascii());
-            checked += usize::from(cost.added == Added::Nothing);
+            checked += u32::from(cost.added == Added::Nothing);
             // A blocked request must end before the next one is measured.
             while generator.stage.next_reply("A").is_none() {
                 generator.stage.advance(5);
             }
         }
     }
-    assert!(checked > 10_000, "{checked}");
+    assert!(checked > cases(10_000), "{checked}");
 }

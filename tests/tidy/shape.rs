@@ -2,10 +2,11 @@
 
 use crate::Rule;
 use crate::source::{File, Tree, item_end, line_of, words};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 const COLUMNS_MAX: usize = 120;
 const FUNCTION_LINES_MAX: usize = 70;
+const SLOW_TESTS: &str = "tests/slow.txt";
 
 /// Exceptions: path, name and length.
 const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
@@ -88,6 +89,13 @@ pub(crate) const RULES: &[Rule] = &[
                 ("src/y.rs", ""),
             ],
         ],
+    },
+    Rule {
+        name: "Each line of tests/slow.txt names a test",
+        why: "a slow test that is renamed would return to `make test` unnoticed",
+        check: unknown_slow_tests,
+        bad: &[&[(SLOW_TESTS, "a::old"), ("tests/a.rs", "fn older() {} // fn old()")]],
+        good: &[&[(SLOW_TESTS, "# Why.\n\na::waits"), ("tests/a.rs", "fn waits() {}")]],
     },
     Rule {
         name: "The top level contains only files and directories that tests/tidy/shape.rs lists",
@@ -192,14 +200,29 @@ fn functions(file: &File) -> Vec<(&str, usize, usize)> {
     found
 }
 
+fn unknown_slow_tests(tree: &Tree) -> Vec<String> {
+    let signatures = tree.rust().flat_map(|file| file.code.split("fn ").skip(1));
+    let functions: HashSet<_> = signatures.map(|signature| signature.split('(').next()).collect();
+
+    let lines = tree.file(SLOW_TESTS).map_or("", |file| &file.text).lines();
+    let paths = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    paths.filter(|path| !functions.contains(&path.rsplit("::").next())).map(str::to_owned).collect()
+}
+
 fn dead_files(tree: &Tree) -> Vec<String> {
     let inside = |file: &&File| file.path.starts_with("src/") || file.path.starts_with("tests/");
+
+    // The last word before each quotation mark. Only these can name a file, so the search need not read all code.
+    let pieces = tree.rust().flat_map(|file| file.text.split_inclusive('"'));
+    let endings: HashSet<&str> = pieces.filter_map(|piece| piece.rsplit(' ').next()).collect();
+    let endings: String = endings.into_iter().collect();
+
     // Code names a data file, the directory that it reads, or a tree of recorded files.
     let named = |path: &str| {
         let (dir, name) = path.rsplit_once('/').expect("inside a directory");
         let trees = dir.match_indices('/').map(|(end, _)| &dir[..end]).filter(|tree| tree.starts_with("tests/"));
         let mut literals = [name, dir].into_iter().chain(trees).map(|text| format!("{text}\""));
-        literals.any(|literal| tree.rust().any(|file| file.text.contains(&literal)))
+        literals.any(|literal| endings.contains(&literal))
     };
     let dead = |file: &&File| if file.path.ends_with(".rs") { !file.reached } else { !named(&file.path) };
     tree.files.iter().filter(inside).filter(dead).map(|file| file.path.clone()).collect()

@@ -1,10 +1,11 @@
 //! WAIT counts the followers that have a write.
 
 use super::World;
+use crate::testing::size::seeds;
 
 #[test]
 fn wait_counts_only_followers_that_have_the_write() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         let follower = world.ids().into_iter().find(|node| *node != leader).expect("three nodes");

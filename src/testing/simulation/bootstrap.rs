@@ -3,6 +3,7 @@
 use super::World;
 use crate::base::time::Millis;
 use crate::storage::journal::{Entry, Simulated};
+use crate::testing::size::seeds;
 
 #[test]
 fn empty_nodes_wait_for_the_founder() {
@@ -21,7 +22,7 @@ fn empty_nodes_wait_for_the_founder() {
 
 #[test]
 fn all_nodes_get_the_data_of_the_single_server_that_bootstraps_the_cluster() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let entry = |n: u8| {
             let mut entry = Entry { at: Millis(5_000 + i64::from(n)), ..Entry::default() };

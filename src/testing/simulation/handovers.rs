@@ -3,6 +3,7 @@
 use super::World;
 use super::world::CAMPAIGN_NOW;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 
 /// A cluster whose clients are all connected to its first leader.
 struct Clients {
@@ -40,7 +41,7 @@ impl Clients {
 
 #[test]
 fn waiters_keep_their_order_whenever_their_connections_arrive() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut clients = Clients::new(seed);
         clients.world.move_us = 1_000..900_000;
         clients.ask("holder", "LOCK job holder PX 600000");

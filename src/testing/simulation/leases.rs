@@ -1,11 +1,12 @@
 //! Leases that run when the leader fails.
 
 use super::World;
+use crate::testing::size::seeds;
 
 /// The entries alone do not show how much time has passed: nothing else is written.
 #[test]
 fn a_failed_leader_prolongs_a_lease_only_by_its_absence() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let old = world.wait_for_leader(None);
         assert_eq!(world.ask(old, "a", "SET lock a NX PX 10000").as_deref(), Some("+OK"));

@@ -3,6 +3,7 @@
 use super::World;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::MemberChange;
+use crate::testing::size::seeds;
 
 pub(super) fn add(node: NodeId, replaces: Option<NodeId>) -> MemberChange {
     MemberChange::Add { node, address: format!("host{node}"), replaces }
@@ -11,7 +12,7 @@ pub(super) fn add(node: NodeId, replaces: Option<NodeId>) -> MemberChange {
 /// The entries that the new node needs are in the log, or only in a snapshot.
 #[test]
 fn a_new_node_replaces_one_that_was_lost_with_its_disk() {
-    for seed in 0..6 {
+    for seed in seeds(6) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         let (lost, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -51,7 +52,7 @@ fn five_nodes_survive_the_loss_of_two() {
 /// It does not know that it was removed, and wants to lead.
 #[test]
 fn a_removed_node_does_not_disturb_the_others() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         let removed = leader % 3 + 1;
@@ -86,7 +87,7 @@ fn replace_until_new_node_votes(world: &mut World) -> (NodeId, NodeId) {
 /// The leader sends the others the news before it knows them itself.
 #[test]
 fn the_leader_can_be_lost_as_soon_as_a_new_node_votes() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut world = World::new(seed);
         let (leader, _) = replace_until_new_node_votes(&mut world);
         world.destroy(leader);
@@ -100,7 +101,7 @@ fn the_leader_can_be_lost_as_soon_as_a_new_node_votes() {
 /// or the administrator sends CLUSTER RESET.
 #[test]
 fn a_vote_that_only_the_leader_knows_of_does_not_count() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let (leader, other) = replace_until_new_node_votes(&mut world);
         world.lose_messages(leader);
@@ -117,7 +118,7 @@ fn a_vote_that_only_the_leader_knows_of_does_not_count() {
 /// The others commit without the disk of the leader, which applies each change much later than they do.
 #[test]
 fn replies_continue_while_the_leader_stores_a_change_of_the_members() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         world.add_node(4);
@@ -141,7 +142,7 @@ fn replies_continue_while_the_leader_stores_a_change_of_the_members() {
 /// The engine takes the snapshot after the change, but before that has taken effect on this node.
 #[test]
 fn a_snapshot_has_the_members_of_its_last_entry() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         let removed = leader % 3 + 1;

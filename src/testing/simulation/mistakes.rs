@@ -7,10 +7,11 @@ use super::world::ENTRIES_STORED;
 use crate::storage::journal::Simulated;
 use crate::storage::replication::MemberChange;
 use crate::storage::replication::mistake::{Mistake, make};
+use crate::testing::size::seeds;
 
 /// Plays `schedule` without the mistake and with it.
 pub(super) fn reveals(mistake: Mistake, schedule: impl Fn(&mut World) + std::panic::RefUnwindSafe) {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         make(None);
         schedule(&mut World::new(seed));
         make(Some(mistake));

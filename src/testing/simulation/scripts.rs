@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 
 fn eval(world: &mut World, node: NodeId, text: &str) {
     assert_eq!(world.ask(node, "a", &format!("EVAL '{text}' 0")).as_deref(), Some("+OK"), "{text}");
@@ -16,7 +17,7 @@ const MISSING: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 
 #[test]
 fn each_new_leader_knows_the_scripts_of_all_clients() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let first = world.wait_for_leader(None);
         eval(&mut world, first, "return redis.status_reply(\"OK\")");

@@ -7,6 +7,7 @@
 
 use super::workload::play;
 use crate::base::time::Clock;
+use crate::testing::size::cases;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -59,7 +60,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
 
 #[test]
 fn locks_survive_random_faults() {
-    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0..16".to_owned());
+    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| format!("0..{}", cases(16).max(2)));
     let (first, end) = seeds.split_once("..").expect("a range");
     let first: u64 = first.parse().expect("a number");
     let end = if end.is_empty() { u64::MAX } else { end.parse().expect("a number") };

@@ -1,6 +1,7 @@
 //! Locks that last as long as a connection (LOCK .. SESSION), when another server begins to lead.
 
 use super::World;
+use crate::testing::size::seeds;
 
 fn token(reply: Option<String>) -> u64 {
     let reply = reply.expect("a reply");
@@ -9,7 +10,7 @@ fn token(reply: Option<String>) -> u64 {
 
 #[test]
 fn a_new_leader_restarts_the_leases_of_session_locks() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let old = world.wait_for_leader(None);
         let kept = token(world.ask(old, "a", "LOCK kept a SESSION"));

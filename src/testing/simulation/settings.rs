@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 
 const REFUSED: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -13,7 +14,7 @@ fn expect(world: &mut World, node: NodeId, client: &str, exchanges: &[(&str, &st
 
 #[test]
 fn a_new_leader_has_the_settings_and_users_of_the_cluster() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let first = world.wait_for_leader(None);
         expect(

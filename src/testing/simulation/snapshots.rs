@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 
 /// The power fails after each operation of the disk in turn.
 #[test]
@@ -142,7 +143,7 @@ fn a_follower_begins_its_download_again_with_a_new_leader() {
 /// The old leader still answers requests. If the follower took its parts, each of the two would interrupt the other.
 #[test]
 fn a_download_ends_after_a_transfer_of_the_leadership() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let (mut world, old, new) = begin_download(seed);
         world.transfer_leadership(old, new);
         world.pass(1_500);
@@ -155,7 +156,7 @@ fn a_download_ends_after_a_transfer_of_the_leadership() {
 /// last one that it has applied.
 #[test]
 fn a_deposed_leader_compacts_its_log_after_its_last_entries_were_replaced() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let mut world = World::new(seed);
         let old = world.wait_for_leader(None);
         world.isolate(old);

@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 use std::time::Duration;
 
 /// Returns the leader and its followers.
@@ -22,7 +23,7 @@ fn time_ms(world: &mut World, node: NodeId, request: &str, reply: &str) -> i64 {
 
 #[test]
 fn stall_of_700_ms_causes_no_election() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let (mut world, nodes @ [leader, ..]) = start(seed, 2);
         let term = world.term();
         for stall in [World::stall_disk, World::pause] {
@@ -137,7 +138,7 @@ fn one_election_follows_the_end_of_the_leader_at_any_distance() {
 
 #[test]
 fn node_that_only_sends_does_not_prevent_an_election() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let (mut world, [old, deaf, other]) = start(seed, 2);
         world.cut.extend([(old, deaf), (other, deaf)]);
         world.kill(old);

@@ -2,10 +2,11 @@
 
 use super::World;
 use super::world::CAMPAIGN_NOW;
+use crate::testing::size::seeds;
 
 #[test]
 fn each_request_runs_once() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut world = World::new(seed);
         let old = world.wait_for_leader(None);
         (0..40).for_each(|n| assert_eq!(world.ask(old, &format!("{n}"), "PING").as_deref(), Some("+PONG")));
@@ -33,7 +34,7 @@ fn each_request_runs_once() {
 
 #[test]
 fn the_leader_continues_if_no_other_node_is_elected() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut world = World::new(seed);
         let leader = world.wait_for_leader(None);
         let other = leader % 3 + 1;

@@ -3,6 +3,7 @@
 use super::World;
 use super::mistakes::reveals;
 use crate::storage::replication::mistake::Mistake;
+use crate::testing::size::seeds;
 use rand::Rng;
 
 const MAXIMUM_MS: i64 = 2000;
@@ -114,7 +115,7 @@ fn no_failover_ends_an_extension_or_restarts_its_maximum() {
 
 #[test]
 fn lock_follows_the_connection_that_renews_it_after_a_fault() {
-    for seed in 0..6 {
+    for seed in seeds(6) {
         let mut world = World::new(seed);
         let old = turn_on(&mut world);
         for key in ["long-renewed", "long-in-doubt"] {

@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::storage::journal::NodeId;
+use crate::testing::size::seeds;
 
 const CHANNEL: &str = "redisson_lock__channel:{l}";
 
@@ -33,7 +34,7 @@ fn receivers(world: &mut World) -> Vec<String> {
 
 #[test]
 fn release_that_is_lost_wakes_a_waiter_but_grants_nothing() {
-    for seed in 0..3 {
+    for seed in seeds(3) {
         let subscribe = format!("SUBSCRIBE {CHANNEL}");
         let listeners = [("waiter", &*subscribe), ("pattern", "PSUBSCRIBE redisson_*"), ("other", "SUBSCRIBE news")];
         let (mut world, old) = start(seed, &listeners);

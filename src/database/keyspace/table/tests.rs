@@ -1,6 +1,7 @@
 //! Compares the table with a hash map under random operations, and tests its density and the guarantees of `scan` and
 //! `random`.
 
+use crate::testing::size::cases;
 use std::collections::HashMap;
 
 use proptest::prelude::*;
@@ -307,7 +308,7 @@ fn crowded_segment_is_not_rebuilt_after_each_removal() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(cases(32)))]
 
     #[test]
     fn table_agrees_with_a_map(steps in prop::collection::vec(step(), 1..25)) {
@@ -323,7 +324,7 @@ proptest! {
 
 // Operations on many equal hashes are slow, so there are few cases.
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(6))]
+    #![proptest_config(ProptestConfig::with_cases(cases(6)))]
 
     #[test]
     fn table_with_crowded_hashes_agrees_with_a_map(steps in prop::collection::vec(step(), 1..6)) {

@@ -4,6 +4,7 @@ use crate::base::time::{Clock, Machine};
 use crate::config::Invocation;
 use crate::execution::engine::{DirectoryGuard, Engine, Observer, open_journal};
 use crate::storage::journal::Entry;
+use crate::testing::size::seeds;
 use crate::testing::transcript::{BEGINNING, Scratch, Stage, config_of};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -105,7 +106,7 @@ fn steps_of_the_wall_clock_and_restarts_do_not_change_a_lease() {
 /// follow the wall clock.
 #[test]
 fn no_restart_shortens_a_lease() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let random = &mut SmallRng::seed_from_u64(seed);
         let mut host = Host::new();
         let (mut left_ms, mut unsure_ms) = (LEASE_MS, 0);

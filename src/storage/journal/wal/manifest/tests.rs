@@ -13,6 +13,7 @@ use crate::storage::journal::wal::tests::{
 };
 use crate::storage::journal::wal::{Wal, WalError, WalOptions};
 use crate::storage::journal::{Journal, Position, Progress};
+use crate::testing::size::{cases, seeds};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::io::Read;
@@ -206,8 +207,7 @@ fn a_full_disk_interrupts_a_change_of_segments_without_harm() {
 /// nothing counts as missing.
 #[test]
 fn no_power_failure_looks_like_a_missing_file() {
-    let runs = std::env::var("WAL_RUNS").ok().and_then(|runs| runs.parse().ok()).unwrap_or(400);
-    for seed in 0..runs {
+    for seed in seeds(400) {
         let random = &mut SmallRng::seed_from_u64(seed);
         let mut disk = Simulated::default();
         let mut safe = 0;
@@ -265,7 +265,7 @@ fn start_with_other_data(disk: &Simulated, random: &mut SmallRng) -> Option<u64>
 #[test]
 fn a_start_with_other_data_replaces_the_log_as_a_whole() {
     let (mut kept, mut replaced) = (0, 0);
-    for seed in 0..1000 {
+    for seed in seeds(1000) {
         let random = &mut SmallRng::seed_from_u64(seed);
         let disk = Simulated::default();
         let older = random.random_range(0..60);
@@ -293,7 +293,7 @@ fn a_start_with_other_data_replaces_the_log_as_a_whole() {
             }
         }
     }
-    assert!(kept > 300 && replaced > 300, "{kept} logs were kept, {replaced} replaced");
+    assert!(kept > cases(300) && replaced > cases(300), "{kept} logs were kept, {replaced} replaced");
 }
 
 /// The log of an idle server consists of a snapshot and a segment without records.

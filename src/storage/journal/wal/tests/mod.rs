@@ -14,6 +14,7 @@ use super::writer::{Next, Task};
 use super::{FsyncPolicy, Wal, WalError, WalOptions};
 use crate::base::time::{Clock, LoggedTime, Machine, Millis};
 use crate::storage::journal::{Entry, Journal, Position, Progress, WriteClass};
+use crate::testing::size::seeds;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::cell::Cell;
@@ -132,8 +133,7 @@ fn two_snapshots_are_kept_and_the_log_behind_the_older_one() {
 /// after.
 #[test]
 fn no_power_failure_loses_what_was_synced_or_leaves_half_of_it() {
-    let runs = std::env::var("WAL_RUNS").ok().and_then(|runs| runs.parse().ok()).unwrap_or(1_500);
-    for seed in 0..runs {
+    for seed in seeds(1_500) {
         let random = &mut SmallRng::seed_from_u64(seed);
         let disk = Simulated::default();
         disk.fail_after(random.random_range(0..120));
@@ -370,7 +370,7 @@ fn an_undamaged_record_that_cannot_be_applied_is_not_called_damaged() {
 /// holds, and recovery returns only its committed part.
 #[test]
 fn a_batch_replaces_all_with_its_number_and_later_ones() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let random = &mut SmallRng::seed_from_u64(seed);
         let mut disk = Simulated::default();
         let (mut batches, mut committed, mut term) = (Vec::<(u64, Vec<Entry>)>::new(), 0, 1);

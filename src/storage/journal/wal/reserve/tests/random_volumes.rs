@@ -10,6 +10,7 @@ use crate::storage::journal::wal::tests::options;
 use crate::storage::journal::wal::writer::{Next, Task, Writer};
 use crate::storage::journal::wal::{Wal, WalOptions};
 use crate::storage::journal::{Journal, WriteClass};
+use crate::testing::size::seeds;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::sync::Arc;
@@ -200,10 +201,10 @@ fn volume_of_the_documented_size_takes_all_data() {
 
 #[test]
 fn renewals_continue_on_random_volumes() {
-    (0..80).for_each(|seed| run(seed, false));
+    seeds(80).for_each(|seed| run(seed, false));
 }
 
 #[test]
 fn renewals_continue_on_random_volumes_that_stay_full() {
-    (0..40).for_each(|seed| run(seed, true));
+    seeds(40).for_each(|seed| run(seed, true));
 }

@@ -10,6 +10,7 @@ use crate::storage::journal::wal::simulated::Simulated;
 use crate::storage::journal::wal::tests::{entries, entry, options, recovered, take_snapshot, try_snapshot, write};
 use crate::storage::journal::wal::{Wal, WalError, WalOptions};
 use crate::storage::journal::{Journal, WriteClass};
+use crate::testing::size::seeds;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use std::io::Write;
@@ -67,7 +68,7 @@ fn both_reserves_are_never_the_same_file_after_a_power_failure() {
     let disk = Simulated::default();
     drop(open_and_fill(&disk));
     disk.rename(SECOND_RESERVE, RESERVE).expect("a sound disk");
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let disk = disk.after_power_failure(&mut SmallRng::seed_from_u64(seed), 1.0);
         drop(open_large(&disk).expect("a sound log"));
         assert!(disk.has_one_name(RESERVE));
