@@ -98,7 +98,7 @@ def fields(reply):
     return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
 
-def replay(server, clock, run_minute):
+def replay(server, clock, run_minute, minutes=MINUTES):
     """Returns what the clients saw, and the times of the deploy and the rollback."""
     counts, starts = Counter(), []
 
@@ -116,7 +116,7 @@ def replay(server, clock, run_minute):
         for nth in range(10):
             standby = stack.enter_context(server.connect())
             standby.socket.sendall(encode("LOCK", f"partition:{nth}", "indexer-2", "PX", DAY_MS, "BLOCK", 0))
-        for kind in MINUTES:
+        for kind in minutes:
             # The timer of the server sleeps in real time. This deadline wakes it after the jump.
             other.ask("SET", "alarm", 1, "PX", 20)
             clock.jump(MINUTE_MS - now_ms() % MINUTE_MS)
@@ -132,7 +132,7 @@ def replay(server, clock, run_minute):
         wait_until("all callers are counted", has_counted_all)
         # Closing the standbys would end their waits.
         server.standbys = stack.pop_all()
-    return SimpleNamespace(counts=counts, deploy=starts[MINUTES.index("bad")], rollback=starts[-5])
+    return SimpleNamespace(counts=counts, deploy=starts[minutes.index("bad")], rollback=starts[-5])
 
 
 def check_first_screen(window, seen, is_redisson):

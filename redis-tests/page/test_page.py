@@ -140,9 +140,9 @@ class Window:
     def select(self, tab):
         self.page.get_by_role("tab", name=tab).click()
 
-    def picture(self, name):
+    def picture(self, name, full_page=True):
         if PICTURES:
-            self.page.screenshot(path=Path(PICTURES) / f"{name}.png", full_page=True)
+            self.page.screenshot(path=Path(PICTURES) / f"{name}.png", full_page=full_page)
 
     def assert_readable(self, name):
         """All texts have enough contrast, and the page is not wider than its window."""
@@ -511,6 +511,33 @@ def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
             window.assert_readable("problems on a phone")
             window.page.locator(".overlap").get_by_role("button").click()
             window.row("billing-1").filter(has_text="overlap").filter(has_text="returned after").wait_for()
+
+
+def test_an_hour_of_traffic_fills_the_charts(browser):
+    """The picture of this test is docs/page.png."""
+    minutes = ["good"] * 47 + ["bad"] * 8 + ["good"] * 5
+    viewport = {"width": 1280, "height": 860}
+    with (incident.server_clock() as clock,
+          open_page(browser, tab="", environment=clock.environment, viewport=viewport) as window):
+        slow, second, cron = (redis.Redis(port=window.server.port, client_name=name)
+                              for name in ("billing-1", "billing-2", "cron"))
+        assert cron.lock("lock:nightly-export").acquire()
+        with incident.python_shop(window.server) as run_minute:
+            incident.replay(window.server, clock, run_minute, minutes)
+
+        first = slow.lock("invoice:1042", timeout=2)
+        assert first.acquire()
+        with second.lock("invoice:1042", timeout=60):
+            time.sleep(2)
+            with pytest.raises(redis.exceptions.LockNotOwnedError):
+                first.release()
+
+        window.page.reload()
+        for text in ("Overlap of", "never expires", "callers gave up"):
+            window.sees(text)
+        chart = window.row("busiest: stock:7").locator(".chart").first
+        assert chart.locator(".failing").count() == minutes.count("bad")
+        window.picture("page", full_page=False)
 
 
 def test_overlap_offers_the_watchdog(browser):
