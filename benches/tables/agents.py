@@ -4,6 +4,7 @@ import contextlib
 import sys
 import tempfile
 import time
+import traceback
 from collections import Counter
 
 from lib.agent import Agent
@@ -101,7 +102,17 @@ def fleet_row(pool_size: int, failovers: int) -> list[str]:
 def fleet(setup: Setup) -> str:
     head = ["connections", "planned failover: pause, ms", "crash: pause, ms", "errors", "closed connections",
             "lost leases", "KB per connection on the leader"]
-    return table(head, [fleet_row(setup.count(size), len(setup.rounds(FAILOVERS))) for size in POOL_SIZES])
+    rows = []
+    for pool_size in POOL_SIZES:
+        try:
+            rows.append(fleet_row(pool_size, len(setup.rounds(FAILOVERS))))
+        except AssertionError:
+            # A large fleet can overload the machine. The rows of the smaller ones remain valid.
+            if not rows:
+                raise
+            traceback.print_exc()
+            rows.append([f"{AGENTS * pool_size:,} (did not complete)", *"-" * (len(head) - 1)])
+    return table(head, rows)
 
 
 if __name__ == "__main__":

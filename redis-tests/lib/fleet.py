@@ -42,7 +42,8 @@ class Fleet(contextlib.ExitStack):
             ports = [agent.port for agent in self.agents[number::count]]
             command = [sys.executable, "-B", "-m", "lib.fleet", count, pool_size, *ports]
             self.loads.append(self.enter_context(dialogue(command, cwd=ROOT / "redis-tests")))
-        self._tell("check")
+            # The processes log in one after the other, so that they leave the agents enough of their core.
+            assert self.loads[-1]("check"), "the clients cannot log in"
 
     def _tell(self, line):
         return [json.loads(tell(line)) for tell in self.loads]
@@ -62,9 +63,15 @@ class Load:
     def __init__(self, processes, pool_size, *ports):
         self.processes, self.problems = processes, []
         self.broken = set()
-        self.pool = [Connection(port, timeout=LIMIT_S) for port in ports for _ in range(pool_size)]
-        self.ask_all(b"OK", "AUTH", PASSWORD)
+        # The port of each connection.
+        self.pool = {}
+        self.log_in([port for port in ports for _ in range(pool_size)])
         assert not self.problems, self.problems[:5]
+
+    def log_in(self, ports):
+        new = {Connection(port, timeout=LIMIT_S): port for port in ports}
+        self.ask_all(list(new), b"OK", "AUTH", PASSWORD)
+        self.pool |= new
 
     @contextlib.contextmanager
     def noting_problems(self, connection):
@@ -78,9 +85,9 @@ class Load:
                 self.broken.add(connection)
                 self.problems.append((CLOSE if isinstance(error, ConnectionError) else ERROR, repr(error)))
 
-    def ask_all(self, expected, *words):
-        for start in range(0, len(self.pool), 200):
-            for connection in (part := self.pool[start:start + 200]):
+    def ask_all(self, connections, expected, *words):
+        for start in range(0, len(connections), 200):
+            for connection in (part := connections[start:start + 200]):
                 with contextlib.suppress(OSError):
                     connection.send(*words)
             for connection in part:
@@ -127,8 +134,8 @@ class Load:
     def start(self):
         self.stops, self.times = threading.Event(), []
         works = [self.call] * (CALLERS // self.processes) + [self.hold] * (HOLDERS // self.processes)
-        random.shuffle(self.pool)
-        self.threads = [threading.Thread(target=work, args=[self.pool[number::len(works)]])
+        pool = random.sample(list(self.pool), len(self.pool))
+        self.threads = [threading.Thread(target=work, args=[pool[number::len(works)]])
                         for number, work in enumerate(works)]
         for thread in self.threads:
             thread.start()
@@ -141,8 +148,14 @@ class Load:
         return 1000 * max(self.times)
 
     def check(self):
-        self.ask_all(b"PONG", "PING")
-        self.pool = [connection for connection in self.pool if connection not in self.broken]
+        self.ask_all(list(self.pool), b"PONG", "PING")
+
+        # As a real pool does, so that the next failover meets a fleet of the same size.
+        ports = [self.pool.pop(connection) for connection in self.broken]
+        while self.broken:
+            self.broken.pop().close()
+        self.log_in(ports)
+
         problems, self.problems = self.problems, []
         return problems
 
