@@ -516,7 +516,7 @@ def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
 def test_an_hour_of_traffic_fills_the_charts(browser):
     """The picture of this test is docs/page.png."""
     minutes = ["good"] * 47 + ["bad"] * 8 + ["good"] * 5
-    viewport = {"width": 1280, "height": 860}
+    viewport = {"width": 1280, "height": 842}
     with (incident.server_clock() as clock,
           open_page(browser, tab="", environment=clock.environment, viewport=viewport) as window):
         slow, second, cron = (redis.Redis(port=window.server.port, client_name=name)
