@@ -1,5 +1,6 @@
 """The programs of earlier releases."""
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -27,19 +28,29 @@ def commit_of(release):
     return COMMITS[release]
 
 
+def build(release, binary):
+    """Only holdfast itself is compiled, if `make test` has built this version before."""
+    source = FOLDER / "source"
+    commit = commit_of(release)
+    shutil.rmtree(source, ignore_errors=True)
+    source.mkdir(parents=True)
+    # With new times, so that cargo compiles changed files.
+    unpack = f"set -o pipefail; git archive {commit} | tar --extract --touch --directory '{source}'"
+    subprocess.run(["bash", "-c", unpack], cwd=ROOT, check=True)
+    environment = {**os.environ, "CARGO_TARGET_DIR": str(source / "target"), "CARGO_INCREMENTAL": "0",
+                   "CARGO_BUILD_BUILD_DIR": str(ROOT / "target")}
+    subprocess.run(["cargo", "build", "--quiet", "--bin", "holdfast"], cwd=source, env=environment, check=True)
+    shutil.copy(source / "target" / "debug" / "holdfast", binary)
+    shutil.rmtree(source)
+
+
 def program(release=LAST):
-    """Builds a release the first time. Only holdfast itself is compiled, if this version was built for tests before."""
-    source, binary = FOLDER / "source", FOLDER / f"holdfast-{COMMITS[release]}"
-    if not binary.exists():
-        commit = commit_of(release)
-        shutil.rmtree(source, ignore_errors=True)
-        source.mkdir(parents=True)
-        # With new times, so that cargo compiles changed files.
-        unpack = f"set -o pipefail; git archive {commit} | tar --extract --touch --directory '{source}'"
-        subprocess.run(["bash", "-c", unpack], cwd=ROOT, check=True)
-        environment = {**os.environ, "CARGO_TARGET_DIR": str(source / "target"), "CARGO_INCREMENTAL": "0",
-                       "CARGO_BUILD_BUILD_DIR": str(ROOT / "target")}
-        subprocess.run(["cargo", "build", "--quiet", "--bin", "holdfast"], cwd=source, env=environment, check=True)
-        shutil.copy(source / "target" / "debug" / "holdfast", binary)
-        shutil.rmtree(source)
+    """Builds a release the first time."""
+    binary = FOLDER / f"holdfast-{COMMITS[release]}"
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    # Scenarios run side by side, and all builds use one directory.
+    with (FOLDER / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not binary.exists():
+            build(release, binary)
     return binary
