@@ -12,6 +12,8 @@ use std::cmp::Reverse;
 
 /// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
 pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";
+/// The name of the connection on which `holdfast migrate` copies locks. It stands for their holders, which are unknown.
+pub(crate) const MIGRATE_CLIENT_NAME: &[u8] = b"holdfast-migrate";
 
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

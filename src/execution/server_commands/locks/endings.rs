@@ -14,7 +14,8 @@ use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::history::{HoldNote, LateReport, NewEntry, Outcome, Participants, UNLOCK_CLIENT_NAME};
+use crate::lock::view::history::{HoldNote, LateReport, NewEntry, Outcome, Participants};
+use crate::lock::view::history::{MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::{Certainty, Shape};
 
@@ -44,6 +45,8 @@ impl Ending<'_> {
     fn is_forced(&self, call: Call<'_>, Participants { holder, ended_by }: &Participants) -> bool {
         let had_holder = !self.owner.is_empty() || self.details.stored == Stored::Other;
         let Some(ender) = ended_by.as_ref().filter(|_| had_holder) else { return false };
+        // Any client may be the holder of a copied lock.
+        let holder = holder.as_ref().map(|holder| if holder.name == MIGRATE_CLIENT_NAME { ender } else { holder });
         let is_same_program =
             |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
         let is_same_process =
@@ -52,7 +55,7 @@ impl Ending<'_> {
             return true;
         }
         if !self.owner.is_empty() && call.argv.contains(&self.owner) {
-            return holder.as_ref().is_some_and(|holder| !is_same_program(holder));
+            return holder.is_some_and(|holder| !is_same_program(holder));
         }
         match self.details.stored {
             Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::ReadHold | Stored::SharedHold => true,
@@ -60,7 +63,7 @@ impl Ending<'_> {
             Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,
             // Some libraries release their own lock with DEL.
             Stored::String | Stored::Other => {
-                holder.as_ref().is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder))
+                holder.is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder))
             }
             Stored::UnlistedString => false,
         }

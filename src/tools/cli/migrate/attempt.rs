@@ -12,6 +12,7 @@ use super::record::{Marker, Operation, Record, Report, Request};
 use super::watch::Watch;
 use super::wire::{Fallible, Wire, shown_time, within};
 use crate::base::limits::{CLI_LIST_TIMEOUT, CLI_SERVER_TIMEOUT};
+use crate::lock::view::history::MIGRATE_CLIENT_NAME;
 use crate::tools::cli::system::{Uptime, now, sleep_until};
 use std::rc::Rc;
 use std::time::Duration;
@@ -67,6 +68,7 @@ impl<'a> Attempt<'a> {
             max_pause: Duration::from_millis(request.max_pause_ms),
             watch: None,
         };
+        attempt.holdfast.require(&[b"HELLO", b"2", b"SETNAME", MIGRATE_CLIENT_NAME]).await?;
         attempt.report(Report::Checking).await?;
         let plan = within(request.check_timeout(), "Redis or holdfast", attempt.check()).await?;
         attempt.report(Report::Checked(plan)).await?;
