@@ -215,6 +215,8 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
         page.line("aof_delayed_fsync", 0);
         page.line("aof_fsyncs", log.syncs);
     }
+    // Unlike `rdb_changes_since_last_save`, a save does not reset it.
+    page.line("total_changes", engine.replica.recorder.dirty);
     page.line("quota_disk_level", engine.quota_levels().disk.name());
 }
 

@@ -13,10 +13,11 @@ local function proxies()
   return found
 end
 
--- Grows with each write and each eviction, but not when a key expires.
+-- Grows with each write and each eviction, but not when a key expires. A save resets the count of version 0.8.
 local function changes()
   local info = redis.call('INFO', 'persistence', 'stats')
-  return info:match('rdb_changes_since_last_save:(%d+)') + info:match('evicted_keys:(%d+)')
+  local writes = info:match('total_changes:(%d+)') or info:match('rdb_changes_since_last_save:(%d+)')
+  return writes + info:match('evicted_keys:(%d+)')
 end
 
 -- Must be the last write of an operation. It is one change itself.
