@@ -185,7 +185,7 @@ fn no_pattern_is_evicted_also_after_a_restart_or_a_migration() {
     }
 }
 
-/// The guide on sizing names the kinds of locks that then need `lock-names`.
+/// The guide on a shared server names the kinds of locks that then need `lock-names`.
 #[test]
 fn with_all_keys_declared_a_cache_only_locks_without_a_known_format_or_name_are_evicted() {
     let is_evicted = |lock: &Pattern, lock_names: &str| {
