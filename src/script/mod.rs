@@ -108,6 +108,8 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { memory_bytes: 512 << 20, cached_scripts: EVAL_SCRIPTS_MAX, deprecated_api: false, version: (7, 2, 4) }
+        let numbers: Vec<u8> = crate::REDIS_VERSION.split('.').flat_map(str::parse).collect();
+        let version = (numbers[0], numbers[1], numbers[2]);
+        Self { memory_bytes: 512 << 20, cached_scripts: EVAL_SCRIPTS_MAX, deprecated_api: false, version }
     }
 }

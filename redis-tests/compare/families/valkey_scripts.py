@@ -42,7 +42,7 @@ BODIES = [
     "return {server == redis, API.sha1hex(ARGV[1]), API.acl_check_cmd('get', KEYS[1])}",
     "API.log(API.LOG_DEBUG, ARGV[1]) API.set_repl(API.REPL_ALL) return API.status_reply(ARGV[1])",
     "return API.error_reply('LOCKED by ' .. ARGV[1])",
-    "return {API.VALKEY_VERSION:match('^%d+%.%d+'), math.floor(API.VALKEY_VERSION_NUM / 256), API.REDIS_VERSION}",
+    "return {API.VALKEY_VERSION:match('^%d+%.%d+'), math.floor(API.VALKEY_VERSION_NUM / 256), type(API.REDIS_VERSION)}",
     "local start = os.clock() return os.clock() >= start",
     "return os.time()",
     "API.call = nil",

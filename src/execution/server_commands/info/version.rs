@@ -41,6 +41,12 @@ mod tests {
     }
 
     #[test]
+    fn scripts_see_the_version_of_info() {
+        assert_eq!(version_after(&[], &[]), "7.4.0");
+        Stage::new().play("A: EVAL 'return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}' 0\nA= [\"7.4.0\", :459776]");
+    }
+
+    #[test]
     fn later_version_needs_the_commands_that_it_announces() {
         let name = "CLIENT SETINFO lib-name SE.Redis";
         for (rules, version) in [("-@dangerous +info", "8.4.0"), ("-delex", "7.4.0"), ("-set", "7.4.0")] {
