@@ -43,3 +43,21 @@ def test_follower_saves_its_own_file():
         before = other.ask("LASTSAVE")
         assert error_of(other.ask, "SAVE") == "ERR"
         assert b"rdb_last_bgsave_status:err" in other.ask("INFO", "persistence") and other.ask("LASTSAVE") == before
+
+
+@pytest.mark.parametrize(("saver", "successor"), [("follower", "other"), ("follower", "follower"), ("leader", "other")])
+def test_save_runs_until_its_file_is_there_although_the_leader_changes(saver, successor):
+    with Cluster(options=("--rdbcompression", "no", "--rdb-key-save-delay", 3_000_000)) as cluster:
+        cluster.wait_for_level(releases.LEVEL)
+        cluster.wait_for_followers()
+        nodes = dict(zip(("leader", "follower", "other"), (cluster.leader(), *cluster.followers()), strict=True))
+        node = nodes[saver]
+        with node.connect(60) as script:
+            script.ask("SET", "monday", 1)
+            script.ask("BGSAVE")
+            cluster.lead(nodes[successor])
+
+            wait_until("INFO shows the end", lambda: b"rdb_bgsave_in_progress:0" in script.ask("INFO", "persistence"))
+            assert has_saved(node, "monday")
+            info = script.ask("INFO", "persistence")
+            assert b"rdb_last_bgsave_status:ok" in info and b"rdb_last_save_time:%d\r" % script.ask("LASTSAVE") in info

@@ -141,6 +141,7 @@ impl Engine {
             if !self.halted {
                 // The journal of a follower fails if this finds a deleted file.
                 self.replace_deleted_log();
+                self.storage().save_if_scheduled();
                 self.compact_if_due();
             }
             return;

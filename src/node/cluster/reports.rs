@@ -9,6 +9,7 @@
 
 use super::peers::{read_frame, send};
 use super::{Cluster, ConnectionKind, PeerStream};
+use crate::execution::engine::persistence::follower_saves::SaveStatus;
 use crate::execution::planned_failover::candidate::Fitness;
 use crate::execution::planned_failover::timeline::duration;
 use crate::execution::status::{ClusterStatus, Health, NodeStatus, OwnStatus, Role, VERSION};
@@ -65,6 +66,9 @@ struct Report {
     /// Sentences for `holdfast status`. They follow from feature level 6, and earlier versions ignore them.
     #[borsh(skip)]
     warnings: Vec<String>,
+    /// Follows from version 0.9.0, and earlier versions ignore it.
+    #[borsh(skip)]
+    save: Option<SaveStatus>,
 }
 
 impl Report {
@@ -78,6 +82,9 @@ impl Report {
         }
         if !bytes.is_empty() {
             report.warnings = Vec::deserialize(&mut bytes)?;
+        }
+        if !bytes.is_empty() {
+            report.save = Option::deserialize(&mut bytes)?;
         }
         Ok(report)
     }
@@ -108,6 +115,7 @@ struct Contact {
 pub(super) struct Reports {
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
     own: Mutex<OwnStatus>,
+    own_save: Mutex<SaveStatus>,
     /// See [`Cluster::leader_changes`].
     pub(super) leader_changes: AtomicU64,
 }
@@ -131,6 +139,15 @@ impl Reports {
     /// The term in which `node` leads and has committed an entry, according to its last report.
     pub(super) fn leads_in(&self, node: NodeId) -> Option<u64> {
         self.contacts.lock().get(&node)?.report.as_ref()?.leads_in
+    }
+
+    /// From the last report of `node`.
+    pub(super) fn save_status(&self, node: NodeId) -> Option<SaveStatus> {
+        self.contacts.lock().get(&node)?.report.as_ref()?.save
+    }
+
+    pub(super) fn set_save_status(&self, status: SaveStatus) {
+        *self.own_save.lock() = status;
     }
 
     /// To each node that answers.
@@ -227,6 +244,7 @@ impl Cluster {
         warnings.extend(self.reports.own.lock().warnings.clone());
         Report {
             warnings,
+            save: Some(*self.reports.own_save.lock()),
             version: VERSION.to_owned(),
             committed: log.map_or(0, NodeHandle::committed),
             is_loading: log.is_none_or(NodeHandle::is_loading),
@@ -247,7 +265,8 @@ impl Cluster {
                 Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
             self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
             let report = self.report();
-            send(&mut stream, &(&report, &report.own, &report.fitness, report.leads_in, &report.warnings)).await?;
+            let later_fields = (&report.own, &report.fitness, report.leads_in, &report.warnings, report.save);
+            send(&mut stream, &(&report, later_fields)).await?;
         }
         loop {
             let report = self.report();
@@ -296,6 +315,7 @@ impl Cluster {
         let (level, silence) = (stream.peer_level(), duration(self.timeouts.silence_ms()));
         let (asks, (askers, mut new_askers)) = (level >= FeatureLevel::FOUR, mpsc::unbounded_channel());
         let (mut round_trips_us, mut waiting) = (VecDeque::new(), Vec::<oneshot::Sender<()>>::new());
+        let mut leadership = self.leadership();
         loop {
             let asked_us = self.clock.now_us();
             if asks {
@@ -325,6 +345,8 @@ impl Cluster {
             if asks {
                 select! {
                     _ = timeout(REPORT_PAUSE, new_askers.recv_many(&mut waiting, usize::MAX)) => {}
+                    // A new leader needs current reports. They take one round trip, and forwarded clients take more.
+                    _ = leadership.changed() => {}
                     // The report of a process that has ended must not count for the next one.
                     ended = stream.read_u8() => return ended.and(Err(io::ErrorKind::InvalidData.into())),
                 }

@@ -2,14 +2,17 @@
 //!
 //! The leader opens a connection for each order. It sends the entry up to which the file must have all changes, or
 //! `None` for LASTSAVE. The follower answers with one [`SaveOutcome`], and with another when a save that it has begun
-//! ends.
+//! ends. Its reports (`reports.rs`) say the same to all nodes.
 
 use super::peers::{receive, send};
 use super::{Cluster, ConnectionKind, PeerStream};
 use crate::base::limits::CLUSTER_OPERATION_TIMEOUT;
 use crate::execution::engine::Engine;
-use crate::execution::engine::persistence::follower_saves::{SaveCommand, SaveOrder, SaveOutcome};
+use crate::execution::engine::persistence::follower_saves::{
+    Followers, SaveCommand, SaveOrder, SaveOutcome, SaveStatus,
+};
 use crate::node::net::SharedServer;
+use crate::storage::journal::NodeId;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +21,25 @@ use tokio::time::{sleep, timeout};
 
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
+/// What the engine of the leader sees of the other nodes.
+struct OtherNodes {
+    cluster: Arc<Cluster>,
+    shared: Arc<SharedServer>,
+}
+
+impl Followers for OtherNodes {
+    fn order_save(&self, order: SaveOrder) {
+        self.cluster.runtime.spawn(Arc::clone(&self.cluster).order_save(order, Arc::clone(&self.shared)));
+    }
+
+    fn save_status(&self, node: NodeId) -> Option<SaveStatus> {
+        self.cluster.reports.save_status(node)
+    }
+}
+
 impl Cluster {
-    /// Returns the function with which the engine passes an order to a follower.
-    pub(crate) fn save_sender(self: &Arc<Self>, shared: &Arc<SharedServer>) -> Box<dyn Fn(SaveOrder) + Send> {
-        let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
-        Box::new(move |order| drop(cluster.runtime.spawn(Arc::clone(&cluster).order_save(order, Arc::clone(&shared)))))
+    pub(crate) fn followers(self: &Arc<Self>, shared: &Arc<SharedServer>) -> Box<dyn Followers> {
+        Box::new(OtherNodes { cluster: Arc::clone(self), shared: Arc::clone(shared) })
     }
 
     async fn order_save(self: Arc<Self>, order: SaveOrder, shared: Arc<SharedServer>) {
@@ -37,15 +54,29 @@ impl Cluster {
         };
         let (began, stream) = asked.await.unwrap_or_else(|error| (lost(error), None));
         let stream = stream.filter(|_| began.is_ok() && saves);
+        if saves {
+            self.wait_for_report(order.node).await;
+        }
         until(&shared, move |engine| engine.can_end_waits().then(|| engine.follower_save_began(order, &began))).await;
 
         let Some(mut stream) = stream else { return };
         let ended = receive(&mut stream).await.unwrap_or_else(lost);
+        self.wait_for_report(order.node).await;
         until(&shared, move |engine| engine.can_end_waits().then(|| engine.follower_save_ended(order, &ended))).await;
     }
 
+    /// The client's next INFO must agree with the reply that it is about to get.
+    async fn wait_for_report(&self, node: NodeId) {
+        // It fails only if the node cannot be reached, and then its client loses the connection.
+        let _ = self.reports.ask_now(node).await;
+    }
+
     /// Runs an order of the leader.
-    pub(super) async fn run_save(&self, mut stream: PeerStream, shared: &Arc<SharedServer>) -> io::Result<()> {
+    pub(super) async fn run_save(
+        self: &Arc<Self>,
+        mut stream: PeerStream,
+        shared: &Arc<SharedServer>,
+    ) -> io::Result<()> {
         let Some(committed) = receive::<Option<u64>>(&mut stream).await? else {
             let last_save_s = until(shared, |engine| Some(engine.local.persistence.saves().last_save_s)).await;
             return send(&mut stream, &SaveOutcome::Ok(last_save_s)).await;
@@ -58,13 +89,30 @@ impl Cluster {
             Ok(()) => until(shared, Engine::begin_ordered_save).await,
             Err(_) => Err("ERR This node lags behind the leader, so its file would be out of date".to_owned()),
         };
+        self.publish_save_status(shared).await;
         send(&mut stream, &began).await?;
 
         if began.is_ok() {
             let ended = until(shared, |engine| engine.local.persistence.background_save_outcome()).await;
+            self.publish_save_status(shared).await;
             send(&mut stream, &ended).await?;
         }
         Ok(())
+    }
+
+    async fn publish_save_status(self: &Arc<Self>, shared: &Arc<SharedServer>) {
+        let cluster = Arc::clone(self);
+        let publish = move |engine: &mut Engine| {
+            cluster.follow_saves(engine);
+            Some(())
+        };
+        until(shared, publish).await;
+    }
+
+    /// Keeps the status of this node's save for the next reports. Under the lock of the engine, so that no older status
+    /// replaces a newer one.
+    pub(crate) fn follow_saves(&self, engine: &Engine) {
+        self.reports.set_save_status(engine.save_status());
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) fn start(
 ) -> io::Result<()> {
     if let Some(cluster) = &cluster {
         // No script can hold the engine yet, because only the tasks below let this node lead.
-        shared.with_engine(|engine| engine.set_on_save_order(cluster.save_sender(shared)));
+        shared.with_engine(|engine| engine.set_followers(cluster.followers(shared)));
     }
 
     let watch = shared.timer.watch()?;
@@ -130,6 +130,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                 let counts = engine.counts_silent_connections();
                 shared.counts_silent_connections.send_if_modified(|known| std::mem::replace(known, counts) != counts);
                 cluster.follow_level(engine);
+                cluster.follow_saves(engine);
                 cluster.follow_settings(engine.config());
                 cluster.set_own_status(own_status(engine));
             }

@@ -3,6 +3,9 @@
 //! Backup scripts for Redis run on a replica: they send BGSAVE, wait until LASTSAVE changes, and copy the local file.
 //! A follower forwards all requests to the leader, so the leader blocks such a client, and passes the work back to its
 //! node. `node/cluster/saves.rs` carries the messages.
+//!
+//! Other scripts wait until INFO shows the end of the save. A follower tells its [`SaveStatus`] to all nodes, so that
+//! the next leader knows it, too.
 
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::{Context, ServerContext};
@@ -11,6 +14,7 @@ use crate::execution::session::Session;
 use crate::protocol::reply::Reply;
 use crate::storage::journal::{NodeId, Position};
 use crate::storage::replication::FeatureLevel;
+use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,19 +37,30 @@ pub(crate) struct SaveOrder {
 /// The follower's Unix time of its last successful save, or the error for the client.
 pub(crate) type SaveOutcome = Result<i64, String>;
 
-/// How far the last save is that this leader has ordered from a follower. INFO shows it to the clients of that node.
-#[derive(Debug, Clone, Copy, Default)]
+/// How far the last save of a node is. INFO shows it to the clients of that node. Nodes of different versions exchange
+/// it.
+#[derive(Debug, Clone, Copy, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) struct SaveStatus {
     pub(crate) is_running: bool,
     pub(crate) has_failed: bool,
     pub(crate) last_save_s: Option<i64>,
 }
 
+/// The other nodes. No method may wait.
+pub(crate) trait Followers: Send {
+    /// Reports to [`Engine::follower_save_began`] and [`Engine::follower_save_ended`] later.
+    fn order_save(&self, order: SaveOrder);
+
+    /// What `node` has last said about its save; `None` if its version is older than 0.9.0.
+    fn save_status(&self, node: NodeId) -> Option<SaveStatus>;
+}
+
 #[derive(Default)]
 pub(super) struct FollowerSaves {
     /// `None` on a single server.
-    send: Option<Box<dyn Fn(SaveOrder) + Send>>,
-    by_node: BTreeMap<NodeId, SaveStatus>,
+    followers: Option<Box<dyn Followers>>,
+    /// The saves that this leader has ordered. That is all that it knows about a follower of an older version.
+    ordered: BTreeMap<NodeId, SaveStatus>,
 }
 
 /// The follower at whose own address the client is. The client of an agent does not choose its node.
@@ -58,10 +73,7 @@ impl ServerContext<'_> {
     /// Blocks the client until its follower has run the command. False if this node must run it.
     pub(super) fn pass_to_follower(&mut self, command: SaveCommand) -> bool {
         let Some(node) = follower_of(&self.client.session) else { return false };
-        let can_pass = self.context == Context::Direct
-            && self.engine.replica.state.feature_level >= FeatureLevel::NINE
-            && self.engine.local.persistence.follower_saves.send.is_some();
-        if !can_pass {
+        if self.context != Context::Direct || self.engine.saving_followers().is_none() {
             if command != SaveCommand::LastSave {
                 tracing::warn!(
                     "A client of a follower has asked for a save inside MULTI or below feature level 9, so only the \
@@ -73,15 +85,30 @@ impl ServerContext<'_> {
 
         let wait = self.wait_for_reply(Reply::Error("ERR The wait for the follower was interrupted".to_owned()));
         let order = SaveOrder { node, command, after: self.engine.journal.last(), wait };
-        self.engine.local.persistence.follower_saves.send.iter().for_each(|send| send(order));
+        self.engine.saving_followers().into_iter().for_each(|followers| followers.order_save(order));
         true
     }
 }
 
 impl Engine {
-    /// `send` must not wait. It reports to [`Engine::follower_save_began`] and [`Engine::follower_save_ended`] later.
-    pub(crate) fn set_on_save_order(&mut self, send: Box<dyn Fn(SaveOrder) + Send>) {
-        self.local.persistence.follower_saves.send = Some(send);
+    pub(crate) fn set_followers(&mut self, followers: Box<dyn Followers>) {
+        self.local.persistence.follower_saves.followers = Some(followers);
+    }
+
+    /// `None` unless followers save their own files.
+    fn saving_followers(&self) -> Option<&dyn Followers> {
+        let followers = self.local.persistence.follower_saves.followers.as_deref();
+        followers.filter(|_| self.replica.state.feature_level >= FeatureLevel::NINE)
+    }
+
+    /// What this node tells the others.
+    pub(crate) fn save_status(&self) -> SaveStatus {
+        let outcome = self.local.persistence.background_save_outcome();
+        SaveStatus {
+            is_running: outcome.is_none(),
+            has_failed: outcome.map_or(self.local.persistence.saves.failed, |outcome| outcome.is_err()),
+            last_save_s: Some(self.local.persistence.saves.last_save_s),
+        }
     }
 
     /// The Raft entry up to which the file must have all changes; `None` until these are committed.
@@ -92,7 +119,7 @@ impl Engine {
     /// The follower has answered the order: it has begun to save, or LASTSAVE has its result, or it refuses.
     pub(crate) fn follower_save_began(&mut self, order: SaveOrder, outcome: &SaveOutcome) {
         if outcome.is_ok() && order.command != SaveCommand::LastSave {
-            self.local.persistence.follower_saves.by_node.entry(order.node).or_default().is_running = true;
+            self.local.persistence.follower_saves.ordered.entry(order.node).or_default().is_running = true;
         }
 
         let reply = match (order.command, outcome) {
@@ -106,7 +133,7 @@ impl Engine {
 
     /// The save that the follower had begun has ended.
     pub(crate) fn follower_save_ended(&mut self, order: SaveOrder, outcome: &SaveOutcome) {
-        let status = self.local.persistence.follower_saves.by_node.entry(order.node).or_default();
+        let status = self.local.persistence.follower_saves.ordered.entry(order.node).or_default();
         let last_save_s = outcome.as_ref().ok().copied().or(status.last_save_s);
         *status = SaveStatus { is_running: false, has_failed: outcome.is_err(), last_save_s };
 
@@ -120,8 +147,10 @@ impl Engine {
         !self.leads() || !self.local.pause.is_transferring()
     }
 
-    /// `None` unless this leader has ordered a save from the follower of this client.
+    /// `None` unless the client is at the address of a follower, and its status is known.
     pub(crate) fn follower_save_status(&self, session: &Session) -> Option<SaveStatus> {
-        self.local.persistence.follower_saves.by_node.get(&follower_of(session)?).copied()
+        let node = follower_of(session)?;
+        let reported = self.saving_followers()?.save_status(node);
+        reported.or_else(|| self.local.persistence.follower_saves.ordered.get(&node).copied())
     }
 }

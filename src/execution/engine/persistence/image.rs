@@ -129,11 +129,16 @@ impl Engine {
 }
 
 impl Persistence {
+    /// Whether a background save runs, or will start again because a change of the leader has cancelled it.
+    pub(crate) fn is_saving(&self) -> bool {
+        self.running_snapshot() == Some(SnapshotKind::Image) || self.saves.scheduled && self.saves.was_cancelled()
+    }
+
     /// How the last background save has ended; `None` while it runs. One that was cancelled has failed.
     pub(crate) fn background_save_outcome(&self) -> Option<SaveOutcome> {
-        let has_saved = !self.saves.failed && self.saves.last_save >= self.saves.last_attempt;
-        let outcome = if has_saved { Ok(self.saves.last_save_s) } else { Err("ERR".to_owned()) };
-        (self.running_snapshot() != Some(SnapshotKind::Image)).then_some(outcome)
+        let has_failed = self.saves.failed || self.saves.was_cancelled();
+        let outcome = if has_failed { Err("ERR".to_owned()) } else { Ok(self.saves.last_save_s) };
+        (!self.is_saving()).then_some(outcome)
     }
 }
 
@@ -199,7 +204,14 @@ impl Saves {
         recorder.dirty.saturating_sub(self.saved_dirty)
     }
 
+    /// Whether the last background save was cancelled, and no save has succeeded since.
+    fn was_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::SeqCst)
+    }
+
     fn note_success(&mut self, saved_dirty: u64, clock: &Clock) {
+        // The thread of a cancelled save keeps the old flag.
+        self.is_cancelled = Arc::default();
         (self.saved_dirty, self.last_save_s, self.last_save) = (saved_dirty, unix_s(clock), clock.now());
     }
 }
@@ -388,6 +400,14 @@ impl Storage<'_> {
         }
         if point.is_some() || saves.scheduled {
             // After an error, which is logged, a later tick tries again.
+            let _ = self.start_background_save();
+        }
+    }
+
+    /// A follower ignores save points, but it completes a save that it was asked for while it led.
+    pub(crate) fn save_if_scheduled(&mut self) {
+        if self.own.saves.scheduled && self.own.snapshot.is_none() {
+            // An error is logged, and INFO shows it.
             let _ = self.start_background_save();
         }
     }

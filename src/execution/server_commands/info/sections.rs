@@ -175,7 +175,8 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     let progress = engine.local.persistence.snapshot_progress();
     let image = progress.filter(|(purpose, ..)| *purpose == SnapshotKind::Image);
     let (passed, keys) = progress.map_or((0, 0), |(_, _, passed, keys)| (passed, keys));
-    let own_save = SaveStatus { is_running: image.is_some(), has_failed: saves.failed, last_save_s: None };
+    let own_save =
+        SaveStatus { is_running: engine.local.persistence.is_saving(), has_failed: saves.failed, last_save_s: None };
     let save = page.follower_save.unwrap_or(own_save);
     page.constants(&[("loading", "0"), ("async_loading", "0"), ("current_cow_peak", "0")]);
     page.line("current_cow_size", snapshot_copy_bytes());

@@ -105,6 +105,7 @@ impl OldLeader<'_> {
         let mut result = false;
         self.shared.with_engine(|engine| {
             result = run(engine);
+            self.cluster.follow_saves(engine);
             self.cluster.follow(engine);
         });
         result
