@@ -47,7 +47,8 @@ pub(super) struct AgentArguments {
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "10")]
     connection_timeout: Duration,
-    /// Resubscribe after a leader crash instead of disconnecting subscribers. They may miss messages
+    /// Resubscribe after a leader crash instead of disconnecting subscribers. They may miss messages. Unsafe for a
+    /// lock that is a subscription, such as portalocker's RedisLock: it can get two holders
     #[arg(long, env = "HOLDFAST_AGENT_RESTORE_SUBSCRIPTIONS", value_parser = BoolishValueParser::new())]
     restore_subscriptions: bool,
     /// After SIGTERM, keep serving for up to this long, until all clients have disconnected
