@@ -4,12 +4,19 @@ import contextlib
 import os
 import socket
 import subprocess
+import threading
+import time
 
 import pytest
-from lib import BINARY
-from lib.agent import error_of
-from lib.nodes import Cluster
-from lib.secure import PASSWORD, SecureCluster
+from agent import faults
+from lib import BINARY, releases
+from lib.agent import PATIENT, Agent, error_of
+from lib.nodes import Cluster, SeparateCluster
+from lib.processes import free_port
+from lib.proxy import Proxy
+from lib.resp import Connection, ErrorReply
+from lib.secure import PASSWORD, Certificates, SecureCluster
+from lib.server import Server
 from lib.waiting import wait_until
 
 LIMIT = 20
@@ -73,10 +80,9 @@ def test_engineer_gets_in(kind, entry):
         assert "stuck-worker" in holdfast(node, "locks")
         holdfast(node, "unlock", "job", "--yes")
         assert observer.ask("EXISTS", "job") == 0
-        assert observer.ask("CONFIG", "GET", "maxclients")[1] == b"%d" % LIMIT
 
-        # The new leader may refuse the observer, if a spare connection has taken its place there.
         holdfast(node, "failover")
+        assert observer.ask("CONFIG", "GET", "maxclients")[1] == b"%d" % LIMIT
         raise_limit(node)
         assert cluster.leader() is not leader
         assert cluster.leader().ask("CONFIG", "GET", "maxclients")[1] == b"%d" % (2 * LIMIT)
@@ -94,3 +100,139 @@ def test_single_server_admits_tools_but_no_application(server):
 
         assert server.ask("CONFIG", "SET", "maxclients", LIMIT + 1) == b"OK"
         assert server.ask("PING") == b"PONG"
+
+
+def fill(connect, stack):
+    """Returns the connections that were admitted before the first refusal."""
+    admitted = []
+    while len(admitted) <= LIMIT:
+        connection = stack.enter_context(connect())
+        try:
+            connection.ask("PING")
+        except ErrorReply as error:
+            assert str(error) == REFUSAL
+            return admitted
+        admitted.append(connection)
+    raise AssertionError("the server has refused no client")
+
+
+@contextlib.contextmanager
+def reconnecting(*connects):
+    """An application that keeps opening connections, and keeps each one that it gets. Yields its failures."""
+    stop, failures = threading.Event(), []
+
+    def reconnect(connect):
+        with contextlib.ExitStack() as kept:
+            while not stop.wait(0.01):
+                try:
+                    with contextlib.ExitStack() as attempt:
+                        attempt.enter_context(connect()).ask("PING")
+                        kept.push(attempt.pop_all())
+                except (ErrorReply, OSError) as error:
+                    failures.append(error)
+
+    threads = [threading.Thread(target=reconnect, args=(connect,)) for connect in connects]
+    for thread in threads:
+        thread.start()
+    try:
+        wait_until("the application is refused", lambda: len(failures) >= len(threads))
+        yield
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+@pytest.mark.gate
+def test_engineer_gets_in_through_the_agent():
+    with (Cluster(options=("--maxclients", LIMIT)) as cluster, Agent(cluster.nodes, *PATIENT) as agent,
+          contextlib.ExitStack() as stack):
+        cluster.wait_for_followers()
+        wait_until("the cluster is healthy", lambda: b"nodes_state:healthy" in agent.ask("INFO", "nodes"))
+        observer = fill(agent.connect, stack)[0]
+        observer.ask("LOCK", "job", "stuck-worker", "PX", 600_000)
+
+        with reconnecting(agent.connect):
+            assert "follower" in holdfast(agent, "status")
+            assert "stuck-worker" in holdfast(agent, "locks")
+            holdfast(agent, "unlock", "job", "--yes")
+            assert observer.ask("EXISTS", "job") == 0
+            with agent.connect() as silent:
+                assert error_of(silent.reply) == REFUSAL
+
+            # An agent that starts now gets no shared connection.
+            with Agent(cluster.nodes, *PATIENT) as late_agent:
+                assert "follower" in holdfast(late_agent, "status")
+
+        # A client that raises the limit does not try again, and its request may come after the server's refusal.
+        with agent.connect() as slow:
+            time.sleep(0.1)
+            assert slow.ask("CONFIG", "SET", "maxclients", 2 * LIMIT) == b"OK"
+        assert agent.ask("PING") == b"PONG"
+
+
+def test_clients_of_an_agent_on_another_machine():
+    cluster, port = SeparateCluster(options=("--maxclients", LIMIT)), free_port()
+    host = faults.near_address(cluster.nodes[0])
+    url = f"redis://:{PASSWORD}@{host}:{port}"
+
+    def log_in():
+        connection = stack.enter_context(Connection(port, host, 20))
+        connection.ask("AUTH", PASSWORD)
+        return connection
+
+    with (cluster, Agent(cluster.nodes, "--listen", f"{host}:{port}", "--allow-remote-clients", *PATIENT) as agent,
+          contextlib.ExitStack() as stack):
+        cluster.wait_for_level(releases.LEVEL)
+        cluster.wait_for_followers()
+        local = fill(agent.connect, stack)
+        done = subprocess.run([BINARY, "status", "--url", url], capture_output=True, text=True, check=False)
+        assert "only if the servers need a password" in done.stderr
+
+        local[0].ask("CONFIG", "SET", "requirepass", PASSWORD)
+        for connection in local[1:]:
+            connection.close()
+        remote = []
+        wait_until("the server is full", lambda: error_of(lambda: [remote.append(log_in()) for _ in range(LIMIT)])
+                   == REFUSAL and len(remote) > LIMIT / 2)
+        with reconnecting(log_in):
+            subprocess.run([BINARY, "failover", "--url", url], check=True)
+            assert [connection.ask("PING") for connection in remote] == [b"PONG"] * len(remote)
+
+
+@pytest.mark.gate
+def test_distant_engineer_gets_in_with_tls_while_the_application_reconnects(tmp_path):
+    certificates, port = Certificates(tmp_path), free_port()
+    with Server("--tls-port", port, *certificates.options) as server, contextlib.ExitStack() as stack:
+        server.ask("CONFIG", "SET", "maxclients", LIMIT)
+        leak(server, stack)
+        network = stack.enter_context(Proxy(port, delay_s=0.05))
+        url = ["--url", f"rediss://127.0.0.1:{network.port}", "--cacert", certificates.ca]
+
+        # These connections are still in their handshakes when the next ones come.
+        def connect():
+            stack.enter_context(socket.create_connection(("127.0.0.1", port)))
+            raise ConnectionError
+
+        with reconnecting(connect):
+            for tool in ("status", "locks"):
+                subprocess.run([BINARY, tool, *url], check=True)
+
+
+@pytest.mark.gate
+def test_planned_failover_closes_no_client_of_a_full_cluster():
+    with (Cluster(options=("--maxclients", LIMIT)) as cluster, Agent(cluster.nodes, *PATIENT) as agent,
+          contextlib.ExitStack() as stack):
+        cluster.wait_for_level(releases.LEVEL)
+        cluster.wait_for_followers()
+        old_leader, entries = cluster.leader(), [*cluster.nodes, agent]
+        clients = [stack.enter_context(entry.connect(20)) for entry in entries for _ in range(3)]
+        ids = [client.ask("CLIENT", "ID") for client in clients]
+        fill(agent.connect, stack)
+
+        # The application takes each place that is free on the new leader before the idle connections arrive there.
+        with reconnecting(*(entry.connect for entry in entries)):
+            holdfast(old_leader, "failover")
+            time.sleep(0.5)
+            assert [client.ask("CLIENT", "ID") for client in clients] == ids
+        assert agent.closed().keys() <= {"server"}

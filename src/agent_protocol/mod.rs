@@ -13,12 +13,14 @@
 //! - `replies.rs`: the content of a receipt. `database/keyspace/receipts.rs` stores it; `execution/engine/agent/` is
 //!   the server's side.
 //! - `relay.rs`: the agent's side of one connection. `routing.rs`: which node gets the links.
+//! - `newcomer.rs`: who gets in at `maxclients`.
 //!
 //! `docs/internals/agent.md` explains why this is safe.
 
 mod buffer;
 pub(crate) mod control;
 pub(crate) mod frame;
+pub(crate) mod newcomer;
 pub(crate) mod relay;
 pub(crate) mod replies;
 pub(crate) mod routing;

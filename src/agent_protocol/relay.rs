@@ -14,8 +14,10 @@
 //! In a planned failover, the link ends with the frame `Moved`. The next link then continues its session.
 //!
 //! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
+//! `relay/full_server.rs` lets an operator in at `maxclients`.
 
 mod answers;
+mod full_server;
 mod library;
 mod requests;
 mod saved_state;
@@ -28,6 +30,7 @@ pub(crate) use library::RedissonInstances;
 use super::Buffer;
 use super::control::{Attach, ConnectionId, Control, LinkOptions};
 use super::frame::{CloseReason, LeaderInfo, Member, Moved, ReplyFlags, Stamp};
+use super::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::{
     AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX,
 };
@@ -36,6 +39,7 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use crate::storage::replication::mistake::{Mistake, is_made};
+use full_server::Admission;
 use library::Kind;
 use parking_lot::Mutex;
 use requests::Requests;
@@ -74,7 +78,7 @@ pub(crate) enum Phase {
     /// The relay waits for the receipts, and sends no request of its client.
     Attaching,
     Serving,
-    /// The server has no receipts, so the relay only copies bytes.
+    /// The relay only copies bytes, because the server has no receipts, or would refuse a link of this operator.
     Forwarding,
     /// Close it, send the rest of the output, and close the connection of the client.
     Closed(CloseReason),
@@ -105,6 +109,7 @@ pub(crate) struct Relay {
     /// Whether a request is a write or a script. Only the server has the table of commands.
     may_write: fn(Argv<'_>) -> bool,
     phase: Phase,
+    admission: Admission,
     requests: Requests,
     saved: SavedState,
     /// So many requests have their replies.
@@ -163,6 +168,7 @@ impl Relay {
             timeouts,
             may_write,
             phase: Phase::Detached,
+            admission: Admission::Ordinary,
             requests: Requests::default(),
             saved,
             answered: 0,
@@ -224,6 +230,10 @@ impl Relay {
 
     pub(crate) fn link_opened(&mut self) {
         debug_assert_eq!(self.phase, Phase::Detached, "a connection has one link at a time");
+        if self.needs_spare_connection() {
+            return self.begin_forwarding();
+        }
+
         self.phase = Phase::Attaching;
         self.attach();
 
@@ -277,8 +287,13 @@ impl Relay {
 
     /// Must be called at [`Relay::deadline`].
     pub(crate) fn check_time(&mut self, now: Millis) {
-        if self.deadline().is_some_and(|deadline| deadline <= now) {
-            self.give_up_without_leader();
+        if self.deadline().is_none_or(|deadline| deadline > now) {
+            return;
+        }
+
+        match self.admission {
+            Admission::Ordinary => self.give_up_without_leader(),
+            Admission::Undecided { .. } | Admission::Operator => self.refuse(MAXCLIENTS_REACHED),
         }
     }
 
@@ -305,7 +320,10 @@ impl Relay {
 
     /// When the connection stops waiting for a leader; `None` if it has one.
     pub(crate) fn deadline(&self) -> Option<Millis> {
-        let closes_at = Millis(self.detached_at.0 + self.timeouts.connection_ms);
+        let closes_at = match self.admission {
+            Admission::Undecided { deadline } => deadline,
+            _ => Millis(self.detached_at.0 + self.timeouts.connection_ms),
+        };
 
         // A request may get an error only if it has certainly not run.
         let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
@@ -355,7 +373,7 @@ impl Relay {
     }
 
     /// Set while a session waits for the next link. Only one link can get it.
-    fn handover(&self) -> Option<u64> {
+    pub(crate) fn handover(&self) -> Option<u64> {
         self.moved.as_ref()?.handover
     }
 
@@ -387,9 +405,17 @@ impl Relay {
         Control::Attach(attach, (!self.link.is_plain).then_some(options)).write(self.to_link.end());
     }
 
+    /// Passes all input of the client to the link unchanged, now and later. No request may have been sent.
+    fn begin_forwarding(&mut self) {
+        self.to_link.push(&std::mem::take(&mut self.requests).to_bytes());
+        self.phase = Phase::Forwarding;
+        self.link.is_finished = self.ending.is_some();
+    }
+
     /// Does what has become possible after an event.
     fn advance(&mut self, now: Millis) {
         self.requests.parse(now);
+        self.decide_admission();
 
         // This server cannot drain the connection, so the relay ends it.
         if self.is_drained && self.link.is_plain {

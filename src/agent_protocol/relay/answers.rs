@@ -5,6 +5,7 @@ use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, LeaderInfo, Moved, Received, Refusal, ReplyFlags,
 };
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::base::time::Millis;
 
@@ -142,12 +143,9 @@ impl Relay {
         match refusal {
             _ if is_unknown && !was_plain => self.attach(),
             // The server has no receipts. A new client can still use it, without protection.
-            Refusal::TooOld if self.sent == 0 => {
-                let requests = std::mem::take(&mut self.requests);
-                requests.after(0).chain([&*requests.unparsed]).for_each(|bytes| self.to_link.push(bytes));
-                self.phase = Phase::Forwarding;
-            }
+            Refusal::TooOld if self.sent == 0 => self.begin_forwarding(),
             Refusal::TooOld => self.phase = Phase::Closed(CloseReason::DataLoss),
+            Refusal::Denied if error == MAXCLIENTS_REACHED => self.note_full_server(now),
             // A new client gets the error that it would get directly. One that was served before tries again.
             Refusal::Denied if self.leader.is_none() => self.refuse(error),
             Refusal::Denied | Refusal::Busy | Refusal::Unavailable => self.link_lost(now),

@@ -53,6 +53,11 @@ impl Requests {
         self.open.range(skipped..).map(|request| &*request.bytes)
     }
 
+    /// All input that has no reply.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        self.after(0).chain([&*self.unparsed]).collect::<Vec<_>>().concat()
+    }
+
     /// Calls `visit` with the arguments of each open request, oldest first. They are empty if it cannot be parsed.
     pub(super) fn for_each(&self, mut visit: impl FnMut(Argv<'_>)) {
         for request in self.after(0) {

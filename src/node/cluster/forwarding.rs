@@ -21,19 +21,20 @@ mod relay;
 pub(super) use channels::Multiplexers;
 pub(super) use relay::{read_more, read_until_end, write_start};
 
-use super::peers::{send, write_frame};
+use super::peers::write_frame;
 use super::planned_failover::{accept_resumption, find_session};
 use super::{ClientOrigin, Cluster, ConnectionKind, Leadership, PeerStream};
 use crate::agent_protocol::control::CHANNELS;
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, TLS_HANDSHAKE_TIMEOUT};
-use crate::execution::session::{Client, ClientInfo, ResumeError, SessionFlags};
+use crate::execution::session::{Client, ClientInfo, SessionFlags};
 use crate::node::net::SharedServer;
-use crate::node::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
+use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::{ClientPermit, ConnectionLimiter, PermitKind};
 use crate::node::net::peer_stream::Transport;
 use crate::node::net::silence::log_vanished;
-use crate::node::net::spare::read_operator_input;
+use crate::node::net::spare::{self, Arrival};
 use crate::node::net::stream::{NewSocket, Reader, Writer, close_after_silence, is_unreachable};
 use crate::node::net::tls::{self};
 use crate::storage::journal::NodeId;
@@ -267,9 +268,7 @@ pub(crate) async fn accept(
     }
     let Some((permit, input)) = acquire_permit(&mut stream, resumes, &dispatcher.shared.limiter).await else {
         dispatcher.count_refusal(&origin.addr, "maxclients is reached");
-        if resumes {
-            send(&mut stream, &Err::<(), _>(ResumeError::Unknown)).await?;
-        } else if stream.moves_clients() {
+        if stream.moves_clients() {
             write_frame(&mut stream, MAXCLIENTS_REACHED).await?;
         } else {
             stream.write_all(MAXCLIENTS_REACHED).await?;
@@ -300,22 +299,29 @@ pub(crate) async fn accept(
     Ok(())
 }
 
-/// The permit for a forwarded client, and the input that had to be read to recognize an operator at `maxclients`.
+/// The permit for a forwarded client, and the input that had to be read to decide on it at `maxclients`.
 async fn acquire_permit(
     stream: &mut PeerStream,
     resumes: bool,
     limiter: &Arc<ConnectionLimiter>,
 ) -> Option<(ClientPermit, Vec<u8>)> {
-    let is_channel = matches!(stream.transport, Transport::Channel { .. });
-    let permit = limiter.acquire_permit(if is_channel { PermitKind::Channel } else { PermitKind::Socket });
-    if permit.is_some() || resumes {
-        return Some((permit?, Vec::new()));
+    let (kind, arrival) = match stream.transport {
+        Transport::Channel { .. } => (PermitKind::Channel, Arrival::Channel),
+        _ => (PermitKind::Socket, Arrival::ForwardedSocket),
+    };
+    if resumes {
+        // The old leader has admitted it, and new clients may have arrived here sooner.
+        return Some((limiter.acquire_permit_beyond_limit(kind), Vec::new()));
+    }
+    if let Some(permit) = limiter.acquire_permit(kind) {
+        return Some((permit, Vec::new()));
     }
 
     // The other node sends no request before it has `SERVING`.
-    let spare = limiter.acquire_spare_permit()?;
+    let mut permit = limiter.acquire_spare_permit()?;
     stream.flush().await.ok()?;
-    Some((spare, read_operator_input(stream, limiter).await?))
+    let input = spare::decide(stream, arrival, &mut permit, limiter).await?;
+    Some((permit, input))
 }
 
 /// Tells the node that has opened `stream` that this one serves clients. False if it does not lead.

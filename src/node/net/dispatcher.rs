@@ -16,9 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::Handle;
 
-/// The reply to a client that gets no [`ClientPermit`].
-pub(crate) const MAXCLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
-
 /// A connection that was accepted.
 pub(crate) struct NewClient {
     pub(crate) permit: ClientPermit,

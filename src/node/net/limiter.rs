@@ -7,6 +7,8 @@
 //! 2. If there is none, it gets one of a few *spare* permits, which only an operator may keep (`spare.rs`).
 //! 3. If these are taken too, it is refused.
 //!
+//! A client that a planned failover brings here keeps its place, even if the count then exceeds the limit.
+//!
 //! There are two limits, because a *channel* needs no file: it is one of many clients on the *shared socket* of an
 //! agent or a follower. For example, with `maxclients 10000` and files for only 1,000 sockets, the start reduces the
 //! setting to 1,000. Ten agents with 800 channels each then take 10 of the files and 8,000 of the 10,000 permits, so
@@ -65,6 +67,20 @@ impl ClientPermit {
     /// Reserves an address for the channel of an agent at `ip`; `None` if all are in use.
     pub(crate) fn reserve_address(&mut self, ip: IpAddr) -> Option<SocketAddr> {
         Some(**self.channel_address.insert(Box::new(self.limiter.channel_ports.take(ip)?)))
+    }
+
+    /// Turns the spare permit of a channel into an ordinary one, because its client had a place on the old leader. Any
+    /// stranger can claim that, so this returns false at twice the limit.
+    pub(crate) fn keep_as_channel(&mut self) -> bool {
+        let limiter = &self.limiter;
+        if limiter.client_count() >= 2 * limiter.client_limit() {
+            return false;
+        }
+
+        limiter.permits_by_kind[PermitKind::Channel as usize].fetch_add(1, Ordering::Relaxed);
+        limiter.permits_by_kind[self.kind as usize].fetch_sub(1, Ordering::Relaxed);
+        self.kind = PermitKind::Channel;
+        true
     }
 
     /// Whether the connection may become the shared one of an agent. These need no login and are never closed for
@@ -188,7 +204,7 @@ impl ConnectionLimiter {
         let permit = self.acquire_permit_below(u64::MAX, PermitKind::Spare)?;
         let count = self.count(PermitKind::Spare) as usize;
         if count >= SPARE_CONNECTIONS_MAX {
-            self.shortage_of_spares.notify_one();
+            self.displace_spare();
         }
         (count <= SPARE_CONNECTIONS_MAX).then_some(permit)
     }
@@ -197,6 +213,11 @@ impl ConnectionLimiter {
     /// silent connections cannot keep an operator out.
     pub(super) async fn wait_for_shortage_of_spares(&self) {
         self.shortage_of_spares.notified().await;
+    }
+
+    /// Ends the longest wait in [`ConnectionLimiter::wait_for_shortage_of_spares`].
+    pub(super) fn displace_spare(&self) {
+        self.shortage_of_spares.notify_one();
     }
 
     fn acquire_permit_below(self: &Arc<Self>, max: u64, kind: PermitKind) -> Option<ClientPermit> {
@@ -226,16 +247,18 @@ impl ConnectionLimiter {
     }
 
     /// Closes the oldest connection whose client has not logged in. False if there is none, or if it was not created
-    /// before this time.
+    /// before this time. An operator's tool first gets the time for its TLS handshake.
     fn close_oldest_login(&self, created_before: Option<Millis>, makes_room: impl Fn(PermitKind) -> bool) -> bool {
         let (mut logins, mut at) = (self.logins.lock(), 0);
+        let now = self.clock.now();
         while let Some(login) = logins.get(at) {
             let stranger = login.upgrade().filter(|link| !link.session.has(SessionFlags::KILLED));
             let Some(link) = stranger.filter(|link| self.must_log_in(link)) else {
                 logins.remove(at);
                 continue;
             };
-            if !makes_room(link.permit.kind) {
+            let is_tool = link.writer.has_announced_operator() && now.since(link.session.created) < LOGIN_MS;
+            if is_tool || !makes_room(link.permit.kind) {
                 at += 1;
                 continue;
             }
@@ -300,8 +323,8 @@ impl ConnectionLimiter {
         self.count(PermitKind::Extra)
     }
 
-    /// A permit for the HTTP port, beyond `maxclients`.
-    pub(crate) fn acquire_extra_permit(self: &Arc<Self>) -> ClientPermit {
-        self.acquire_permit_below(u64::MAX, PermitKind::Extra).expect("there are fewer connections")
+    /// For the HTTP port, and for a client that another node moves here in a planned failover.
+    pub(crate) fn acquire_permit_beyond_limit(self: &Arc<Self>, kind: PermitKind) -> ClientPermit {
+        self.acquire_permit_below(u64::MAX, kind).expect("there are fewer connections")
     }
 }

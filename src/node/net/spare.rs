@@ -1,39 +1,37 @@
-//! Decides who may keep a spare connection at `maxclients`: only an operator's tool, which its first bytes identify.
-//!
-//! The user cannot decide that, because an application and its operators often share one. The identification needs no
-//! secret either: it only keeps out other clients, and the connection must still log in.
+//! Decides what becomes of a spare connection at `maxclients`, by its first bytes ([`Newcomer`]). An operator's tool
+//! keeps it, a client that an agent moves here gets its place back, and any other client is refused.
 
-use super::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
+use super::dispatcher::{Dispatcher, NewClient};
 use super::leaving::Departure;
-use super::limiter::ConnectionLimiter;
-use super::stream::{NewSocket, poll_read_with};
+use super::limiter::{ClientPermit, ConnectionLimiter};
+use super::stream::{NewSocket, Writer, poll_read_with};
 use super::tls;
+use crate::agent_protocol::newcomer::{MAXCLIENTS_REACHED, Newcomer};
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, SPARE_CONNECTION_TIMEOUT};
-use crate::protocol::resp::{Limits, Parsed, Parser};
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use tokio::io::AsyncRead;
 use tokio::select;
 use tokio::time::sleep;
 
-/// The client name of `holdfast locks`.
-pub(crate) const LOCKS_CLIENT_NAME: &[u8] = b"holdfast-locks";
+/// How a spare connection has arrived.
+#[derive(Clone, Copy)]
+pub(crate) enum Arrival<'a> {
+    /// It needs no file.
+    Channel,
+    /// On a socket of its own, to this node.
+    Socket(&'a Writer),
+    /// On a socket of its own, from a node of an older version.
+    ForwardedSocket,
+}
 
-/// How a tool begins, after an optional AUTH in the same write: `holdfast status` and the commands that manage a
-/// cluster, `holdfast locks`, `holdfast unlock`, and any client that raises the limit.
-const FIRST_REQUESTS: &[&[&[u8]]] = &[
-    &[b"INFO", b"nodes"],
-    &[b"HELLO", b"2", b"SETNAME", LOCKS_CLIENT_NAME],
-    &[b"HELLO", b"2", b"SETNAME", b"holdfast-unlock"],
-    &[b"CONFIG", b"SET", b"maxclients"],
-];
-
-/// Takes a client with a spare permit. Returns it with the bytes that it has sent if it is an operator's tool.
-/// Otherwise it gets the error of `maxclients`.
-pub(crate) async fn admit_operator(mut client: NewClient, dispatcher: &Dispatcher) -> Option<(NewClient, Departure)> {
+/// Takes a client with a spare permit. Returns it with the bytes that it has sent if it may stay. Otherwise it gets the
+/// error of `maxclients`.
+pub(crate) async fn admit(mut client: NewClient, dispatcher: &Dispatcher) -> Option<(NewClient, Departure)> {
     let (mut reader, writer) = client.socket.open().ok()?;
-    let read = read_operator_input(&mut reader, &dispatcher.shared.limiter);
-    let input = if writer.is_handshaking() { tls::pace(read).await } else { read.await };
+    let arrival = if matches!(writer, Writer::Channel(_)) { Arrival::Channel } else { Arrival::Socket(&writer) };
+    let decision = decide(&mut reader, arrival, &mut client.permit, &dispatcher.shared.limiter);
+    let input = if writer.is_handshaking() { tls::pace(decision).await } else { decision.await };
 
     let Some(input) = input else {
         dispatcher.count_refusal(&client.info.addr, "maxclients is reached");
@@ -47,13 +45,15 @@ pub(crate) async fn admit_operator(mut client: NewClient, dispatcher: &Dispatche
     Some((client, Departure { input, resumption: None }))
 }
 
-/// Reads the first bytes of a connection with a spare permit. `None` unless they identify an operator's tool in time.
-pub(crate) async fn read_operator_input(
+/// Reads the first bytes of a connection with a spare `permit`. Returns them if it may stay.
+pub(crate) async fn decide(
     stream: &mut (impl AsyncRead + Unpin),
+    arrival: Arrival<'_>,
+    permit: &mut ClientPermit,
     limiter: &ConnectionLimiter,
 ) -> Option<Vec<u8>> {
     let mut late = pin!(sleep(SPARE_CONNECTION_TIMEOUT));
-    let mut displaced = pin!(limiter.wait_for_shortage_of_spares());
+    let mut displaced = pin!(wait_until_displaced(arrival, limiter));
     let mut input = Vec::new();
     while input.len() < LOGIN_ARGUMENT_BYTES_MAX {
         select! {
@@ -62,59 +62,25 @@ pub(crate) async fn read_operator_input(
             () = &mut late => break,
             () = &mut displaced => break,
         }
-        if let Some(is_operator) = identifies_operator(&input) {
-            return is_operator.then_some(input);
-        }
+
+        let may_stay = match Newcomer::of(&input) {
+            None => continue,
+            Some(Newcomer::Operator) => true,
+            // The process may have no file for a further socket.
+            Some(Newcomer::MovingAgent) => matches!(arrival, Arrival::Channel) && permit.keep_as_channel(),
+            Some(Newcomer::Other) => false,
+        };
+        return may_stay.then_some(input);
     }
     None
 }
 
-/// `None` if `input` ends inside the request that decides.
-fn identifies_operator(mut input: &[u8]) -> Option<bool> {
-    let limits = Limits { authenticated: false, ..Limits::default() };
-    let mut parser = Parser::new();
-    while !input.is_empty() {
-        let consumed = match parser.parse(input, &limits) {
-            Ok(Parsed::Request { consumed }) => consumed,
-            Ok(Parsed::Incomplete) => return None,
-            Ok(Parsed::Empty { consumed }) => {
-                input = &input[consumed..];
-                continue;
-            }
-            Err(_) => break,
-        };
-
-        let source = parser.source(input);
-        let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
-        let begins_with = |words: &[&[u8]]| {
-            argv.len() >= words.len() && argv.iter().zip(words).all(|(arg, word)| arg.eq_ignore_ascii_case(word))
-        };
-        if !begins_with(&[b"AUTH"]) {
-            return Some(FIRST_REQUESTS.iter().any(|words| begins_with(words)));
-        }
-        input = &input[consumed..];
-    }
-    // A client that has sent only AUTH waits for the reply, so more time would not help.
-    Some(false)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_first_requests_of_tools_identify_an_operator() {
-        for (input, expected) in [
-            ("info Nodes\r\n", Some(true)),
-            ("AUTH a b\r\nCONFIG SET maxclients 9\r\nECHO", Some(true)),
-            ("AUTH a\r\n*2\r\n$4\r\nINFO\r\n", None),
-            ("AUTH a\r\n", Some(false)),
-            ("INFO\r\n", Some(false)),
-            ("PING\r\nINFO nodes\r\n", Some(false)),
-            ("HELLO 2 SETNAME holdfast-demo\r\n", Some(false)),
-            ("*x\r\n", Some(false)),
-        ] {
-            assert_eq!(identifies_operator(input.as_bytes()), expected, "{input}");
-        }
+/// Returns when the connection must give up its spare permit for a newer one. With TLS, a tool needs a further round
+/// trip for its first request, so it would always lose against an application that reconnects from nearby.
+async fn wait_until_displaced(arrival: Arrival<'_>, limiter: &ConnectionLimiter) {
+    limiter.wait_for_shortage_of_spares().await;
+    if matches!(arrival, Arrival::Socket(writer) if writer.has_announced_operator()) {
+        limiter.displace_spare();
+        pending().await
     }
 }

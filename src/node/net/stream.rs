@@ -251,6 +251,11 @@ impl Writer {
         }
     }
 
+    /// Whether the first packet of the TLS handshake says that the client is an operator's tool.
+    pub(crate) fn has_announced_operator(&self) -> bool {
+        matches!(self, Self::Tls(half) if half.has_announced_operator())
+    }
+
     /// Ready when more can be written.
     pub(crate) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {

@@ -5,14 +5,15 @@ mod agents;
 
 use super::early_clients::EarlyClient;
 use super::http::HttpThread;
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::execution::engine::Engine;
 use crate::execution::session::{ClientInfo, SessionFlags};
 use crate::node::cluster::{Cluster, forwarding, route_leaving, sentinel};
-use crate::node::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
+use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::{ClientPermit, PermitKind};
-use crate::node::net::spare::admit_operator;
+use crate::node::net::spare;
 use crate::node::net::stream::NewSocket;
 use crate::node::net::tls::{self, PortTls, ServerConfig};
 use crate::node::net::{ClusterNode, SharedServer};
@@ -191,7 +192,7 @@ impl Acceptor {
         if is_tls && tls.is_none() {
             return tracing::debug!("Dropped a new connection: its port was closed");
         }
-        let Some(permit) = self.acquire_permit() else {
+        let Some(permit) = self.acquire_permit(PermitKind::Socket) else {
             self.dispatcher.count_refusal(&peer, "maxclients is reached");
             if !is_tls {
                 // With TLS the client would need a handshake first.
@@ -237,13 +238,13 @@ impl Acceptor {
         }
     }
 
-    fn acquire_permit(&self) -> Option<ClientPermit> {
+    fn acquire_permit(&self, kind: PermitKind) -> Option<ClientPermit> {
         let limiter = &self.shared.limiter;
-        limiter.acquire_permit(PermitKind::Socket).or_else(|| limiter.acquire_spare_permit())
+        limiter.acquire_permit(kind).or_else(|| limiter.acquire_spare_permit())
     }
 
-    /// Passes the client to `serve`, with the input that was read from it. With a spare permit, it must first turn out
-    /// to be an operator.
+    /// Passes the client to `serve`, with the input that was read from it. With a spare permit, that input decides
+    /// whether it may stay.
     fn admit(self: &Arc<Self>, client: NewClient, serve: impl FnOnce(&Self, NewClient, Departure) + Send + 'static) {
         if client.permit.kind != PermitKind::Spare {
             return serve(self, client, Departure::default());
@@ -251,7 +252,7 @@ impl Acceptor {
 
         let acceptor = Arc::clone(self);
         tokio::spawn(async move {
-            if let Some((client, departure)) = admit_operator(client, &acceptor.dispatcher).await {
+            if let Some((client, departure)) = spare::admit(client, &acceptor.dispatcher).await {
                 serve(&acceptor, client, departure);
             }
         });
@@ -315,7 +316,7 @@ impl Acceptor {
         near.set_nonblocking(true)?;
         far.set_nonblocking(true)?;
         let info = ClientInfo { addr: peer.to_string(), name: b"http".to_vec(), ..ClientInfo::default() };
-        let permit = self.shared.limiter.acquire_extra_permit();
+        let permit = self.shared.limiter.acquire_permit_beyond_limit(PermitKind::Extra);
         let client = NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Unix(far) };
         self.serve(client, Departure::default());
         UnixStream::from_std(near)
@@ -330,7 +331,7 @@ impl Acceptor {
         if self.shared.stopping.load(Ordering::Relaxed) {
             return;
         }
-        let Some(permit) = self.acquire_permit() else {
+        let Some(permit) = self.acquire_permit(PermitKind::Socket) else {
             self.dispatcher.count_refusal(&path.display(), "maxclients is reached");
             return send_refusal(&stream, MAXCLIENTS_REACHED);
         };

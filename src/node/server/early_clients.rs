@@ -4,8 +4,8 @@
 //! attempt after longer and longer pauses, so the client could come too late to renew its lock.
 
 use super::acceptor::{Protocol, send_refusal};
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::base::platform::sockets::has_peer_closed;
-use crate::node::net::dispatcher::MAXCLIENTS_REACHED;
 use socket2::{SockAddr, Socket};
 use std::io;
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use super::route::Route;
 use crate::agent_protocol::Buffer;
 use crate::agent_protocol::control::ConnectionId;
 use crate::agent_protocol::frame::CloseReason;
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::base::limits::AGENT_SILENCE_MS;
 use crate::base::time::Millis;
@@ -37,8 +38,16 @@ const LINGER: Duration = Duration::from_millis(100);
 const NEEDS_PASSWORD: &[u8] =
     b"-DENIED This agent serves other machines only if the servers need a password, and they need none\r\n";
 
-/// `None` if the client must not use this server.
-type Connecting = Pin<Box<dyn Future<Output = io::Result<Option<Box<dyn Stream>>>> + Send>>;
+type Connecting = Pin<Box<dyn Future<Output = io::Result<Connected>> + Send>>;
+
+/// The result of a connection to a node.
+enum Connected {
+    Ready(Box<dyn Stream>),
+    /// The client is on another machine, and the server would serve it without a password.
+    WithoutPassword,
+    /// The server has reached `maxclients`.
+    Full,
+}
 
 enum LinkSocket {
     None,
@@ -229,20 +238,25 @@ impl Connection {
         self.discard_lost_request(now);
         match (&mut self.link, self.relay.phase()) {
             (_, Phase::Closed(_)) => {}
+            (LinkSocket::None, _) if !self.relay.wants_link() => return Poll::Pending,
             (LinkSocket::None, _) => {
                 ready!(self.poll_turn(cx, now));
                 let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
                 (self.route, self.is_abandoned) = (Some(route.clone()), false);
-                let connecting = connect(Arc::clone(&self.agent), route, pauses, self.remote.is_some());
+                let connecting = connect(Arc::clone(&self.agent), route, pauses, self.password_check());
                 self.link = LinkSocket::Connecting(Box::pin(connecting));
             }
             (LinkSocket::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
-                Ok(Some(stream)) => {
+                Ok(Connected::Ready(stream)) => {
                     self.link = LinkSocket::Open { stream, is_shut_down: false };
                     self.relay.link_opened();
                 }
-                Ok(None) => self.relay.refuse(NEEDS_PASSWORD),
+                Ok(Connected::WithoutPassword) => self.relay.refuse(NEEDS_PASSWORD),
+                Ok(Connected::Full) => {
+                    self.relay.note_full_server(now);
+                    self.drop_link();
+                }
                 Err(error) => {
                     self.log_failure(&error);
                     self.drop_link();
@@ -279,6 +293,15 @@ impl Connection {
             }
         }
         Poll::Ready(())
+    }
+
+    /// The request that finds out whether the server needs a password, if the client needs that check. The server sees
+    /// only the address of the agent, so neither `protected-mode` nor a firewall keeps a stranger out.
+    fn password_check(&self) -> Option<&'static [u8]> {
+        // At `maxclients`, the first request decides whether a link is admitted. A session that continues after a
+        // planned failover has passed the check.
+        let request: &[u8] = if self.relay.needs_spare_connection() { b"INFO nodes\r\n" } else { b"PING\r\n" };
+        (self.remote.is_some() && self.relay.handover().is_none()).then_some(request)
     }
 
     /// Pending while an idle client waits for its turn.
@@ -375,35 +398,30 @@ impl Connection {
     }
 }
 
-/// See [`Connecting`].
-async fn connect(
-    agent: Arc<Agent>,
-    route: Route,
-    pauses: bool,
-    is_remote: bool,
-) -> io::Result<Option<Box<dyn Stream>>> {
+/// Connects to a node, and sends it the request of [`Connection::password_check`].
+async fn connect(agent: Arc<Agent>, route: Route, pauses: bool, check: Option<&[u8]>) -> io::Result<Connected> {
+    const REPLY_BYTES_MAX: u64 = 1024;
     if pauses {
         sleep(RETRY_PAUSE).await;
     }
-    let mut stream = agent.connect(&route).await?;
-    if is_remote && !needs_password(&mut stream).await? {
-        tracing::warn!(limited = true, "Refused a client of another machine, because the servers need no password");
-        return Ok(None);
-    }
-    Ok(Some(stream))
-}
+    let mut server = agent.connect(&route).await?;
+    let Some(check) = check else { return Ok(Connected::Ready(server)) };
 
-/// The server sees only the address of the agent, so neither `protected-mode` nor a firewall keeps a stranger out.
-async fn needs_password(server: &mut Box<dyn Stream>) -> io::Result<bool> {
-    const REPLY_BYTES_MAX: u64 = 1024;
-    server.write_all(b"PING\r\n").await?;
+    server.write_all(check).await?;
     server.flush().await?;
     let mut reply = String::new();
-    BufReader::new(server.take(REPLY_BYTES_MAX)).read_line(&mut reply).await?;
-    match reply.split_whitespace().next() {
-        Some("-NOAUTH") => Ok(true),
-        Some("+PONG" | "-NOPERM" | "-DENIED") => Ok(false),
-        _ => Err(io::Error::other(reply)),
+    BufReader::new((&mut server).take(REPLY_BYTES_MAX)).read_line(&mut reply).await?;
+
+    let is_served = reply.starts_with(['+', '$']) || reply.starts_with("-NOPERM") || reply.starts_with("-DENIED");
+    if is_served {
+        tracing::warn!(limited = true, "Refused a client of another machine, because the servers need no password");
+        Ok(Connected::WithoutPassword)
+    } else if reply.starts_with("-NOAUTH") {
+        Ok(Connected::Ready(server))
+    } else if reply.as_bytes() == MAXCLIENTS_REACHED {
+        Ok(Connected::Full)
+    } else {
+        Err(io::Error::other(reply))
     }
 }
 

@@ -34,18 +34,23 @@ pub(super) fn without_leader(views: &[Option<&ClusterStatus>]) -> Option<&'stati
 /// Describes the failure of an address that has never answered.
 pub(super) fn explain(address: &Address, failure: &Failure) -> String {
     let text = failure.text();
-    match hint(address, failure.symptom()) {
+    match hint(address, failure) {
         Some(hint) => format!("{address}: {text} ({hint})"),
         None => format!("{address}: {text}"),
     }
 }
 
-fn hint(address: &Address, symptom: Symptom) -> Option<&'static str> {
-    match (symptom, address.uses_tls()) {
+fn hint(address: &Address, failure: &Failure) -> Option<&'static str> {
+    // In TLS 1.3, a server checks the client's certificate after the client has finished its handshake.
+    let is_in_handshake = matches!(failure, Failure::Unreachable(..));
+    match (failure.symptom(), address.uses_tls()) {
         (Symptom::NoListener, _) => Some("check that the server is running, and that --url or HOLDFAST_URL is correct"),
         _ if matches!(address.socket, Socket::Unix(_)) => None,
         (Symptom::NoReply, true) => Some("if this port has no TLS, write redis://"),
-        (Symptom::Closed, true) => Some("check that the server accepts the certificate in --cert"),
+        (Symptom::Closed, true) if is_in_handshake => Some("the server may have reached `maxclients`"),
+        (Symptom::Closed, true) => {
+            Some("the server may have reached `maxclients`, or refuse the certificate in --cert")
+        }
         (Symptom::Closed | Symptom::OtherProtocol, false) => Some("if this port has TLS, write rediss://"),
         _ => None,
     }

@@ -273,7 +273,12 @@ impl Client {
 
     fn open(&self, index: usize) -> impl Future<Output = Result<Connection, Failure>> + use<> {
         let (address, tls, name) = (self.addresses[index].clone(), self.tls.clone(), self.name);
-        async move { Connection::open(&address, tls.as_ref(), name).await }
+        async move {
+            match name {
+                Some(name) => super::operator::open(&address, tls.as_ref(), name).await,
+                None => Connection::open(&address, tls.as_ref(), None).await,
+            }
+        }
     }
 
     /// Sends the request to the next address. The future returns the index of that address and the start time.

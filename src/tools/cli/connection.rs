@@ -49,9 +49,7 @@ impl Symptom {
 
 impl Failure {
     fn unreachable(error: io::Error) -> Self {
-        // While a client connects, only the TLS handshake reads.
-        let symptom = if error.kind() == io::ErrorKind::UnexpectedEof { Symptom::NoReply } else { Symptom::of(&error) };
-        Self::Unreachable(Side::Client.explain(&error), symptom)
+        Self::Unreachable(Side::Client.explain(&error), Symptom::of(&error))
     }
 
     fn of_transfer(error: io::Error) -> Self {

@@ -26,6 +26,7 @@ mod invocation;
 mod lock;
 mod locks;
 mod migrate;
+mod operator;
 mod outcome;
 mod password;
 mod quorum_check;

@@ -5,7 +5,8 @@ use super::advice;
 use super::arguments::StatusArguments;
 use super::client::{ClientError, is_temporary};
 use super::columns::{Align, Column, table};
-use super::connection::{Connection, Failure, Symptom};
+use super::connection::{Failure, Symptom};
+use super::operator::ask_info;
 use super::outcome::{Exit, Outcome};
 use super::survey::Survey;
 use crate::base::limits::CLI_SERVER_TIMEOUT;
@@ -104,7 +105,7 @@ pub(super) async fn ask_patiently(address: &Address, tls: Option<&Connector>) ->
 }
 
 async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
-    let (mut connection, reply) = Connection::open_with(address, tls, &["INFO", "nodes"].map(Vec::from)).await?;
+    let (mut connection, reply) = ask_info(address, tls, "nodes").await?;
     let mut status = ClusterStatus::from_info(&text(&reply));
     if status.is_none() {
         let reply = connection.call(&["INFO", "server", "replication"].map(Vec::from)).await?;

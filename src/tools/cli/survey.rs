@@ -3,8 +3,8 @@
 use super::address::Address;
 use super::arguments::Servers;
 use super::client::Client;
-use super::connection::Connection;
 use super::identity::describe_separate;
+use super::operator::ask_info;
 use super::outcome::{Exit, Outcome};
 use super::status::{ask_patiently, explain, text};
 use super::system::{Uptime, now, sleep_until};
@@ -68,8 +68,7 @@ impl Survey {
 
     /// A section of INFO; `None` after a failure. It has no timeout.
     pub(super) async fn info(&self, section: &str) -> Option<String> {
-        let request = ["INFO", section].map(Vec::from);
-        Some(text(&Connection::open_with(&self.address, self.tls.as_ref(), &request).await.ok()?.1))
+        Some(text(&ask_info(&self.address, self.tls.as_ref(), section).await.ok()?.1))
     }
 
     fn check_same_cluster(&self, other: &Self) -> Result<(), Outcome> {

@@ -42,6 +42,13 @@ impl Connector {
         Ok(Self(Arc::new(config).into()))
     }
 
+    /// A connector whose handshakes say that the client is an operator's tool.
+    pub(crate) fn announcing_operator(&self) -> Self {
+        let mut config = ClientConfig::clone(self.0.config());
+        config.alpn_protocols = vec![super::OPERATOR_PROTOCOL.to_vec()];
+        Self(Arc::new(config).into())
+    }
+
     /// Whether both are copies of one connector.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.0.config(), other.0.config())

@@ -32,6 +32,9 @@ use tokio::io::{AsyncRead, AsyncWrite, join};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+/// The protocol (ALPN) that an operator's tool offers, so that a server at `maxclients` lets it finish the handshake.
+const OPERATOR_PROTOCOL: &[u8] = b"holdfast-operator";
+
 /// Does the handshake of a connection that is not split into halves.
 pub(crate) async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<impl AsyncRead + AsyncWrite> {
     let (reader, writer) = stream.into_split();

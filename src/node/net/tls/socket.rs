@@ -4,7 +4,7 @@
 //! same lock, so records are sent in the order in which they were encrypted. Bytes that the socket does not accept stay
 //! in the session and count as written. The next write, from any thread, starts with them.
 
-use super::{ServerConfig, Side};
+use super::{OPERATOR_PROTOCOL, ServerConfig, Side};
 use crate::base::limits::TLS_HANDSHAKE_BYTES_MAX;
 use crate::node::net::tcp_io;
 use parking_lot::Mutex;
@@ -15,6 +15,7 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::net::{TcpStream, tcp};
 
@@ -35,6 +36,7 @@ thread_local! {
 pub(crate) struct TlsReader {
     half: tcp::OwnedReadHalf,
     session: Arc<Mutex<ServerConnection>>,
+    has_announced_operator: Arc<AtomicBool>,
     /// The peer has closed its sending side.
     ended: bool,
     /// The bytes that were received since the last plaintext. The session may keep them.
@@ -45,6 +47,7 @@ pub(crate) struct TlsReader {
 pub(crate) struct TlsWriter {
     half: tcp::OwnedWriteHalf,
     session: Arc<Mutex<ServerConnection>>,
+    has_announced_operator: Arc<AtomicBool>,
 }
 
 /// Starts a TLS session on an accepted connection. The first reads do the handshake.
@@ -58,8 +61,15 @@ pub(crate) fn split_session(stream: TcpStream, mut session: ServerConnection) ->
     session.set_buffer_limit(None);
     let session = Arc::new(Mutex::new(session));
     let (read_half, write_half) = stream.into_split();
-    let reader = TlsReader { half: read_half, session: Arc::clone(&session), ended: false, buffered_bytes: 0 };
-    (reader, TlsWriter { half: write_half, session })
+    let has_announced_operator = Arc::default();
+    let reader = TlsReader {
+        half: read_half,
+        session: Arc::clone(&session),
+        has_announced_operator: Arc::clone(&has_announced_operator),
+        ended: false,
+        buffered_bytes: 0,
+    };
+    (reader, TlsWriter { half: write_half, session, has_announced_operator })
 }
 
 /// Does the handshake, sends `error` and closes the connection.
@@ -126,6 +136,12 @@ impl TlsReader {
     /// plaintext.
     fn decrypt(&mut self, mut bytes: &[u8], out: &mut [u8]) -> io::Result<usize> {
         let mut session = self.session.lock();
+        // The server negotiates no protocol, because rustls would then refuse a client that offers only others. So the
+        // session does not keep the offer, but the ClientHello has it in plain text.
+        if session.is_handshaking() && memchr::memmem::find(bytes, OPERATOR_PROTOCOL).is_some() {
+            self.has_announced_operator.store(true, Ordering::Relaxed);
+        }
+
         let mut filled = 0;
         while !bytes.is_empty() && session.read_tls(&mut bytes)? > 0 {
             match session.process_new_packets() {
@@ -205,6 +221,10 @@ impl TlsWriter {
 
     pub(crate) fn is_handshaking(&self) -> bool {
         self.session.lock().is_handshaking()
+    }
+
+    pub(crate) fn has_announced_operator(&self) -> bool {
+        self.has_announced_operator.load(Ordering::Relaxed)
     }
 }
 

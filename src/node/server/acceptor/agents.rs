@@ -3,11 +3,11 @@
 
 use super::{Acceptor, IS_PROTECTED, PROTECTED_MODE};
 use crate::agent_protocol::control::CHANNELS_ACCEPTED;
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::AGENT_UNUSED_MS_MAX;
 use crate::base::time::Millis;
 use crate::execution::session::{ClientInfo, SessionFlags};
-use crate::node::net::dispatcher::{MAXCLIENTS_REACHED, NewClient};
-use crate::node::net::leaving::Departure;
+use crate::node::net::dispatcher::NewClient;
 use crate::node::net::limiter::PermitKind;
 use crate::node::net::multiplexer::{Channel, Multiplexer, Peer, limit_kernel_queue};
 use crate::node::net::silence::SilenceWatch;
@@ -30,7 +30,7 @@ const VERIFIED_MS: i64 = 60_000;
 
 /// What the channels of one connection have in common.
 struct Origin<'a> {
-    acceptor: &'a Acceptor,
+    acceptor: &'a Arc<Acceptor>,
     writer: &'a Writer,
     info: ClientInfo,
     flags: SessionFlags,
@@ -51,7 +51,7 @@ impl Acceptor {
         });
     }
 
-    async fn serve_channels(&self, NewClient { permit, info, flags, socket }: NewClient) -> io::Result<()> {
+    async fn serve_channels(self: &Arc<Self>, NewClient { permit, info, flags, socket }: NewClient) -> io::Result<()> {
         let (_file, is_tls) = (permit.share(), socket.is_tls());
         let (reader, writer) = socket.open()?;
         writer.socket().iter().for_each(limit_kernel_queue);
@@ -118,7 +118,7 @@ impl Origin<'_> {
         if !asks_leader && self.peer.is_some_and(|peer| acceptor.is_protected_from(peer)) {
             return refuse(IS_PROTECTED, PROTECTED_MODE);
         }
-        let Some(mut permit) = acceptor.shared.limiter.acquire_permit(PermitKind::Channel) else {
+        let Some(mut permit) = acceptor.acquire_permit(PermitKind::Channel) else {
             return refuse("maxclients is reached", MAXCLIENTS_REACHED);
         };
         // Behind a load balancer, a fleet can have more clients than one IP address has ports.
@@ -127,12 +127,10 @@ impl Origin<'_> {
         let info = ClientInfo { addr, laddr: self.info.laddr.clone(), ..ClientInfo::default() };
         let (reader, writer) = split_channel(channel);
         let client = NewClient { permit, info, flags: self.flags, socket: NewSocket::Open(reader, writer) };
-        match &acceptor.cluster {
-            Some(cluster) if asks_leader => {
-                acceptor.forward(client, Departure::default(), Some(PROTECTED_MODE), cluster)
-            }
-            _ => acceptor.serve(client, Departure::default()),
-        }
+        acceptor.admit(client, move |acceptor, client, departure| match &acceptor.cluster {
+            Some(cluster) if asks_leader => acceptor.forward(client, departure, Some(PROTECTED_MODE), cluster),
+            _ => acceptor.serve(client, departure),
+        });
     }
 
     /// Without this check, an agent could bring new clients for ever after its CA was removed.

@@ -9,6 +9,7 @@ use crate::tools::cli::address::Address;
 use crate::tools::cli::advice::explain;
 use crate::tools::cli::client::ClientError;
 use crate::tools::cli::connection::{Connection, Failure, Symptom};
+use crate::tools::cli::operator::ask_info;
 use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::status::text;
 use crate::tools::cli::survey::Survey;
@@ -36,8 +37,7 @@ impl Sentinel {
     }
 
     async fn open(address: &Address, survey: &Survey) -> Result<Self, Failure> {
-        let request = ["INFO", "nodes"].map(Vec::from);
-        let (connection, reply) = Connection::open_with(address, survey.tls.as_ref(), &request).await?;
+        let (connection, reply) = ask_info(address, survey.tls.as_ref(), "nodes").await?;
         let node = ClusterStatus::from_info(&text(&reply)).and_then(|status| status.seen_by);
         // After a tunnel or a port mapping, the address may lead to another cluster.
         if node != survey.status.seen_by && !survey.status.nodes.iter().any(|member| member.id == node) {
