@@ -1,4 +1,4 @@
-//! [`Relay`]: the agent's side of one connection. Bytes and events go in; bytes and a [`Phase`] come out.
+//! [`ClientRelay`]: the agent's side of one connection. Bytes and events go in; bytes and a [`Phase`] come out.
 //!
 //! ```text
 //! Detached ── link opened ──> Attaching ── frame Leader ──> Serving
@@ -92,12 +92,12 @@ pub(crate) struct Report {
     /// Requests that had not run on an earlier link, and were sent again.
     pub(crate) repeated_requests: u64,
     pub(crate) members: Option<Vec<Member>>,
-    /// [`Relay::leader`] has handed over to another node.
+    /// [`ClientRelay::leader`] has handed over to another node.
     pub(crate) has_leader_resigned: bool,
 }
 
 /// One connection of a client.
-pub(crate) struct Relay {
+pub(crate) struct ClientRelay {
     /// The caller sends these bytes, and removes them.
     pub(crate) to_client: Buffer,
     pub(crate) to_link: Buffer,
@@ -134,7 +134,7 @@ pub(crate) struct Relay {
     blocked_at: Option<Millis>,
     /// The client has closed its side, or the agent stops.
     ending: Option<CloseReason>,
-    /// See [`Relay::drain`].
+    /// See [`ClientRelay::drain`].
     is_drained: bool,
 }
 
@@ -156,7 +156,7 @@ struct CurrentLink {
 }
 
 /// Events.
-impl Relay {
+impl ClientRelay {
     pub(crate) fn new(id: ConnectionId, timeouts: Timeouts, may_write: fn(Argv<'_>) -> bool, now: Millis) -> Self {
         let mut saved = SavedState::default();
         saved.flags = ReplyFlags::MUST_LOG_IN;
@@ -280,12 +280,12 @@ impl Relay {
         self.advance(now);
     }
 
-    /// The caller has delayed the next link of an [idle](Relay::is_idle) client until `now`, although a node served.
+    /// The caller has delayed the next link of an [idle](Self::is_idle) client until `now`, although a node served.
     pub(crate) fn restart_wait(&mut self, now: Millis) {
         self.detached_at = now;
     }
 
-    /// Must be called at [`Relay::deadline`].
+    /// Must be called at [`ClientRelay::deadline`].
     pub(crate) fn check_time(&mut self, now: Millis) {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return;
@@ -308,7 +308,7 @@ impl Relay {
 }
 
 /// Queries.
-impl Relay {
+impl ClientRelay {
     pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
@@ -362,7 +362,7 @@ impl Relay {
         self.to_client.len() < AGENT_WHOLE_REPLY_BYTES_MAX || self.phase == Phase::Attaching
     }
 
-    /// Whether the caller must close the sending side of the link after [`Relay::to_link`].
+    /// Whether the caller must close the sending side of the link after [`ClientRelay::to_link`].
     pub(crate) fn is_link_finished(&self) -> bool {
         self.link.is_finished
     }
@@ -398,7 +398,7 @@ impl Relay {
 }
 
 /// Decisions.
-impl Relay {
+impl ClientRelay {
     fn attach(&mut self) {
         let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamps.valid };
         let options = LinkOptions { handover: self.handover(), restores_subscriptions: self.restores_subscriptions };

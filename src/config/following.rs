@@ -4,9 +4,9 @@
 //! settings belong to each node, so that no journal and no backup contains the password.
 
 use super::Config;
-use super::table::{Row, one_of, text};
+use super::table::{SettingSpec, one_of, text};
 
-pub(super) const SOURCE: &[Row] = &[
+pub(super) const SOURCE: &[SettingSpec] = &[
     text("source-user", "").private(|s, v| s.source_user = v.text().to_vec()).about(
         "The user name for logging in to the source, the Redis server given to `REPLICAOF`; by default `default`. It \
          needs permission to run `PSYNC`, `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",

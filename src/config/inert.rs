@@ -2,10 +2,10 @@
 //! holdfast does not have the feature. Ranges, defaults and flags are those of Redis 7.0.15.
 
 use super::effective::PERMISSIONS;
-use super::table::{I32, I64, Row, U32, checked, int, memory, one_of, row, text, yes_no};
+use super::table::{I32, I64, SettingSpec, U32, checked, int, memory, one_of, row, text, yes_no};
 use super::value::Kind;
 
-pub(super) static INERT: &[Row] = &[
+pub(super) static INERT: &[SettingSpec] = &[
     // Features that holdfast does not have: only one value is allowed
     row("replicaof", "", Kind::ReplicaOf).alias("slaveof").immutable().only("", NO_REPLICA),
     // Persistence

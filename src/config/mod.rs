@@ -63,7 +63,7 @@ pub use settings::{
     ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
     ShutdownOptions, Tls, UserLine,
 };
-use table::Row;
+use table::SettingSpec;
 use value::{Kind, LIMIT_CLASSES, Reason, Value};
 pub(crate) use variables::Variable;
 use variables::VariableReport;
@@ -107,7 +107,7 @@ impl Default for Config {
     /// The defaults of Redis 7.0. `dir` is the current directory, or `/` if that is gone.
     fn default() -> Self {
         let here = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-        let default_value = |row: &Row| {
+        let default_value = |row: &SettingSpec| {
             let nothing = Value::Words(Vec::new());
             match row.kind {
                 Kind::Dir => Value::Text(here.as_os_str().as_bytes().to_vec()),
@@ -173,7 +173,7 @@ impl Config {
     /// and `[` is a name in any case, and is returned as the client wrote it. Hidden settings match only such a name.
     pub fn query(&self, patterns: &[&[u8]]) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
-        let mut add = |name: &[u8], index: usize, row: &Row| {
+        let mut add = |name: &[u8], index: usize, row: &SettingSpec| {
             if !found.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
                 found.push((name.to_vec(), row.kind.format(&self.values[index])));
             }
@@ -229,8 +229,8 @@ impl Config {
         &self,
         pairs: &[(&[u8], &[u8])],
         client_is_local: bool,
-    ) -> Result<Vec<(usize, &'static Row, &'static str)>, ConfigError> {
-        let mut rows: Vec<(usize, &'static Row, &'static str)> = Vec::with_capacity(pairs.len());
+    ) -> Result<Vec<(usize, &'static SettingSpec, &'static str)>, ConfigError> {
+        let mut rows: Vec<(usize, &'static SettingSpec, &'static str)> = Vec::with_capacity(pairs.len());
         for (name, _) in pairs {
             let unknown = || quoting(&[b"ERR Unknown option or number of arguments for CONFIG SET - '", name, b"'"]);
             let found = table::find(name).ok_or_else(|| ConfigError::UnknownName(unknown()))?;
@@ -274,7 +274,7 @@ impl Config {
         self.assign(index, row, &[value]).expect("a value of the setting");
     }
 
-    fn assign(&mut self, index: usize, row: &Row, words: &[&[u8]]) -> Result<(), Reason> {
+    fn assign(&mut self, index: usize, row: &SettingSpec, words: &[&[u8]]) -> Result<(), Reason> {
         let value = row.kind.parse(words, &self.values[index])?;
         if let Some((only, why)) = row.only
             && row.kind.format(&value) != only.as_bytes()

@@ -12,7 +12,7 @@ use std::path::Path;
 use super::error::reason;
 use super::implicit_save::SaveOrigin;
 use super::source::{quoted, split_words, trim};
-use super::table::{self, Row};
+use super::table::{self, SettingSpec};
 use super::text::{normalize, with_line_ends_of};
 use super::value::{Kind, Value};
 use super::{Config, LIMIT_CLASSES};
@@ -132,7 +132,7 @@ impl Config {
 
     /// Whether a line with these values gives the current value of the setting. Always false for settings that can have
     /// several lines, and for `dir`, because a relative path depends on the current directory.
-    fn is_current(&self, index: usize, row: &Row, words: &[Vec<u8>]) -> bool {
+    fn is_current(&self, index: usize, row: &SettingSpec, words: &[Vec<u8>]) -> bool {
         if matches!(row.kind, Kind::Save | Kind::OutputLimits | Kind::Dir) {
             return false;
         }
@@ -143,7 +143,7 @@ impl Config {
         row.kind.parse(&words, &self.values[index]).is_ok_and(|value| value == self.values[index])
     }
 
-    fn push_setting(&self, into: &mut Vec<u8>, index: usize, row: &Row, has_includes: bool) {
+    fn push_setting(&self, into: &mut Vec<u8>, index: usize, row: &SettingSpec, has_includes: bool) {
         if has_includes && matches!(row.kind, Kind::Save) && !self.save.is_empty() {
             // Otherwise the lines would add to the save points of the included files.
             push_line(into, b"save \"\"");
@@ -152,7 +152,7 @@ impl Config {
     }
 
     /// The lines for the current value of a setting.
-    fn lines(&self, index: usize, row: &Row) -> Vec<Vec<u8>> {
+    fn lines(&self, index: usize, row: &SettingSpec) -> Vec<Vec<u8>> {
         let line = |value: Vec<u8>| [row.name.as_bytes(), b" ", &value].concat();
         match &self.values[index] {
             Value::Words(words) if words.is_empty() => vec![line(b"\"\"".to_vec())],
@@ -188,7 +188,7 @@ fn is_directive(line: &[u8], directive: &[u8]) -> bool {
 }
 
 /// The setting of a line, and the words after its name. `None` for comments and other directives.
-fn setting_of(line: &[u8]) -> Option<(usize, &'static Row, Vec<Vec<u8>>)> {
+fn setting_of(line: &[u8]) -> Option<(usize, &'static SettingSpec, Vec<Vec<u8>>)> {
     let line = trim(line);
     if line.starts_with(b"#") {
         return None;

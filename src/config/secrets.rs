@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::reason;
 use super::source::Loader;
-use super::table::{self, Row};
+use super::table::{self, SettingSpec};
 use super::{Config, ConfigError, text};
 use crate::base::limits::SECRET_FILE_BYTES_MAX;
 
@@ -19,19 +19,19 @@ const EMPTY: &str = "it is empty";
 
 /// A file that the loader reads at its end, when `dir` is known.
 pub(super) struct SecretFile {
-    row: &'static Row,
+    row: &'static SettingSpec,
     path: PathBuf,
     /// The line or the variable that names the file.
     place: String,
 }
 
 /// The name of the option for the file of a sensitive setting.
-pub(super) fn file_option(row: &Row) -> String {
+pub(super) fn file_option(row: &SettingSpec) -> String {
     format!("{}{SUFFIX}", row.name)
 }
 
 /// The opposite of [`file_option`], in any case.
-pub(super) fn of_file_option(name: &[u8]) -> Option<(usize, &'static Row)> {
+pub(super) fn of_file_option(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     let (index, row, _) = table::find(name.to_ascii_lowercase().strip_suffix(SUFFIX.as_bytes())?)?;
     row.sensitive.then_some((index, row))
 }
@@ -66,7 +66,7 @@ pub(crate) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
 
 impl Loader<'_> {
     /// The setting gets its value from this file, unless a later line gives it another one.
-    pub(super) fn note_secret_file(&mut self, index: usize, row: &'static Row, path: &[u8], place: String) {
+    pub(super) fn note_secret_file(&mut self, index: usize, row: &'static SettingSpec, path: &[u8], place: String) {
         self.secret_files.insert(index, SecretFile { row, path: OsStr::from_bytes(path).into(), place });
     }
 

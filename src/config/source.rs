@@ -183,7 +183,7 @@ impl<'a> Loader<'a> {
     pub(super) fn load_setting(
         &mut self,
         index: usize,
-        row: &'static table::Row,
+        row: &'static table::SettingSpec,
         args: &[Vec<u8>],
         line: &SourceLine,
     ) -> Result<(), Reason> {

@@ -8,7 +8,7 @@ use super::settings::Settings;
 use super::value::{Kind, Value};
 
 /// The declaration of one setting. The flags are those of Redis 7.0.
-pub(super) struct Row {
+pub(super) struct SettingSpec {
     pub(super) name: &'static str,
     /// A second name. CONFIG GET lists both.
     pub(super) alias: Option<&'static str>,
@@ -42,7 +42,7 @@ pub(super) enum Effect {
     Private(fn(&mut PrivateSettings, &Value)),
 }
 
-impl Row {
+impl SettingSpec {
     pub(super) const fn alias(mut self, alias: &'static str) -> Self {
         self.alias = Some(alias);
         self
@@ -123,8 +123,8 @@ pub(super) const U32: i64 = u32::MAX as i64;
 /// The greatest memory size of settings that Redis stores as signed numbers.
 pub(super) const I64: u64 = i64::MAX as u64;
 
-pub(super) const fn row(name: &'static str, default: &'static str, kind: Kind) -> Row {
-    Row {
+pub(super) const fn row(name: &'static str, default: &'static str, kind: Kind) -> SettingSpec {
+    SettingSpec {
         name,
         alias: None,
         kind,
@@ -142,23 +142,23 @@ pub(super) const fn row(name: &'static str, default: &'static str, kind: Kind) -
     }
 }
 
-pub(super) const fn yes_no(name: &'static str, default: &'static str) -> Row {
+pub(super) const fn yes_no(name: &'static str, default: &'static str) -> SettingSpec {
     row(name, default, Kind::YesNo)
 }
 
-pub(super) const fn int(name: &'static str, default: &'static str, min: i64, max: i64) -> Row {
+pub(super) const fn int(name: &'static str, default: &'static str, min: i64, max: i64) -> SettingSpec {
     row(name, default, Kind::Int { min, max })
 }
 
-pub(super) const fn memory(name: &'static str, default: &'static str, min: u64, max: u64) -> Row {
+pub(super) const fn memory(name: &'static str, default: &'static str, min: u64, max: u64) -> SettingSpec {
     row(name, default, Kind::Memory { min, max })
 }
 
-pub(super) const fn one_of(name: &'static str, default: &'static str, choices: &'static [&'static str]) -> Row {
+pub(super) const fn one_of(name: &'static str, default: &'static str, choices: &'static [&'static str]) -> SettingSpec {
     row(name, default, Kind::OneOf(choices))
 }
 
-pub(super) const fn text(name: &'static str, default: &'static str) -> Row {
+pub(super) const fn text(name: &'static str, default: &'static str) -> SettingSpec {
     row(name, default, Kind::Text(|_| Ok(())))
 }
 
@@ -166,18 +166,18 @@ pub(super) const fn checked(
     name: &'static str,
     default: &'static str,
     check: fn(&[u8]) -> Result<(), &'static str>,
-) -> Row {
+) -> SettingSpec {
     row(name, default, Kind::Text(check))
 }
 
 /// All rows, with their index.
-pub(super) fn rows() -> impl Iterator<Item = (usize, &'static Row)> {
+pub(super) fn rows() -> impl Iterator<Item = (usize, &'static SettingSpec)> {
     EFFECTIVE.iter().flat_map(|(_, rows)| *rows).chain(INERT).enumerate()
 }
 
 /// Finds a setting by its name, its alias or its name in Valkey, in any case. Also returns the index of its value and
 /// the spelling in the table.
-pub(super) fn find(name: &[u8]) -> Option<(usize, &'static Row, &'static str)> {
+pub(super) fn find(name: &[u8]) -> Option<(usize, &'static SettingSpec, &'static str)> {
     let renamed = RENAMED.iter().find(|(new, _)| new.as_bytes().eq_ignore_ascii_case(name));
     let name = renamed.map_or(name, |(_, old)| old.as_bytes());
     rows().find_map(|(index, row)| {

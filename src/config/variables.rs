@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use super::error::SourceLine;
 use super::source::{Loader, split_words, trim};
-use super::table::{self, Row};
+use super::table::{self, SettingSpec};
 use super::{Config, ConfigError, other_versions, secrets};
 
 /// The name and the value of an environment variable.
@@ -84,7 +84,13 @@ impl Loader<'_> {
         }
     }
 
-    fn load_variable(&mut self, name: &str, index: usize, row: &'static Row, value: &[u8]) -> Result<(), String> {
+    fn load_variable(
+        &mut self,
+        name: &str,
+        index: usize,
+        row: &'static SettingSpec,
+        value: &[u8],
+    ) -> Result<(), String> {
         let text = trim(value);
         // A file of variables can keep the quotes in a value, and an empty variable counts as unset.
         let text = if text == b"\"\"" { b"" } else { text };
@@ -132,7 +138,7 @@ impl Loader<'_> {
 }
 
 /// The setting that this name gives a value, directly or from a file. A few names of Redis 7.0 have underscores.
-fn setting_of(name: &[u8]) -> Option<(usize, &'static Row)> {
+fn setting_of(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     let underscored: Vec<u8> = name.iter().map(|b| if *b == b'-' { b'_' } else { *b }).collect();
     let found = table::find(name).or_else(|| table::find(&underscored));
     found.map(|(index, row, _)| (index, row)).or_else(|| secrets::of_file_option(name))

@@ -65,7 +65,7 @@ pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
     let mut code = Vec::new();
     // SAFETY: lua_dump calls `collect` with this buffer only, and allocates nothing.
     let is_complete = unsafe { ffi::lua_dump_(l, collect, (&raw mut code).cast()) } == 0;
-    let mut reader = Reader { rest: code.get(HEADER_LEN..).unwrap_or_default() };
+    let mut reader = BytecodeParser { rest: code.get(HEADER_LEN..).unwrap_or_default() };
     let mut behaviour = Behaviour::default();
     if !is_complete || reader.read_function(&mut behaviour).is_none() {
         behaviour = Behaviour {
@@ -126,11 +126,11 @@ impl Behaviour {
     }
 }
 
-struct Reader<'a> {
+struct BytecodeParser<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> BytecodeParser<'a> {
     fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len)?;
         self.rest = rest;

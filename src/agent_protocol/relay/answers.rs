@@ -1,6 +1,6 @@
-//! What a [`Relay`] does with the bytes from its link.
+//! What a [`ClientRelay`] does with the bytes from its link.
 
-use super::{Errors, Phase, Relay};
+use super::{ClientRelay, Errors, Phase};
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, LeaderInfo, Moved, Received, Refusal, ReplyFlags,
@@ -11,7 +11,7 @@ use crate::base::time::Millis;
 
 const AGENT_STOPS: &[u8] = b"-LOADING The agent stops, and has not executed the request. Send it again\r\n";
 
-impl Relay {
+impl ClientRelay {
     pub(crate) fn receive_from_link(&mut self, bytes: &[u8], now: Millis) {
         let mut input = std::mem::take(&mut self.link.input);
         input.push(bytes);

@@ -1,9 +1,9 @@
-//! What a [`Relay`] does when a server at `maxclients` refuses the first link of its client.
+//! What a [`ClientRelay`] does when a server at `maxclients` refuses the first link of its client.
 //!
 //! The server admits an operator's tool by its first request, but a link begins with a request of the agent. So the
 //! relay looks at the client's input itself. For a tool, it opens a further link, on which it only copies bytes.
 
-use super::{Phase, Relay};
+use super::{ClientRelay, Phase};
 use crate::agent_protocol::newcomer::{MAXCLIENTS_REACHED, Newcomer};
 use crate::base::limits::SPARE_CONNECTION_TIMEOUT;
 use crate::base::time::Millis;
@@ -20,7 +20,7 @@ pub(super) enum Admission {
     Operator,
 }
 
-impl Relay {
+impl ClientRelay {
     /// The server has refused a link because of `maxclients`. A client that was served before tries again.
     pub(crate) fn note_full_server(&mut self, now: Millis) {
         if self.leader.is_some() {

@@ -1,10 +1,10 @@
 //! The settings for passwords and permissions.
 
 use crate::config::settings::Permission;
-use crate::config::table::{Row, int, one_of, text};
+use crate::config::table::{SettingSpec, int, one_of, text};
 use crate::config::value::Value;
 
-pub(super) const ACCESS: &[Row] = &[
+pub(super) const ACCESS: &[SettingSpec] = &[
     text("requirepass", "").sensitive().effect(|s, v| s.requirepass = v.text().to_vec()).about(
         "The password of the user `default`. In a cluster, `CONFIG GET` shows the one in the files of the leader, \
          which may be older.",

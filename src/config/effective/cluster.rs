@@ -4,10 +4,10 @@ use super::addresses;
 use crate::base::limits::{ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN};
 use crate::config::discovery::master_name;
 use crate::config::leadership::MoveLeader;
-use crate::config::table::{I32, Row, checked, int, one_of, row, text, yes_no};
+use crate::config::table::{I32, SettingSpec, checked, int, one_of, row, text, yes_no};
 use crate::config::value::Kind;
 
-pub(super) const REPLICAS: &[Row] = &[
+pub(super) const REPLICAS: &[SettingSpec] = &[
     int("min-replicas-to-write", "0", 0, I32)
         .alias("min-slaves-to-write")
         .replicated()
@@ -23,7 +23,7 @@ pub(super) const REPLICAS: &[Row] = &[
         .about("0 turns `min-replicas-to-write` off. Other values make no difference."),
 ];
 
-pub(super) const CLUSTER: &[Row] = &[
+pub(super) const CLUSTER: &[SettingSpec] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
         "The addresses of all nodes; the cluster bootstraps when all of them run. If the option is repeated in one \
          file or on the command line, the lists are combined. Changing it later does not add or remove nodes: use \

@@ -3,10 +3,10 @@
 use crate::base::glob::split_patterns;
 use crate::config::eviction::{EvictionPolicy, NO_EVICTION, POLICIES, POLICY};
 use crate::config::settings::{ClientShare, Settings};
-use crate::config::table::{I32, I64, Row, int, memory, one_of, row, text, yes_no};
+use crate::config::table::{I32, I64, SettingSpec, int, memory, one_of, row, text, yes_no};
 use crate::config::value::{Kind, Value};
 
-pub(super) const DATA: &[Row] = &[
+pub(super) const DATA: &[SettingSpec] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
         "The memory limit; 0: no limit. Above it, keys are evicted by `maxmemory-policy`, or commands that need memory \
          fail with `OOM`. Clients can still take, renew and release locks; scripts with `#!lua` and functions need the \
@@ -104,7 +104,7 @@ pub(super) const DATA: &[Row] = &[
         .about("`FLUSHDB`, `FLUSHALL` and `SCRIPT FLUSH` without an option act as with `ASYNC`."),
 ];
 
-pub(super) const SCRIPTS: &[Row] = &[
+pub(super) const SCRIPTS: &[SettingSpec] = &[
     int("busy-reply-threshold", "5000", 0, i64::MAX)
         .alias("lua-time-limit")
         .replicated()

@@ -1,11 +1,11 @@
 //! The settings for locks, and the observation of locks and commands.
 
 use crate::config::settings::Settings;
-use crate::config::table::{Row, int, row, text, yes_no};
+use crate::config::table::{SettingSpec, int, row, text, yes_no};
 use crate::config::value::{Kind, Value};
 use crate::config::watchdog;
 
-pub(super) const LOCKS: &[Row] = &[
+pub(super) const LOCKS: &[SettingSpec] = &[
     row("lock-session-timeout", "10", Kind::Seconds)
         .replicated()
         .effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000)
@@ -46,7 +46,7 @@ pub(super) const LOCKS: &[Row] = &[
         ),
 ];
 
-pub(super) const OBSERVATION: &[Row] = &[
+pub(super) const OBSERVATION: &[SettingSpec] = &[
     int("slowlog-log-slower-than", "10000", -1, i64::MAX)
         .replicated()
         .effect(|s, v| s.slowlog_log_slower_than_us = v.int())

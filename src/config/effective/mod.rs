@@ -12,11 +12,11 @@ mod process;
 
 pub(super) use access::PERMISSIONS;
 
-use super::table::Row;
+use super::table::SettingSpec;
 use super::value::Value;
 
 /// The settings by topic.
-pub(super) static EFFECTIVE: &[(&str, &[Row])] = &[
+pub(super) static EFFECTIVE: &[(&str, &[SettingSpec])] = &[
     ("Network", network::NETWORK),
     ("TLS", network::TLS),
     ("Process", process::PROCESS),

@@ -2,10 +2,10 @@
 
 use super::addresses;
 use crate::config::settings::{ClientCerts, Settings};
-use crate::config::table::{I32, I64, Row, U32, int, memory, one_of, row, text, yes_no};
+use crate::config::table::{I32, I64, SettingSpec, U32, int, memory, one_of, row, text, yes_no};
 use crate::config::value::{Kind, Value};
 
-pub(super) const NETWORK: &[Row] = &[
+pub(super) const NETWORK: &[SettingSpec] = &[
     int("port", "6379", 0, 65535)
         .effect(|s, v| s.port = v.int() as u16)
         .about("The TCP port for clients; 0 disables it."),
@@ -70,7 +70,7 @@ pub(super) const NETWORK: &[Row] = &[
         .about("The maximum size of one argument of a request."),
 ];
 
-pub(super) const TLS: &[Row] = &[
+pub(super) const TLS: &[SettingSpec] = &[
     int("tls-port", "0", 0, 65535)
         .effect(|s, v| s.tls.port = v.int() as u16)
         .about("The port for TLS; 0: none. `port` stays open unless it is 0."),

@@ -2,10 +2,10 @@
 
 use crate::config::inert::appenddirname;
 use crate::config::settings::{Fsync, SavePoint, Settings};
-use crate::config::table::{I32, I64, Row, U32, checked, int, memory, one_of, row, yes_no};
+use crate::config::table::{I32, I64, SettingSpec, U32, checked, int, memory, one_of, row, yes_no};
 use crate::config::value::{Kind, Value};
 
-pub(super) const SAVING: &[Row] = &[
+pub(super) const SAVING: &[SettingSpec] = &[
     row("save", "", Kind::Save).effect(set_save).about(
         "The server writes `dbfilename` when both the seconds and the number of changes of any pair are reached. If it \
          has loaded that file and `save` is not given, it uses the default of Redis, `3600 1 300 100 60 10000`; `save \
@@ -32,7 +32,7 @@ pub(super) const SAVING: &[Row] = &[
     ),
 ];
 
-pub(super) const JOURNAL: &[Row] = &[
+pub(super) const JOURNAL: &[SettingSpec] = &[
     yes_no("appendonly", "no").effect(|s, v| s.appendonly = v.bool()).about(
         "Persist all data in a journal on disk, the equivalent of Redis's append-only file (AOF). Always `yes` in a \
          cluster. `CONFIG SET appendonly yes` replaces any old journal, and replies when the new one has all data \

@@ -1,12 +1,12 @@
 //! The settings for the process and its log.
 
 use crate::config::settings::{LogLevel, Settings, ShutdownOptions};
-use crate::config::table::{I32, Row, checked, int, one_of, row, text, yes_no};
+use crate::config::table::{I32, SettingSpec, checked, int, one_of, row, text, yes_no};
 use crate::config::title;
 use crate::config::value::{Kind, Value};
 use std::path::PathBuf;
 
-pub(super) const PROCESS: &[Row] = &[
+pub(super) const PROCESS: &[SettingSpec] = &[
     yes_no("daemonize", "no")
         .immutable()
         .effect(|s, v| s.daemonize = v.bool())

@@ -2,7 +2,7 @@
 
 use super::page::{Page, code_list};
 use crate::database::command::{Categories, Spec};
-use crate::execution::engine::{Commands, Family, Row};
+use crate::execution::engine::{Commands, Family, RegisteredCommand};
 use crate::execution::server_commands::FAMILIES;
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const LOCK_COMMANDS: [&str; 8] =
 
 #[test]
 fn page_is_current() {
-    let mut rows: Vec<&Row> = Commands::standard(Family::commands(FAMILIES)).available().collect();
+    let mut rows: Vec<&RegisteredCommand> = Commands::standard(Family::commands(FAMILIES)).available().collect();
     rows.sort_by_key(|row| row.full_name);
     let all = || rows.iter().flat_map(|row| std::iter::once(*row).chain(&row.subcommands));
     let mut page = Page::new("Commands", "the declarations of the commands");
@@ -72,19 +72,19 @@ fn page_is_current() {
     page.assert_current("commands.md");
 }
 
-fn describe(page: &mut Page, row: &Row) {
+fn describe(page: &mut Page, row: &RegisteredCommand) {
     page.block(&format!("### {}", name(row)));
     page.block(&format!("```text\n{}\n```", syntax(row)));
     page.block(row.spec.summary);
 }
 
 /// The name without that of a subcommand.
-fn parent_name(row: &Row) -> &'static str {
+fn parent_name(row: &RegisteredCommand) -> &'static str {
     row.full_name.split('|').next().unwrap_or_default()
 }
 
 /// Whether Redis 7.0 lacks the command. LOCKS declares the version 7.0.0, although only holdfast has it.
-fn is_new(row: &Row) -> bool {
+fn is_new(row: &RegisteredCommand) -> bool {
     is_after_7_0(row.spec.since) || parent_name(row) == "locks"
 }
 
@@ -92,12 +92,12 @@ fn is_after_7_0(version: &str) -> bool {
     version.split('.').map(|part| part.parse::<u32>().expect("a number")).ge([7, 1])
 }
 
-fn name(row: &Row) -> String {
+fn name(row: &RegisteredCommand) -> String {
     row.full_name.replace('|', " ").to_uppercase()
 }
 
 /// The name and the arguments, without the names of groups (`lease=<..>`) and the types (`timeout=integer`).
-fn syntax(row: &Row) -> String {
+fn syntax(row: &RegisteredCommand) -> String {
     let is_name = |letter: char| letter.is_ascii_lowercase() || "-_".contains(letter);
     let mut text = name(row) + " ";
     for (at, part) in row.spec.syntax.split('=').enumerate() {

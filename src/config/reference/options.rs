@@ -5,7 +5,7 @@ use crate::config::cluster::FIXED;
 use crate::config::effective::EFFECTIVE;
 use crate::config::inert::INERT;
 use crate::config::other_versions::{IGNORED, ONLY_OFF, RENAMED};
-use crate::config::table::{I32, Row};
+use crate::config::table::{I32, SettingSpec};
 use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
@@ -51,7 +51,7 @@ fn page_is_current() {
     page.table(["name", "option"], RENAMED.iter().map(|(new, old)| [code_list([new]), code_list([old])]));
     page.block("## Options without effect");
     page.block(WITHOUT_EFFECT);
-    let mut inert: Vec<_> = INERT.iter().filter(|row| row.only.is_none()).flat_map(Row::names).collect();
+    let mut inert: Vec<_> = INERT.iter().filter(|row| row.only.is_none()).flat_map(SettingSpec::names).collect();
     inert.sort_unstable();
     page.block(&code_list(inert));
     page.block(OF_OTHER_VERSIONS);
@@ -61,7 +61,7 @@ fn page_is_current() {
     page.assert_current("options.md");
 }
 
-fn describe(row: &Row) -> [String; 5] {
+fn describe(row: &SettingSpec) -> [String; 5] {
     assert!(!row.about.is_empty(), "`{}` needs a description: call `about`", row.name);
     let mut about = row.about.to_owned();
     if row.level > 0 {
@@ -70,7 +70,7 @@ fn describe(row: &Row) -> [String; 5] {
     [code_list(row.names()), default(row), values(row.kind), change(row).to_owned(), about]
 }
 
-fn default(row: &Row) -> String {
+fn default(row: &SettingSpec) -> String {
     match (row.kind, row.default) {
         (Kind::Dir, _) => "current directory".to_owned(),
         (_, "") => "none".to_owned(),
@@ -114,7 +114,7 @@ fn values(kind: Kind) -> String {
 }
 
 /// A word of [`CHANGES`].
-fn change(row: &Row) -> &'static str {
+fn change(row: &SettingSpec) -> &'static str {
     match row.name {
         _ if row.immutable => "no",
         _ if row.protected => "protected",

@@ -169,7 +169,7 @@ mod table_rows {
     }
 
     /// Another valid value than the current one, in the format of CONFIG GET.
-    fn another(row: &table::Row, current: &Value) -> String {
+    fn another(row: &table::SettingSpec, current: &Value) -> String {
         match (row.kind, current) {
             (Kind::YesNo, Value::Bool(yes)) => if *yes { "no" } else { "yes" }.to_owned(),
             (Kind::Int { max, .. }, Value::Int(n)) => if *n < max { n + 1 } else { n - 1 }.to_string(),

@@ -35,7 +35,7 @@ fn from_variables(variables: &[(&str, &str)]) -> Config {
 }
 
 /// The variables of the settings without which this one is refused.
-fn needed_for(row: &table::Row) -> &'static [(&'static str, &'static str)] {
+fn needed_for(row: &table::SettingSpec) -> &'static [(&'static str, &'static str)] {
     if row.name == "requirepass-alternate" { &[("HOLDFAST_REQUIREPASS", "first")] } else { &[] }
 }
 

@@ -167,7 +167,7 @@ impl Record<'_> {
 
 /// Applies the argument of [`EFFECT`]; `None` if it is invalid.
 pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLimits) -> Option<()> {
-    let (mut reader, mut group) = (Reader(records), Vec::with_capacity(GROUP_LEN));
+    let (mut reader, mut group) = (RecordDecoder(records), Vec::with_capacity(GROUP_LEN));
     while !reader.0.is_empty() {
         group.push(reader.record(limits)?);
         if group.len() == GROUP_LEN || reader.0.is_empty() {
@@ -196,9 +196,9 @@ impl Flags {
 }
 
 /// Each method returns `None` if the records end too early.
-struct Reader<'a>(&'a [u8]);
+struct RecordDecoder<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> RecordDecoder<'a> {
     fn record(&mut self, limits: &EncodingLimits) -> Option<Record<'a>> {
         let flags = Flags::from_bits_retain(self.byte()?);
         let (key, value) = (self.bytes()?, self.value(flags, limits)?);

@@ -20,8 +20,9 @@ pub(crate) const FORGET_EFFECT: &[u8] = b"FORGET-RECEIPTS";
 /// The approximate memory of a row without its frames.
 const ROW_BYTES: usize = 128;
 
+/// One row: the stored replies of one connection.
 #[derive(Default, PartialEq)]
-struct Row {
+struct ConnectionReceipts {
     replies: Replies,
     stamp: u64,
 }
@@ -29,7 +30,7 @@ struct Row {
 /// All receipts. Each function that changes them passes its effect to `log`.
 #[derive(Default, PartialEq)]
 pub(crate) struct Receipts {
-    rows: AHashMap<IdHash, Row>,
+    rows: AHashMap<IdHash, ConnectionReceipts>,
     frame_bytes: usize,
     /// Random, so that data from a backup have another one. 0 until the first agent has come.
     history: u64,
@@ -58,7 +59,7 @@ impl Receipts {
 
     /// The frames that the agent lacks, and the number of the last request that has run. `None` if either is unknown.
     pub(crate) fn missing_replies(&self, id: IdHash, attach: &Attach) -> Option<(&[u8], u64)> {
-        let Some(Row { replies, .. }) = self.rows.get(&id) else {
+        let Some(ConnectionReceipts { replies, .. }) = self.rows.get(&id) else {
             let is_certain = attach.sent == attach.answered || self.horizon <= attach.stamp.count;
             return (is_certain || is_made(Mistake::IgnoreHorizon)).then_some((&[], attach.answered));
         };

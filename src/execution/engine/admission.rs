@@ -3,7 +3,7 @@
 //! The order of the checks and the error texts are those of `processCommand` in Redis 7.0.15. `quota/` checks memory
 //! and disk space.
 
-use super::commands::{Commands, Context, Flow, Row};
+use super::commands::{Commands, Context, Flow, RegisteredCommand};
 use super::connection_command::{ConnectionContext, Runner};
 use super::feature_level::LevelCheck;
 use super::permissions::{self, Denial};
@@ -43,7 +43,7 @@ impl Engine {
         client: &mut Client,
         argv: Argv<'_>,
         out: &mut dyn Sink,
-    ) -> (Flow, Option<&'static Row>) {
+    ) -> (Flow, Option<&'static RegisteredCommand>) {
         if let Some(closed) = refuse_http(client, argv) {
             return (closed, None);
         }
@@ -92,13 +92,13 @@ impl Engine {
 
     /// See [`Commands::lookup`].
     #[inline(always)]
-    pub(crate) fn lookup(&self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
+    pub(crate) fn lookup(&self, argv: Argv<'_>) -> Result<&'static RegisteredCommand, CommandError> {
         self.local.commands.lookup(argv)
     }
 
     /// Checks whether the request may run now.
     #[inline(always)]
-    fn check(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Result<(), Refusal> {
+    fn check(&mut self, client: &Client, row: &'static RegisteredCommand, argv: Argv<'_>) -> Result<(), Refusal> {
         self.local.busy_handler.check_protected(client, row)?;
         check_connection(client, row, &self.local.permissions.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
@@ -140,7 +140,7 @@ impl Engine {
     }
 
     /// If the request is EXEC, the flags of all queued requests.
-    fn queued_flags(&self, client: &Client, row: &Row) -> Flags {
+    fn queued_flags(&self, client: &Client, row: &RegisteredCommand) -> Flags {
         queued_requests(client, row)
             .filter_map(|request| self.lookup(&request.argv()).ok())
             .fold(Flags::empty(), |all, row| all | row.spec.flags)
@@ -148,7 +148,7 @@ impl Engine {
 
     /// The flags of the request, and if it is EXEC those of all queued requests. A script has the flags that it
     /// declares.
-    fn declared_flags(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Flags {
+    fn declared_flags(&mut self, client: &Client, row: &'static RegisteredCommand, argv: Argv<'_>) -> Flags {
         let mut flags = Flags::empty();
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |_, row, argv| {
             flags |= ScriptCache::of(self).request_flags(row, argv);
@@ -184,7 +184,7 @@ impl Engine {
     pub(crate) fn check_permissions(
         &mut self,
         client: &Client,
-        row: &Row,
+        row: &RegisteredCommand,
         argv: Argv<'_>,
         origin: Origin,
     ) -> Result<(), Denied> {
@@ -197,7 +197,13 @@ impl Engine {
 
     /// [`Engine::check_permissions`] for a user with restrictions.
     #[inline(never)]
-    fn check_rules(&mut self, client: &Client, row: &Row, argv: Argv<'_>, origin: Origin) -> Result<(), Denied> {
+    fn check_rules(
+        &mut self,
+        client: &Client,
+        row: &RegisteredCommand,
+        argv: Argv<'_>,
+        origin: Origin,
+    ) -> Result<(), Denied> {
         let allowed = permissions::check(&self.local.permissions.users, client, row, argv);
         allowed.and_then(|()| self.check_permissions_for_hold_keys(client, row, argv)).inspect_err(|denied| {
             let denial = Denial::new(*denied, origin, client, row, argv);
@@ -206,7 +212,12 @@ impl Engine {
     }
 
     /// A change of a hold key changes its shared lock, so a request needs the same permissions on the key of that lock.
-    fn check_permissions_for_hold_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
+    fn check_permissions_for_hold_keys(
+        &self,
+        client: &Client,
+        row: &RegisteredCommand,
+        argv: Argv<'_>,
+    ) -> Result<(), Denied> {
         let lock_of = |arg| self.replica.state.lock_of_hold_key(client.db, arg);
         if !self.replica.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
             return Ok(());
@@ -245,7 +256,7 @@ impl Commands {
     /// # Errors
     /// If the command is unknown or the number of arguments is wrong.
     #[inline(always)]
-    pub(crate) fn lookup(&'static self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
+    pub(crate) fn lookup(&'static self, argv: Argv<'_>) -> Result<&'static RegisteredCommand, CommandError> {
         let name = argv.first().copied().unwrap_or_default();
         let row = self.find(name).ok_or_else(|| unknown_command(argv))?;
         let Some(word) = argv.get(1).filter(|_| !row.subcommands.is_empty()) else {
@@ -257,7 +268,7 @@ impl Commands {
     }
 
     /// Like [`Commands::lookup`], but accepts any number of arguments. Used for requests that were refused.
-    pub(crate) fn resolve(&'static self, argv: Argv<'_>) -> Option<&'static Row> {
+    pub(crate) fn resolve(&'static self, argv: Argv<'_>) -> Option<&'static RegisteredCommand> {
         let row = self.find(argv.first()?)?;
         match argv.get(1) {
             Some(word) if !row.subcommands.is_empty() => row.subcommand(word),
@@ -296,12 +307,12 @@ fn close_http_client(client: &Client) -> Flow {
     Flow::Close
 }
 
-fn check_arity(row: &'static Row, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
+fn check_arity(row: &'static RegisteredCommand, argv: Argv<'_>) -> Result<&'static RegisteredCommand, CommandError> {
     if matches_arity(row.arity, argv.len()) { Ok(row) } else { Err(CommandError::Arity(row.full_name)) }
 }
 
 /// Refuses clients that must log in first, and commands that are not allowed inside a transaction.
-pub(super) fn check_connection(client: &Client, row: &Row, users: &Users) -> Result<(), CommandError> {
+pub(super) fn check_connection(client: &Client, row: &RegisteredCommand, users: &Users) -> Result<(), CommandError> {
     if !client.authenticated && !row.is(Flags::NO_AUTH) && users.asks_for_password() {
         return Err(CommandError::Text("NOAUTH Authentication required."));
     }
@@ -312,7 +323,7 @@ pub(super) fn check_connection(client: &Client, row: &Row, users: &Users) -> Res
 }
 
 /// Refuses most commands while a RESP2 connection has subscriptions.
-pub(super) fn check_subscribed(client: &Client, row: &Row) -> Result<(), CommandError> {
+pub(super) fn check_subscribed(client: &Client, row: &RegisteredCommand) -> Result<(), CommandError> {
     if !client.in_subscribe_mode() || row.is(Flags::ALLOW_SUBSCRIBED) {
         return Ok(());
     }

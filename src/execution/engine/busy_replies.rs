@@ -3,7 +3,7 @@
 use super::admission::{check_connection, check_subscribed, refuse_http};
 use super::agent::concerns_agent;
 use super::busy_handler::{BusyHandler, RunningScript};
-use super::commands::{Context, Flow, Function, Row, ServerFunction};
+use super::commands::{Context, Flow, Function, RegisteredCommand, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
 use super::permissions::{self, Denial};
@@ -46,7 +46,7 @@ impl BusyHandler {
         client: &mut Client,
         argv: Argv<'_>,
         reply: &mut Vec<u8>,
-    ) -> (Flow, Option<&'static Row>) {
+    ) -> (Flow, Option<&'static RegisteredCommand>) {
         if let Some(closed) = refuse_http(client, argv) {
             return (closed, None);
         }
@@ -76,7 +76,10 @@ impl BusyHandler {
     }
 
     /// Returns the function of the command if it may run now. The order of the checks is that of Redis 7.0.15.
-    fn check(&self, cx: &mut ConnectionContext<'_>) -> Result<(&'static Row, ConnectionFunction), CommandError> {
+    fn check(
+        &self,
+        cx: &mut ConnectionContext<'_>,
+    ) -> Result<(&'static RegisteredCommand, ConnectionFunction), CommandError> {
         let row = self.commands.lookup(cx.args)?;
         let users = cx.users();
         check_connection(cx.client, row, &users)?;

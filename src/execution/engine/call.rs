@@ -2,7 +2,7 @@
 //!
 //! It does not check whether a command may run (`admission.rs`), and it does not write the journal (`finish.rs`).
 
-use super::commands::{Context, Flow, Function, Row, ServerFunction};
+use super::commands::{Context, Flow, Function, RegisteredCommand, ServerFunction};
 use super::connection_command::{ConnectionContext, Runner};
 use super::observer::{Call, Observer, Observers};
 use super::{Engine, ServerContext};
@@ -27,7 +27,7 @@ impl Engine {
     pub(super) fn call_in_script(
         &mut self,
         client: &mut Client,
-        row: &'static Row,
+        row: &'static RegisteredCommand,
         argv: Argv<'_>,
         out: &mut dyn Sink,
     ) {
@@ -39,7 +39,7 @@ impl Engine {
     pub(super) fn call(
         &mut self,
         client: &mut Client,
-        row: &'static Row,
+        row: &'static RegisteredCommand,
         argv: Argv<'_>,
         context: Context,
         out: &mut dyn Sink,
@@ -105,7 +105,7 @@ impl Engine {
 
     /// What a command does with the expired keys that it finds.
     #[inline(always)]
-    fn expired_keys_for(&self, row: &Row) -> ExpiredKeys {
+    fn expired_keys_for(&self, row: &RegisteredCommand) -> ExpiredKeys {
         // PFCOUNT is a read, although it may replicate.
         if row.is(Flags::WRITE | Flags::MAY_REPLICATE) && !row.is(Flags::READONLY) {
             ExpiredKeys::Delete
@@ -128,7 +128,7 @@ impl Engine {
     fn run_data(
         &mut self,
         client: &Client,
-        (row, run): (&'static Row, crate::database::command::Run),
+        (row, run): (&'static RegisteredCommand, crate::database::command::Run),
         argv: Argv<'_>,
         context: Context,
         out: &mut dyn Sink,
@@ -234,7 +234,7 @@ impl Engine {
 
 impl ServerContext<'_> {
     /// Runs a command of the transaction that EXEC runs. EXEC itself is finished later, with all its changes.
-    pub(super) fn call_queued(&mut self, row: &'static Row, argv: Argv<'_>, out: &mut dyn Sink) -> Flow {
+    pub(super) fn call_queued(&mut self, row: &'static RegisteredCommand, argv: Argv<'_>, out: &mut dyn Sink) -> Flow {
         self.engine.call(self.client, row, argv, Context::Exec, out)
     }
 }

@@ -102,7 +102,7 @@ pub(crate) enum Function {
 }
 
 /// One command or subcommand in the table.
-pub(crate) struct Row {
+pub(crate) struct RegisteredCommand {
     pub(crate) spec: &'static Spec,
     /// Copies of parts of `spec`, which each call checks.
     pub(super) flags: command::Flags,
@@ -114,12 +114,12 @@ pub(crate) struct Row {
     pub(crate) full_name: &'static str,
     /// Whether `rename-command` has given the command another name than the declared one.
     pub(crate) is_renamed: bool,
-    pub(crate) subcommands: Vec<Row>,
+    pub(crate) subcommands: Vec<RegisteredCommand>,
 }
 
 /// The table of all commands.
 pub(crate) struct Commands {
-    rows: Vec<Row>,
+    rows: Vec<RegisteredCommand>,
     /// Top-level commands by name, after `rename-command`: indexes into `rows`.
     index: AHashMap<Box<[u8]>, usize>,
     /// A faster copy of `index` for [`Commands::find`]: a hash table with linear probing that starts at [`bucket_of`].
@@ -216,19 +216,33 @@ impl Commands {
         self.rows.push(row);
     }
 
-    fn row<F: Copy>(&mut self, command: &'static Command<F>, parent: Option<&str>, kind: fn(F) -> Function) -> Row {
+    fn row<F: Copy>(
+        &mut self,
+        command: &'static Command<F>,
+        parent: Option<&str>,
+        kind: fn(F) -> Function,
+    ) -> RegisteredCommand {
         let name = command.spec.name;
         let full_name = parent.map_or(name, |parent| Box::leak(format!("{parent}|{name}").into_boxed_str()));
         let id = self.names.len();
         self.names.push(full_name);
         let subcommands = command.subcommands.iter().map(|sub| self.row(sub, Some(name), kind)).collect();
         let (spec, function) = (&command.spec, kind(command.run));
-        Row { spec, flags: spec.flags, arity: spec.arity, function, id, full_name, is_renamed: false, subcommands }
+        RegisteredCommand {
+            spec,
+            flags: spec.flags,
+            arity: spec.arity,
+            function,
+            id,
+            full_name,
+            is_renamed: false,
+            subcommands,
+        }
     }
 
     /// The top-level command with this name, in upper or lower case.
     #[inline(always)]
-    pub(crate) fn find(&self, name: &[u8]) -> Option<&Row> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&RegisteredCommand> {
         let prefix = prefix(name);
         let mut at = bucket_of(prefix, name.len());
         loop {
@@ -262,19 +276,19 @@ impl Commands {
     }
 
     /// All top-level commands in the order of declaration, with those that `rename-command` has removed.
-    pub(crate) fn rows(&self) -> &[Row] {
+    pub(crate) fn rows(&self) -> &[RegisteredCommand] {
         &self.rows
     }
 
     /// The top-level commands that clients can call, in the order of declaration.
-    pub(crate) fn available(&self) -> impl Iterator<Item = &Row> {
+    pub(crate) fn available(&self) -> impl Iterator<Item = &RegisteredCommand> {
         let mut rows: Vec<usize> = self.index.values().copied().collect();
         rows.sort_unstable();
         rows.into_iter().map(|at| &self.rows[at])
     }
 
     /// The command or subcommand with this name; subcommands are written as `config|get`.
-    pub(crate) fn by_full_name(&self, name: &[u8]) -> Option<&Row> {
+    pub(crate) fn by_full_name(&self, name: &[u8]) -> Option<&RegisteredCommand> {
         match name.iter().position(|byte| *byte == b'|') {
             None => self.find(name),
             Some(at) => self.find(&name[..at])?.subcommand(&name[at + 1..]),
@@ -310,9 +324,9 @@ impl Commands {
     }
 }
 
-impl Row {
+impl RegisteredCommand {
     /// The subcommand with this name, in upper or lower case.
-    pub(crate) fn subcommand(&self, word: &[u8]) -> Option<&Row> {
+    pub(crate) fn subcommand(&self, word: &[u8]) -> Option<&RegisteredCommand> {
         self.subcommands.iter().find(|sub| word.eq_ignore_ascii_case(sub.spec.name.as_bytes()))
     }
 

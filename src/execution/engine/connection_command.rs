@@ -7,7 +7,7 @@ use super::busy_handler::{BusyHandler, NOT_BUSY, RunningScript};
 use super::commands::{Context, Flow, ServerResult};
 use super::deferred::Deferred;
 use super::permissions::Denial;
-use super::{Engine, Row};
+use super::{Engine, RegisteredCommand};
 use crate::config::ShutdownOptions;
 use crate::database::command::{CommandError, Flags};
 use crate::execution::acl::{Origin, Users};
@@ -128,7 +128,7 @@ impl ConnectionContext<'_> {
     }
 
     /// Replies that the request does not run. EXEC then drops its transaction; after any other refusal EXEC will fail.
-    pub(crate) fn refuse(&mut self, row: Option<&Row>, error: &CommandError, out: &mut dyn Sink) {
+    pub(crate) fn refuse(&mut self, row: Option<&RegisteredCommand>, error: &CommandError, out: &mut dyn Sink) {
         if row.is_some_and(|row| row.is(Flags::RUNS_QUEUE)) {
             self.discard_transaction();
             return out.error(&exec_abort(error));

@@ -5,7 +5,7 @@
 //!
 //! A single server has no level, and uses all that its program supports.
 
-use super::commands::{Commands, Row};
+use super::commands::{Commands, RegisteredCommand};
 use crate::database::command::{CommandError, Flags, effect_level, payload_level};
 use crate::database::replica::Replica;
 use crate::storage::journal::{Effects, NodeId};
@@ -66,7 +66,7 @@ impl<'a> LevelCheck<'a> {
 
     /// [`LevelCheck::check`] for a command. EXEC needs no second check, because the level never falls.
     #[inline]
-    pub(super) fn check_command(self, row: &Row) -> Result<(), CommandError> {
+    pub(super) fn check_command(self, row: &RegisteredCommand) -> Result<(), CommandError> {
         if row.is(Flags::ANY_LEVEL) { self.check(row.full_name, row.spec.level()) } else { Ok(()) }
     }
 
@@ -93,7 +93,7 @@ impl<'a> LevelCheck<'a> {
     /// [`LevelCheck::check`] for the rules of a user. A node disables a user whose rules name a command that
     /// it does not know.
     pub(super) fn check_rules(self, commands: &Commands, rules: &[u8]) -> Result<(), CommandError> {
-        let is_named = |row: &Row| {
+        let is_named = |row: &RegisteredCommand| {
             let words = rules.split(|byte| *byte == b' ');
             let names = words.filter_map(|word| word.strip_prefix(b"+").or_else(|| word.strip_prefix(b"-")));
             let mut rests = names.filter_map(|name| name.strip_prefix(row.full_name.as_bytes()));

@@ -97,7 +97,7 @@ pub use shutdown::ShutdownResult;
 
 pub(crate) use admission::refuse_http;
 pub(crate) use clients::redirection;
-pub(crate) use commands::{Commands, Row};
+pub(crate) use commands::{Commands, RegisteredCommand};
 pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use handshake::{Handshake, check_name};
@@ -263,7 +263,7 @@ impl Engine {
         argv: Argv<'_>,
         reply: &mut Vec<u8>,
         reply_bytes_max: usize,
-    ) -> (Flow, Option<&'static Row>) {
+    ) -> (Flow, Option<&'static RegisteredCommand>) {
         let len_max = reply.len().saturating_add(reply_bytes_max);
         let mut out = Encoder::new(reply, client.resp3).up_to(len_max);
         let (flow, called) = self.admit(client, argv, &mut out);

@@ -3,7 +3,7 @@
 //! The slow log, MONITOR, LATENCY, MIGRATE and SYNC keep their state next to their commands. The engine uses them only
 //! through [`Observer`].
 
-use super::commands::{Context, Row, ServerCommand};
+use super::commands::{Context, RegisteredCommand, ServerCommand};
 use super::{Engine, Local};
 use crate::base::time::Millis;
 use crate::config::Config;
@@ -19,7 +19,7 @@ use std::any::Any;
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub(crate) client: &'a Client,
-    pub(crate) row: &'static Row,
+    pub(crate) row: &'static RegisteredCommand,
     pub(crate) argv: Argv<'a>,
     pub(crate) context: Context,
 }

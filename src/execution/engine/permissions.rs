@@ -1,6 +1,6 @@
 //! Checks whether a user may run a request, and logs refused requests in ACL LOG.
 
-use super::commands::{Commands, Row};
+use super::commands::{Commands, RegisteredCommand};
 use super::{BusyHandler, Local};
 use crate::config::{Config, Permission};
 use crate::database::command::{CommandError, Flags, clip_word};
@@ -40,7 +40,13 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    pub(crate) fn new(denied: Denied, origin: Origin, client: &Client, row: &Row, argv: Argv<'_>) -> Self {
+    pub(crate) fn new(
+        denied: Denied,
+        origin: Origin,
+        client: &Client,
+        row: &RegisteredCommand,
+        argv: Argv<'_>,
+    ) -> Self {
         let (reason, object) = match denied {
             Denied::Command => (Reason::Command, row.full_name.as_bytes()),
             Denied::Key(at) => (Reason::Key, argv[at]),
@@ -58,7 +64,7 @@ impl Denial {
 }
 
 /// Whether the user of `client` may run this request. A deleted user may run nothing.
-pub(crate) fn check(users: &Users, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
+pub(crate) fn check(users: &Users, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> Result<(), Denied> {
     let user = users.of(client.user.as_deref()).ok_or(Denied::Command)?;
     user.check(&AclRequest::new(row.id, row.spec, argv))
 }
@@ -71,14 +77,14 @@ impl Permissions {
     }
 
     /// Whether `client` may run this request. Does not log a refusal.
-    pub(crate) fn is_allowed(&self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
+    pub(crate) fn is_allowed(&self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> bool {
         let users = &self.users;
         self.is_unrestricted(client) || check(users, client, row, argv).is_ok()
     }
 
     /// Whether `client` may run this request and read every key. SORT with BY or GET requires this, because it reads
     /// keys that are not among its arguments.
-    pub(crate) fn reads_all_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
+    pub(crate) fn reads_all_keys(&self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> bool {
         let users = &self.users;
         let asked = AclRequest::new(row.id, row.spec, argv);
         self.is_unrestricted(client) || users.of(client.user.as_deref()).is_some_and(|user| user.reads_all_keys(&asked))
@@ -96,7 +102,7 @@ impl BusyHandler {
     }
 
     /// Checks whether the settings allow a protected command (DEBUG, MODULE) on this connection.
-    pub(super) fn check_protected(&self, client: &Client, row: &Row) -> Result<(), CommandError> {
+    pub(super) fn check_protected(&self, client: &Client, row: &RegisteredCommand) -> Result<(), CommandError> {
         let (permission, command, option) = match row.spec.name {
             _ if !row.is(Flags::PROTECTED) => return Ok(()),
             "debug" => (self.enable_debug_command, "DEBUG", "enable-debug-command"),
@@ -124,7 +130,7 @@ impl Local {
 }
 
 /// The error for a request that a client sent directly.
-pub(crate) fn client_refusal(denied: Denied, row: &Row) -> CommandError {
+pub(crate) fn client_refusal(denied: Denied, row: &RegisteredCommand) -> CommandError {
     match denied {
         Denied::Command => {
             CommandError::Owned(format!("NOPERM this user has no permissions to run the '{}' command", row.full_name))
@@ -212,7 +218,7 @@ pub(super) fn initial_users(commands: &Commands, config: &Config) -> Result<User
 
 /// Names and categories of all commands, in the order of their ids.
 pub(crate) fn catalog(commands: &Commands) -> Catalog {
-    let mut rows: Vec<&Row> =
+    let mut rows: Vec<&RegisteredCommand> =
         commands.rows().iter().flat_map(|row| std::iter::once(row).chain(&row.subcommands)).collect();
     rows.sort_unstable_by_key(|row| row.id);
     debug_assert!(rows.iter().enumerate().all(|(at, row)| at == row.id), "the id is the index in the catalog");

@@ -1,7 +1,7 @@
 //! The slots of Redis Cluster. One shard has all of them, so the engine refuses no request because of its slots.
 
 use super::Engine;
-use super::commands::Row;
+use super::commands::RegisteredCommand;
 use super::transaction::for_each_request;
 use crate::database::command::slot::key_slot;
 use crate::database::command::spec::key_positions;
@@ -12,7 +12,7 @@ impl Engine {
     /// Counts the request if a Redis Cluster would refuse it: its keys have several slots, or are not in database 0. A
     /// transaction counts as one request.
     #[inline(never)]
-    pub(super) fn count_cross_slot(&mut self, client: &Client, row: &Row, argv: Argv<'_>) {
+    pub(super) fn count_cross_slot(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) {
         let (mut first_slot, mut crosses, mut positions) = (None, false, Vec::new());
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
             positions.clear();

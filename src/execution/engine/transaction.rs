@@ -4,7 +4,7 @@
 //! A failed SET NX is no change. A key whose deadline had already passed at the time of WATCH counts as missing, so its
 //! deletion is no change either (Redis 7.0). EXEC also fails if one of its LOCKCHECK commands does.
 
-use super::commands::{Commands, Flow, Row, ServerCommand, ServerContext, ServerResult};
+use super::commands::{Commands, Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::deferred::Deferred;
 use super::{Engine, permissions};
@@ -203,13 +203,13 @@ fn expire_watched(engine: &mut Engine, client: &Client) {
 
 /// Whether a transaction queues this command. The others run at once.
 #[inline]
-pub(super) fn is_queued_in_transaction(row: &Row) -> bool {
+pub(super) fn is_queued_in_transaction(row: &RegisteredCommand) -> bool {
     !row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED)
 }
 
 /// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
 #[inline(always)]
-pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
+pub(super) fn queue(client: &mut Client, row: &RegisteredCommand, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
     let Some(transaction) = client.transaction.as_mut().filter(|_| is_queued_in_transaction(row)) else { return false };
     transaction.selected_db = selected_db(row, argv).or(transaction.selected_db);
     transaction.push(argv);
@@ -219,13 +219,13 @@ pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dy
 
 /// The queued requests if the command is EXEC; otherwise none.
 #[inline]
-pub(super) fn queued_requests<'a>(client: &'a Client, row: &Row) -> impl Iterator<Item = &'a Owned> {
+pub(super) fn queued_requests<'a>(client: &'a Client, row: &RegisteredCommand) -> impl Iterator<Item = &'a Owned> {
     let transaction = client.transaction.as_ref().filter(|_| row.is(Flags::RUNS_QUEUE));
     transaction.into_iter().flat_map(|transaction| &transaction.queue)
 }
 
 /// The index that the request names, if it is SELECT.
-pub(super) fn selected_db(row: &Row, argv: Argv<'_>) -> Option<usize> {
+pub(super) fn selected_db(row: &RegisteredCommand, argv: Argv<'_>) -> Option<usize> {
     if row.spec.name == "select" { args::count(argv[1]).ok() } else { None }
 }
 
@@ -235,9 +235,9 @@ pub(super) fn for_each_request(
     commands: &'static Commands,
     databases: usize,
     client: &Client,
-    row: &Row,
+    row: &RegisteredCommand,
     argv: Argv<'_>,
-    mut visit: impl FnMut(usize, &Row, Argv<'_>),
+    mut visit: impl FnMut(usize, &RegisteredCommand, Argv<'_>),
 ) {
     let mut db = client.db;
     let exists = |db: &usize| *db < databases;

@@ -9,7 +9,7 @@ use crate::base::limits::LATENCY_SAMPLES_MAX;
 use crate::config::Config;
 use crate::database::command::{Command, CommandError, Flags, Group, Spec};
 use crate::execution::engine::{
-    Call, Durations, Engine, Flow, Observer, Row, ServerCommand, ServerContext, ServerResult,
+    Call, Durations, Engine, Flow, Observer, RegisteredCommand, ServerCommand, ServerContext, ServerResult,
 };
 use crate::protocol::reply::Sink;
 use ahash::AHashMap;
@@ -257,7 +257,7 @@ fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 fn histogram(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let local = &cx.engine.local;
     let mut rows = Vec::new();
-    let mut add = |row: &'static Row| rows.push(row);
+    let mut add = |row: &'static RegisteredCommand| rows.push(row);
     if cx.args.len() == 2 {
         each_row(local.commands.rows(), &mut add);
     }

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::database::command::migrate_options;
-use crate::execution::engine::Row;
+use crate::execution::engine::RegisteredCommand;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
@@ -10,7 +10,7 @@ const REDACTED: &[u8] = b"(redacted)";
 
 /// The arguments, with secrets replaced by `(redacted)` as in Redis 7.0.15: all arguments of AUTH, user and password of
 /// HELLO, values of secret settings, rules of ACL SETUSER, and the credentials of MIGRATE.
-pub(super) fn redacted<'a>(row: &Row, argv: Argv<'a>) -> SmallVec<[&'a [u8]; 8]> {
+pub(super) fn redacted<'a>(row: &RegisteredCommand, argv: Argv<'a>) -> SmallVec<[&'a [u8]; 8]> {
     let mut redacted: SmallVec<[&[u8]; 8]> = argv.into();
     match row.full_name {
         "auth" => redacted[1..].fill(REDACTED),

@@ -35,10 +35,10 @@ use crate::node::net::limiter::{ClientPermit, ConnectionLimiter, PermitKind};
 use crate::node::net::peer_stream::Transport;
 use crate::node::net::silence::log_vanished;
 use crate::node::net::spare::{self, Arrival};
-use crate::node::net::stream::{NewSocket, Reader, Writer, close_after_silence, is_unreachable};
+use crate::node::net::stream::{NewSocket, ReadHalf, WriteHalf, close_after_silence, is_unreachable};
 use crate::node::net::tls::{self};
 use crate::storage::journal::NodeId;
-use relay::Relay;
+use relay::ForwardedConnection;
 use socket2::SockRef;
 use std::future::{pending, poll_fn};
 use std::io;
@@ -163,7 +163,7 @@ async fn pass_to_leader(
     finish_handshake(&mut reader, &writer, &mut departure.input).await?;
     // The HTTP port uses a Unix socket, and shows the address of its own client.
     let delay = cluster.planned.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
-    let relay = Relay {
+    let relay = ForwardedConnection {
         input: departure.input,
         has_frames: leader.moves_clients(),
         // The client may have switched while its connection moved.
@@ -337,7 +337,7 @@ pub(super) async fn confirm_serving(stream: &mut PeerStream, cluster: &Cluster) 
 }
 
 /// Does the rest of the TLS handshake, if there is one. Requests may come with its end.
-async fn finish_handshake(reader: &mut Reader, writer: &Writer, input: &mut Vec<u8>) -> io::Result<()> {
+async fn finish_handshake(reader: &mut ReadHalf, writer: &WriteHalf, input: &mut Vec<u8>) -> io::Result<()> {
     if writer.is_handshaking() {
         let mut read = pin!(read_more(reader, input));
         let handshake = poll_fn(|cx| match read.as_mut().poll(cx) {
@@ -352,8 +352,8 @@ async fn finish_handshake(reader: &mut Reader, writer: &Writer, input: &mut Vec<
 /// Reads enough to tell an agent from a client, or nothing if the client is silent until it `is_needed`. False if the
 /// connection closes instead.
 async fn read_first_bytes(
-    reader: &mut Reader,
-    writer: &Writer,
+    reader: &mut ReadHalf,
+    writer: &WriteHalf,
     input: &mut Vec<u8>,
     is_needed: impl Future<Output = ()>,
 ) -> io::Result<bool> {

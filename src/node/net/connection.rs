@@ -14,7 +14,7 @@ use super::dispatcher::NewClient;
 use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
 use super::silence::log_vanished;
-use super::stream::{NewSocket, Reader};
+use super::stream::{NewSocket, ReadHalf};
 use crate::agent_protocol::control::BYE;
 use crate::base::limits::{LOGIN_REDUCED_INPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::execution::session::{Attachment, Client, Resumption, Session, SessionFlags};
@@ -45,7 +45,7 @@ const READS_PER_TURN: usize = 2;
 pub(super) struct Connection {
     shared: Arc<SharedServer>,
     /// Dropped before `link`, which has the permit for the socket.
-    reader: Reader,
+    reader: ReadHalf,
     link: Arc<Link>,
     client: Client,
     parser: Parser,
@@ -78,7 +78,7 @@ impl Connection {
     pub(super) fn new(
         shared: Arc<SharedServer>,
         link: Arc<Link>,
-        reader: Reader,
+        reader: ReadHalf,
         client: Client,
         departure: Departure,
     ) -> Self {

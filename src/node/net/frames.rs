@@ -2,7 +2,7 @@
 //! bytes. The other node interprets no reply, so it needs frames to find the end of the output. An empty frame is the
 //! last one: the connection moves to another leader (`node/cluster/planned_failover/departure.rs`).
 
-use super::stream::Writer;
+use super::stream::WriteHalf;
 use parking_lot::Mutex;
 use std::io;
 use std::pin::Pin;
@@ -16,13 +16,13 @@ pub(crate) const LAST_FRAME: [u8; HEAD_BYTES] = [0; HEAD_BYTES];
 
 /// Makes a frame of each write.
 pub(crate) struct FrameWriter {
-    pub(crate) socket: Writer,
+    pub(crate) socket: WriteHalf,
     /// The end of the newest frame, if the socket has not accepted it. It counts as written.
     unsent: Mutex<Vec<u8>>,
 }
 
 impl FrameWriter {
-    pub(crate) fn new(socket: Writer) -> Self {
+    pub(crate) fn new(socket: WriteHalf) -> Self {
         Self { socket, unsent: Mutex::default() }
     }
 

@@ -3,7 +3,7 @@
 
 use super::SharedServer;
 use super::link::Link;
-use super::stream::{Reader, poll_read_with};
+use super::stream::{ReadHalf, poll_read_with};
 use crate::execution::planned_failover::timeline::{REPLY_PAUSE_MS, duration};
 use crate::execution::session::{Resumption, SessionFlags};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -32,7 +32,7 @@ pub(crate) struct Departure {
 /// A connection that its I/O thread has given up.
 pub(crate) struct LeavingConnection {
     pub(crate) link: Arc<Link>,
-    pub(crate) reader: Reader,
+    pub(crate) reader: ReadHalf,
     pub(crate) departure: Departure,
     /// The query buffer limit of the client.
     pub(crate) input_bytes_max: usize,
@@ -70,7 +70,7 @@ impl LeavingConnection {
 }
 
 /// Reads until the end. The buffer of `tokio::io::copy` would be too small for a record of TLS.
-async fn discard_input(reader: &mut Reader) -> io::Result<()> {
+async fn discard_input(reader: &mut ReadHalf) -> io::Result<()> {
     while poll_fn(|cx| poll_read_with(reader, cx, |_| ())).await?.is_some() {
         yield_now().await;
     }

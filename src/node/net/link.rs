@@ -2,7 +2,7 @@
 
 use super::SharedServer;
 use super::limiter::ClientPermit;
-use super::stream::{Writer, has_left, is_unreachable};
+use super::stream::{WriteHalf, has_left, is_unreachable};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
 use crate::base::time::Millis;
 use crate::execution::session::{Session, SessionFlags};
@@ -22,7 +22,7 @@ const MAX_SUBSCRIBER_BUFFER_BYTES: usize = 2048;
 /// [`Link::flush`].
 pub(crate) struct Link {
     pub(crate) session: Arc<Session>,
-    pub(crate) writer: Writer,
+    pub(crate) writer: WriteHalf,
     /// The connection must continue the flush: the send buffer of the socket was full, and the connection does not wait
     /// for space yet, or it is sending the image for SYNC.
     pub(crate) full: AtomicBool,
@@ -43,12 +43,12 @@ pub(crate) enum Flushed {
 }
 
 impl Link {
-    pub(crate) fn new(session: Arc<Session>, writer: Writer, permit: ClientPermit) -> Self {
+    pub(crate) fn new(session: Arc<Session>, writer: WriteHalf, permit: ClientPermit) -> Self {
         Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), permit }
     }
 
     /// Waits until no other thread uses a link that the server has removed.
-    pub(crate) async fn into_parts(mut self: Arc<Self>) -> (Arc<Session>, Writer, ClientPermit) {
+    pub(crate) async fn into_parts(mut self: Arc<Self>) -> (Arc<Session>, WriteHalf, ClientPermit) {
         loop {
             match Arc::try_unwrap(self) {
                 Ok(Self { session, writer, permit, .. }) => return (session, writer, permit),

@@ -5,7 +5,7 @@
 
 use super::checked_stream::{CheckedStream, WrongChecksum};
 use super::multiplexer::Channel;
-use super::stream::{Reader, Writer, split_channel, split_tcp};
+use super::stream::{ReadHalf, WriteHalf, split_channel, split_tcp};
 use super::tls;
 use crate::storage::replication::{FeatureLevel, LevelSupport};
 use socket2::SockRef;
@@ -132,7 +132,7 @@ impl PeerStream {
 
     /// The halves that an I/O thread serves. Registers the socket with the reactor of the current tokio runtime.
     /// Only for a connection that this node has accepted.
-    pub(crate) fn split(self) -> io::Result<(Reader, Writer)> {
+    pub(crate) fn split(self) -> io::Result<(ReadHalf, WriteHalf)> {
         match self.transport {
             Transport::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
             // A node that knows checksums forwards its clients on channels.
@@ -142,7 +142,7 @@ impl PeerStream {
                 // The session contains no request: the other node sends none during the handshake.
                 let (socket, session) = stream.into_inner();
                 let (reader, writer) = tls::split_session(TcpStream::from_std(socket.into_std()?)?, session);
-                Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
+                Ok((ReadHalf::Tls(Box::new(reader)), WriteHalf::Tls(Box::new(writer))))
             }
             Transport::Channel { channel, .. } => Ok(split_channel(channel)),
         }

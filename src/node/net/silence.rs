@@ -6,7 +6,7 @@
 
 use super::SharedServer;
 use super::link::Link;
-use super::stream::{Writer, keepalive_times};
+use super::stream::{WriteHalf, keepalive_times};
 use crate::base::platform::{Silence, keepalive, sockets};
 use crate::base::shrink::Shrink;
 use crate::execution::session::SessionFlags;
@@ -90,7 +90,7 @@ impl SilenceWatch {
     }
 }
 
-impl Writer {
+impl WriteHalf {
     /// The socket, unless its peer is on this machine or other clients share it with this one.
     pub(crate) fn own_tcp_socket(&self) -> Option<impl AsFd + Send + '_> {
         self.socket().filter(|_| matches!(self, Self::Tcp(_) | Self::Tls(_)))

@@ -4,7 +4,7 @@
 use super::dispatcher::{Dispatcher, NewClient};
 use super::leaving::Departure;
 use super::limiter::{ClientPermit, ConnectionLimiter};
-use super::stream::{NewSocket, Writer, poll_read_with};
+use super::stream::{NewSocket, WriteHalf, poll_read_with};
 use super::tls;
 use crate::agent_protocol::newcomer::{MAXCLIENTS_REACHED, Newcomer};
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, SPARE_CONNECTION_TIMEOUT};
@@ -20,7 +20,7 @@ pub(crate) enum Arrival<'a> {
     /// It needs no file.
     Channel,
     /// On a socket of its own, to this node.
-    Socket(&'a Writer),
+    Socket(&'a WriteHalf),
     /// On a socket of its own, from a node of an older version.
     ForwardedSocket,
 }
@@ -29,7 +29,7 @@ pub(crate) enum Arrival<'a> {
 /// error of `maxclients`.
 pub(crate) async fn admit(mut client: NewClient, dispatcher: &Dispatcher) -> Option<(NewClient, Departure)> {
     let (mut reader, writer) = client.socket.open().ok()?;
-    let arrival = if matches!(writer, Writer::Channel(_)) { Arrival::Channel } else { Arrival::Socket(&writer) };
+    let arrival = if matches!(writer, WriteHalf::Channel(_)) { Arrival::Channel } else { Arrival::Socket(&writer) };
     let decision = decide(&mut reader, arrival, &mut client.permit, &dispatcher.shared.limiter);
     let input = if writer.is_handshaking() { tls::pace(decision).await } else { decision.await };
 

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream, tcp, unix};
 
 /// The reading half.
-pub(crate) enum Reader {
+pub(crate) enum ReadHalf {
     Tcp(tcp::OwnedReadHalf),
     Unix(unix::OwnedReadHalf),
     /// Boxed, so that connections without TLS take less memory.
@@ -27,7 +27,7 @@ pub(crate) enum Reader {
 }
 
 /// The writing half.
-pub(crate) enum Writer {
+pub(crate) enum WriteHalf {
     Tcp(tcp::OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
     Tls(Box<TlsWriter>),
@@ -36,19 +36,19 @@ pub(crate) enum Writer {
     Frames(Box<FrameWriter>),
 }
 
-pub(crate) fn split_tcp(stream: TcpStream) -> (Reader, Writer) {
+pub(crate) fn split_tcp(stream: TcpStream) -> (ReadHalf, WriteHalf) {
     let (reader, writer) = stream.into_split();
-    (Reader::Tcp(reader), Writer::Tcp(writer))
+    (ReadHalf::Tcp(reader), WriteHalf::Tcp(writer))
 }
 
-pub(crate) fn split_channel(channel: Channel) -> (Reader, Writer) {
+pub(crate) fn split_channel(channel: Channel) -> (ReadHalf, WriteHalf) {
     let channel = Arc::new(channel);
-    (Reader::Channel(Arc::clone(&channel)), Writer::Channel(channel))
+    (ReadHalf::Channel(Arc::clone(&channel)), WriteHalf::Channel(channel))
 }
 
-fn split_unix(stream: UnixStream) -> (Reader, Writer) {
+fn split_unix(stream: UnixStream) -> (ReadHalf, WriteHalf) {
     let (reader, writer) = stream.into_split();
-    (Reader::Unix(reader), Writer::Unix(writer))
+    (ReadHalf::Unix(reader), WriteHalf::Unix(writer))
 }
 
 /// The socket of a new connection. No thread reads from it yet.
@@ -59,47 +59,47 @@ pub(crate) enum NewSocket {
     /// A connection that another node forwards.
     Peer(PeerStream),
     /// The channel of an agent, or a connection that another thread has used.
-    Open(Reader, Writer),
+    Open(ReadHalf, WriteHalf),
 }
 
 impl NewSocket {
     /// Whether a client of this node uses TLS.
     pub(crate) fn is_tls(&self) -> bool {
         match self {
-            Self::Open(Reader::Channel(channel), _) => channel.is_tls(),
-            _ => matches!(self, Self::Tls(..) | Self::Open(Reader::Tls(_), _)),
+            Self::Open(ReadHalf::Channel(channel), _) => channel.is_tls(),
+            _ => matches!(self, Self::Tls(..) | Self::Open(ReadHalf::Tls(_), _)),
         }
     }
 
     /// Like [`NewSocket::open`], but an open socket stays with its reactor.
-    pub(crate) fn into_halves(self) -> io::Result<(Reader, Writer)> {
+    pub(crate) fn into_halves(self) -> io::Result<(ReadHalf, WriteHalf)> {
         if let Self::Open(reader, writer) = self { Ok((reader, writer)) } else { self.open() }
     }
 
     /// Registers the socket with the reactor of the current tokio runtime.
-    pub(crate) fn open(self) -> io::Result<(Reader, Writer)> {
+    pub(crate) fn open(self) -> io::Result<(ReadHalf, WriteHalf)> {
         match self {
             Self::Tcp(socket) => TcpStream::from_std(socket).map(split_tcp),
             Self::Tls(socket, config) => {
                 let (reader, writer) = tls::split(TcpStream::from_std(socket)?, config)?;
-                Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
+                Ok((ReadHalf::Tls(Box::new(reader)), WriteHalf::Tls(Box::new(writer))))
             }
             Self::Unix(socket) => UnixStream::from_std(socket).map(split_unix),
             Self::Peer(stream) if stream.moves_clients() => {
-                stream.split().map(|(reader, writer)| (reader, Writer::Frames(Box::new(FrameWriter::new(writer)))))
+                stream.split().map(|(reader, writer)| (reader, WriteHalf::Frames(Box::new(FrameWriter::new(writer)))))
             }
             Self::Peer(stream) => stream.split(),
-            Self::Open(Reader::Tcp(reader), Writer::Tcp(writer)) => {
+            Self::Open(ReadHalf::Tcp(reader), WriteHalf::Tcp(writer)) => {
                 Self::Tcp(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
             }
-            Self::Open(Reader::Unix(reader), Writer::Unix(writer)) => {
+            Self::Open(ReadHalf::Unix(reader), WriteHalf::Unix(writer)) => {
                 Self::Unix(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
             }
-            Self::Open(Reader::Tls(mut reader), Writer::Tls(mut writer)) => {
+            Self::Open(ReadHalf::Tls(mut reader), WriteHalf::Tls(mut writer)) => {
                 reader.register_again(&mut writer)?;
-                Ok((Reader::Tls(reader), Writer::Tls(writer)))
+                Ok((ReadHalf::Tls(reader), WriteHalf::Tls(writer)))
             }
-            Self::Open(reader, writer @ Writer::Channel(_)) => Ok((reader, writer)),
+            Self::Open(reader, writer @ WriteHalf::Channel(_)) => Ok((reader, writer)),
             // A connection from another node ends with the leadership.
             Self::Open(..) => Err(io::ErrorKind::InvalidInput.into()),
         }
@@ -148,7 +148,7 @@ pub(crate) fn poll_read_with<T>(
     })
 }
 
-impl Reader {
+impl ReadHalf {
     pub(crate) fn is_tls(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
@@ -186,7 +186,7 @@ impl Reader {
     }
 }
 
-impl Writer {
+impl WriteHalf {
     /// Writes as much as the socket accepts without waiting.
     #[inline]
     pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
@@ -234,7 +234,7 @@ impl Writer {
         }
     }
 
-    /// Whether [`Writer::try_flush`] has anything to write.
+    /// Whether [`WriteHalf::try_flush`] has anything to write.
     pub(crate) fn has_output(&self) -> bool {
         match self {
             Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => false,
@@ -279,7 +279,7 @@ impl Writer {
 }
 
 /// With TLS, the buffer must be larger than a record.
-impl AsyncRead for Reader {
+impl AsyncRead for ReadHalf {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         // Other tasks share the thread, and a TLS key update of 27 bytes takes as long as several requests.
         const TLS_BYTES_MAX: usize = 4096;
@@ -290,13 +290,13 @@ impl AsyncRead for Reader {
             Self::Channel(_) => buffer.remaining().min(CHANNEL_BYTES_MAX),
             Self::Tcp(_) | Self::Unix(_) => buffer.remaining(),
         };
-        let count = ready!(Reader::poll_read(self.get_mut(), cx, buffer.initialize_unfilled(), bytes_max))?;
+        let count = ready!(ReadHalf::poll_read(self.get_mut(), cx, buffer.initialize_unfilled(), bytes_max))?;
         buffer.advance(count);
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for &Writer {
+impl AsyncWrite for &WriteHalf {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_until_written(cx, || self.try_write(bytes))
     }

@@ -213,7 +213,7 @@ unsafe fn unpack_all(l: *mut lua_State, state: &State) -> LibraryResult {
             return Err(LibraryError::WithPosition(format!("Start offset {offset} greater than input length {len}.")));
         };
         let everything = limit == 0 && offset == 0;
-        let mut reader = Reader { rest };
+        let mut reader = MessagePackDecoder { rest };
         let mut count = 0;
         while !reader.rest.is_empty() && (everything || count < limit) {
             reader.push_value(l, state)?;
@@ -229,7 +229,7 @@ unsafe fn unpack_all(l: *mut lua_State, state: &State) -> LibraryResult {
     }
 }
 
-struct Reader<'a> {
+struct MessagePackDecoder<'a> {
     rest: &'a [u8],
 }
 
@@ -241,7 +241,7 @@ struct OpenTable {
     len: c_int,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> MessagePackDecoder<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], LibraryError> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(missing_bytes)?;
         self.rest = rest;

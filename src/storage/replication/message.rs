@@ -86,7 +86,7 @@ pub fn carries_data(message: &[u8]) -> bool {
 
 /// The message in `bytes`, which may come from a stranger; `None` if they are none.
 pub(super) fn decode(bytes: Bytes) -> Option<Message> {
-    let mut reader = Reader(bytes);
+    let mut reader = MessageDecoder(bytes);
     let mut message = Message::default();
     let [kind, reject] = reader.array()?;
     message.set_msg_type(*TYPES.get(usize::from(kind))?);
@@ -119,9 +119,9 @@ fn push_length(to: &mut Vec<u8>, bytes: &[u8]) {
     to.extend(length.to_le_bytes());
 }
 
-struct Reader(Bytes);
+struct MessageDecoder(Bytes);
 
-impl Reader {
+impl MessageDecoder {
     fn take(&mut self, length: usize) -> Option<Bytes> {
         (length <= self.0.len()).then(|| self.0.split_to(length))
     }

@@ -1,9 +1,9 @@
-//! A client behind an agent: the shipped [`Relay`], and links whose bytes move only when the test says so.
+//! A client behind an agent: the shipped [`ClientRelay`], and links whose bytes move only when the test says so.
 
 use super::{Stage, split, text};
 use crate::agent_protocol::control::{ConnectionId, Control, write_request};
 use crate::agent_protocol::frame::{Kind, Received, Stamp};
-use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
+use crate::agent_protocol::relay::{ClientRelay, Phase, Timeouts};
 use crate::base::time::Millis;
 use crate::execution::engine::Flow;
 use crate::execution::server_commands::may_write;
@@ -127,7 +127,7 @@ pub(crate) fn request_bytes(request: &str) -> Vec<u8> {
 
 /// One connection of a client to an agent.
 pub(crate) struct AgentClient {
-    pub(crate) relay: Relay,
+    pub(crate) relay: ClientRelay,
     pub(crate) link: Option<AgentLink>,
     /// The clock of the agent. Only the test moves it.
     pub(crate) now: Millis,
@@ -136,7 +136,7 @@ pub(crate) struct AgentClient {
 impl AgentClient {
     pub(crate) fn new(id: u128) -> Self {
         let (timeouts, now) = (Timeouts { request_ms: 2500, connection_ms: 10_000 }, Millis(0));
-        Self { relay: Relay::new(ConnectionId(id.to_le_bytes()), timeouts, may_write, now), link: None, now }
+        Self { relay: ClientRelay::new(ConnectionId(id.to_le_bytes()), timeouts, may_write, now), link: None, now }
     }
 
     /// Sends requests that `; ` separates, in one write.

@@ -1,4 +1,4 @@
-//! The task of one client: moves bytes between its socket, its [`Relay`] and its link, and opens links as needed.
+//! The task of one client: moves bytes between its socket, its [`ClientRelay`] and its link, and opens links as needed.
 
 use super::Agent;
 use super::idle::IdleTurn;
@@ -8,7 +8,7 @@ use crate::agent_protocol::Buffer;
 use crate::agent_protocol::control::ConnectionId;
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
-use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
+use crate::agent_protocol::relay::{ClientRelay, Phase, Timeouts};
 use crate::base::limits::AGENT_SILENCE_MS;
 use crate::base::time::Millis;
 use crate::execution::planned_failover::timeline::duration;
@@ -65,7 +65,7 @@ struct Connection {
     client: Box<dyn ClientStream>,
     /// For a client on another machine: its watch, and the time of the next check.
     remote: Option<Box<(SilenceWatch, Pin<Box<Sleep>>)>>,
-    relay: Relay,
+    relay: ClientRelay,
     link: LinkSocket,
     /// Set while an idle client waits for a link, or attaches it.
     turn: Option<IdleTurn>,
@@ -88,7 +88,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn ClientStream>, watch: Op
         request_ms: agent.options.request_timeout.as_millis() as i64,
         connection_ms: agent.options.connection_timeout.as_millis() as i64,
     };
-    let mut relay = Relay::new(id, timeouts, crate::node::server::may_write, agent.clock.now());
+    let mut relay = ClientRelay::new(id, timeouts, crate::node::server::may_write, agent.clock.now());
     relay.restores_subscriptions = agent.options.restores_subscriptions;
     relay.share_redisson_instances(&agent.redisson);
     let connection = Box::new(Connection {

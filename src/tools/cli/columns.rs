@@ -15,7 +15,7 @@ pub(super) enum Align {
 pub(super) type Column<Cell> = (&'static str, Align, Cell);
 
 /// A line with the titles, and one for each row.
-pub(super) fn table<Row: Copy>(columns: &[Column<impl Fn(Row) -> Option<String>>], rows: &[Row]) -> String {
+pub(super) fn table<Item: Copy>(columns: &[Column<impl Fn(Item) -> Option<String>>], rows: &[Item]) -> String {
     let mut lines = vec![String::new(); 1 + rows.len()];
     for (title, align, cell) in columns {
         let cells = rows.iter().map(|row| cell(*row).unwrap_or_else(|| NONE.to_owned()));

@@ -75,7 +75,7 @@ impl Query {
 
 /// The option that has given the center.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum CenterOption {
     Member,
     Coordinates,
     Polygon,
@@ -85,7 +85,7 @@ struct Parser<'a> {
     form: Form,
     argv: Argv<'a>,
     set: Option<&'a SortedSet>,
-    center: Option<(Origin, Point)>,
+    center: Option<(CenterOption, Point)>,
     /// With its unit in metres.
     shape: Option<(Shape, f64)>,
     options: Options,
@@ -97,7 +97,7 @@ impl<'a> Parser<'a> {
         let argv = self.argv;
         match self.form {
             Form::Radius { by_member: false, .. } => {
-                self.center = Some((Origin::Coordinates, parse_point(argv[2], argv[3])?));
+                self.center = Some((CenterOption::Coordinates, parse_point(argv[2], argv[3])?));
                 self.shape = Some(circle(argv[4], argv[5])?);
                 Ok(&argv[6..])
             }
@@ -118,7 +118,7 @@ impl<'a> Parser<'a> {
     fn center_at_member(&mut self, member: &[u8]) -> CommandResult {
         let point = point_of_member(self.set, member).or(self.set.is_none().then(Point::default));
         let point = point.ok_or(CommandError::Text("ERR could not decode requested zset member"))?;
-        self.center = Some((Origin::Member, point));
+        self.center = Some((CenterOption::Member, point));
         Ok(())
     }
 
@@ -154,12 +154,12 @@ impl<'a> Parser<'a> {
         let allows = |origin| self.center.is_none_or(|(given, _)| given == origin);
         let shape = self.shape.as_ref().map(|(shape, _)| shape);
         match words {
-            [name, member, rest @ ..] if is(name, "frommember") && allows(Origin::Member) => {
+            [name, member, rest @ ..] if is(name, "frommember") && allows(CenterOption::Member) => {
                 self.center_at_member(member)?;
                 Ok(rest)
             }
-            [name, longitude, latitude, rest @ ..] if is(name, "fromlonlat") && allows(Origin::Coordinates) => {
-                self.center = Some((Origin::Coordinates, parse_point(longitude, latitude)?));
+            [name, longitude, latitude, rest @ ..] if is(name, "fromlonlat") && allows(CenterOption::Coordinates) => {
+                self.center = Some((CenterOption::Coordinates, parse_point(longitude, latitude)?));
                 Ok(rest)
             }
             [name, radius, unit, rest @ ..]
@@ -176,12 +176,12 @@ impl<'a> Parser<'a> {
             }
             [name, count, rest @ ..]
                 if is(name, "bypolygon")
-                    && allows(Origin::Polygon)
+                    && allows(CenterOption::Polygon)
                     && matches!(shape, None | Some(Shape::Polygon(_))) =>
             {
                 let vertices = polygon(count, rest)?;
                 let rest = &rest[2 * vertices.len()..];
-                self.center = Some((Origin::Polygon, centroid(&vertices)));
+                self.center = Some((CenterOption::Polygon, centroid(&vertices)));
                 self.shape = Some((Shape::Polygon(vertices), 1.0));
                 Ok(rest)
             }

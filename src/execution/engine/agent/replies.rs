@@ -9,7 +9,7 @@ use crate::agent_protocol::frame::{self, CloseReason, HEADER_BYTES, Kind, OUTPUT
 use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_REDUCED_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::database::command::{Flags, Group};
-use crate::execution::engine::commands::{Commands, Row};
+use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::execution::engine::transaction::queued_requests;
 use crate::execution::engine::{Engine, Flow};
 use crate::execution::session::{AgentLink, Client, RestoreRequests, Session, SessionFlags};
@@ -88,7 +88,7 @@ impl Engine {
 
     /// Whether the command that has just run must not run again.
     #[inline]
-    fn has_effects(&self, row: &Row) -> bool {
+    fn has_effects(&self, row: &RegisteredCommand) -> bool {
         let recorder = &self.replica.recorder;
         let may_publish = || row.is(Flags::MAY_REPLICATE | Flags::RUNS_QUEUE) && !is_made(Mistake::PublishAsRead);
         recorder.effects.len() > recorder.expiries
@@ -145,7 +145,7 @@ pub(super) fn is_unrepeatable(commands: &'static Commands, client: &Client, argv
     if link.unlogged.last() >= link.last_repeated || link.phase.is_restoring() {
         return false;
     }
-    let has_unlogged_effects = |row: &Row| match row.full_name {
+    let has_unlogged_effects = |row: &RegisteredCommand| match row.full_name {
         "migrate" | "script|kill" | "function|kill" => true,
         // Client libraries send these by themselves.
         "config|get" | "client|list" | "client|no-evict" | "role" => false,
@@ -157,13 +157,18 @@ pub(super) fn is_unrepeatable(commands: &'static Commands, client: &Client, argv
     })
 }
 
-fn changes_connection(row: &Row) -> bool {
+fn changes_connection(row: &RegisteredCommand) -> bool {
     matches!(row.spec.group, Group::Connection | Group::PubSub | Group::Transactions | Group::Server)
 }
 
 /// Notes the state of the client after a request. Returns what that request has done.
 #[inline]
-pub(super) fn note_request(client: &Client, link: &mut AgentLink, row: Option<&Row>, must_log_in: bool) -> ReplyFlags {
+pub(super) fn note_request(
+    client: &Client,
+    link: &mut AgentLink,
+    row: Option<&RegisteredCommand>,
+    must_log_in: bool,
+) -> ReplyFlags {
     (link.flags, link.db) = (client.reply_flags(), client.db);
     link.flags.set(ReplyFlags::MUST_LOG_IN, must_log_in);
     let mut events = ReplyFlags::empty();

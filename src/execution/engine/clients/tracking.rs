@@ -11,7 +11,7 @@ use crate::database::command::{Flags, Group, keys_with_access};
 use crate::database::keyspace::{Change, ChangeKind};
 use crate::execution::acl::Users;
 use crate::execution::engine::clients::messages::EncodedMessage;
-use crate::execution::engine::commands::{Commands, Row};
+use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::execution::session::{Client, Session, SessionFlags};
 use crate::execution::tracking::Broadcast;
 use crate::protocol::reply::Sink;
@@ -62,7 +62,7 @@ struct EncodedInvalidation {
 
 impl Clients {
     /// If the command reads, records that the client caches its keys.
-    pub(crate) fn track_reads(&mut self, client: &Client, row: &Row, argv: Argv<'_>) {
+    pub(crate) fn track_reads(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) {
         if !row.is(Flags::READONLY) || row.spec.group == Group::Scripting || !self.tracking.wants(client.session.id) {
             return;
         }

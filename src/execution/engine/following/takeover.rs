@@ -4,7 +4,7 @@ use crate::database::command::{CommandError, CommandResult};
 use crate::database::exchange::SourceBatch;
 use crate::database::keyspace::{Source, SourceProgress};
 use crate::execution::engine::Engine;
-use crate::execution::engine::commands::Row;
+use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::transaction::queued_requests;
 use crate::execution::session::Client;
 use crate::storage::journal::WriteClass;
@@ -21,7 +21,11 @@ impl Engine {
     /// Sentinel sends REPLICAOF in a transaction that also rewrites the config file and disconnects all clients. It
     /// continues to do so after the takeover, and then no part may run. With a source, the transaction has no write
     /// that was admitted before the role changes.
-    pub(in crate::execution::engine) fn check_queued_replicaof(&self, client: &Client, row: &Row) -> CommandResult {
+    pub(in crate::execution::engine) fn check_queued_replicaof(
+        &self,
+        client: &Client,
+        row: &RegisteredCommand,
+    ) -> CommandResult {
         let mut rows = queued_requests(client, row).filter_map(|request| self.lookup(&request.argv()).ok());
         if self.replica.state.has_source() || !rows.any(|row| matches!(row.spec.name, "replicaof" | "slaveof")) {
             return Ok(());

@@ -11,7 +11,7 @@ use crate::database::command::lock::acquisition::{ScriptInput, Write};
 use crate::database::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
-use crate::execution::engine::commands::Row;
+use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::{blocking, blocking_stream, lock};
 use crate::lock::Certainty;
 use crate::lock::view::stats::naming::name_of;
@@ -32,7 +32,7 @@ pub(super) const ENTRY_TOO_LARGE: CommandError =
 #[derive(Clone, Copy)]
 pub(in crate::execution::engine) struct Request<'a> {
     pub(in crate::execution::engine) db: usize,
-    pub(in crate::execution::engine) row: &'a Row,
+    pub(in crate::execution::engine) row: &'a RegisteredCommand,
     pub(in crate::execution::engine) argv: Argv<'a>,
     /// The script that sends the request.
     pub(in crate::execution::engine) script: Option<&'a ScriptQuota<'a>>,
@@ -40,7 +40,7 @@ pub(in crate::execution::engine) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// A request that a client has sent, also in a transaction.
-    pub(in crate::execution::engine) fn of_client(db: usize, row: &'a Row, argv: Argv<'a>) -> Self {
+    pub(in crate::execution::engine) fn of_client(db: usize, row: &'a RegisteredCommand, argv: Argv<'a>) -> Self {
         Self { db, row, argv, script: None }
     }
 }

@@ -8,7 +8,7 @@ use crate::base::time::Millis;
 use crate::database::command::{CommandError, Flags, KeyFormat, data_bytes_in};
 use crate::database::quota::{Level, Levels};
 use crate::execution::engine::Engine;
-use crate::execution::engine::commands::Row;
+use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::transaction::for_each_request;
 use crate::execution::session::Client;
 use crate::lock::Certainty;
@@ -194,7 +194,7 @@ impl Engine {
     pub(super) fn refuse_request(
         &mut self,
         client: &Client,
-        row: &Row,
+        row: &RegisteredCommand,
         argv: Argv<'_>,
         error: CommandError,
     ) -> CommandError {

@@ -16,7 +16,7 @@ pub(crate) use levels::RefusedWrites;
 pub(crate) use memory::request_bytes;
 
 use super::Engine;
-use super::commands::Row;
+use super::commands::RegisteredCommand;
 use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, is_queued_in_transaction, queued_requests};
 use crate::base::limits::{
@@ -68,7 +68,7 @@ impl Engine {
     pub(super) fn check_request_quota(
         &mut self,
         client: &Client,
-        row: &Row,
+        row: &RegisteredCommand,
         flags: Flags,
         argv: Argv<'_>,
     ) -> CommandResult {
@@ -77,7 +77,13 @@ impl Engine {
     }
 
     #[inline(always)]
-    fn check_request_limits(&mut self, client: &Client, row: &Row, flags: Flags, argv: Argv<'_>) -> CommandResult {
+    fn check_request_limits(
+        &mut self,
+        client: &Client,
+        row: &RegisteredCommand,
+        flags: Flags,
+        argv: Argv<'_>,
+    ) -> CommandResult {
         let own_bytes = if flags.contains(Flags::WRITE) { entry_bytes_with(&self.replica, argv) } else { 0 };
         if self.local.config.maxmemory_bytes > 0 {
             // As in Redis, a write counts before it runs, so that the data end below the limit. A long one has been
@@ -130,7 +136,7 @@ impl Engine {
 
     /// Checks a request of a transaction that is running.
     #[inline]
-    pub(super) fn check_queued_quota(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> CommandResult {
+    pub(super) fn check_queued_quota(&mut self, db: usize, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
         let has_changed_data = self.has_changed_data();
         let run = self.local.quota.run.as_ref();
         // The transaction has lost its first change, so it must not make the others.
@@ -246,7 +252,7 @@ impl Engine {
 
     /// Checks the entry of a command that logs stored data. It asks for the cost only if the disk has less free space
     /// than all data need. After a loss of entries, the journal refuses such commands for some time.
-    pub(super) fn check_data_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> CommandResult {
+    pub(super) fn check_data_size(&mut self, db: usize, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
         self.journal.check_unknown_size()?;
         // The effects of a claim repeat its names for each entry, so they can be larger than all data.
         if row.spec.group == Group::Stream && self.replica.recorder.is_recording() {
@@ -326,7 +332,7 @@ impl Engine {
 
     /// The class of the request. For EXEC, the class among its requests that a full disk refuses first.
     #[cold]
-    fn request_class(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> WriteClass {
+    fn request_class(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> WriteClass {
         let mut class = WriteClass::Deletion;
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
             class = class.min(self.gate().write_class(Request::of_client(db, row, argv)));
@@ -336,7 +342,7 @@ impl Engine {
 
     /// Whether the engine refuses the request, with which it exceeds `maxmemory` by `excess_bytes`.
     #[cold]
-    fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>, excess_bytes: u64) -> bool {
+    fn needs_memory(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>, excess_bytes: u64) -> bool {
         if row.is(Flags::DENYOOM) {
             self.gate().review(REVIEWS_PER_REQUEST);
         }
@@ -379,7 +385,7 @@ impl Engine {
     }
 
     /// From the memory level `critical` on, refuses requests whose arguments stay in memory although they add no data.
-    fn check_kept_arguments(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> CommandResult {
+    fn check_kept_arguments(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
         /// An estimate of the memory for one watch, subscription or place in a queue.
         const ARGUMENT_BYTES: usize = 512;
         let kept_bytes = || 2 * request_bytes(argv) + argv.len() * ARGUMENT_BYTES;

@@ -9,7 +9,7 @@ use crate::base::limits::{COMPILE_TIMEOUT_US, STORED_SCRIPT_BYTES_MAX, STORED_SC
 use crate::database::command::Flags;
 use crate::database::keyspace::{ScriptChange, ScriptSource};
 use crate::database::replica::Replica;
-use crate::execution::engine::commands::Row;
+use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::local::Local;
 use crate::execution::engine::scripts::functions::LoadingHost;
 use crate::execution::engine::{Engine, ServerContext};
@@ -63,7 +63,7 @@ impl<'a> ScriptCache<'a> {
 
     /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
     /// it declares any (Redis 7.0).
-    pub(in crate::execution::engine) fn request_flags(&mut self, row: &Row, argv: Argv<'_>) -> Flags {
+    pub(in crate::execution::engine) fn request_flags(&mut self, row: &RegisteredCommand, argv: Argv<'_>) -> Flags {
         let declared = match (row.spec.name, argv) {
             ("eval" | "eval_ro", [_, source, ..]) => self.load(source, false).ok().map(|script| script.flags),
             ("evalsha" | "evalsha_ro", [_, sha, ..]) => {

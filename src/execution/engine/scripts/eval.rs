@@ -10,7 +10,9 @@ use crate::database::command::{Access, Command, CommandError, Flags, Group, KeyS
 use crate::database::keyspace::ScriptSource;
 use crate::execution::acl::Origin;
 use crate::execution::engine::call::JOURNAL_LOST;
-use crate::execution::engine::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::commands::{
+    Context, Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult,
+};
 use crate::execution::engine::quota::{Request, ScriptQuota};
 use crate::execution::engine::scripts::error_recorder::ErrorRecorder;
 use crate::execution::engine::scripts::function_stats::RunningFunction;
@@ -390,7 +392,7 @@ impl ScriptHost<'_> {
     }
 
     /// Checks whether the script may call this command now. The error texts are those of Redis 7.0.15.
-    fn check_request(&mut self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
+    fn check_request(&mut self, argv: Argv<'_>) -> Result<&'static RegisteredCommand, CommandError> {
         let row = self.engine.lookup(argv).map_err(|error| match error {
             CommandError::Arity(_) => CommandError::Text("ERR Wrong number of args calling Redis command from script"),
             _ => CommandError::Text("ERR Unknown Redis command called from script"),
@@ -400,7 +402,7 @@ impl ScriptHost<'_> {
     }
 
     /// Checks flags, permissions, disk space and memory.
-    fn check_call(&mut self, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
+    fn check_call(&mut self, row: &'static RegisteredCommand, argv: Argv<'_>) -> Result<(), CommandError> {
         // Even with this DEBUG option, a script cannot call a script.
         let ignores_flag = self.engine.local.debug.scripts_call_all && row.spec.group != Group::Scripting;
         if row.is(Flags::NOSCRIPT) && !ignores_flag {
@@ -423,7 +425,7 @@ impl ScriptHost<'_> {
 
     /// Whether the script was killed before this command. If not, and the command writes, the script cannot be killed
     /// any more.
-    fn is_killed_before(&mut self, row: &Row) -> bool {
+    fn is_killed_before(&mut self, row: &RegisteredCommand) -> bool {
         let busy_handler = &self.engine.local.busy_handler;
         if self.wrote || !row.is(Flags::WRITE) {
             return busy_handler.is_killed();
@@ -449,7 +451,7 @@ impl ScriptHost<'_> {
         self.engine.local.env.hand_over_connections();
     }
 
-    fn run(&mut self, checked: Result<&'static Row, CommandError>, argv: Argv<'_>, sink: &mut dyn Sink) {
+    fn run(&mut self, checked: Result<&'static RegisteredCommand, CommandError>, argv: Argv<'_>, sink: &mut dyn Sink) {
         match checked {
             // After a failed command, Lua calls `interrupt`, which ends the script.
             Ok(row) if self.is_killed_before(row) => sink.error(KILLED.as_bytes()),

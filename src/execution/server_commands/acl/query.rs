@@ -4,7 +4,7 @@ use super::{ADMIN, OPEN, PER_USER};
 use crate::base::number;
 use crate::database::command::{Categories, CommandError, Group, Spec, clip_word};
 use crate::execution::acl::{AclRequest, DEFAULT, Denied};
-use crate::execution::engine::{Flow, Row, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::{Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Sink, before_nul};
 use crate::protocol::request::Argv;
 use rand::TryRngCore;
@@ -185,7 +185,7 @@ pub(super) const WHOAMI: ServerCommand = ServerCommand::engine(
 );
 
 /// The reply of ACL DRYRUN when the user lacks a right.
-fn dryrun_text(denied: Denied, row: &Row, argv: Argv<'_>) -> Vec<u8> {
+fn dryrun_text(denied: Denied, row: &RegisteredCommand, argv: Argv<'_>) -> Vec<u8> {
     let (verb, object, kind): (&str, &[u8], &str) = match denied {
         Denied::Command => ("run the", row.full_name.as_bytes(), "command"),
         Denied::Key(at) => ("access the", argv[at], "key"),

@@ -3,14 +3,14 @@
 use crate::database::command::spec::Begin;
 use crate::database::command::syntax::{self, Argument, Kind};
 use crate::database::command::{Flags, Spec};
-use crate::execution::engine::{Flow, Row, ServerContext, ServerResult};
+use crate::execution::engine::{Flow, RegisteredCommand, ServerContext, ServerResult};
 use crate::protocol::reply::Sink;
 
 impl ServerContext<'_> {
     pub(super) fn reply_docs(&mut self, out: &mut dyn Sink) -> ServerResult {
         let names = &self.args[2..];
         let commands = self.engine.local.commands;
-        let rows: Vec<&Row> = if names.is_empty() {
+        let rows: Vec<&RegisteredCommand> = if names.is_empty() {
             commands.available().collect()
         } else {
             names.iter().filter_map(|name| commands.by_full_name(name)).collect()
@@ -27,7 +27,7 @@ impl ServerContext<'_> {
     }
 }
 
-fn reply_row(row: &Row, out: &mut dyn Sink) {
+fn reply_row(row: &RegisteredCommand, out: &mut dyn Sink) {
     let spec = row.spec;
     // A test parses the syntax of every command.
     let arguments = syntax::parse(spec.syntax).unwrap_or_default();

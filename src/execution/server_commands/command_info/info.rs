@@ -2,7 +2,7 @@
 
 use crate::database::command::spec::{Begin, Find};
 use crate::database::command::{Access, Categories, Flags, KeySpec};
-use crate::execution::engine::{Flow, Row, ServerContext, ServerResult};
+use crate::execution::engine::{Flow, RegisteredCommand, ServerContext, ServerResult};
 use crate::protocol::reply::Sink;
 
 /// The flags that Redis 7.0.15 prints, in its order.
@@ -128,7 +128,7 @@ fn reply_search(name: &str, numbers: &[(&str, i32)], out: &mut dyn Sink) {
     }
 }
 
-fn reply_row(row: &Row, out: &mut dyn Sink) {
+fn reply_row(row: &RegisteredCommand, out: &mut dyn Sink) {
     let spec = row.spec;
     let ((first, last, step), misses) = legacy_range(spec.keys);
     let flags = if misses { spec.flags | Flags::MOVABLEKEYS } else { spec.flags };
@@ -154,7 +154,7 @@ fn reply_row(row: &Row, out: &mut dyn Sink) {
 
 impl ServerContext<'_> {
     pub(super) fn reply_all_infos(&mut self, out: &mut dyn Sink) -> ServerResult {
-        let rows: Vec<&Row> = self.engine.local.commands.available().collect();
+        let rows: Vec<&RegisteredCommand> = self.engine.local.commands.available().collect();
         out.array(rows.len());
         rows.iter().for_each(|row| reply_row(row, out));
         Ok(Flow::Next)
@@ -180,6 +180,6 @@ impl ServerContext<'_> {
 }
 
 #[cfg(test)]
-pub(super) fn movable(row: &Row) -> bool {
+pub(super) fn movable(row: &RegisteredCommand) -> bool {
     legacy_range(row.spec.keys).1
 }

@@ -6,7 +6,7 @@ mod keys;
 
 use crate::base::glob;
 use crate::database::command::{Categories, Command, CommandError, Flags, Group, Spec, args};
-use crate::execution::engine::{Flow, Row, ServerCommand, ServerContext, ServerFunction, ServerResult};
+use crate::execution::engine::{Flow, RegisteredCommand, ServerCommand, ServerContext, ServerFunction, ServerResult};
 use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[ServerCommand] = &[COMMAND];
@@ -118,7 +118,7 @@ enum Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn matches(&self, row: &Row) -> bool {
+    fn matches(&self, row: &RegisteredCommand) -> bool {
         match self {
             Self::All => true,
             Self::None => false,

@@ -3,11 +3,11 @@
 use super::info;
 use crate::database::command::spec::Flags;
 use crate::database::command::{Access, syntax};
-use crate::execution::engine::{Commands, Family, Row};
+use crate::execution::engine::{Commands, Family, RegisteredCommand};
 use crate::execution::server_commands::FAMILIES;
 use crate::testing::transcript::check;
 
-fn all_rows() -> impl Iterator<Item = &'static Row> {
+fn all_rows() -> impl Iterator<Item = &'static RegisteredCommand> {
     Commands::standard(Family::commands(FAMILIES))
         .available()
         .flat_map(|row| std::iter::once(row).chain(&row.subcommands))

@@ -2,7 +2,7 @@
 
 use super::Page;
 use crate::execution::acl::Reason;
-use crate::execution::engine::{Engine, Row};
+use crate::execution::engine::{Engine, RegisteredCommand};
 use crate::execution::pubsub::Kind;
 use crate::execution::server_commands::latency;
 use std::sync::atomic::Ordering;
@@ -83,7 +83,10 @@ const FORKS_AND_DEFRAGMENTATION: &[(&str, &str)] = &[
 ];
 
 /// Visits all rows, each followed by its subcommands.
-pub(in crate::execution::server_commands) fn each_row<'a>(rows: &'a [Row], visit: &mut impl FnMut(&'a Row)) {
+pub(in crate::execution::server_commands) fn each_row<'a>(
+    rows: &'a [RegisteredCommand],
+    visit: &mut impl FnMut(&'a RegisteredCommand),
+) {
     for row in rows {
         visit(row);
         each_row(&row.subcommands, visit);

@@ -16,8 +16,8 @@ use tokio::select;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// The time of a connection with one leader.
-pub(super) struct Relay {
+/// A client of this node, for as long as one leader serves it.
+pub(super) struct ForwardedConnection {
     /// Requests that were read from the client before.
     pub(super) input: Vec<u8>,
     pub(super) has_frames: bool,
@@ -26,7 +26,7 @@ pub(super) struct Relay {
     pub(super) closes: watch::Receiver<bool>,
 }
 
-impl Relay {
+impl ForwardedConnection {
     /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection.
     /// It does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns if
     /// the future of `give_up` completes while the leader sends nothing. Drops `moving` after the delay. Returns a
@@ -178,7 +178,7 @@ mod tests {
 
     async fn relay(client: impl Stream, leader: impl Stream) -> io::Result<Option<Departure>> {
         let ((_sender, closes), (mut reader, mut writer)) = (watch::channel(false), split(client));
-        let relay = Relay { input: Vec::new(), has_frames: false, delay: None, closes };
+        let relay = ForwardedConnection { input: Vec::new(), has_frames: false, delay: None, closes };
         relay.run((&mut reader, &mut writer), leader, (), pending).await
     }
 

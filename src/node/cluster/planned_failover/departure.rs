@@ -18,7 +18,7 @@ use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::frames::LAST_FRAME;
 use crate::node::net::leaving::{Departure, LeavingConnection};
 use crate::node::net::link::Link;
-use crate::node::net::stream::{NewSocket, Reader, Writer, has_left};
+use crate::node::net::stream::{NewSocket, ReadHalf, WriteHalf, has_left};
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
@@ -93,7 +93,8 @@ pub(super) fn end_idle_links(shared: &SharedServer, is_stopping: bool) {
     const BATCH_MIN: usize = 32;
 
     // Weak, because no link can leave while another thread has it.
-    let agent_of = |link: &Link| if let Writer::Channel(channel) = &link.writer { channel.connection_key() } else { 0 };
+    let agent_of =
+        |link: &Link| if let WriteHalf::Channel(channel) = &link.writer { channel.connection_key() } else { 0 };
     let mut links =
         shared.map_links(|link| link.session.is_idle_ended_link().then(|| (agent_of(link), Arc::downgrade(link))));
 
@@ -119,7 +120,7 @@ impl Departure {
     }
 
     /// Returns when the client has sent something or has left, or at once if it waits for a reply.
-    pub(super) async fn wait_for_request(&mut self, reader: &mut Reader) {
+    pub(super) async fn wait_for_request(&mut self, reader: &mut ReadHalf) {
         let is_idle = self.resumption.as_ref().is_some_and(|it| !it.is_blocked && !it.has_ended);
         if is_idle
             && self.input.is_empty()
@@ -147,7 +148,7 @@ impl LeavingConnection {
             sent = send(&writer, &output) => sent,
             failed = read_ahead => failed,
         };
-        if let Writer::Frames(frames) = &writer {
+        if let WriteHalf::Frames(frames) = &writer {
             sent?;
             send(&frames.socket, &LAST_FRAME).await?;
             if !read_until_end(&mut reader, &mut departure.input, input_bytes_max).await? {
@@ -163,7 +164,7 @@ impl LeavingConnection {
     }
 }
 
-async fn send(mut writer: &Writer, bytes: &[u8]) -> io::Result<()> {
+async fn send(mut writer: &WriteHalf, bytes: &[u8]) -> io::Result<()> {
     writer.write_all(bytes).await?;
     writer.flush().await
 }

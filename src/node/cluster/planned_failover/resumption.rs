@@ -11,7 +11,7 @@ use crate::node::cluster::forwarding::LeaderRoute;
 use crate::node::cluster::peers::{receive, send};
 use crate::node::cluster::{ClientOrigin, Cluster, ConnectionKind, PeerStream};
 use crate::node::net::leaving::Departure;
-use crate::node::net::stream::Reader;
+use crate::node::net::stream::ReadHalf;
 use crate::node::net::{ClusterNode, SharedServer};
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn idle_permits(cluster: &Cluster) -> u32 {
 
 /// Finds the leader that has the session of a connection. Also returns that session, if this node leads.
 pub(in crate::node::cluster) async fn find_session(
-    reader: &mut Reader,
+    reader: &mut ReadHalf,
     origin: &ClientOrigin,
     departure: &mut Departure,
     shared: &SharedServer,

@@ -11,7 +11,7 @@ use crate::node::net::dispatcher::NewClient;
 use crate::node::net::limiter::PermitKind;
 use crate::node::net::multiplexer::{Channel, Multiplexer, Peer, limit_kernel_queue};
 use crate::node::net::silence::SilenceWatch;
-use crate::node::net::stream::{NewSocket, Writer, split_channel};
+use crate::node::net::stream::{NewSocket, WriteHalf, split_channel};
 use crate::node::net::tls::ServerConfig;
 use std::future::pending;
 use std::io;
@@ -29,9 +29,9 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 const VERIFIED_MS: i64 = 60_000;
 
 /// What the channels of one connection have in common.
-struct Origin<'a> {
+struct AgentSocket<'a> {
     acceptor: &'a Arc<Acceptor>,
-    writer: &'a Writer,
+    writer: &'a WriteHalf,
     info: ClientInfo,
     flags: SessionFlags,
     /// `None` for a Unix socket.
@@ -59,7 +59,7 @@ impl Acceptor {
         stream.write_all(CHANNELS_ACCEPTED).await?;
         stream.flush().await?;
         let peer = info.addr.parse().ok();
-        let mut origin = Origin { acceptor: self, writer: &writer, info, flags, peer, verified: None };
+        let mut origin = AgentSocket { acceptor: self, writer: &writer, info, flags, peer, verified: None };
         let (multiplexer, task) = Multiplexer::new(Peer::Agent { is_tls }, stream, |channel| origin.accept(channel));
         select! {
             ended = task => ended,
@@ -70,7 +70,7 @@ impl Acceptor {
 
     /// Any channel may hold a session lock, so the socket always has the timeout of these. It never gets a shorter one,
     /// because holders rely on the timeout with which they took their locks. Never returns.
-    async fn watch_silence(&self, writer: &Writer, multiplexer: &Multiplexer) -> io::Result<()> {
+    async fn watch_silence(&self, writer: &WriteHalf, multiplexer: &Multiplexer) -> io::Result<()> {
         let Some(socket) = writer.own_tcp_socket() else { return pending().await };
         let mut applied = Duration::ZERO;
         let mut watch = None;
@@ -100,7 +100,7 @@ async fn wait_until_unused(multiplexer: &Multiplexer) {
     }
 }
 
-impl Origin<'_> {
+impl AgentSocket<'_> {
     fn accept(&mut self, channel: Channel) {
         let acceptor = self.acceptor;
         if acceptor.shared.stopping.load(Ordering::Relaxed) {
@@ -135,7 +135,7 @@ impl Origin<'_> {
 
     /// Without this check, an agent could bring new clients for ever after its CA was removed.
     fn has_valid_certificate(&mut self) -> bool {
-        let Writer::Tls(connection) = self.writer else { return true };
+        let WriteHalf::Tls(connection) = self.writer else { return true };
         let (Some(tls), now) = (self.acceptor.tls.lock().clone(), self.acceptor.shared.clock.now()) else {
             return false;
         };

@@ -7,7 +7,7 @@ use super::action::{Action, Form, Guard, Owner, OwnerId, Ttl};
 use super::demand::Demand;
 use super::event::{Event, Example, Holder, KeyRole};
 use super::finding::Rule;
-use super::row::Row;
+use super::statistics::NameStatistics;
 use super::suspects::Suspects;
 use crate::base::time::Millis;
 use crate::lock::overlap::{Grant, KeyClass, LateHolder, LostHold, LostHolds};
@@ -89,7 +89,7 @@ impl Key {
     }
 
     /// Notes a key that looks stuck, or that still has no TTL, after the traffic from `start` to `end`.
-    pub(super) fn finish(&self, row: &mut Row, start: Millis, end: Millis) {
+    pub(super) fn finish(&self, row: &mut NameStatistics, start: Millis, end: Millis) {
         /// Until then, an EXPIRE may still follow.
         const GRACE_MS: i64 = 1000;
 
@@ -116,7 +116,7 @@ fn any_of(owners: &[OwnerId]) -> impl Fn(&[u8]) -> bool {
 pub(super) struct Visit<'a> {
     pub(super) event: &'a Event<'a>,
     pub(super) key: &'a mut Key,
-    pub(super) row: &'a mut Row,
+    pub(super) row: &'a mut NameStatistics,
     pub(super) lost: &'a mut LostHolds<Holder>,
 }
 

@@ -5,7 +5,7 @@
 //! 3. **Rules:** MONITOR has no replies, so `model` follows each `key` that may be a lock, in a bounded `table`.
 //!    [`crate::lock::overlap`] proves overlaps, and `suspects` guesses where a request names no owner. `demand`
 //!    notices a key that is never released.
-//! 4. **Result:** `names` has a `row` for each name, which decides on each `finding` of the `report`. Each has a
+//! 4. **Result:** `names` has a `statistics` for each name, which decides on each `finding` of the `report`. Each has a
 //!    `remedy`.
 
 mod action;
@@ -19,10 +19,10 @@ mod names;
 pub(super) mod reader;
 mod remedy;
 mod report;
-mod row;
 mod script;
 mod server;
 mod source;
+mod statistics;
 mod suspects;
 mod table;
 #[cfg(test)]
@@ -37,7 +37,7 @@ use super::signals::Signals;
 use super::system::{Uptime, now};
 use names::Names;
 use nix::sys::signal::Signal::SIGCONT;
-use reader::Reader;
+use reader::CaptureReader;
 use report::Report;
 use server::Warning;
 use source::{Backlog, Source};
@@ -116,7 +116,7 @@ pub(super) async fn run(arguments: AuditArguments) -> Result<Outcome, Outcome> {
 }
 
 struct Audit {
-    reader: Reader,
+    reader: CaptureReader,
     traffic: Traffic,
 }
 
@@ -124,7 +124,7 @@ impl Audit {
     fn new(names: Names) -> Self {
         let mut traffic = Traffic::default();
         traffic.model.names = names;
-        Self { reader: Reader::default(), traffic }
+        Self { reader: CaptureReader::default(), traffic }
     }
 
     /// Reads the source and closes it. Returns a warning if the audit has ended early.

@@ -3,7 +3,7 @@
 //! Nothing in `user:alice` says that `alice` is data, but then the family `user:*` has many members. Once a family is
 //! crowded, its new members share its row, which saves memory. The other members join it when the audit ends.
 
-use super::row::{Row, Style};
+use super::statistics::{NameStatistics, Style};
 use crate::base::glob;
 use crate::base::limits::{AUDIT_FAMILY_MEMBERS_MAX, AUDIT_NAMES_MAX};
 use crate::lock::view::stats::naming::{Name, families, java_text, name_of};
@@ -18,7 +18,7 @@ const FIRST_WORDS_MIN: usize = 24;
 
 pub(super) struct Names {
     /// By name, and by whether `lock_names` matches the key, because `page:door-lock` says nothing about other pages.
-    pub(super) rows: IndexMap<(Name, bool), Row, RandomState>,
+    pub(super) rows: IndexMap<(Name, bool), NameStatistics, RandomState>,
     /// For each row, the number of rows whose narrowest family it is.
     members: Vec<usize>,
     lock_names: LockNames,
@@ -76,7 +76,7 @@ impl Names {
     }
 
     /// The rows of the report. Names that differ only in data share one, if clients use them in the same way.
-    pub(super) fn merged(&self) -> impl Iterator<Item = (Name, Row)> {
+    pub(super) fn merged(&self) -> impl Iterator<Item = (Name, NameStatistics)> {
         // A name with many keys has its ids elsewhere, so a programmer has chosen its words.
         const KEYS_MAX: u64 = 2;
         let used = self.rows.iter().enumerate().filter(|(_, ((name, _), row))| row.keys > 0 && !self.excludes(name));
@@ -92,7 +92,7 @@ impl Names {
             }
         }
 
-        let mut merged = IndexMap::<(Name, Style), Row>::new();
+        let mut merged = IndexMap::<(Name, Style), NameStatistics>::new();
         for (name, row, may_merge) in rows {
             let stands_for_data = |family: &Name| {
                 let has_word = family.iter().any(|byte| !byte.is_ascii_punctuation());
@@ -115,7 +115,7 @@ impl Names {
     fn add(&mut self, name: Name, has_lock_name: bool) -> usize {
         let entry = self.rows.entry((name, has_lock_name));
         let index = entry.index();
-        entry.or_insert_with(|| Row::new(has_lock_name));
+        entry.or_insert_with(|| NameStatistics::new(has_lock_name));
         self.members.resize(self.rows.len(), 0);
         index
     }

@@ -14,7 +14,7 @@ enum Encoding {
 }
 
 #[derive(Default)]
-pub(crate) struct Reader {
+pub(crate) struct CaptureReader {
     /// Known after two bytes.
     encoding: Option<Encoding>,
     undecoded: Vec<u8>,
@@ -27,7 +27,7 @@ pub(crate) struct Reader {
     pub(super) period: Option<(Millis, Millis)>,
 }
 
-impl Reader {
+impl CaptureReader {
     /// Passes on each line that `bytes` complete, and `None` for one that is skipped.
     pub(crate) fn read(&mut self, bytes: &[u8], mut take: impl FnMut(Option<&Line<'_>>)) {
         if let Some(Encoding::Utf8) = self.encoding {
@@ -121,7 +121,7 @@ mod tests {
 
     /// Returns the number of skipped lines.
     fn assert_reads(bytes: &[u8], chunk_bytes: usize, expected: &[Command]) -> u64 {
-        let (mut reader, mut expected) = (Reader::default(), expected.iter());
+        let (mut reader, mut expected) = (CaptureReader::default(), expected.iter());
         for chunk in bytes.chunks(chunk_bytes) {
             reader.read(chunk, |line| {
                 let Some(line) = line else { return };
@@ -161,7 +161,7 @@ mod tests {
 
         #[test]
         fn damaged_byte_costs_at_most_two_lines(commands in commands(), at: Index, byte: u8) {
-            let (mut bytes, mut reader) = (capture(&commands, "", "\n").into_bytes(), Reader::default());
+            let (mut bytes, mut reader) = (capture(&commands, "", "\n").into_bytes(), CaptureReader::default());
             *at.get_mut(&mut bytes[2..]) = byte;
             reader.read(&bytes, |_| {});
             prop_assert!(reader.commands as usize + 2 >= commands.len());

@@ -2,14 +2,14 @@
 //! never has a shorter lease, or another way of waiting, than the original.
 
 use super::finding::{Finding, Rule};
-use super::row::Row;
+use super::statistics::NameStatistics;
 
 const IF_OWNER: &str = "return redis.call('GET', KEYS[1]) == ARGV[1] and";
 /// The default of Redisson's `lockWatchdogTimeout`.
 const WATCHDOG_LEASE_MS: i64 = 30_000;
 
 /// The advice, and the corrected command.
-pub(super) fn remedy(finding: &Finding, row: &Row) -> (&'static str, String) {
+pub(super) fn remedy(finding: &Finding, row: &NameStatistics) -> (&'static str, String) {
     // A few measured holds do not say how long the work can take, so the audit invents no lease.
     let lease_ms = row.longest_lease_ms.filter(|_| finding.rule != Rule::NoTtl);
     let lease = lease_ms.map_or_else(|| "<lease-ms>".to_owned(), |ms| ms.to_string());

@@ -1,10 +1,10 @@
 //! The result of an audit, as text or as JSON.
 
 use super::finding::{Finding, Rule};
-use super::reader::Reader;
+use super::reader::CaptureReader;
 use super::remedy::remedy;
-use super::row::Row;
 use super::server::Warning;
+use super::statistics::NameStatistics;
 use super::traffic::Traffic;
 use crate::base::time::local_date;
 use crate::lock::usage::Evidence;
@@ -17,7 +17,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 pub(super) struct Report<'a> {
-    reader: &'a Reader,
+    reader: &'a CaptureReader,
     /// Worst first.
     locks: Vec<Lock>,
     missing_commands: Vec<(String, u64)>,
@@ -27,13 +27,18 @@ pub(super) struct Report<'a> {
 /// Its name and its examples are safe to print.
 struct Lock {
     name: Name,
-    row: Row,
+    row: NameStatistics,
     findings: Vec<Finding>,
     is_shortened: bool,
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(reader: &'a Reader, traffic: &Traffic, shows_keys: bool, mut warnings: Vec<Warning>) -> Self {
+    pub(super) fn new(
+        reader: &'a CaptureReader,
+        traffic: &Traffic,
+        shows_keys: bool,
+        mut warnings: Vec<Warning>,
+    ) -> Self {
         let model = &traffic.model;
         let listed = model.names.merged().filter(|(_, row)| row.is_listed());
         let mut locks: Vec<_> = listed.map(|(name, row)| Lock::new(name, row, shows_keys)).collect();
@@ -147,7 +152,7 @@ const COLUMNS: [Column<Cell>; 8] = [
 ];
 
 impl Lock {
-    fn new(name: Name, row: Row, shows_keys: bool) -> Self {
+    fn new(name: Name, row: NameStatistics, shows_keys: bool) -> Self {
         let evidence = if shows_keys { Evidence::Declared } else { row.evidence() };
         let mut findings = row.findings();
         for finding in findings.iter_mut().filter(|it| !(it.rule == Rule::Overlap && it.is_certain)) {

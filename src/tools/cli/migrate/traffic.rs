@@ -2,7 +2,7 @@
 
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
-use crate::execution::engine::Row;
+use crate::execution::engine::RegisteredCommand;
 use crate::lock::view::stats::naming::{Name, name_of};
 use crate::protocol::request::Argv;
 use crate::tools::cli::system::{Uptime, now};
@@ -83,7 +83,7 @@ fn hash_of(argv: Argv<'_>) -> u64 {
 
 impl Traffic {
     /// A request goes to Redis. `row` is its command, if holdfast has it.
-    pub(super) fn note_request(&mut self, db: u32, row: Option<&Row>, argv: Argv<'_>) {
+    pub(super) fn note_request(&mut self, db: u32, row: Option<&RegisteredCommand>, argv: Argv<'_>) {
         if let Some(unseen) = self.own.as_mut().and_then(|own| own.unseen.as_mut()) {
             *unseen.entry(hash_of(argv)).or_default() += 1;
         }

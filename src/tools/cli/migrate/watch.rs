@@ -14,7 +14,7 @@ use crate::database::command::{Flags, Group};
 use crate::lock::view::stats::naming::shorten_key;
 use crate::protocol::request::Argv;
 use crate::tools::cli::audit::line::{Line, SCRIPT};
-use crate::tools::cli::audit::reader::Reader;
+use crate::tools::cli::audit::reader::CaptureReader;
 use crate::tools::cli::entry::shown;
 use crate::tools::cli::status::text;
 use crate::tools::cli::system;
@@ -175,7 +175,7 @@ async fn open_monitor(proxy: &Proxy) -> Fallible<Option<Wire>> {
 
 /// Returns why the connection has ended.
 async fn read_lines(mut monitor: Wire, mut take: impl FnMut(&Line<'_>)) -> String {
-    let mut reader = Reader::default();
+    let mut reader = CaptureReader::default();
     loop {
         reader.read(&monitor.input, |line| line.into_iter().for_each(&mut take));
         monitor.input.clear();

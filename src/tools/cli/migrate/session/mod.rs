@@ -10,7 +10,7 @@ pub(super) use state::Step;
 
 use super::frames::{self, error_of, is_message, leading_strings};
 use super::traffic::{Traffic, remember};
-use crate::execution::engine::{Commands, Family, Row};
+use crate::execution::engine::{Commands, Family, RegisteredCommand};
 use crate::execution::server_commands::FAMILIES;
 use crate::protocol::request::{Argv, Owned};
 use blocked::Blocked;
@@ -62,7 +62,7 @@ pub(super) struct Session {
     pub(super) is_accepted: bool,
 }
 
-pub(super) fn command_of(argv: Argv<'_>) -> Option<&'static Row> {
+pub(super) fn command_of(argv: Argv<'_>) -> Option<&'static RegisteredCommand> {
     Commands::standard(Family::commands(FAMILIES)).resolve(argv)
 }
 

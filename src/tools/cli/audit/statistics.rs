@@ -1,4 +1,4 @@
-//! [`Row`]: what the audit has seen of one name, and its verdict.
+//! [`NameStatistics`]: what the audit has seen of one name, and its verdict.
 
 use super::action::{Form, Owner, OwnerId, Ttl};
 use super::event::{Client, Event, Example};
@@ -9,7 +9,7 @@ use crate::lock::usage::{Evidence, Usage, Use};
 const PATTERN_COUNT_MIN: u64 = 3;
 
 #[derive(Clone, Default)]
-pub(super) struct Row {
+pub(super) struct NameStatistics {
     pub(super) has_lock_name: bool,
     /// Redisson or LOCK uses it.
     pub(super) has_lock_format: bool,
@@ -83,7 +83,7 @@ pub(super) enum Style {
     Other,
 }
 
-impl Row {
+impl NameStatistics {
     pub(super) fn new(has_lock_name: bool) -> Self {
         Self { has_lock_name, ..Self::default() }
     }
