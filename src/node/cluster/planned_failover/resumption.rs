@@ -16,17 +16,32 @@ use crate::node::net::{ClusterNode, SharedServer};
 use std::io;
 use std::sync::Arc;
 use tokio::select;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// The connections that look for the leader although their client waits for no reply. They must not delay the others.
-static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4 * IDLE_PERMITS_MAX as usize);
-const IDLE_PERMITS_MAX: u64 = 256;
+/// On a network with round trips of a millisecond, so many idle connections look for their sessions at a time. More
+/// would delay the connections whose clients wait for a reply.
+const IDLE_AT_ONCE: u32 = 4;
+/// With longer round trips, proportionally more do, so that as many move in a second. That holds up to this length.
+const ROUND_TRIP_MS_MAX: u32 = 256;
 
-/// The permits that one of them takes. It takes fewer on a slow network, so that as many connections move in a second.
-fn idle_permits(cluster: &Cluster) -> u32 {
-    let round_trip_ms = cluster.reports.round_trips_us().into_values().max().unwrap_or(0) / 1000;
-    (IDLE_PERMITS_MAX / round_trip_ms.clamp(1, IDLE_PERMITS_MAX)) as u32
+/// The size of a semaphore is fixed, so a turn takes fewer of its permits if the round trip is longer.
+static IDLE_TURNS: Semaphore = Semaphore::const_new((IDLE_AT_ONCE * ROUND_TRIP_MS_MAX) as usize);
+
+/// Returns when a connection may look for its session: at once if its client waits, and otherwise in its turn, which
+/// lasts until the result is dropped.
+async fn wait_for_turn(
+    reader: &mut ReadHalf,
+    departure: &mut Departure,
+    cluster: &Cluster,
+) -> Option<SemaphorePermit<'static>> {
+    let round_trip_us = cluster.reports.round_trips_us().into_values().max().unwrap_or(0);
+    let round_trip_ms = (round_trip_us / 1000).clamp(1, ROUND_TRIP_MS_MAX.into()) as u32;
+    select! {
+        biased;
+        () = departure.wait_for_request(reader) => None,
+        turn = IDLE_TURNS.acquire_many(ROUND_TRIP_MS_MAX / round_trip_ms) => turn.ok(),
+    }
 }
 
 /// Finds the leader that has the session of a connection. Also returns that session, if this node leads.
@@ -37,37 +52,45 @@ pub(in crate::node::cluster) async fn find_session(
     shared: &SharedServer,
     cluster: &Arc<Cluster>,
 ) -> io::Result<(Option<LeaderRoute<PeerStream>>, Option<Client>)> {
-    let (mut leadership, planned) = (cluster.leadership(), &cluster.planned);
-    let _permit = select! {
-        biased;
-        () = departure.wait_for_request(reader) => None,
-        permit = CONNECTING_IDLE.acquire_many(idle_permits(cluster)) => Some(permit),
-    };
+    let mut leadership = cluster.leadership();
+    let _turn = wait_for_turn(reader, departure, cluster).await;
     let resumption = departure.resumption.as_mut().expect("the connection has a session");
-    // A client that switches by itself has not left.
-    resumption.is_interrupted |= resumption.has_ended && planned.switching_clients.delay_of(&origin.addr).is_some();
+
+    // The new leader releases the session locks of a client that has closed its connection. But a client of Sentinel
+    // closes it only to connect to the new leader, and still works under its locks. So it counts as interrupted, which
+    // keeps them for `lock-session-timeout`.
+    let is_switching = || cluster.planned.switching_clients.delay_of(&origin.addr).is_some();
+    if resumption.has_ended && is_switching() {
+        resumption.is_interrupted = true;
+    }
+
     loop {
         let outcome = match cluster.find_leader(&mut leadership, ConnectionKind::Resume(origin.clone())).await {
             Some(LeaderRoute::Own) => {
                 resume(resumption, shared, cluster).map(|client| (LeaderRoute::Own, Some(client)))
             }
             Some(LeaderRoute::Peer(node, mut leader)) => {
-                // If this node gives up, the leader must keep the session locks.
-                leader.reset_on_drop()?;
-                send(&mut leader, resumption).await?;
-                let answer: Result<(), _> = timeout(duration(RESUMPTION_MS_MAX), receive(&mut leader)).await??;
-                answer.map(|()| (LeaderRoute::Peer(node, leader), None))
+                ask_to_resume(&mut leader, resumption).await?.map(|()| (LeaderRoute::Peer(node, leader), None))
             }
             // A new leader with many locks or clients needs longer than a request of a new connection waits.
-            None if planned.announcements.is_recent() => Err(ResumeError::Later),
+            None if cluster.planned.announcements.is_recent() => Err(ResumeError::Later),
             None => return Err(io::Error::other("no node leads")),
         };
+
         match outcome {
             Ok((leader, client)) => return Ok((Some(leader), client)),
             Err(ResumeError::Later) => drop(timeout(duration(RETRY_PAUSE_MS), leadership.changed()).await),
             Err(ResumeError::Unknown) => return Err(io::Error::other("the new leader does not have its session")),
         }
     }
+}
+
+/// Returns the answer of [`accept_resumption`] on another node.
+async fn ask_to_resume(leader: &mut PeerStream, resumption: &Resumption) -> io::Result<Result<(), ResumeError>> {
+    // If this node gives up, the leader must keep the session locks. A normal close would say that the client left.
+    leader.reset_on_drop()?;
+    send(leader, resumption).await?;
+    timeout(duration(RESUMPTION_MS_MAX), receive(leader)).await?
 }
 
 /// Answers [`find_session`] of another node. `None` if the connection gets no session.
@@ -77,7 +100,9 @@ pub(in crate::node::cluster) async fn accept_resumption(
     shared: &SharedServer,
     cluster: &Cluster,
 ) -> io::Result<Option<Client>> {
-    let resumed = resume(departure.resumption.insert(receive(stream).await?), shared, cluster);
+    let resumption = departure.resumption.insert(receive(stream).await?);
+    let resumed = resume(resumption, shared, cluster);
+
     let answer = resumed.as_ref().map(drop).map_err(|error| *error);
     if let Err(error) = send(stream, &answer).await {
         // The other node has failed, not the client.
