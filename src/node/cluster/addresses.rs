@@ -25,12 +25,12 @@ async fn is_loopback(host: &str) -> bool {
 impl Cluster {
     /// Where this node reaches a member of its cluster.
     pub(crate) fn address(&self, node: NodeId) -> Option<NodeAddress> {
-        self.statement.lock().membership.as_ref()?.nodes.get(&node).cloned()
+        self.member.statement.lock().membership.as_ref()?.nodes.get(&node).cloned()
     }
 
     /// The members that this node knows, and where it reaches them.
     pub(super) fn known_nodes(&self) -> BTreeMap<NodeId, NodeAddress> {
-        self.statement.lock().membership.as_ref().map(|membership| membership.nodes.clone()).unwrap_or_default()
+        self.member.statement.lock().membership.as_ref().map(|membership| membership.nodes.clone()).unwrap_or_default()
     }
 
     /// The member on this host that has this port. The host may have another name there.
@@ -52,7 +52,7 @@ impl Cluster {
     /// What the node at `address` states, which may be this one.
     async fn statement_at(&self, address: &NodeAddress) -> Option<Statement> {
         match self.ask(address).await {
-            Answer::Own => Some(self.statement.lock().clone()),
+            Answer::Own => Some(self.member.statement.lock().clone()),
             Answer::Other(statement) => Some(statement),
             Answer::Missing(_) => None,
         }
@@ -90,7 +90,7 @@ impl Cluster {
             if !self.has_leader_removed(node).await
                 && let Some(address) = self.ask_for_address(node).await
             {
-                if let Some(membership) = &mut self.statement.lock().membership {
+                if let Some(membership) = &mut self.member.statement.lock().membership {
                     membership.nodes.insert(node, address);
                 }
                 self.update_queues();
@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     pub(super) async fn ask_for_address(&self, node: NodeId) -> Option<NodeAddress> {
-        for address in self.known_nodes().values().chain(&self.listed) {
+        for address in self.known_nodes().values().chain(&self.formation.listed) {
             if let Answer::Other(Statement { membership: Some(found), .. }) = self.ask(address).await
                 && let Some(address) = found.nodes.get(&node)
             {
@@ -152,7 +152,7 @@ impl Cluster {
             return;
         }
 
-        for listed in &self.listed {
+        for listed in &self.formation.listed {
             if self.is_at(self.node, listed).await && self.note_found(own, listed).await {
                 return;
             }
@@ -161,7 +161,7 @@ impl Cluster {
 
     /// What this node states when it connects to another member.
     pub(super) fn describe_self(&self) -> String {
-        Statement { found: BTreeSet::new(), membership: None, ..self.statement.lock().clone() }.encode()
+        Statement { found: BTreeSet::new(), membership: None, ..self.member.statement.lock().clone() }.encode()
     }
 
     /// Stores the address of a member.
@@ -172,10 +172,10 @@ impl Cluster {
     /// Stores the address of a member, and its `name` if that does not lead there yet.
     pub(super) fn store_address(self: &Arc<Self>, node: NodeId, address: NodeAddress, name: Option<String>) {
         let name_before = match &name {
-            Some(name) => self.lagging_names.lock().insert(node, name.clone()),
-            None => self.lagging_names.lock().remove(&node),
+            Some(name) => self.network.lagging_names.lock().insert(node, name.clone()),
+            None => self.network.lagging_names.lock().remove(&node),
         };
-        let before = match &mut self.statement.lock().membership {
+        let before = match &mut self.member.statement.lock().membership {
             Some(membership) => match membership.nodes.get_mut(&node) {
                 Some(known) => std::mem::replace(known, address.clone()),
                 None => return,
@@ -194,19 +194,19 @@ impl Cluster {
 
     /// Stores the members and their addresses for the next start, except during a move of all nodes (`relocation.rs`).
     pub(super) fn save_members(self: &Arc<Self>) {
-        if !self.avoided.is_empty() {
+        if !self.network.avoided.is_empty() {
             return;
         }
         let cluster = Arc::clone(self);
         // On another thread, because the disk may be slow.
-        self.runtime.spawn_blocking(move || {
-            let mut file = cluster.file.lock();
-            let membership = cluster.statement.lock().membership.clone();
+        self.threads.cluster.spawn_blocking(move || {
+            let mut file = cluster.member.file.lock();
+            let membership = cluster.member.statement.lock().membership.clone();
             // After CLUSTER RESET the file belongs to another cluster.
             if file.node == cluster.node && membership.as_ref().is_some_and(|it| it.nodes.contains_key(&cluster.node)) {
                 file.membership = membership;
-                file.member_at = cluster.member_at.get().copied();
-                file.lagging_names = cluster.lagging_names.lock().clone();
+                file.member_at = cluster.member.since_entry.get().copied();
+                file.lagging_names = cluster.network.lagging_names.lock().clone();
                 file.directory = file.current_directory();
                 if let Err(error) = file.save() {
                     tracing::warn!("{error}");
@@ -217,7 +217,7 @@ impl Cluster {
 
     /// If this node leads, adds the addresses to the log that have changed.
     pub(super) fn publish_addresses(&self) {
-        let Some(log) = self.log.get().filter(|_| *self.leadership.borrow() == Leadership::Own) else { return };
+        let Some(log) = self.log.get().filter(|_| *self.leader.leadership.borrow() == Leadership::Own) else { return };
         let members = log.members();
         for (node, address) in self.named_nodes() {
             let change = MemberChange::Move { node, address: address.to_string() };

@@ -42,8 +42,8 @@ pub(super) fn explain_refusal(answers: &[(NodeAddress, Answer)]) -> String {
 impl Cluster {
     /// Allows a bootstrap for some time, and returns why the node has been waiting; `None` if there is a cluster.
     pub(super) fn allow_bootstrap(&self) -> Option<String> {
-        let is_member = self.statement.lock().membership.is_some();
-        let mut bootstrap = self.bootstrap.lock();
+        let is_member = self.member.statement.lock().membership.is_some();
+        let mut bootstrap = self.formation.permission.lock();
         if is_member || bootstrap.has_found_cluster {
             return None;
         }
@@ -55,12 +55,12 @@ impl Cluster {
     /// administrator on to the nodes that ask.
     pub(super) fn may_bootstrap(&self, answers: &[(NodeAddress, Answer)]) -> bool {
         let is_allowed = {
-            let mut bootstrap = self.bootstrap.lock();
+            let mut bootstrap = self.formation.permission.lock();
             bootstrap.has_found_cluster = has_cluster(answers);
             bootstrap.allowed_until.is_some_and(|end| self.clock.now() < end)
         };
-        self.statement.lock().allows_bootstrap = is_allowed;
+        self.member.statement.lock().allows_bootstrap = is_allowed;
         let other_allows = answers.iter().any(|(_, it)| matches!(it, Answer::Other(other) if other.allows_bootstrap));
-        self.bootstraps || is_allowed || other_allows
+        self.formation.bootstraps || is_allowed || other_allows
     }
 }

@@ -4,7 +4,8 @@ use super::bootstrap::Answer;
 use super::{Cluster, Leadership};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::watch;
 
 /// How far a node has come since its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +21,15 @@ pub(crate) enum StartPhase {
     CaughtUp,
 }
 
+/// The steps that a node has completed since its start. None is ever undone.
+#[derive(Default)]
+pub(super) struct StartProgress {
+    /// See [`Cluster::has_users`].
+    pub(super) has_users: watch::Sender<bool>,
+    /// See [`Cluster::has_caught_up_once`].
+    has_caught_up: AtomicBool,
+}
+
 impl Cluster {
     /// How far this node has come. A node without a cluster asks the listed nodes, which can take seconds.
     pub(crate) async fn start_phase(&self) -> StartPhase {
@@ -32,11 +42,11 @@ impl Cluster {
     /// Whether this call or an earlier one has found the node caught up. A node that lags later still serves clients.
     pub(crate) fn has_caught_up_once(&self) -> bool {
         let is_caught_up = self.phase_of_member() == StartPhase::CaughtUp;
-        self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
+        self.start.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
     }
 
     fn phase_of_member(&self) -> StartPhase {
-        let leadership = *self.leadership.borrow();
+        let leadership = *self.leader.leadership.borrow();
         match (self.log.get(), leadership) {
             (None, _) => StartPhase::NoMember,
             (Some(_), Leadership::Unknown) => StartPhase::NoLeader,
@@ -46,8 +56,8 @@ impl Cluster {
     }
 
     async fn awaits_initial_members(&self) -> bool {
-        let mut must_wait = !self.bootstraps;
-        for address in &self.listed {
+        let mut must_wait = !self.formation.bootstraps;
+        for address in &self.formation.listed {
             match self.ask(address).await {
                 Answer::Other(statement) if statement.membership.is_some() => return false,
                 Answer::Missing(_) => must_wait = true,

@@ -90,14 +90,14 @@ impl Cluster {
     pub(crate) fn accept(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, dispatcher: Arc<Dispatcher>) {
         let cluster = Arc::clone(self);
         let ip = peer.ip().to_canonical();
-        let is_node = self.known_addresses.contains(ip);
+        let is_node = self.network.known_addresses.contains(ip);
         // The thread of the cluster still polls the socket, so other handshakes cannot delay its messages.
-        let handshake = self.handshakes_runtime.spawn(async move {
+        let handshake = self.threads.handshakes.spawn(async move {
             let admitted = timeout(PEER_HANDSHAKE_TIMEOUT, cluster.admit(stream, ip, is_node)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok((stream, process, purpose)) => {
-                    cluster.known_addresses.add(ip);
-                    let runtime = cluster.runtime.clone();
+                    cluster.network.known_addresses.add(ip);
+                    let runtime = cluster.threads.cluster.clone();
                     // A task of its own, because this one may be given up.
                     runtime.spawn(async move { cluster.serve(stream, ip, process, purpose, &dispatcher).await });
                 }
@@ -108,7 +108,7 @@ impl Cluster {
                 Err(error) => tracing::debug!("A handshake on the cluster port failed (addr={peer}): {error}"),
             }
         });
-        self.handshakes.add(handshake.abort_handle(), is_node);
+        self.network.handshakes.add(handshake.abort_handle(), is_node);
     }
 
     async fn admit(
@@ -117,7 +117,7 @@ impl Cluster {
         ip: IpAddr,
         is_node: bool,
     ) -> io::Result<(PeerStream, Process, ConnectionKind)> {
-        if self.secrets.iter().any(Vec::is_empty) && !self.lists(ip).await {
+        if self.network.secrets.iter().any(Vec::is_empty) && !self.lists(ip).await {
             let why = "no node has its address. If a node has moved to that address, run `holdfast members add` with \
                 its new address. This is not needed if all nodes have the same `masterauth`";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
@@ -126,7 +126,7 @@ impl Cluster {
         if identity.tls.is_none() || is_node {
             return PeerStream::accept(identity, stream).await;
         }
-        let turn = self.handshakes.next_stranger.lock().await;
+        let turn = self.network.handshakes.next_stranger.lock().await;
         sleep(STRANGER_PAUSE).await;
         drop(turn);
         pace(PeerStream::accept(identity, stream)).await
@@ -138,19 +138,20 @@ impl Cluster {
         if let Some(address) = self.address(node) {
             let cluster = Arc::clone(self);
             // A task of its own, because the lookup can take seconds.
-            self.runtime.spawn(async move {
-                resolve(&address.host).await.into_iter().for_each(|ip| cluster.known_addresses.add(ip));
+            self.threads.cluster.spawn(async move {
+                resolve(&address.host).await.into_iter().for_each(|ip| cluster.network.known_addresses.add(ip));
             });
         }
     }
 
     /// Whether a node has this address.
     async fn lists(&self, ip: IpAddr) -> bool {
-        if self.known_addresses.contains(ip) {
+        if self.network.known_addresses.contains(ip) {
             return true;
         }
         // All at once, because the lookup for a machine that is off can take seconds.
-        let hosts = self.listed.iter().cloned().chain(self.known_nodes().into_values()).map(|address| address.host);
+        let hosts =
+            self.formation.listed.iter().cloned().chain(self.known_nodes().into_values()).map(|address| address.host);
         let mut lookups: JoinSet<_> = hosts.map(|host| async move { resolve(&host).await }).collect();
         let mut found = Vec::new();
         while let Some(addresses) = lookups.join_next().await {
@@ -159,7 +160,7 @@ impl Cluster {
                 return true;
             }
         }
-        *self.known_addresses.0.lock() = found;
+        *self.network.known_addresses.0.lock() = found;
         false
     }
 

@@ -44,7 +44,7 @@ impl Cluster {
         expected: Option<NodeId>,
         purpose: &ConnectionKind,
     ) -> io::Result<(PeerStream, Process)> {
-        if self.avoided.contains(address) {
+        if self.network.avoided.contains(address) {
             return Err(io::Error::other(
                 "this node has moved, and its `cluster-nodes` lacks that address. Unless this node is a copy, add the \
                  current address of that member, and restart this node",
@@ -79,7 +79,7 @@ impl PeerStream {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, "its version is too old"));
             }
             greetings.session_key = stream.session_key()?;
-            let (message, proof) = greetings.prove(&own.node.secrets[0], purpose).map_err(refused)?;
+            let (message, proof) = greetings.prove(&own.node.network.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
             proof.check(&receive(&mut stream).await?).map_err(refused)?;
             Ok((stream.authenticated(greetings.server.support()), Process::of(&greetings.server)))
@@ -107,7 +107,7 @@ impl PeerStream {
         let mut greetings = greetings.map_err(refused)?;
         greetings.session_key = stream.session_key()?;
         let message = receive(&mut stream).await?;
-        let mut outcomes = own.node.secrets.iter().map(|secret| greetings.accept(secret, &message));
+        let mut outcomes = own.node.network.secrets.iter().map(|secret| greetings.accept(secret, &message));
         match outcomes.find(|outcome| *outcome != Err(Refusal::Secret)).unwrap_or(Err(Refusal::Secret)) {
             Ok((purpose, proof)) => {
                 send(&mut stream, &proof).await?;

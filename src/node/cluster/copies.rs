@@ -114,7 +114,7 @@ impl Cluster {
                 self.note_copy(process, host);
                 Verdict::Copy
             }
-            None if self.queues.is_connected(process.node) => Verdict::Undecided,
+            None if self.network.queues.is_connected(process.node) => Verdict::Undecided,
             _ => {
                 self.note_process(process);
                 Verdict::Member

@@ -1,7 +1,7 @@
 //! Asks the other nodes until this one belongs to a cluster, and opens its log then.
 
 use super::bootstrap::{Announced, Answer, Decision, Membership, Statement, decide, found, member_at};
-use super::bootstrap_permission::{explain_refusal, has_cluster};
+use super::bootstrap_permission::{BootstrapPermission, explain_refusal, has_cluster};
 use super::connecting::is_own;
 use super::node_file::NodeFile;
 use super::peers::read_frame;
@@ -11,6 +11,7 @@ use crate::execution::engine::EarlierData;
 use crate::node::net::SharedServer;
 use crate::node::net::tls::Side;
 use crate::storage::replication::NodeHandle;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -24,6 +25,31 @@ const ROUND: Duration = Duration::from_millis(200);
 const ROUNDS_PER_NOTE: u32 = 25;
 /// No statement is longer.
 const STATEMENT_BYTES_MAX: u32 = 64 << 10;
+
+/// How this node may become a member.
+pub(super) struct Formation {
+    /// The addresses in `cluster-nodes`.
+    pub(super) listed: Vec<NodeAddress>,
+    /// Whether this node takes part in a new cluster without the permission of an administrator.
+    pub(super) bootstraps: bool,
+    pub(super) permission: Mutex<BootstrapPermission>,
+    /// The setting `cluster-rejoin`.
+    pub(super) rejoins: bool,
+    /// `--restore-users`.
+    restores_users: bool,
+}
+
+impl Formation {
+    pub(super) fn new(config: &Config, file: &NodeFile) -> Self {
+        Self {
+            listed: config.cluster_nodes(),
+            bootstraps: config.bootstraps_cluster() && !file.was_member,
+            permission: Mutex::default(),
+            rejoins: config.rejoins_cluster(),
+            restores_users: config.restore_users,
+        }
+    }
+}
 
 /// What the node says at its start.
 pub(super) fn first_statement(config: &Config, file: &NodeFile) -> Statement {
@@ -63,24 +89,24 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
 impl Cluster {
     /// Bootstraps or joins a cluster, unless this node belongs to one. The server continues without one until then.
     pub(crate) fn form(self: &Arc<Self>, shared: &Arc<SharedServer>) {
-        self.runtime.spawn(Arc::clone(self).watch_retirement(Arc::clone(shared)));
-        self.operations_runtime.spawn(Arc::clone(self).replace_emptied_members());
-        self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
-        self.runtime.spawn(Arc::clone(self).follow_reports());
-        self.runtime.spawn(Arc::clone(self).log_missing_leader());
-        self.forwarding_runtime.spawn(Arc::clone(self).serve_while_loading(Arc::clone(shared)));
-        self.forwarding_runtime.spawn(Arc::clone(self).watch_silence(Arc::clone(shared)));
-        self.operations_runtime.spawn(Arc::clone(self).place_leader(Arc::clone(shared)));
-        if self.restores_users {
+        self.threads.cluster.spawn(Arc::clone(self).watch_retirement(Arc::clone(shared)));
+        self.threads.operations.spawn(Arc::clone(self).replace_emptied_members());
+        self.threads.cluster.spawn(Arc::clone(self).forget_removed_nodes());
+        self.threads.cluster.spawn(Arc::clone(self).follow_reports());
+        self.threads.cluster.spawn(Arc::clone(self).log_missing_leader());
+        self.threads.forwarding.spawn(Arc::clone(self).serve_while_loading(Arc::clone(shared)));
+        self.threads.forwarding.spawn(Arc::clone(self).watch_silence(Arc::clone(shared)));
+        self.threads.operations.spawn(Arc::clone(self).place_leader(Arc::clone(shared)));
+        if self.formation.restores_users {
             let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
-            self.sentinel_runtime.spawn(async move { cluster.restore_users(&shared).await });
+            self.threads.sentinel.spawn(async move { cluster.restore_users(&shared).await });
         }
         let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
         if self.log.get().is_some() {
-            self.runtime.spawn(async move { cluster.find_moved_nodes().await });
+            self.threads.cluster.spawn(async move { cluster.find_moved_nodes().await });
             return;
         }
-        self.runtime.spawn(async move {
+        self.threads.cluster.spawn(async move {
             let membership = cluster.find_members().await;
             // On another thread, because the disk may be slow.
             let joined = spawn_blocking(move || {
@@ -100,11 +126,12 @@ impl Cluster {
         let (mut noted, mut rounds) = (BTreeSet::new(), 0);
         loop {
             let questions: Vec<_> = self
+                .formation
                 .listed
                 .iter()
                 .map(|address| {
                     let (cluster, address) = (Arc::clone(self), address.clone());
-                    self.runtime.spawn(async move {
+                    self.threads.cluster.spawn(async move {
                         let answer = cluster.ask(&address).await;
                         (address, answer)
                     })
@@ -114,24 +141,24 @@ impl Cluster {
             for question in questions {
                 answers.extend(question.await);
             }
-            let file = self.file.lock().clone();
+            let file = self.member.file.lock().clone();
             spawn_blocking(move || file.check_not_replaced()).await.unwrap_or(Ok(()))?;
             let may_bootstrap = self.may_bootstrap(&answers);
             let statement = {
-                let mut statement = self.statement.lock();
+                let mut statement = self.member.statement.lock();
                 statement.found = found(self.node, &answers).filter(|_| may_bootstrap).unwrap_or_default();
                 statement.clone()
             };
             match decide(&statement, &answers) {
                 Decision::Join(membership) => {
                     if let Some(number) = member_at(self.node, &answers) {
-                        self.member_at.get_or_init(|| number);
+                        self.member.since_entry.get_or_init(|| number);
                     }
                     return Ok(membership);
                 }
                 Decision::Wait(why) => {
                     let why = if may_bootstrap || has_cluster(&answers) { why } else { explain_refusal(&answers) };
-                    self.bootstrap.lock().obstacle.clone_from(&why);
+                    self.formation.permission.lock().obstacle.clone_from(&why);
                     if rounds >= ROUNDS_PER_NOTE {
                         (noted, rounds) = (BTreeSet::new(), 0);
                     }
@@ -150,7 +177,7 @@ impl Cluster {
     pub(super) fn answer(&self) -> String {
         let dated = self.log.get().map(NodeHandle::dated_members);
         let committed_members = dated.map(|(number, members)| (number, members.iter().map(|(node, _)| node).collect()));
-        Statement { committed_members, ..self.statement.lock().clone() }.encode()
+        Statement { committed_members, ..self.member.statement.lock().clone() }.encode()
     }
 
     pub(super) async fn ask(&self, address: &NodeAddress) -> Answer {
@@ -171,14 +198,14 @@ impl Cluster {
     fn join(self: &Arc<Self>, membership: Membership, shared: &SharedServer) -> Result<(), String> {
         tracing::info!("This node belongs to a cluster of {} nodes", membership.nodes.len());
         {
-            let mut file = self.file.lock();
+            let mut file = self.member.file.lock();
             file.membership = Some(membership.clone());
-            file.listed = list(&self.listed);
-            file.member_at = self.member_at.get().copied();
+            file.listed = list(&self.formation.listed);
+            file.member_at = self.member.since_entry.get().copied();
             file.directory = file.current_directory();
             file.save()?;
         }
-        self.statement.lock().membership = Some(membership);
+        self.member.statement.lock().membership = Some(membership);
         let mut outcome = Ok(());
         // No command has run, so no slow script can hold the engine.
         shared.with_engine(|engine| {

@@ -27,7 +27,8 @@ impl Cluster {
     /// Raises the level if that is possible. Must be called once a second.
     pub(crate) fn follow_level(&self, engine: &mut Engine) {
         if let Some(log) = self.log.get().filter(|_| engine.replica.state.feature_level < FeatureLevel::SUPPORTED) {
-            let support = |node| if node == self.node { Some(self.levels.own) } else { self.queues.support(node) };
+            let support =
+                |node| if node == self.node { Some(self.levels.own) } else { self.network.queues.support(node) };
             let members = log.members();
             engine.raise_feature_level(members.iter().map(|(node, _)| (node, support(node))), |node| self.name(node));
         }

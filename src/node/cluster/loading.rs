@@ -24,18 +24,18 @@ const CHECK_PAUSE: Duration = Duration::from_millis(20);
 impl Cluster {
     /// Whether the engine has loaded its data once, and so has the stored users.
     pub(crate) fn has_users(&self) -> bool {
-        *self.has_users.borrow()
+        *self.start.has_users.borrow()
     }
 
     /// Returns once [`Cluster::has_users`].
     pub(crate) async fn wait_for_users(&self) {
         // Fails only without the sender, which the cluster owns.
-        let _ = self.has_users.subscribe().wait_for(|has_users| *has_users).await;
+        let _ = self.start.has_users.subscribe().wait_for(|has_users| *has_users).await;
     }
 
     /// The engine has loaded its data for the first time.
     pub(crate) fn note_loaded(&self) {
-        self.has_users.send_replace(true);
+        self.start.has_users.send_replace(true);
     }
 
     /// Does what the engine cannot while it loads: follows the leader, and closes the connections of a leadership that

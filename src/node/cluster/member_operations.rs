@@ -45,7 +45,7 @@ pub(super) fn nodes(request: Request<'_>) -> Running<'_> {
 pub(super) fn info(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let cluster = request.cluster;
-        let leader = *cluster.named_leader.borrow();
+        let leader = *cluster.leader.named.borrow();
         let members = cluster.log.get().map(NodeHandle::members).unwrap_or_default();
         let text = format!(
             "cluster_state:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\ncluster_current_epoch:{epoch}\r\n\
@@ -68,7 +68,7 @@ pub(super) fn meet(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let cluster = request.cluster;
         let (node, address) = cluster.find_new_node(&parse_address(request.args)?).await?;
-        if cluster.listed.len() == 1 && cluster.bootstraps && cluster.address(node).is_none() {
+        if cluster.formation.listed.len() == 1 && cluster.formation.bootstraps && cluster.address(node).is_none() {
             return Err(ONLY_OWN_ADDRESS);
         }
         let replaces = cluster.find_replaced(&address).await.filter(|member| *member != node);
@@ -164,8 +164,13 @@ impl Cluster {
             Answer::Other(statement) => statement,
         };
         let Statement { node, databases, data, ref membership, .. } = statement;
-        let own =
-            self.statement.lock().membership.clone().ok_or(CommandError::Text("ERR No node leads the cluster"))?;
+        let own = self
+            .member
+            .statement
+            .lock()
+            .membership
+            .clone()
+            .ok_or(CommandError::Text("ERR No node leads the cluster"))?;
         match membership {
             Some(other) if other.id() != own.id() => {
                 refuse("belongs to another cluster. To add it, empty its `dir` and start it again")
@@ -229,7 +234,7 @@ impl Cluster {
             members.with(change) == *members
         };
         let made = timeout(MEMBER_CHANGE_TIMEOUT, async {
-            while !is_made() && *self.leadership.borrow() == Leadership::Own {
+            while !is_made() && *self.leader.leadership.borrow() == Leadership::Own {
                 sleep(PAUSE).await;
             }
         });
@@ -274,7 +279,7 @@ impl Cluster {
         }
         let others = self.ask_voters(&members).await;
         let answering = 1 + others.iter().filter(|(node, statement)| statement.node == *node).count();
-        if answering > members.voters.len() / 2 || *self.leadership.borrow() != Leadership::Unknown {
+        if answering > members.voters.len() / 2 || *self.leader.leadership.borrow() != Leadership::Unknown {
             return Err(CommandError::Owned(format!(
                 "ERR {answering} of {} nodes answer. CLUSTER RESET is only for a cluster that has lost its majority",
                 members.voters.len()
@@ -288,7 +293,7 @@ impl Cluster {
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
         // The connection of a process that has ended closes at once.
         let is_online =
-            |peer: &&PeerStatus| peer.has_answered && peer.is_online() && self.queues.is_connected(peer.node);
+            |peer: &&PeerStatus| peer.has_answered && peer.is_online() && self.network.queues.is_connected(peer.node);
         let online = peers.iter().filter(is_online).map(|peer| peer.node);
         online.chain([self.node]).collect()
     }
@@ -296,7 +301,7 @@ impl Cluster {
     /// The text of CLUSTER NODES.
     fn nodes(&self) -> String {
         let members = self.log.get().map(NodeHandle::members).unwrap_or_default();
-        let leader = *self.named_leader.borrow();
+        let leader = *self.leader.named.borrow();
         let leader_id = if leader.is_current { leader.node } else { 0 };
         let mut text = String::new();
         for (node, address) in self.named_nodes() {
@@ -310,7 +315,7 @@ impl Cluster {
                 leader if leader == node => "-".to_owned(),
                 leader => format!("{leader:016x}"),
             };
-            let is_connected = node == self.node || self.queues.is_connected(node);
+            let is_connected = node == self.node || self.network.queues.is_connected(node);
             let link = if is_connected { "connected" } else { "disconnected" };
             let _ = writeln!(text, "{node:016x} {address} {flags} {master} 0 0 {} {link}", leader.term);
         }

@@ -21,24 +21,24 @@ impl Cluster {
     pub(crate) fn follow_members(self: &Arc<Self>) {
         let Some(node) = self.log.get() else { return };
         let (number, members) = node.dated_members();
-        let before = std::mem::replace(&mut *self.members.lock(), Arc::clone(&members));
+        let before = std::mem::replace(&mut *self.member.logged_members.lock(), Arc::clone(&members));
         if Arc::ptr_eq(&before, &members) {
             return;
         }
         // The file of this node has the members of the time when it joined.
         let is_start = before.voters.is_empty() && members.contains(self.node);
-        let mut must_save = members.contains(self.node) && self.member_at.set(number).is_ok();
-        if let Some(membership) = &mut self.statement.lock().membership {
+        let mut must_save = members.contains(self.node) && self.member.since_entry.set(number).is_ok();
+        if let Some(membership) = &mut self.member.statement.lock().membership {
             // Others stay: a node that has not caught up may know newer members than its log.
             membership.nodes.retain(|node, _| members.contains(*node) || !is_start && !before.contains(*node));
             for (node, text) in members.iter() {
                 let Some(address) = NodeAddress::parse(text, 0, None) else { continue };
                 let is_news = before.address(node).is_some_and(|before| before != text);
                 if is_news {
-                    self.lagging_names.lock().retain(|named, name| *named != node || *name == address.host);
+                    self.network.lagging_names.lock().retain(|named, name| *named != node || *name == address.host);
                 }
                 // This node may reach a member at another address than the leader does.
-                if is_news && !self.queues.is_connected(node) {
+                if is_news && !self.network.queues.is_connected(node) {
                     must_save |= membership.nodes.insert(node, address.clone()) != Some(address);
                 } else {
                     membership.nodes.entry(node).or_insert(address);
@@ -53,17 +53,18 @@ impl Cluster {
 
     /// Connects to all members, and to no other node.
     pub(super) fn update_queues(self: &Arc<Self>) {
-        self.queues.update(self, self.known_nodes().into_keys().filter(|node| *node != self.node));
+        self.network.queues.update(self, self.known_nodes().into_keys().filter(|node| *node != self.node));
     }
 
     /// Whether this node leads, and knows that `node` is no member. Other nodes may not know the newest members.
     pub(super) fn has_removed(&self, node: NodeId) -> bool {
-        *self.leadership.borrow() == Leadership::Own && self.log.get().is_some_and(|log| !log.members().contains(node))
+        *self.leader.leadership.borrow() == Leadership::Own
+            && self.log.get().is_some_and(|log| !log.members().contains(node))
     }
 
     /// Whether the leader states that `node` is no member. False if no leader answers.
     pub(super) async fn has_leader_removed(&self, node: NodeId) -> bool {
-        let Leadership::Peer(leader) = *self.leadership.borrow() else { return self.has_removed(node) };
+        let Leadership::Peer(leader) = *self.leader.leadership.borrow() else { return self.has_removed(node) };
         let Some(address) = self.address(leader) else { return false };
         let Answer::Other(statement) = self.ask(&address).await else { return false };
         statement.node == leader && statement.membership.is_some_and(|it| !it.nodes.contains_key(&node))
@@ -78,7 +79,9 @@ impl Cluster {
             for node in self.known_nodes().into_keys().filter(|node| is_unknown(*node)) {
                 if self.has_leader_removed(node).await {
                     // The log may have added the node during the question.
-                    if let Some(membership) = self.statement.lock().membership.as_mut().filter(|_| is_unknown(node)) {
+                    if let Some(membership) =
+                        self.member.statement.lock().membership.as_mut().filter(|_| is_unknown(node))
+                    {
                         membership.nodes.remove(&node);
                     }
                     self.update_queues();
@@ -106,8 +109,8 @@ impl Cluster {
     /// The file of the node cannot be written. The text is complete.
     pub(super) fn leave_others(&self) -> Result<(), String> {
         let address = self.address(self.node).ok_or("This node has no address")?;
-        let databases = self.statement.lock().databases;
-        let mut file = self.file.lock();
+        let databases = self.member.statement.lock().databases;
+        let mut file = self.member.file.lock();
         if file.node != self.node {
             // The command came twice.
             return Ok(());
@@ -122,7 +125,7 @@ impl Cluster {
     pub(super) fn initial_members(&self) -> Members {
         let nodes = self.named_nodes();
         let address = |node| (node, nodes.get(&node).map(NodeAddress::to_string).unwrap_or_default());
-        let statement = self.statement.lock();
+        let statement = self.member.statement.lock();
         let initial_members = statement.membership.iter().flat_map(|membership| &membership.initial_members);
         Members { voters: initial_members.copied().map(address).collect(), ..Members::default() }
     }

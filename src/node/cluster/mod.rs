@@ -4,9 +4,9 @@
 //! - `bootstrap.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
 //!   `bootstrap_permission.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster
 //!   starts.
-//! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
+//! - `node_file.rs` keeps the id of this node and the members of its cluster on disk. `opening.rs` opens its log.
 //! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
-//! - `cluster_port.rs` accepts the connections of other nodes.
+//! - `cluster_port.rs` accepts the connections of other nodes. `connection_kind.rs` lists what they carry.
 //! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `names.rs` keeps
 //!   their host names while DNS lags.
 //! - `copies.rs` refuses a second process with the id of a member. `relocation.rs` finds the members if all have moved,
@@ -20,13 +20,12 @@
 //! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
 //! - `catching_up.rs` finds out when this node counts for the majority again after its start.
 //! - `shard.rs` describes the members to clients of Redis Cluster.
-//! - `levels.rs` tells the engine which feature level the members allow.
+//! - `levels.rs` tells the engine which feature level the members allow. `saves.rs` lets a follower save its own file.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
 //!   helps if no user may do it any more.
 //!
-//! All of this has its own thread: heartbeats must arrive while a slow script or a burst of requests occupies the I/O
-//! threads. Other threads serve the Sentinel port, do the handshakes on the cluster port, and accept and forward
-//! clients.
+//! None of this runs on an I/O thread, because heartbeats must arrive while a slow script or a burst of requests
+//! occupies these. `threads.rs` lists the threads.
 
 mod addresses;
 mod authentication;
@@ -36,6 +35,7 @@ mod bootstrap_permission;
 mod catching_up;
 mod cluster_port;
 mod connecting;
+mod connection_kind;
 mod copies;
 mod formation;
 pub(crate) mod forwarding;
@@ -44,9 +44,12 @@ mod leadership;
 mod levels;
 mod loading;
 mod member_operations;
+mod member_state;
 mod members;
 mod names;
+mod network;
 mod node_file;
+mod opening;
 mod operations;
 mod peers;
 mod planned_failover;
@@ -60,174 +63,84 @@ mod saves;
 pub(crate) mod sentinel;
 mod shard;
 mod silence;
+mod threads;
 
 pub(crate) use catching_up::StartPhase;
+pub(crate) use connection_kind::{ClientOrigin, ConnectionKind};
 pub(crate) use leadership::Leadership;
 pub(crate) use node_file::check_directory;
 pub(crate) use planned_failover::route_leaving;
 
-use crate::base::allocator::release_free_memory;
 use crate::base::limits::PEER_HANDSHAKES_MAX;
-use crate::base::time::{Clock, LoggedTime, Millis};
+use crate::base::time::Clock;
 use crate::config::{Config, NodeAddress};
-use crate::execution::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::execution::planned_failover::timeline::duration;
+use crate::execution::engine::Engine;
 use crate::execution::planned_failover::timeouts::Timeouts;
 use crate::execution::session::Session;
 use crate::node::net::ClusterNode;
-use crate::node::net::dispatcher::NewClient;
 use crate::node::net::leaving::LeavingConnection;
 use crate::node::net::peer_stream::PeerStream;
 use crate::node::net::stream::NewSocket;
-use crate::node::net::threads::run_thread;
 use crate::node::net::tls::PeerTls;
-use crate::storage::journal::{Journal, Memory, NodeId, Wal};
-use crate::storage::replication::{FeatureLevel, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
+use crate::storage::journal::NodeId;
+use crate::storage::replication::{LevelSupport, NodeHandle};
 use authentication::ClusterId;
-use bootstrap::Statement;
 use bytes::Bytes;
-use cluster_port::{Handshakes, KnownAddresses};
+use catching_up::StartProgress;
 use connecting::Identity;
+use copies::Copies;
+use formation::Formation;
 use forwarding::Multiplexers;
+use leadership::KnownLeader;
 use levels::Levels;
+use member_state::MemberState;
+use network::Network;
 use node_file::NodeFile;
-use parking_lot::Mutex;
-use peers::Queues;
 use planned_failover::PlannedFailovers;
+use processes::Processes;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use retirement::HOW_TO_REPLACE;
-use sentinel::{NamedLeader, Sentinel};
+use reports::Reports;
+use sentinel::Sentinel;
+use silence::SignsOfLife;
 use std::io;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use tokio::runtime::Handle;
-use tokio::sync::{Notify, watch};
+use threads::Threads;
 
 /// For connections to and from another node.
 const FILES_PER_NODE: usize = 8;
 // The files are enough for nine nodes.
 const _: () = assert!(2 * PEER_HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
 
-/// What a connection between two nodes carries.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ConnectionKind {
-    /// Raft messages, from the node that has opened the connection to the other one.
-    Messages,
-    /// The [`Statement`] of the other node.
-    Bootstrap,
-    /// The bytes of one client connection, in both directions.
-    Client(ClientOrigin),
-    /// One request of an administrator for the leader, and its reply.
-    Operation,
-    /// The [`Readiness`](crate::execution::planned_failover::candidate::Readiness) of the other node. From feature
-    /// level 4 it is also in the reports.
-    Readiness,
-    /// The leader is about to change (`planned_failover/announcement.rs`).
-    Announcement,
-    /// Like `Client`, for a connection that comes from the leader before.
-    Resume(ClientOrigin),
-    /// The state of the other node, again and again (`reports.rs`).
-    Reports,
-    /// Any number of channels, each with the purpose `Client` or `Resume` (`forwarding/channels.rs`).
-    Channels,
-    /// The leader's order to save, or its question for the time of the last save (`saves.rs`).
-    Save,
-}
-
-impl ConnectionKind {
-    /// The level that the program of the other node must support.
-    fn level(&self) -> FeatureLevel {
-        match self {
-            Self::Messages | Self::Bootstrap | Self::Client(_) | Self::Operation | Self::Readiness => {
-                FeatureLevel::ZERO
-            }
-            Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
-            Self::Reports | Self::Channels => FeatureLevel::TWO,
-            Self::Save => FeatureLevel::NINE,
-        }
-    }
-}
-
-/// Where a forwarded client connection comes from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClientOrigin {
-    /// The address of the client.
-    pub(crate) addr: String,
-    /// The address to which the client connected.
-    pub(crate) laddr: String,
-    pub(crate) is_tls: bool,
-}
-
-impl ClientOrigin {
-    fn of(NewClient { info, socket, .. }: &NewClient) -> Self {
-        Self { addr: info.addr.clone(), laddr: info.laddr.clone(), is_tls: socket.is_tls() }
-    }
-}
-
-/// This node and what it knows about the others.
+/// This node and what it knows about the others. Each part is defined in a file of its own, and the files that use
+/// a part have further `impl` blocks.
 pub(crate) struct Cluster {
     node: NodeId,
-    /// See [`Config::cluster_secrets`].
-    secrets: Vec<Vec<u8>>,
-    levels: Levels,
-    timeouts: Timeouts,
-    /// Unlike server time, it does not jump when this node begins to lead.
-    clock: Clock,
-    processes: processes::Processes,
-    copies: copies::Copies,
-    avoided: relocation::AvoidedAddresses,
-    /// For new connections; `None` if none uses TLS.
-    tls: Mutex<Option<PeerTls>>,
-    /// The addresses in `cluster-nodes`.
-    listed: Vec<NodeAddress>,
-    /// `--restore-users`.
-    restores_users: bool,
-    /// The setting `cluster-rejoin`.
-    rejoins: bool,
-    /// Whether this node takes part in a new cluster without the permission of an administrator.
-    bootstraps: bool,
-    bootstrap: Mutex<bootstrap_permission::BootstrapPermission>,
-    /// What this node tells others that ask.
-    statement: Mutex<Statement>,
-    file: Mutex<NodeFile>,
-    lagging_names: Mutex<names::LaggingNames>,
     /// Set once this node belongs to a cluster and its log is open.
     log: OnceLock<NodeHandle>,
-    queues: Queues,
-    /// The members that this node has found in its log.
-    members: Mutex<Arc<Members>>,
-    /// A committed entry as of which this node is a member, once it knows one.
-    member_at: OnceLock<u64>,
-    /// Notified when this node must stop for good.
-    retirement: Notify,
-    leadership: watch::Sender<Leadership>,
-    /// See [`Cluster::election_wait`].
-    leader_lost_at: Mutex<Millis>,
-    /// For clients of the Sentinel port.
-    named_leader: watch::Sender<NamedLeader>,
-    reports: reports::Reports,
-    sentinel: Sentinel,
-    handshakes: Handshakes,
-    known_addresses: KnownAddresses,
-    planned: PlannedFailovers,
+    /// Unlike server time, it does not jump when this node begins to lead.
+    clock: Clock,
+    timeouts: Timeouts,
+    threads: Threads,
+
+    // How this node becomes and stays a member.
+    formation: Formation,
+    member: MemberState,
+    start: StartProgress,
+    levels: Levels,
+
+    // The other nodes.
+    network: Network,
+    processes: Processes,
+    copies: Copies,
+    signs_of_life: SignsOfLife,
+    reports: Reports,
+
+    // Who leads, and how clients get there.
+    leader: KnownLeader,
     multiplexers: Multiplexers,
-    signs_of_life: silence::SignsOfLife,
-    /// See [`Cluster::has_users`].
-    has_users: watch::Sender<bool>,
-    /// See [`Cluster::has_caught_up_once`].
-    has_caught_up: AtomicBool,
-    /// The thread of the cluster.
-    runtime: Handle,
-    /// The thread that does the handshakes on the cluster port. Any client of another node can cause one, and with TLS
-    /// they would delay heartbeats.
-    handshakes_runtime: Handle,
-    /// The thread of the Sentinel port. It serves clients and administrators while a slow script blocks I/O threads.
-    sentinel_runtime: Handle,
-    /// The thread that runs operations. All requests wait during a FAILOVER, so no client may delay it.
-    operations_runtime: Handle,
-    /// The thread that accepts clients, and forwards them to the leader.
-    forwarding_runtime: Handle,
+    sentinel: Sentinel,
+    planned: PlannedFailovers,
 }
 
 /// The text of addresses, for [`NodeFile::listed`].
@@ -258,55 +171,29 @@ impl Cluster {
             }
         }
         cluster_port::warn_of_weak_checks(config);
-        let start = |name| run_thread(name).map_err(|error| format!("Cannot start a thread: {error}"));
+
         let timeouts = Timeouts { election_ms: config.election_timeout_ms() };
         let process = OsRng.try_next_u32().map_err(|error| format!("No randomness: {error}"))?;
         Ok(Arc::new(Self {
             node: file.node,
-            secrets: config.cluster_secrets(),
-            levels: Levels::new(LevelSupport::up_to(config.feature_level_max())),
-            timeouts,
-            clock: Clock::system(),
-            processes: processes::Processes::new(process),
-            copies: copies::Copies::default(),
-            avoided: relocation::AvoidedAddresses::default(),
-            tls: Mutex::new(PeerTls::new(config)?),
-            listed: config.cluster_nodes(),
-            restores_users: config.restore_users,
-            rejoins: config.rejoins_cluster(),
-            bootstraps: config.bootstraps_cluster() && !file.was_member,
-            bootstrap: Mutex::default(),
-            member_at: file.member_at.map(OnceLock::from).unwrap_or_default(),
-            statement: Mutex::new(formation::first_statement(config, &file)),
-            lagging_names: Mutex::new(file.lagging_names.clone()),
-            file: Mutex::new(file),
             log: OnceLock::new(),
-            queues: Queues::default(),
-            members: Mutex::default(),
-            retirement: Notify::new(),
-            leadership: watch::Sender::default(),
-            leader_lost_at: Mutex::default(),
-            named_leader: watch::Sender::default(),
-            reports: reports::Reports::default(),
-            sentinel: Sentinel::new(config),
-            handshakes: Handshakes::default(),
-            known_addresses: KnownAddresses::default(),
-            planned: PlannedFailovers::new(config.placement(), timeouts),
+            clock: Clock::system(),
+            timeouts,
+            network: Network::new(config, &file)?,
+            formation: Formation::new(config, &file),
+            member: MemberState::new(config, file),
+            start: StartProgress::default(),
+            levels: Levels::new(LevelSupport::up_to(config.feature_level_max())),
+            processes: Processes::new(process),
+            copies: Copies::default(),
+            signs_of_life: SignsOfLife::default(),
+            reports: Reports::default(),
+            leader: KnownLeader::default(),
             multiplexers: Multiplexers::default(),
-            signs_of_life: silence::SignsOfLife::default(),
-            has_users: watch::Sender::default(),
-            has_caught_up: AtomicBool::default(),
-            runtime: start("cluster")?,
-            handshakes_runtime: start("handshakes")?,
-            sentinel_runtime: start("sentinel")?,
-            operations_runtime: start("operations")?,
-            forwarding_runtime: start("forwarding")?,
+            sentinel: Sentinel::new(config),
+            planned: PlannedFailovers::new(config.placement(), timeouts),
+            threads: Threads::start()?,
         }))
-    }
-
-    /// Changes with each new leader.
-    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.leadership.subscribe()
     }
 
     /// Opens an authenticated connection to the cluster port of `node`. The other side knows its purpose.
@@ -323,126 +210,20 @@ impl Cluster {
         Ok(stream)
     }
 
-    /// The thread of the cluster.
-    pub(crate) fn runtime(&self) -> &Handle {
-        &self.runtime
-    }
-
-    /// The thread that runs operations.
-    pub(crate) fn operations_runtime(&self) -> &Handle {
-        &self.operations_runtime
-    }
-
-    /// The thread of the Sentinel port.
-    pub(crate) fn sentinel_runtime(&self) -> &Handle {
-        &self.sentinel_runtime
-    }
-
-    /// The thread that accepts clients, and forwards them to the leader.
-    pub(crate) fn forwarding_runtime(&self) -> &Handle {
-        &self.forwarding_runtime
-    }
-
     /// The id and the address of a node, for the server's log.
     fn name(&self, node: NodeId) -> String {
         self.address(node).map_or_else(|| format!("{node:016x}"), |address| format!("{node:016x} at {address}"))
     }
 
     fn identity(&self) -> Identity<'_> {
-        let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), bootstrap::Membership::id);
-        Identity { node: self, cluster, tls: self.tls.lock().clone() }
+        let cluster =
+            self.member.statement.lock().membership.as_ref().map_or(ClusterId::default(), bootstrap::Membership::id);
+        Identity { node: self, cluster, tls: self.network.tls.lock().clone() }
     }
 
     /// Uses other certificates for new connections between nodes.
     pub(crate) fn set_tls(&self, tls: Option<PeerTls>) {
-        *self.tls.lock() = tls;
-    }
-
-    /// The journal at the start of the server: the log of this node, or nothing until the cluster is bootstrapped.
-    /// `check_data` loads the data of a single server.
-    ///
-    /// # Errors
-    /// The log cannot be opened, or the log of a single server cannot be loaded.
-    pub(crate) fn open_journal(
-        self: &Arc<Self>,
-        config: &Config,
-        guard: &DirectoryGuard,
-        check_data: fn(&Config) -> Result<(), String>,
-    ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
-        if self.statement.lock().membership.is_none() {
-            if node_file::has_node_log(config) {
-                return Err(format!(
-                    "The journal in {} belongs to a node, but {} is not the file of that node. Restore the file, or \
-                     replace the node: {HOW_TO_REPLACE}",
-                    config.log_dir().display(),
-                    config.dir.join(&config.cluster.config_file).display()
-                ));
-            }
-            if EarlierData::is_backup(config) {
-                backup::import(config, guard)?;
-                self.statement.lock().data = EarlierData::Log;
-            } else if self.statement.lock().data == EarlierData::Log {
-                // Load it first: after the bootstrap no single server can use it, and `databases` cannot change.
-                check_data(config)?;
-            }
-            // The threads that start next would keep the memory of these data, and the node loads them once more.
-            release_free_memory();
-            return Ok((Box::new(Memory::following()), LoggedTime::default()));
-        }
-        let log = self.open_log(config, guard)?;
-        self.avoid_former_addresses();
-        self.connect_members();
-        let time = log.logged_time();
-        Ok((Box::new(log), time))
-    }
-
-    /// Opens the log of this node. [`Cluster::connect_members`] must follow.
-    fn open_log(self: &Arc<Self>, config: &Config, guard: &DirectoryGuard) -> Result<Wal, String> {
-        let mut file = self.file.lock();
-        if file.has_log && !Wal::exists(&config.log_dir()) {
-            let dir = config.log_dir();
-            return Err(format!(
-                "The journal of this node is missing in {}. Without it, the node may have forgotten its Raft vote. \
-                 Restore it, or replace the node: {HOW_TO_REPLACE}",
-                dir.display()
-            ));
-        }
-        let cluster = Arc::downgrade(self);
-        let send = move |node, message| {
-            if let Some(cluster) = cluster.upgrade() {
-                cluster.queues.send(node, message);
-            }
-        };
-        let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
-        let is_founder = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
-        let options = RaftOptions::new(self.node, self.initial_members(), seed)
-            .with_election_timeout(duration(self.timeouts.election_ms));
-        let options = RaftOptions { is_founder, former: file.former, ..options };
-        let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
-        let cluster = Arc::downgrade(self);
-        log.node().expect("it is a member").send_long_entries_with(move |node, parts| {
-            if let Some(cluster) = cluster.upgrade() {
-                cluster.queues.send_parts(node, parts);
-            }
-        });
-        if !file.has_log {
-            file.has_log = true;
-            file.save()?;
-        }
-        if self.initial_members().contains(self.node) {
-            self.member_at.get_or_init(|| 0);
-        }
-        let node = log.node().expect("it is the log of a node");
-        node.expect_loading();
-        node.limit_backlog(config.backlog_bytes_max());
-        assert!(self.log.set(node).is_ok(), "the log is opened once");
-        Ok(log)
-    }
-
-    fn connect_members(self: &Arc<Self>) {
-        self.expect_election();
-        self.follow_members();
-        self.runtime.spawn(Arc::clone(self).return_to_names());
+        *self.network.tls.lock() = tls;
     }
 
     /// Passes a message of another node to the log.
@@ -451,7 +232,7 @@ impl Cluster {
         if let Some(log) = self.log.get() {
             log.receive(from, message);
             if log.has_lost_entries() {
-                self.retirement.notify_one();
+                self.member.retirement.notify_one();
             }
         }
     }
@@ -471,13 +252,13 @@ impl Cluster {
 
 impl ClusterNode for Cluster {
     fn leads(&self) -> bool {
-        *self.leadership.borrow() == Leadership::Own
+        *self.leader.leadership.borrow() == Leadership::Own
     }
 
     fn can_move(&self, socket: &NewSocket) -> bool {
         match socket {
             NewSocket::Peer(stream) => stream.moves_clients(),
-            socket => !socket.is_tls() || self.tls.lock().as_ref().is_some_and(|tls| tls.connects),
+            socket => !socket.is_tls() || self.network.tls.lock().as_ref().is_some_and(|tls| tls.connects),
         }
     }
 

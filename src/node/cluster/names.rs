@@ -47,15 +47,15 @@ impl Cluster {
     }
 
     fn lagging_name(&self, node: NodeId) -> Option<String> {
-        self.lagging_names.lock().get(&node).filter(|_| self.lists_names()).cloned()
+        self.network.lagging_names.lock().get(&node).filter(|_| self.lists_names()).cloned()
     }
 
     fn lists_names(&self) -> bool {
-        self.listed.iter().any(|listed| is_name(&listed.host))
+        self.formation.listed.iter().any(|listed| is_name(&listed.host))
     }
 
     pub(super) fn lists_host(&self, host: &str) -> bool {
-        self.listed.iter().any(|listed| listed.host == host)
+        self.formation.listed.iter().any(|listed| listed.host == host)
     }
 
     /// Stores where a member is, after it has made `statement` at `reached`. Returns false if it no longer answers.
@@ -131,7 +131,8 @@ impl Cluster {
     /// Uses the name of each member as soon as it leads there, until the process ends. Also asks at each name in
     /// `cluster-nodes` that no member has: the list may have changed, and earlier versions have forgotten names.
     pub(super) async fn return_to_names(self: Arc<Self>) {
-        let mut unasked: Vec<_> = self.listed.iter().filter(|listed| is_name(&listed.host)).cloned().collect();
+        let mut unasked: Vec<_> =
+            self.formation.listed.iter().filter(|listed| is_name(&listed.host)).cloned().collect();
         loop {
             sleep(CHECK_PAUSE).await;
             let known = self.known_nodes();

@@ -209,7 +209,7 @@ impl Operation {
     /// stopped midway, requests would wait forever.
     async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<SharedServer>) -> Vec<u8> {
         let (run, args) = (self.run, Owned::new(&argv[self.name.len()..]));
-        let (runtime, cluster, shared) = (&cluster.operations_runtime, Arc::clone(cluster), Arc::clone(shared));
+        let (runtime, cluster, shared) = (&cluster.threads.operations, Arc::clone(cluster), Arc::clone(shared));
         let task =
             runtime.spawn(async move { run(Request { cluster: &cluster, shared: &shared, args: &args.argv() }).await });
         let result = task.await.unwrap_or(Err(CommandError::Text("ERR The server is shutting down")));

@@ -152,7 +152,7 @@ async fn write_messages(
                 _ => false,
             };
             if must_retire {
-                cluster.retirement.notify_one();
+                cluster.member.retirement.notify_one();
                 return Ok(());
             }
             notice.drain(..9);
@@ -180,7 +180,7 @@ pub(super) async fn read_messages(
         }
         let message = read_frame(&mut reader, u32::MAX).await?;
         // A follower may lack the entry that has added the node. So it waits for more messages.
-        let first = if *cluster.leadership.borrow() == Leadership::Own { 0 } else { MESSAGES_PER_NOTICE - 1 };
+        let first = if *cluster.leader.leadership.borrow() == Leadership::Own { 0 } else { MESSAGES_PER_NOTICE - 1 };
         if count % MESSAGES_PER_NOTICE == first {
             report_removal(cluster, node, reader.get_mut()).await?;
         }

@@ -62,7 +62,7 @@ impl Cluster {
         loop {
             sleep(SEARCH_PAUSE).await;
             for (member, address) in self.named_nodes() {
-                if self.leads() && member != self.node && !self.queues.is_connected(member) {
+                if self.leads() && member != self.node && !self.network.queues.is_connected(member) {
                     self.replace_if_emptied(member, &address).await;
                 }
             }

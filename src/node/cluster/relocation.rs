@@ -52,20 +52,20 @@ impl AvoidedAddresses {
 impl Cluster {
     /// Must be called at the start of a member, before it connects. Its log may know newer members than its file.
     pub(super) fn avoid_former_addresses(self: &Arc<Self>) {
-        let (named, own) = (self.named_nodes(), self.statement.lock().clone());
-        let is_listed = |address: &NodeAddress| self.listed.iter().any(|listed| is_same(listed, address));
+        let (named, own) = (self.named_nodes(), self.member.statement.lock().clone());
+        let is_listed = |address: &NodeAddress| self.formation.listed.iter().any(|listed| is_same(listed, address));
         let announces_same = named.get(&self.node).is_some_and(|it| is_same(it, &own.address_on(&own.announced.host)));
         let mut stored: Vec<_> = named.into_values().chain(self.known_nodes().into_values()).collect();
         if !announces_same && !stored.iter().any(is_listed) {
             let members = self.log.get().map(NodeHandle::members).unwrap_or_default();
             let logged = members.iter().filter_map(|(_, text)| NodeAddress::parse(text, 0, None));
             stored.extend(logged.filter(|address| !is_listed(address)));
-            *self.avoided.addresses.lock() = stored;
+            *self.network.avoided.addresses.lock() = stored;
         }
 
-        let file = self.file.lock();
+        let file = self.member.file.lock();
         if file.directory != file.current_directory() {
-            self.avoided.has_other_directory.store(file.directory.is_some(), Ordering::Relaxed);
+            self.network.avoided.has_other_directory.store(file.directory.is_some(), Ordering::Relaxed);
             self.save_members();
         }
     }
@@ -73,14 +73,14 @@ impl Cluster {
     /// Must be called after the start of a member. Returns when it is connected to all others.
     pub(super) async fn find_moved_nodes(self: &Arc<Self>) {
         self.check_own_move().await;
-        let own = self.statement.lock().clone();
+        let own = self.member.statement.lock().clone();
         self.leave_loopback(&own).await;
 
-        let is_avoided = |node| self.address(node).is_some_and(|address| self.avoided.contains(&address));
-        let is_missing = |node| is_avoided(node) || node != self.node && !self.queues.is_connected(node);
+        let is_avoided = |node| self.address(node).is_some_and(|address| self.network.avoided.contains(&address));
+        let is_missing = |node| is_avoided(node) || node != self.node && !self.network.queues.is_connected(node);
         let mut is_lost = true;
         loop {
-            is_lost = is_lost && !self.locate(&own, self.listed.clone()).await;
+            is_lost = is_lost && !self.locate(&own, self.formation.listed.clone()).await;
             sleep(SEARCH_PAUSE).await;
             // By now the others may have found this node, because it has connected to them.
             if is_lost && let Some(address) = self.ask_for_address(self.node).await {
@@ -101,8 +101,8 @@ impl Cluster {
 
     /// Avoids no address if this node is still at its stored one, or has only changed its ports.
     async fn check_own_move(self: &Arc<Self>) {
-        let Some(stored) = self.address(self.node).filter(|_| !self.avoided.is_empty()) else { return };
-        let with_new_ports = self.statement.lock().address_on(&stored.host);
+        let Some(stored) = self.address(self.node).filter(|_| !self.network.avoided.is_empty()) else { return };
+        let with_new_ports = self.member.statement.lock().address_on(&stored.host);
 
         // Between two processes with one id, the handshake ends after the greetings. So it disturbs no original.
         let greet = async |address| {
@@ -111,7 +111,7 @@ impl Cluster {
         let has_stayed = match greet(&stored).await {
             // The original of a copy may only be down. But a copy is on another machine, or in another directory.
             Some(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                !self.avoided.has_other_directory.load(Ordering::Relaxed)
+                !self.network.avoided.has_other_directory.load(Ordering::Relaxed)
                     && greet(&with_new_ports).await.is_some_and(|error| is_own(&error))
             }
             error => error.is_some_and(|error| is_own(&error)),
@@ -129,17 +129,17 @@ impl Cluster {
     }
 
     async fn search_list(self: &Arc<Self>, is_missing: impl Fn(NodeId) -> bool) {
-        for listed in &self.listed {
+        for listed in &self.formation.listed {
             if let Some(statement) = self.statement_of_original(listed).await.filter(|it| is_missing(it.node)) {
                 // The list may have another name for a member that has not moved.
-                self.avoided.remove(&statement.address(listed));
+                self.network.avoided.remove(&statement.address(listed));
                 self.note_found(&statement, listed).await;
             }
         }
     }
 
     fn stop_avoiding(self: &Arc<Self>) {
-        if !std::mem::take(&mut *self.avoided.addresses.lock()).is_empty() {
+        if !std::mem::take(&mut *self.network.avoided.addresses.lock()).is_empty() {
             self.save_members();
         }
     }

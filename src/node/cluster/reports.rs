@@ -180,12 +180,12 @@ impl Cluster {
         let (members, addresses) = (log.members(), self.named_nodes());
         let mut contacts = self.reports.contacts.lock().clone();
         // The connection of a process that has ended closes at once.
-        contacts.iter_mut().for_each(|(node, contact)| contact.answers &= self.queues.is_connected(*node));
+        contacts.iter_mut().for_each(|(node, contact)| contact.answers &= self.network.queues.is_connected(*node));
         let (level, report) = (Some(self.levels.own.supported), Some(self.report()));
         contacts.insert(self.node, Contact { answers: true, level, report, ..Contact::default() });
         let report_of = |node| contacts.get(&node).filter(|contact| contact.answers)?.report.as_ref();
         self.follow_leader();
-        let named = *self.named_leader.borrow();
+        let named = *self.leader.named.borrow();
         let leader =
             Some(named.node).filter(|node| named.is_current && contacts.get(node).is_some_and(|it| it.answers));
         let most_committed = addresses.keys().filter_map(|node| Some(report_of(*node)?.committed)).max().unwrap_or(0);
@@ -288,8 +288,8 @@ impl Cluster {
             tasks.retain(|_, task| !task.is_finished());
             self.reports.contacts.lock().retain(|node, _| nodes.contains_key(node));
             for node in nodes.into_keys() {
-                if let Some(support) = self.queues.support(node) {
-                    let follow = || self.runtime.spawn(Arc::clone(&self).follow_node(node, support.supported));
+                if let Some(support) = self.network.queues.support(node) {
+                    let follow = || self.threads.cluster.spawn(Arc::clone(&self).follow_node(node, support.supported));
                     tasks.entry(node).or_insert_with(follow);
                 }
             }

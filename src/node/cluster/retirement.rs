@@ -57,12 +57,12 @@ impl Cluster {
     /// Whether this node was removed, if it is no member as of the committed entry `number`. That entry may also come
     /// before its addition, because nodes apply a change at different times.
     pub(super) fn confirms_removal(&self, number: u64) -> bool {
-        self.member_at.get().is_some_and(|member_at| number > *member_at)
+        self.member.since_entry.get().is_some_and(|member_at| number > *member_at)
     }
 
     /// Ends the server once this node must retire, and stores the reason for its later starts.
     pub(super) async fn watch_retirement(self: Arc<Self>, shared: Arc<SharedServer>) {
-        self.retirement.notified().await;
+        self.member.retirement.notified().await;
         let has_lost_entries = self.log.get().is_some_and(NodeHandle::has_lost_entries);
         let retirement = if self.copies.is_own_process_copy() {
             Retirement::Copy
@@ -74,13 +74,13 @@ impl Cluster {
         // On other threads, because the disk may be slow, and a slow script may hold the engine. A panic there has
         // ended the process.
         let _ = spawn_blocking(move || {
-            let mut file = self.file.lock();
+            let mut file = self.member.file.lock();
             // After CLUSTER RESET the file belongs to another cluster.
             if file.node == self.node {
                 file.retirement = Some(retirement);
                 file.save().unwrap_or_else(|error| tracing::error!("{error}"));
             }
-            tracing::error!("{}", retirement.explain(self.rejoins));
+            tracing::error!("{}", retirement.explain(self.formation.rejoins));
         })
         .await;
         // The administrator may wait for a reply on this node.

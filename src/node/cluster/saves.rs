@@ -29,7 +29,7 @@ struct OtherNodes {
 
 impl Followers for OtherNodes {
     fn order_save(&self, order: SaveOrder) {
-        self.cluster.runtime.spawn(Arc::clone(&self.cluster).order_save(order, Arc::clone(&self.shared)));
+        self.cluster.threads.cluster.spawn(Arc::clone(&self.cluster).order_save(order, Arc::clone(&self.shared)));
     }
 
     fn save_status(&self, node: NodeId) -> Option<SaveStatus> {

@@ -27,11 +27,11 @@ impl Cluster {
         let mut addresses = self.known_nodes();
         let leader = ShardNode { id: self.node, address: addresses.remove(&self.node)?, is_online: true, lag: 0 };
         // An agent would connect to them.
-        addresses.retain(|_, address| !self.avoided.contains(address));
+        addresses.retain(|_, address| !self.network.avoided.contains(address));
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
         let followers = peers.iter().filter_map(|peer| {
             // The connection of a process that has ended closes at once.
-            let is_online = peer.is_online() && self.queues.is_connected(peer.node);
+            let is_online = peer.is_online() && self.network.queues.is_connected(peer.node);
             Some(ShardNode { id: peer.node, address: addresses.remove(&peer.node)?, is_online, lag: peer.lag })
         });
         Some(Shard { id, leader, followers: followers.collect() })

@@ -65,7 +65,7 @@ impl Cluster {
         purpose: ConnectionKind,
     ) -> io::Result<PeerStream> {
         let is_too_old =
-            self.queues.support(node).is_some_and(|levels| levels.supported < ConnectionKind::Channels.level());
+            self.network.queues.support(node).is_some_and(|levels| levels.supported < ConnectionKind::Channels.level());
         if is_too_old || !matches!(purpose, ConnectionKind::Client(_) | ConnectionKind::Resume(_)) {
             return self.connect(node, purpose).await;
         }
@@ -79,7 +79,7 @@ impl Cluster {
     /// Connects to the node that is about to lead, so that no client waits for the round trips of the handshake.
     pub(in crate::node::cluster) fn connect_to_successor(self: &Arc<Self>, node: NodeId) {
         let cluster = Arc::clone(self);
-        let opening = self.forwarding_runtime.spawn(async move { cluster.open_multiplexer(node).await });
+        let opening = self.threads.forwarding.spawn(async move { cluster.open_multiplexer(node).await });
         *self.multiplexers.to_successor.lock() = Some((node, opening));
     }
 
@@ -103,7 +103,7 @@ impl Cluster {
         let (multiplexer, task) = Multiplexer::new(Peer::node(&stream)?, stream, drop);
         self.multiplexers.add(&multiplexer);
         // If it fails, each channel reports that.
-        self.forwarding_runtime.spawn(task);
+        self.threads.forwarding.spawn(task);
         Ok(LeaderConnection { node, multiplexer, properties })
     }
 
@@ -125,10 +125,10 @@ impl Cluster {
             });
         };
         // Not on the thread of the cluster, where the bytes of clients would delay heartbeats.
-        stream.register_with(&self.forwarding_runtime)?;
+        stream.register_with(&self.threads.forwarding)?;
         let (multiplexer, task) = Multiplexer::new(Peer::node(&stream)?, stream, accept);
         self.multiplexers.add(&multiplexer);
-        self.forwarding_runtime.spawn(task).await?
+        self.threads.forwarding.spawn(task).await?
     }
 
     async fn serve_channel(&self, mut stream: PeerStream, node: NodeId, dispatcher: &Dispatcher) -> io::Result<()> {

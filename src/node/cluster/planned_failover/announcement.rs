@@ -151,7 +151,7 @@ impl Cluster {
         shared: &Arc<SharedServer>,
     ) -> io::Result<()> {
         let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
-        let served = self.operations_runtime.spawn(async move {
+        let served = self.threads.operations.spawn(async move {
             let known = &cluster.planned.announcements;
             known.note(leader);
             send(&mut stream, &cluster.planned.switching_clients.switch_times()).await?;

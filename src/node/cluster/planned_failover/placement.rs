@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     async fn ask_candidate(self: Arc<Self>, node: NodeId) -> Option<Candidate> {
-        if self.queues.support(node)?.supported < FeatureLevel::FOUR {
+        if self.network.queues.support(node)?.supported < FeatureLevel::FOUR {
             let answer =
                 async { borsh::from_slice(&[self.connect(node, ConnectionKind::Readiness).await?.read_u8().await?]) };
             // Like an announcement, it needs a new connection.

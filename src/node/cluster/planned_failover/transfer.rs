@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     async fn await_election(&self) -> Outcome {
-        let (mut leadership, mut named) = (self.leadership(), self.named_leader.subscribe());
+        let (mut leadership, mut named) = (self.leadership(), self.leader.named.subscribe());
         // If the disk of this node hangs, only a report tells it that the successor serves.
         let ask_successor = async {
             loop {
@@ -122,7 +122,7 @@ impl Host for OldLeader<'_> {
     }
 
     fn leader(&self) -> Option<NodeId> {
-        let leader = self.cluster.named_leader.borrow();
+        let leader = self.cluster.leader.named.borrow();
         leader.is_current.then_some(leader.node)
     }
 

@@ -40,7 +40,7 @@ impl Cluster {
     /// The nodes that have no connection to this one, or do not answer the leader.
     pub(super) async fn down_nodes(self: &Arc<Self>, shared: &Arc<SharedServer>) -> DownNodes {
         let mut health = self.sentinel.health.lock().await;
-        let leader = *self.named_leader.borrow();
+        let leader = *self.leader.named.borrow();
         let is_recent = |(term, at)| term == leader.term && shared.clock.now().since(at) < ANSWER_TTL_MS;
         if leader.is_current && !health.asked.is_some_and(is_recent) {
             if let Ok(reply) = timeout(ANSWER_TIMEOUT, SILENT_NODES.run(&[b"NODE", b"SILENT"], self, shared)).await {
@@ -51,8 +51,9 @@ impl Cluster {
             health.asked = Some((leader.term, shared.clock.now()));
         }
         let now = shared.clock.now();
-        let is_down =
-            |node: &NodeId| health.silent.contains(node) || *node != self.node && !self.queues.is_connected(*node);
+        let is_down = |node: &NodeId| {
+            health.silent.contains(node) || *node != self.node && !self.network.queues.is_connected(*node)
+        };
         let since = |node| (node, health.down_since.get(&node).copied().unwrap_or(now));
         health.down_since = self.known_nodes().into_keys().filter(is_down).map(since).collect();
         health.down_since.iter().map(|(node, at)| (*node, now.since(*at))).collect()
@@ -64,8 +65,9 @@ pub(in crate::node::cluster) fn silent_nodes(request: Request<'_>) -> Running<'_
     Box::pin(async move {
         let cluster = request.cluster;
         let peers = || cluster.log.get().map(NodeHandle::peers).unwrap_or_default();
-        let is_awaited =
-            |peer: &PeerStatus| !peer.has_answered && peer.is_online() && cluster.queues.is_connected(peer.node);
+        let is_awaited = |peer: &PeerStatus| {
+            !peer.has_answered && peer.is_online() && cluster.network.queues.is_connected(peer.node)
+        };
         let all_known = async {
             while peers().iter().any(is_awaited) {
                 sleep(CHECK_PAUSE).await;

@@ -110,7 +110,7 @@ async fn serve_requests(
     cluster: &Arc<Cluster>,
     shared: &Arc<SharedServer>,
 ) -> io::Result<()> {
-    let mut named = cluster.named_leader.subscribe();
+    let mut named = cluster.leader.named.subscribe();
     let mut last = *named.borrow_and_update();
     let mut closes = cluster.planned.closes_clients.subscribe();
     let (mut parser, mut input, mut buffer) = (Parser::new(), Vec::new(), [0; 1024]);
@@ -211,7 +211,7 @@ impl Cluster {
     /// The connection from `node` has closed. If this is the leader, it has probably failed. The log may notice that
     /// only after the election timeout, so questions for the leader wait until then, or until it answers again.
     pub(super) async fn suspect(&self, node: NodeId) {
-        let was_named = self.named_leader.send_if_modified(|named| named.suspect(node));
+        let was_named = self.leader.named.send_if_modified(|named| named.suspect(node));
         if was_named {
             self.expect_election();
         }
@@ -220,7 +220,7 @@ impl Cluster {
             () = sleep(self.leader_timeout()) => {}
         }
         if was_named {
-            self.named_leader.send_modify(NamedLeader::trust);
+            self.leader.named.send_modify(NamedLeader::trust);
             self.follow_leader();
         }
     }
@@ -228,7 +228,7 @@ impl Cluster {
     /// Waits until a leader is known, for at most [`Cluster::election_wait`]. If this node leads, also waits for
     /// [`OWN_NAME_DELAY`].
     async fn wait_for_leader(&self) {
-        let mut named = self.named_leader.subscribe();
+        let mut named = self.leader.named.subscribe();
         let _ = timeout(self.election_wait(), named.wait_for(|leader| leader.is_current)).await;
         if named.borrow().node == self.node {
             sleep(OWN_NAME_DELAY).await;
@@ -248,7 +248,7 @@ impl Cluster {
 
     fn view(&self) -> View {
         let members = self.known_nodes();
-        let (leader, options) = (*self.named_leader.borrow(), self.sentinel.options.clone());
+        let (leader, options) = (*self.leader.named.borrow(), self.sentinel.options.clone());
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
         View { own: self.node, members, leader, options, down: DownNodes::new(), peers }
     }
