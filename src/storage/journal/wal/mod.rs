@@ -184,13 +184,13 @@ impl Journal for Wal {
         if self.shared.is_lost() {
             return Progress::Lost { after: at(self.shared.durable()) };
         }
-        let durable = if self.shared.counts() { at(self.shared.durable()) } else { Position::default() };
+        let durable = if self.shared.is_used_at_restart() { at(self.shared.durable()) } else { Position::default() };
         Progress::Good { committed: at(self.shared.committed(self.last)), durable }
     }
 
     fn written(&self) -> Position {
         let written = || Position { term: self.term, index: self.shared.written() };
-        if self.shared.counts() { self.progress().committed() } else { written() }
+        if self.shared.is_used_at_restart() { self.progress().committed() } else { written() }
     }
 
     fn is_lost(&self) -> bool {
@@ -310,7 +310,7 @@ impl Journal for Wal {
             last = index;
         }
         // Data that are not in the log so far: no earlier file can replace this snapshot.
-        let is_base = last == 0 || !self.shared.counts();
+        let is_base = last == 0 || !self.shared.is_used_at_restart();
         let (disk, manifest, shared) = (Arc::clone(&self.disk), Arc::clone(&self.manifest), Arc::clone(&self.shared));
         let mut snapshot = SnapshotWriter::begin(disk, manifest, shared, last, is_base, self.anchor);
         snapshot.lock = self.lock.clone();
@@ -321,7 +321,7 @@ impl Journal for Wal {
         let changed = self.anchor.replace(anchor) != Some(anchor);
         // Else it is written with the first snapshot.
         if changed
-            && self.shared.counts()
+            && self.shared.is_used_at_restart()
             && let Err(error) = self.manifest.update(|parts| parts.anchor = Some(anchor))
         {
             log_warning(&format!("Cannot write {MANIFEST}: {error}. Leases may last longer after the next start"));

@@ -53,7 +53,7 @@ pub(super) struct WalShared {
     has_failed: AtomicBool,
     pub(super) space: Space,
     /// Whether a restart would use the records. Until it would, no reply waits for them, and no write is refused.
-    counts: AtomicBool,
+    is_used_at_restart: AtomicBool,
     /// See [`WalOptions::replaces_deleted`].
     pub(super) replaces_deleted: bool,
     syncs: AtomicU64,
@@ -84,7 +84,7 @@ impl WalShared {
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
             space: Space::new(options.segment_bytes, is_cluster, log_bytes),
-            counts: AtomicBool::new(!options.other_data),
+            is_used_at_restart: AtomicBool::new(!options.other_data),
             replaces_deleted: options.replaces_deleted,
             syncs: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
@@ -237,7 +237,7 @@ impl WalShared {
 
     /// Index of the last committed record, if `last` is the newest.
     pub(super) fn committed(&self, last: u64) -> u64 {
-        if self.counts() { self.written() } else { last }
+        if self.is_used_at_restart() { self.written() } else { last }
     }
 
     /// Index of the last record that is written, and synced if the policy demands that.
@@ -344,19 +344,20 @@ impl WalShared {
         self.sync_us.fetch_add(took_us as u64, Ordering::Relaxed);
     }
 
-    /// Makes the records count. Those committed so far stay committed, and are durable when this returns.
-    pub(super) fn begin_to_count(&self) -> io::Result<()> {
+    /// Notes that a restart would use the records from now on. Those committed so far stay committed, and are durable
+    /// when this returns.
+    pub(super) fn begin_use_at_restart(&self) -> io::Result<()> {
         let queue = self.queue.lock();
         let last = queue.last;
         self.committed_early.store(last, Ordering::Relaxed);
-        self.counts.store(true, Ordering::Release);
+        self.is_used_at_restart.store(true, Ordering::Release);
         drop(queue);
         self.wait_until(|| self.durable() >= last)
     }
 
-    /// Whether a restart would use the records.
-    pub(super) fn counts(&self) -> bool {
-        self.counts.load(Ordering::Acquire)
+    /// False for a log that was begun beside other data, until its first snapshot has them.
+    pub(super) fn is_used_at_restart(&self) -> bool {
+        self.is_used_at_restart.load(Ordering::Acquire)
     }
 
     /// Returns what the thread has found, and has it look for deleted files again.

@@ -200,7 +200,7 @@ impl Snapshot for SnapshotWriter {
         }
         // Else a crash could leave a log that ends before the snapshot: the one before it would be of no use.
         self.shared.wait_until_durable(Position { term: self.term, index: self.index })?;
-        if !self.shared.counts() && !self.shared.replaces_deleted {
+        if !self.shared.is_used_at_restart() && !self.shared.replaces_deleted {
             // The server can continue without a log. With one that it cannot compact, it would soon refuse renewals.
             self.space.check_capacity(self.written)?;
         }
@@ -267,7 +267,7 @@ impl SnapshotWriter {
         })?;
         self.finished = true;
         self.space.note_published(self.index, self.written);
-        if self.shared.counts() { Ok(()) } else { self.shared.begin_to_count() }
+        if self.shared.is_used_at_restart() { Ok(()) } else { self.shared.begin_use_at_restart() }
     }
 }
 

@@ -118,7 +118,7 @@ impl Writer {
             self.keeper.check(&mut self.log, false);
             return driver.check_files(self.log.deleted_file());
         }
-        let deleted_file = self.log.deleted_file().filter(|_| self.shared.counts());
+        let deleted_file = self.log.deleted_file().filter(|_| self.shared.is_used_at_restart());
         self.keeper.check(&mut self.log, deleted_file.is_none());
         self.shared.set_deleted_file(deleted_file);
         Ok(())

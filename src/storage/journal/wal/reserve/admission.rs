@@ -81,7 +81,7 @@ impl Admission<'_> {
 
     /// Asks the operating system whether the disk has `needed` free bytes.
     fn check_disk(&self, needed: u64) -> Result<(), Full> {
-        let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
+        let is_full = self.shared.is_used_at_restart() && self.disk.free_bytes().is_some_and(|free| free < needed);
         if is_full { Err(Full::no_space()) } else { self.check_unknown_size() }
     }
 }

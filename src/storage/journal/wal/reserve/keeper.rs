@@ -197,7 +197,7 @@ impl Keeper {
     /// Updates the limit for the size of the data, and logs when the data reach it.
     fn measure_disk(&mut self, log: &Log) {
         // Before its first snapshot, a new log does not know the size of the data.
-        if !self.shared.counts() {
+        if !self.shared.is_used_at_restart() {
             return;
         }
         let (disk, size) = (log.disk(), &self.shared.space.data_size);

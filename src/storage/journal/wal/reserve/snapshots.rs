@@ -68,7 +68,7 @@ impl SnapshotSpace {
     /// A recovery begins with this snapshot now. It has `bytes`, and replaces the records up to `index`.
     pub(in crate::storage::journal::wal) fn note_published(&self, index: u64, bytes: u64) {
         self.shared.space.data_size.set_snapshot(index, bytes, self.totals);
-        if !self.shared.counts() {
+        if !self.shared.is_used_at_restart() {
             // Clients could fill the disk before the writer measures it.
             self.shared.space.data_size.measure_limit(&*self.disk);
         }

@@ -267,7 +267,7 @@ fn log_fails_if_a_committed_entry_does_not_fit() {
         wal.shared.wait_until_idle();
         wal.append(&entry_of(LARGE));
         if has_first_snapshot {
-            wal.shared.begin_to_count().expect_err("it cannot write the entry");
+            wal.shared.begin_use_at_restart().expect_err("it cannot write the entry");
         }
         wal.wait_until_durable();
         assert!(!wal.is_lost() && wal.failure().is_some());
