@@ -53,8 +53,10 @@ fn describe(metric: &str) -> [String; 4] {
     let pairs = lines.filter_map(|line| line.split(['{', '}']).nth(1)).flat_map(|pairs| pairs.split(','));
     for (label, value) in pairs.filter_map(|pair| pair.split_once('=')) {
         let values = labels.entry(label).or_default();
-        values.push(value.trim_matches('"'));
-        values.dedup();
+        let value = value.trim_matches('"');
+        if !values.contains(&value) {
+            values.push(value);
+        }
     }
     // A label with several values in this response has a fixed set of them.
     let labels = labels.iter().map(|(label, values)| match values[..] {
