@@ -1,5 +1,6 @@
 //! Three servers that form a cluster.
 
+use crate::adversary::wait_until_busy;
 use crate::certificates::Certificates;
 use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for_listener};
@@ -371,13 +372,20 @@ fn a_planned_failover_waits_for_a_script_and_keeps_all_clients() {
 
 #[test]
 fn a_follower_passes_failover_on_to_a_busy_leader() {
-    let cluster = Cluster::start("cluster-busy", vec!["--enable-debug-command".to_owned(), "yes".to_owned()]);
+    let cluster = Cluster::start("cluster-busy", ["--busy-reply-threshold", "10"].map(str::to_owned).to_vec());
     let leader = cluster.leader();
-    let mut sleeper = cluster.connect_to_leader();
-    sleeper.send("DEBUG SLEEP 1.5");
+    let [mut script, mut other] = [(); 2].map(|()| cluster.connect_to_leader());
+    script.send("EVAL 'while true do end' 0");
+    wait_until_busy(&mut other);
+
+    // The follower waits for longer than it does for a leader that has failed.
     let mut administrator = Connection::to(cluster.sentinel_ports[(leader + 1) % 3]);
-    assert_eq!(administrator.ask_within("FAILOVER", SOON).as_deref(), Some("+OK"));
-    assert_eq!(sleeper.reply(), "+OK");
+    assert_eq!(administrator.ask_within("FAILOVER TIMEOUT 20000", Duration::from_secs(2)), None);
+    assert_eq!(other.ask("SCRIPT KILL"), "+OK", "the script has run all that time");
+
+    assert_eq!(administrator.reply_within(SOON).as_deref(), Some("+OK"));
+    assert_ne!(cluster.leader(), leader);
+    assert!(script.reply().contains("Script killed"));
 }
 
 #[test]

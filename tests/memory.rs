@@ -273,12 +273,21 @@ fn memory_of_clients_is_limited_during_a_slow_script() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_unread_replies_take_limited_memory() {
-    let server = Server::start(&[]);
+    let server = Server::start(&["--io-threads", "1"]);
     let [mut setter, mut reader] = [(); 2].map(|()| server.connect());
     assert_eq!(setter.ask("SETRANGE k 999999 x"), ":1000000");
     reader.send_raw(&b"GET k\r\n".repeat(500));
-    // Time to make too many replies.
-    std::thread::sleep(Duration::from_secs(1));
+
+    let mut replies = || {
+        let statistics = setter.ask("INFO commandstats");
+        let calls = statistics.split_once("cmdstat_get:calls=").and_then(|(_, rest)| rest.split(',').next());
+        calls.map_or(0, |calls| calls.parse().expect("a number"))
+    };
+    wait_for("the replies do not reach the limit", || replies() >= 64);
+    // One thread serves both connections, so each of these requests gives the reader a further turn.
+    let most = (0..500).map(|_| replies()).max();
+    assert!(most < Some(200), "{most:?} replies of a megabyte are unread");
+
     let resident = server.resident_bytes();
     assert!(resident < 300_000_000, "the server uses {resident} bytes");
 }

@@ -118,13 +118,14 @@ fn leader_steps_down_when_the_followers_have_no_space_for_renewals() {
     let renewals = format!("SET lock {token} IFEQ {token} PX 600000\r\n").repeat(100);
 
     // A refusal is not final while the leader also counts the writes in flight, so the client keeps renewing.
-    let (mut refused, deadline) = (0, Instant::now() + 3 * SOON);
+    let (mut refused_batches, deadline) = (0, Instant::now() + 3 * SOON);
     while client.try_send_raw(renewals.as_bytes()) {
-        let replies: Vec<String> = (0..100).map_while(|_| client.reply_within(SOON)).collect();
-        refused += replies.iter().filter(|reply| reply.contains("No space left on the disks of other nodes")).count();
-        assert!(Instant::now() < deadline, "the leader has refused {refused} renewals, and still leads");
+        let replies = (0..100).map_while(|_| client.reply_within(SOON));
+        let refused = replies.filter(|reply| reply.contains("No space left on the disks of other nodes")).count();
+        refused_batches += usize::from(refused == 100);
+        assert!(Instant::now() < deadline, "the leader has refused {refused_batches} batches, and still leads");
     }
-    assert!(refused > 0);
+    assert!(refused_batches > 0, "the leader has stepped down while it still took renewals");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Plays the requests of a client and the replies of Redis.
 
 use super::*;
+use crate::tools::cli::system::now;
+use std::time::Duration;
 
 #[derive(Default)]
 struct Stage {
@@ -92,17 +94,24 @@ fn proxy_drops_the_replies_that_a_client_has_turned_off() {
 
 #[test]
 fn blocked_request_keeps_the_rest_of_its_timeout() {
-    for (request, at, most) in [
-        ("BRPOP a b 500", 3, 500.0),
-        ("BLMPOP 0.001 1 a LEFT", 1, 0.01),
-        ("XREADGROUP GROUP block streams BLOCK 90000 STREAMS s >", 5, 90_000.0),
-        ("XREAD BLOCK 0 STREAMS s $", 2, 0.0),
-    ] {
-        let mut stage = Stage::default();
+    let blocked = |request: &str, at: usize| {
+        let (mut stage, start) = (Stage::default(), now());
         stage.send(request);
+        std::thread::sleep(Duration::from_millis(30));
         let again = words(&stage.session.blocked_request(&mut stage.traffic).expect(request));
         let left: f64 = again.split(' ').nth(at).and_then(|word| word.parse().ok()).expect("a timeout");
-        assert!((most / 2.0..=most).contains(&left), "{again}");
+        (left, (now() - start).as_secs_f64() * 1000.0)
+    };
+
+    for (request, at, unit_ms) in
+        [("BRPOP a b 900", 3, 1000.0), ("XREADGROUP GROUP block streams BLOCK 900000 STREAMS s >", 5, 1.0)]
+    {
+        let (left, passed_ms) = blocked(request, at);
+        let used_ms = 900_000.0 - left * unit_ms;
+        assert!((20.0..=passed_ms).contains(&used_ms), "{request}: {used_ms} of {passed_ms} ms");
     }
+    // A timeout that has passed must not become 0, which waits forever.
+    assert_eq!(blocked("BLMPOP 0.001 1 a LEFT", 1).0, 0.01);
+    assert_eq!(blocked("XREAD BLOCK 0 STREAMS s $", 2).0, 0.0);
     assert!(Blocked::of("xread", &[b"XREAD", b"STREAMS", b"BLOCK", b"0"]).is_none());
 }
