@@ -1,4 +1,4 @@
-"""Each promise in docs/concepts/guarantees.md has a test, and the gate runs each test that is named there."""
+"""Each promise in docs/concepts/guarantees.md has a test in docs/internals/tests.md, and the gate runs all of these."""
 
 import re
 import subprocess
@@ -9,7 +9,7 @@ from lib import ROOT
 
 pytestmark = pytest.mark.gate
 
-GUARANTEES = (ROOT / "docs/concepts/guarantees.md").read_text()
+GUARANTEES = "".join((ROOT / "docs" / page).read_text() for page in ("concepts/guarantees.md", "internals/tests.md"))
 
 
 @pytest.fixture(scope="module")
