@@ -46,11 +46,9 @@ fn page_is_current() {
     page.block("## Options that Redis 7.0 lacks");
     let additions = all().filter(|row| !is_new(row)).flat_map(|row| {
         let changes = row.spec.history.iter().filter(|(version, _)| is_after_7_0(version));
-        changes.map(|(_, change)| {
-            [code_list([syntax(row)]), row.spec.summary.to_owned(), (*change).to_owned(), categories(row.spec)]
-        })
+        changes.map(|(_, change)| [code_list([syntax(row)]), (*change).to_owned()])
     });
-    page.table(["command", "summary", "addition", "ACL categories"], additions);
+    page.table(["command", "addition"], additions);
 
     page.block("## Feature levels");
     page.block(
