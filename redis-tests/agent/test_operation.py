@@ -144,3 +144,23 @@ def test_counting_through_an_upgrade_of_the_servers():
                 cluster.restart(node, node.options, BINARY)
                 cluster.lead(node)
                 load.wait_for_progress()
+
+
+def test_upgrade_and_rollback_behind_the_agent_of_the_last_release():
+    old, level = releases.program(), releases.LEVELS[releases.LAST]
+    with Cluster([old] * 3) as cluster, Agent(cluster.nodes, *PATIENT, binary=old) as agent:
+        cluster.wait_for_level(level)
+        token = agent.ask("LOCK", "job", "owner", "PX", 3_600_000)
+        with counting.Load(agent) as load:
+            for binary in BINARY, old:
+                for node in cluster.nodes:
+                    cluster.restart(node, ["--cluster-feature-level-max", level], binary)
+                    with cluster.lead(node) as leader:
+                        leader.ask("BGREWRITEAOF")
+                    load.wait_for_progress()
+
+                # The next leader has only what its own files and the log of the others have.
+                with faults.kill(cluster, cluster.leader()):
+                    load.wait_for_progress()
+                cluster.wait_for_followers()
+                assert agent.ask("LOCK", "job", "owner", "PX", 3_600_000, "XX") == token

@@ -45,12 +45,15 @@ def test_upgrade_and_downgrade_under_load(release):
     old, level = releases.program(release), releases.LEVELS[release]
     with Cluster(binaries=[old] * 3) as cluster, Load(cluster) as load:
         first, second, last = cluster.nodes
+        has_lower_level = level < releases.LEVEL
         load.restart([first, second], [], BINARY)
         cluster.lead(first)
-        wait_for_reason(first, level, f"{last.address}@{last.port + 10_000} runs an older version")
+        if has_lower_level:
+            wait_for_reason(first, level, f"{last.address}@{last.port + 10_000} runs an older version")
         load.restart(cluster.nodes, held_at(level), BINARY)
         cluster.lead(first)
-        wait_for_reason(first, level, "cluster-feature-level-max")
+        if has_lower_level:
+            wait_for_reason(first, level, "cluster-feature-level-max")
         # The old version must also read the snapshots of the new one, and a nodes.conf that it has written.
         cluster.lead(first).ask("BGREWRITEAOF")
         wait_until("the log is compacted", first.has_snapshot)
@@ -62,7 +65,8 @@ def test_upgrade_and_downgrade_under_load(release):
         load.restart(cluster.nodes, [], BINARY)
         cluster.wait_for_level(releases.LEVEL)
         first.ask(*NEW_SETTING)
-        refuse_old_node(cluster, old, level)
+        if has_lower_level:
+            refuse_old_node(cluster, old, level)
         load.wait_for_progress()
 
 

@@ -118,7 +118,7 @@ def fill(connect, stack):
 
 @contextlib.contextmanager
 def reconnecting(*connects):
-    """An application that keeps opening connections, and keeps each one that it gets. Yields its failures."""
+    """An application that keeps opening connections, and keeps each one that it gets."""
     stop, failures = threading.Event(), []
 
     def reconnect(connect):
@@ -219,9 +219,10 @@ def test_distant_engineer_gets_in_with_tls_while_the_application_reconnects(tmp_
                 subprocess.run([BINARY, tool, *url], check=True)
 
 
-@pytest.mark.gate
-def test_planned_failover_closes_no_client_of_a_full_cluster():
-    with (Cluster(options=("--maxclients", LIMIT)) as cluster, Agent(cluster.nodes, *PATIENT) as agent,
+@pytest.mark.parametrize("has_old_agent", [pytest.param(False, marks=pytest.mark.gate), True])
+def test_planned_failover_closes_no_client_of_a_full_cluster(has_old_agent):
+    program = releases.program() if has_old_agent else BINARY
+    with (Cluster(options=("--maxclients", LIMIT)) as cluster, Agent(cluster.nodes, *PATIENT, binary=program) as agent,
           contextlib.ExitStack() as stack):
         cluster.wait_for_level(releases.LEVEL)
         cluster.wait_for_followers()
