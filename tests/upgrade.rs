@@ -101,6 +101,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.5.0/single",
         "tests/old-data/0.6.0/single",
         "tests/old-data/0.7.0/single",
+        "tests/old-data/0.8.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -134,6 +135,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.5.0/level-6",
         "tests/old-data/0.6.0/level-7",
         "tests/old-data/0.7.0/level-8",
+        "tests/old-data/0.8.0/level-9",
     ];
     for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
         let mut cluster = old_cluster("upgrade-levels", &files);

@@ -56,6 +56,7 @@ OF_CLUSTER = {
     0: "ACL SETUSER @user on >pw +get ~@* ? ACL DRYRUN @user GET @string ; CONFIG GET lock-shared-tokens",
     7: 'CONFIG SET lock-watchdog "@scripted 5m" ? CONFIG GET lock-watchdog',
     8: "CONFIG SET lock-memory-reserve no ? CONFIG GET lock-memory-reserve",
+    9: "CONFIG SET cache-names @cached:* ? CONFIG GET cache-names",
 }
 
 
