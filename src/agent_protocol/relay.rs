@@ -25,7 +25,7 @@ mod stamps;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use library::RedissonInstances;
+pub(crate) use library::SeenLibraries;
 
 use super::Buffer;
 use super::control::{Attach, ConnectionId, Control, LinkOptions};
@@ -40,7 +40,6 @@ use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use full_server::Admission;
-use library::Kind;
 use parking_lot::Mutex;
 use requests::Requests;
 use saved_state::SavedState;
@@ -188,9 +187,9 @@ impl ClientRelay {
         }
     }
 
-    /// All connections of an agent must get the same `instances`, before their first request.
-    pub(crate) fn share_redisson_instances(&mut self, instances: &Arc<Mutex<RedissonInstances>>) {
-        self.requests.library.instances = Arc::clone(instances);
+    /// All connections of an agent must get the same `seen`, before their first request.
+    pub(crate) fn share_seen_libraries(&mut self, seen: &Arc<Mutex<SeenLibraries>>) {
+        self.requests.library.seen = Arc::clone(seen);
     }
 
     /// Takes the newest answer to [`Control::Stamp`]. The caller must pass it before any input of the client, because
@@ -513,12 +512,7 @@ impl ClientRelay {
     }
 
     fn give_up_without_leader(&mut self) {
-        let errors = match self.requests.library.kind() {
-            Kind::OlderRedisson => Errors { write: b"", other: b"" },
-            Kind::NewerRedisson => Errors { write: NO_LEADER.other, ..NO_LEADER },
-            Kind::Other => NO_LEADER,
-        };
-        self.give_up(errors, CloseReason::NoLeader);
+        self.give_up(self.requests.library.errors_without_leader(), CloseReason::NoLeader);
     }
 
     /// Closes the connection. Requests that have certainly not run get an error.

@@ -357,7 +357,6 @@ const _: () = assert!(SHOWN_NAME_BYTES_MAX <= NAME_BYTES_MAX && NAME_BYTES_MAX <
 const _: () = assert!(STRING_LOCK_OWNER_BYTES_MAX <= NAME_BYTES_MAX, "LOCKS shows the whole owner of a string");
 const _: () = assert!(2 * 6 * NAME_BYTES_MAX < HTTP_REQUEST_BYTES_MAX, "a key and an owner fit, escaped for JSON");
 const _: () = assert!(SLOW_LOCK_SERIES_MAX <= SLOW_LOCKS_MAX, "the metric is a part of LOCKS SLOW");
-const _: () = assert!(REDISSON_TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts a turn of Redisson");
 const _: () = assert!(SHARED_TOKEN_MAX < 1 << f64::MANTISSA_DIGITS, "Lua can count on from a shared token");
 const _: () = assert!(SHARED_TOKEN_MAX < RESTORED_TOKEN_MAX, "a backup keeps a shared token");
 

@@ -60,9 +60,10 @@
 //! `libraries/` has the conventions of other lock libraries, and `view/` records what LOCKS and the metrics show,
 //! including the statistics by name. `view/observation.rs` owns its tables.
 
+pub(crate) mod acquisition;
 pub(crate) mod claim;
 pub(crate) mod deadlock;
-mod format;
+pub(crate) mod format;
 #[cfg(test)]
 pub(crate) mod invariants;
 pub(crate) mod libraries;
@@ -71,24 +72,25 @@ pub(crate) mod nesting;
 mod origin;
 pub(crate) mod overlap;
 pub(crate) mod queue;
+mod quoting;
 pub(crate) mod request;
 pub(crate) mod revocation;
 pub(crate) mod sessions;
-pub(crate) mod shared;
 mod spelling;
 pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
-pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
-pub use libraries::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
+pub use format::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
+pub use format::{Holders, LockKind, holders, is_lock};
 pub use names::LockNames;
+pub use quoting::shorten_owner;
 
-pub(crate) use format::{Holder, fields, is_valid_owner};
-pub(crate) use format::{kind_of, quoted, sole_owner};
+pub(crate) use format::native::{Holder, fields, is_valid_owner};
 pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
 pub(crate) use origin::Origin;
+pub(crate) use quoting::quoted;
 pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
 pub(crate) use spelling::{has_default_name, has_word_lock};

@@ -17,9 +17,9 @@
 //!
 //! The answer never depends on what the server has learned from earlier requests, so it may decide a reply.
 
+use super::format::readers::{is_hold_key, is_nth_hold_key};
+use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_token_counter};
 use super::libraries::key_names::{is_auxiliary, is_library_lock};
-use super::libraries::redisson::{UNLOCK_LATCH_PREFIX, is_token_counter};
-use super::shared::{is_hold_key, is_nth_hold_key};
 use super::spelling::{has_word_lock, mentions_lock, mentions_lock_outside_ids};
 use crate::base::glob;
 

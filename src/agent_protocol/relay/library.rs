@@ -13,7 +13,8 @@
 //! Redisson names neither itself nor its version, and most connections of its pool have sent nothing. So its lock
 //! scripts on any connection decide for all clients that name no library. The newer versions try EVALSHA before EVAL.
 
-use crate::lock::libraries::redisson::is_redisson_owner;
+use super::{Errors, NO_LEADER};
+use crate::lock::format::redisson::is_redisson_owner;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,17 +22,9 @@ use std::sync::Arc;
 /// The agent remembers so many instances of Redisson. If it forgets one, it may take it for older, which is safe.
 const INSTANCES_MAX: usize = 256;
 
-/// What a client may be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    OlderRedisson,
-    NewerRedisson,
-    Other,
-}
-
 /// The instances of Redisson that all connections of an agent have seen.
 #[derive(Default)]
-pub(crate) struct RedissonInstances {
+pub(crate) struct SeenLibraries {
     /// The start of the UUID of those that have sent EVALSHA, oldest first.
     newer: VecDeque<[u8; 8]>,
     has_older: bool,
@@ -40,7 +33,7 @@ pub(crate) struct RedissonInstances {
 /// What one connection knows about the library of its client.
 #[derive(Default)]
 pub(super) struct Library {
-    pub(super) instances: Arc<Mutex<RedissonInstances>>,
+    pub(super) seen: Arc<Mutex<SeenLibraries>>,
     has_other_name: bool,
     has_sent_lock_script: bool,
 }
@@ -59,7 +52,7 @@ impl Library {
             self.has_sent_lock_script = true;
 
             // A newer instance also sends EVAL, but only after its EVALSHA has got NOSCRIPT.
-            let RedissonInstances { newer, has_older } = &mut *self.instances.lock();
+            let SeenLibraries { newer, has_older } = &mut *self.seen.lock();
             if newer.contains(id) {
                 return;
             }
@@ -72,12 +65,13 @@ impl Library {
         }
     }
 
-    pub(super) fn kind(&self) -> Kind {
-        match &*self.instances.lock() {
-            _ if self.has_other_name => Kind::Other,
-            seen if seen.has_older => Kind::OlderRedisson,
-            seen if seen.newer.is_empty() => Kind::Other,
-            _ => Kind::NewerRedisson,
+    /// The errors for requests that have not run because there is no leader. Without one, the connection closes.
+    pub(super) fn errors_without_leader(&self) -> Errors {
+        match &*self.seen.lock() {
+            _ if self.has_other_name => NO_LEADER,
+            seen if seen.has_older => Errors { write: b"", other: b"" },
+            seen if seen.newer.is_empty() => NO_LEADER,
+            _ => Errors { write: NO_LEADER.other, ..NO_LEADER },
         }
     }
 }

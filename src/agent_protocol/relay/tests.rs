@@ -18,7 +18,7 @@ fn only_a_client_that_may_be_redisson_gets_no_readonly() {
         let instances = Arc::default();
         let connect = |requests: &str| {
             let mut client = AgentClient::new(1);
-            client.relay.share_redisson_instances(&instances);
+            client.relay.share_seen_libraries(&instances);
             client.send(requests);
             client
         };

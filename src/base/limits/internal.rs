@@ -30,9 +30,6 @@ pub(crate) const SHARED_TOKEN_MAX: u64 = 1 << 52;
 pub(crate) const NESTED_OWNER_BYTES_MAX: usize = KB;
 /// The enclosing owners of one wait. The search for deadlocks ignores the outer ones, for the same reason.
 pub(crate) const ENCLOSING_OWNERS_MAX: usize = 16;
-/// A lock stays free for this time when it is the turn of Redisson's clients, which must first get a message. Then the
-/// next waiter of `LOCK` gets it.
-pub(crate) const REDISSON_TURN_MS: i64 = 20;
 /// The messages that a new subscriber of one of Redisson's semaphores gets: one for each free permit, and each wakes
 /// one waiter. Further waiters wake at the next release.
 pub(crate) const SEMAPHORE_MESSAGES_MAX: i64 = 100;

@@ -53,7 +53,7 @@ fn delex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         _ => return Err(args::arity(&DELEX.spec)),
     };
     if !deletes && is(cx.args[2], "ifeq") {
-        cx.keys.note_absent_owner(key, cx.args[3]);
+        cx.keys.report(|events| events.owner_missing(key, cx.args[3]));
     }
     let owner = cx.args.get(3).copied().filter(|_| is(cx.args[2], "ifeq"));
     delete(cx, out, deletes, owner)
@@ -71,7 +71,7 @@ const DELIFEQ: DataCommand = Command::new(
         let value = cx.args[2];
         let equal = cx.keys.write_as::<StringValue>(cx.args[1])?.is_some_and(|stored| stored.scalar() == *value);
         if !equal {
-            cx.keys.note_absent_owner(cx.args[1], value);
+            cx.keys.report(|events| events.owner_missing(cx.args[1], value));
         }
         delete(cx, out, equal, Some(value))
     },

@@ -183,11 +183,7 @@ const PTTL: DataCommand = Command::new(
         )
     },
     |cx, out| {
-        if cx.scripted {
-            // Redisson's scripts call PTTL only after they have failed to take a lock.
-            cx.keys.count_refused_lock(cx.args[1], b"");
-            cx.keys.recorder.lock_records.script.has_probed = true;
-        }
+        cx.keys.report(|events| events.lease_read(cx.args[1]));
         write_deadline(cx, out, remaining_ms)
     },
 );

@@ -10,11 +10,11 @@ use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
 use crate::lock::Origin;
+use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::tokens::Tokens;
 use crate::lock::view::lease_info::LeaseInfo;
 use crate::lock::watchdog::WatchedHolds;
 use rand::rngs::SmallRng;
-use std::collections::BTreeSet;
 
 /// The deletion of a longer key may not fit into the space that the journal has reserved.
 pub(super) const LONG_KEY_BYTES: usize = 4 << 20;
@@ -79,8 +79,7 @@ pub struct Db {
     pub(super) tokens: Tokens,
     /// `None` until a script creates a string, or the watchdog has a lock.
     pub(super) watched: Option<Box<WatchedHolds>>,
-    /// The handles of the locks of [registries](crate::lock::libraries::registry).
-    pub(super) registry_locks: BTreeSet<u32>,
+    pub(super) announced_locks: AnnouncedLocks,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,
 }
@@ -102,7 +101,7 @@ impl Db {
             contention: Contention::default(),
             tokens: Tokens::default(),
             watched: None,
-            registry_locks: BTreeSet::new(),
+            announced_locks: AnnouncedLocks::default(),
             snapshot: None,
         }
     }

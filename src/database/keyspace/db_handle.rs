@@ -212,41 +212,24 @@ impl DbHandle<'_> {
     pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> Origin {
         let (hash, found) = self.find(key);
         let has_field_deadlines = value.has_field_deadlines();
-        let is_cache_entry = by == Origin::Cache && found.is_none_or(|handle| self.stays_cache_entry(handle, &value));
-        let by = if by == Origin::Cache { Origin::Plain } else { by };
-        let (handle, has_new_origin) = match found {
+        let (handle, logged_origin) = match found {
             None => {
                 let handle = self.create(hash, key, value);
-                let origin = self.next_origin(key, Origin::Unknown, by, false);
-                if origin != Origin::Unknown {
-                    self.db_mut().items[handle].lease.set_origin(origin);
-                }
-                match by {
-                    Origin::Nx => self.watch_grant(handle),
-                    Origin::Script => self.mark_scripted(handle, key),
-                    _ if is_cache_entry => self.db_mut().items[handle].key.mark_cache_entry(),
-                    _ => {}
-                }
-                (handle, origin != Origin::Unknown)
+                (handle, self.mark_created(handle, key, by))
             }
             Some(handle) => {
                 self.capture_before_change(handle);
-                self.remove_item_token(handle);
-                self.watch_replacement(handle, &value);
-                let item = &self.db_mut().items[handle];
-                let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
-                let has_new_origin = self.before_replacing(handle, &value, by, loses_deadline);
+                let loses_deadline = deadline == NewDeadline::None && self.db_mut().items[handle].has_deadline();
+                let logged_origin = self.mark_replaced(handle, &value, by, loses_deadline);
                 if loses_deadline {
                     self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
-                let now = AccessTime::at(self.now);
-                let item = &mut self.db_mut().items[handle];
-                item.key.set_written(now, is_cache_entry);
-                let old = std::mem::replace(&mut item.value, value);
+                let old = std::mem::replace(&mut self.db_mut().items[handle].value, value);
                 self.discard(old);
-                (handle, has_new_origin)
+                (handle, logged_origin)
             }
         };
+
         if has_field_deadlines {
             self.set_field_timers(handle);
         }
@@ -255,11 +238,7 @@ impl DbHandle<'_> {
         } else if found.is_some() || by == Origin::Nx {
             self.begin_hold_without_new_deadline(handle);
         }
-        match has_new_origin {
-            _ if is_cache_entry => Origin::Cache,
-            true => by,
-            false => Origin::Unknown,
-        }
+        logged_origin
     }
 
     pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
@@ -305,6 +284,12 @@ impl DbHandle<'_> {
     /// Whether the key exists. Counts no hit or miss and does not update the access time.
     pub fn exists(&mut self, key: &[u8]) -> bool {
         self.find(key).1.is_some()
+    }
+
+    /// Deletes the key if it has expired, and makes the reply wait for its last change, as each lookup does. For a
+    /// command that then reads the key without a side effect.
+    pub(crate) fn depend_on(&mut self, key: &[u8]) {
+        self.find(key);
     }
 
     /// Like [`DbHandle::exists`], but returns the value, and whether the key has a deadline.
@@ -509,7 +494,9 @@ impl DbHandle<'_> {
         self.recorder.touch_all();
         self.record_replaced(&[db]);
         self.recorder.record(db, b"", None, ChangeKind::Flushed);
-        self.report_flushed_locks(db);
+        // Each string of `SET .. NX` may be a lock.
+        let lock_count = self.state.dbs[db].lock_count + self.state.dbs[db].unlisted_nx_count;
+        self.report(|events| events.flushed(db, lock_count));
         let dropped = self.state.take_db(db, now);
         let count = dropped.len();
         if count > 0 {

@@ -99,7 +99,7 @@ impl Db {
             || item.lease.is_candidate()
             || self.tokens.get(handle).is_some()
             || self.contention.has_note(handle)
-            || self.registry_locks.contains(&handle)
+            || self.announced_locks.contains(handle)
             || self.watched.as_ref().is_some_and(|watched| watched.knows(handle))
             || belongs_to_lock(item.key.as_bytes());
         !may_be_lock && !item.value.has_field_deadlines() && self.snapshot.is_none()

@@ -10,13 +10,12 @@
 
 use super::db::{Item, LONG_KEY_BYTES};
 use super::key::AccessTime;
-use super::{ChangeKind, DbHandle, Event, HoldEnd, State};
+use super::{ChangeKind, DbHandle, Event, State};
 use crate::base::event::EventClasses;
 use crate::base::glob;
 use crate::base::limits::{NUMBER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::{Scalar, Value};
-use crate::lock::libraries::symfony;
-use crate::lock::{Certainty, Origin, Shape, belongs_to_lock, kind_of};
+use crate::lock::Origin;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// The size of the sample of one round.
@@ -227,22 +226,14 @@ impl DbHandle<'_> {
         item.may_be_cache_entry() && !is_counter
     }
 
-    /// Whether the format or the name of an item shows that it is a lock, or belongs to one.
+    /// Whether an item is certainly a lock, or belongs to one. That the view lists it says too little.
     fn is_known_lock(&self, db: usize, handle: u32) -> bool {
-        let (database, item) = (&self.state.dbs[db], &self.state.dbs[db].items[handle]);
-        let shape = match &item.value {
-            Value::String(_) => Shape::Token,
-            Value::Hash(hash) if kind_of(hash).is_some() => Shape::Lock,
-            Value::SortedSet(set) if symfony::has_format(set) => Shape::Lock,
-            _ => Shape::Small,
-        };
-
-        let key = item.key.as_bytes();
-        item.lease.is_lock()
-            || database.tokens.get(handle).is_some()
-            || database.registry_locks.contains(&handle)
-            || belongs_to_lock(key)
-            || self.state.classify(key, shape, &self.recorder.locks.names) > Certainty::NoLock
+        let database = &self.state.dbs[db];
+        let item = database.as_lock(db, handle);
+        database.tokens.get(handle).is_some()
+            || database.announced_locks.contains(handle)
+            || self.state.declarations(&self.recorder.locks.names).protect(item.key, item.value)
+            || self.recorder.observed().is_proven_lock(item)
     }
 
     /// Deletes an item and logs that. Returns its size.
@@ -251,7 +242,7 @@ impl DbHandle<'_> {
         self.db = db;
         let bytes = self.state.dbs[db].items[handle].evicted_bytes();
         let hash = self.state.hash(self.state.dbs[db].items[handle].key.as_bytes());
-        let Item { key, value, .. } = self.remove_item(hash, handle, HoldEnd::Released);
+        let Item { key, value, .. } = self.remove_evicted_item(hash, handle);
         self.discard(value);
         scan.evicted_idle_s = AccessTime::at(self.now).seconds_since(key.accessed());
         scan.is_last_chance = false;

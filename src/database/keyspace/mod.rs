@@ -29,6 +29,7 @@ mod table;
 mod typed;
 
 pub(crate) use crate::lock::Origin;
+pub use crate::lock::format::HeldLock;
 pub use crate::lock::tokens::Token;
 pub use crate::lock::view::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
 pub use crate::lock::view::lease_info::LeaseInfo;
@@ -40,8 +41,8 @@ pub(crate) use eviction::{EvictionRule, EvictionScan, EvictionStep};
 pub use garbage::Garbage;
 pub(crate) use garbage::{PendingGarbage, pending_garbage_bytes};
 pub use libraries::{Libraries, LibraryChange};
+pub use locks::LockCursor;
 pub(crate) use locks::{BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, SCRIPTED_EFFECT};
-pub use locks::{HeldLock, LockCursor};
 pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
 pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};
 pub(crate) use scan_order::ScanOrder;

@@ -6,15 +6,12 @@
 
 use super::State;
 use super::garbage::Garbage;
-use super::locks::ScriptTrace;
 use crate::base::event::EventClasses;
 use crate::base::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::stream::BlockLimits;
-use crate::lock::LockName;
-use crate::lock::overlap::LateHolder;
+use crate::lock::libraries::announcements::Announcements;
 use crate::lock::view::activity::{Histogram, LockActivity};
-use crate::lock::view::history::Grantee;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Position};
@@ -151,20 +148,12 @@ impl Default for RecorderSettings {
     }
 }
 
-/// What the running command has done to locks, in addition to the public [`Recorder::locks`].
+/// What the running command has done to locks that the engine must complete.
 #[derive(Default)]
 pub(crate) struct LockRecords {
-    /// The holders that have returned after their leases.
-    pub(crate) late_holders: Vec<(LockName, LateHolder<Grantee>)>,
-    pub(crate) script: ScriptTrace,
-    /// Set while a command such as DELIFEQ deletes a key whose value it has compared.
-    pub(super) is_comparing: bool,
-    /// Set while LOCKREVOKE stores a placeholder, which is no grant.
-    pub(crate) is_revoking: bool,
-    /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
-    pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
-    /// The locks of Redisson that the running command has freed after the watchdog had extended them.
-    pub(crate) freed_extended_locks: Vec<Box<[u8]>>,
+    /// Whether the running script has changed a lock whose holder the watchdog does not know.
+    pub(super) has_claimed: bool,
+    pub(crate) announcements: Announcements,
     /// The shared holds of which the running command has removed a part.
     pub(crate) broken_holds: Vec<super::BrokenHold>,
 }

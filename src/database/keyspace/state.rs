@@ -14,7 +14,7 @@ use super::{Origin, Receipts, Token};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::lock::claim::StoredPlaces;
-use crate::lock::libraries::registry::FreedLocks;
+use crate::lock::libraries::announcements::FreedLocks;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Tokens;
 use crate::lock::watchdog::Rules;

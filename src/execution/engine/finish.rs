@@ -44,12 +44,8 @@ impl Engine {
         if !self.replica.recorder.locks.events.is_empty() {
             self.report_lock_events(None);
         }
-        if !self.replica.recorder.lock_records.freed_registry_locks.is_empty() {
-            let keys = std::mem::take(&mut self.replica.recorder.lock_records.freed_registry_locks);
-            keys.iter().for_each(|key| self.local.announce_registry_lock(key));
-        }
-        if !self.replica.recorder.lock_records.freed_extended_locks.is_empty() {
-            self.wake_fair_waiters();
+        if !self.replica.recorder.lock_records.announcements.is_empty() {
+            self.send_announcements();
         }
         #[cfg(test)]
         self.assert_lock_invariants();

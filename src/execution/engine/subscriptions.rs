@@ -104,8 +104,7 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let departure = note_message(cx);
-    // A registry publishes the key of a lock that it has released, so the server need not.
-    cx.engine.replica.recorder.lock_records.freed_registry_locks.pop_if(|key| **key == *cx.args[2]);
+    cx.engine.replica.recorder.lock_records.announcements.client_published(cx.args[2]);
     let receivers = cx.engine.local.clients.publish_with(departure, cx.args[1], cx.args[2]);
     cx.publish_to_observers();
     out.int(receivers as i64);

@@ -5,15 +5,15 @@
 
 mod subscribers;
 
+use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::AHashMap as HashMap;
 
 use crate::base::glob;
 use crate::base::shrink::Shrink;
-use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::channels::{AwaitedChannels, Subscriptions};
 use crate::protocol::request::ClientId;
 use subscribers::{Subscribers, SubscriptionId};
 
@@ -52,10 +52,8 @@ pub struct PubSub<S> {
     patterns: Patterns<S>,
     clients: HashMap<ClientId, ClientSubscriptions>,
     next_id: SubscriptionId,
-    /// How many channels and shard channels are named as Redisson names those of locks.
-    lock_channels: usize,
-    /// The names of these, and of those of Redisson's semaphores and latches.
-    redisson_channels: BTreeSet<Name>,
+    /// The channels on which the clients of lock libraries wait.
+    awaited: AwaitedChannels,
 }
 
 /// Patterns in the order of their first subscription.
@@ -100,7 +98,7 @@ impl<S> Default for PubSub<S> {
     fn default() -> Self {
         let patterns = Patterns { ordered: BTreeMap::new(), ids: HashMap::new() };
         let (channels, shards, clients) = (HashMap::new(), HashMap::new(), HashMap::new());
-        Self { channels, shards, patterns, clients, next_id: 0, lock_channels: 0, redisson_channels: BTreeSet::new() }
+        Self { channels, shards, patterns, clients, next_id: 0, awaited: AwaitedChannels::default() }
     }
 }
 
@@ -132,9 +130,8 @@ impl<S> PubSub<S> {
             Kind::Pattern => self.patterns.subscribers_mut(name, id),
         };
         subscribers.insert(id, subscriber);
-        if subscribers.len() == 1 && is_of_redisson(kind, &name) {
-            self.lock_channels += usize::from(names_lock(kind, &name));
-            self.redisson_channels.insert(Arc::clone(&name));
+        if subscribers.len() == 1 && kind != Kind::Pattern {
+            self.awaited.opened(&name);
         }
         subscriptions.insert(name, id);
         true
@@ -280,47 +277,31 @@ impl<S> PubSub<S> {
             Kind::Shard => remove_from(&mut self.shards, name, id),
             Kind::Pattern => self.patterns.remove(name, id),
         }
-        if is_of_redisson(kind, name) && self.receiver_count(kind, name) == 0 {
-            self.lock_channels -= usize::from(names_lock(kind, name));
-            if !self.channels.contains_key(name) && !self.shards.contains_key(name) {
-                self.redisson_channels.remove(name);
-            }
+        if kind != Kind::Pattern && self.receiver_count(kind, name) == 0 {
+            self.awaited.closed(name);
         }
     }
 
-    /// The channels and shard channels on which clients of Redisson may wait for a lock, a semaphore or a latch, with
-    /// their subscribers. Other channels cost nothing.
-    pub(crate) fn redisson_channels(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = &S>)> {
-        self.redisson_channels.iter().map(move |name| {
-            let name: &[u8] = name;
-            (name, self.channels.get(name).into_iter().chain(self.shards.get(name)).flat_map(Subscribers::iter))
-        })
+    pub(crate) fn awaited(&self) -> &AwaitedChannels {
+        &self.awaited
     }
 
-    /// The names of those [`PubSub::redisson_channels`] that begin with `prefix`.
-    pub(crate) fn redisson_channels_with(&self, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
-        let names = self.redisson_channels.range(Name::from(prefix)..).map(|name| &**name);
-        names.take_while(move |name| name.starts_with(prefix))
-    }
-
-    /// Whether a client of Redisson may wait for a lock.
+    /// Whether a client may wait for a lock on a channel.
     #[inline]
     pub fn has_lock_channels(&self) -> bool {
-        self.lock_channels > 0
+        self.awaited.has_locks()
     }
 
-    /// The channels and shard channels on which clients of Redisson may wait for a lock.
+    /// The channels and shard channels on which clients may wait for a lock.
     pub fn lock_channels(&self) -> impl Iterator<Item = &[u8]> {
-        self.redisson_channels.iter().map(|name| &**name).filter(|name| names_lock(Kind::Channel, name))
+        self.awaited.of_locks()
     }
 }
 
-fn is_of_redisson(kind: Kind, name: &[u8]) -> bool {
-    Awaited::of_subscription(name, kind == Kind::Pattern).is_some_and(|(awaited, _)| awaited != Awaited::Registry)
-}
-
-fn names_lock(kind: Kind, name: &[u8]) -> bool {
-    matches!(Awaited::of_subscription(name, kind == Kind::Pattern), Some((Awaited::Lock | Awaited::ReadWriteLock, _)))
+impl<S> Subscriptions for PubSub<S> {
+    fn has(&self, name: &[u8], is_pattern: bool) -> bool {
+        if is_pattern { self.receiver_count(Kind::Pattern, name) > 0 } else { self.has_receivers(name) }
+    }
 }
 
 impl<S> Patterns<S> {

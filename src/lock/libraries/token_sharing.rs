@@ -5,7 +5,7 @@
 
 use crate::base::limits::SHARED_TOKEN_MAX;
 use crate::base::secrets::hash_secrets;
-use crate::lock::format::quoted;
+use crate::lock::quoted;
 
 /// The number of keys for which the server remembers that LOCK has taken them.
 const RECENT_KEYS: usize = 4096;

@@ -3,8 +3,12 @@
 //! Redisson's clients have no places. They share one *turn*: for a moment, the lock is left free for them. Their turn
 //! alternates with grants to the queue. If they miss it, the next one comes after twice as many grants.
 
-use crate::base::limits::REDISSON_TURN_MS;
+use crate::base::limits::LOCK_PLACE_KEPT_MS;
 use crate::base::time::Millis;
+
+/// A lock stays free for this time, because the clients must first get a message. Then the queue gets it.
+const TURN_MS: i64 = 20;
+const _: () = assert!(TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts a turn");
 
 /// At most 2^10 grants lie between two turns.
 const MISSED_MAX: u32 = 10;
@@ -35,7 +39,7 @@ impl Turns {
 
     /// Begins a turn, and returns its end.
     pub(in crate::lock) fn begin(&mut self, now: Millis) -> Millis {
-        *self.end.insert(Millis(now.0 + REDISSON_TURN_MS))
+        *self.end.insert(Millis(now.0 + TURN_MS))
     }
 
     /// Event: the queue has granted the lock.

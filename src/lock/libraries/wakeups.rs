@@ -8,11 +8,11 @@
 //!
 //! `peek` returns the value of a key that has not expired.
 
-use super::channels::Awaited;
-use super::redisson::{fair_queue, redisson_keys, without_owner};
-use crate::base::limits::SEMAPHORE_MESSAGES_MAX;
+use super::channels::{Awaited, AwaitedChannels};
+use crate::base::limits::{LOCK_OWNERS_MAX, SEMAPHORE_MESSAGES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
-use crate::lock::format::{LockKind, kind_of};
+use crate::lock::format::redisson::{PERMITS_SUFFIX, fair_queue, fair_timeouts, redisson_keys, without_owner};
+use crate::lock::format::{Format, Sharing};
 use crate::lock::{LockName, NAME_BYTES_MAX};
 use indexmap::IndexSet;
 use std::collections::BTreeSet;
@@ -53,8 +53,7 @@ impl Wakeups {
     pub(crate) fn is_release(&self, channel: &[u8], message: &[u8]) -> bool {
         let Some((_, deleted)) = self.freed.last().filter(|_| matches!(message, b"0" | b"1")) else { return false };
         Awaited::of_subscription(channel, false).is_some_and(|(awaited, name)| {
-            matches!(awaited, Awaited::Lock | Awaited::ReadWriteLock)
-                && awaited.key(name, |key| *key == **deleted) == Some(&**deleted)
+            Awaited::LOCKS.contains(&awaited) && awaited.key(name, |key| *key == **deleted) == Some(&**deleted)
         })
     }
 
@@ -73,21 +72,45 @@ fn announces(published: &BTreeSet<Box<[u8]>>, key: &[u8]) -> bool {
         || published.contains(Awaited::ReadWriteLock.redisson_channel(key).as_slice())
 }
 
-/// A channel, and the message that makes its subscribers try again.
-pub(crate) type Wakeup = (Vec<u8>, &'static [u8]);
+/// A message that makes clients try again.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Wakeup {
+    /// For all subscribers of a channel or shard channel.
+    Signal(Vec<u8>, &'static [u8]),
+    /// The key of a free lock, for those subscribers of a channel or pattern who may read that key.
+    Key { name: Vec<u8>, is_pattern: bool, key: Box<[u8]> },
+}
 
-/// What tells Redisson's clients that the lock `key` is free: as a plain lock, as a read-write lock, and as a fair lock
-/// to the first owner in its queue.
-pub(crate) fn redisson_wakeups<'a>(key: &[u8], peek: impl Fn(&[u8]) -> Option<&'a Value>) -> Vec<Wakeup> {
-    let mut wakeups: Vec<Wakeup> =
+/// What tells Redisson's clients that the lock `key` may be free: as a plain lock, as a read-write lock, and as a fair
+/// lock to the first owner in its queue. Leaves out the channels without subscribers.
+#[cold]
+pub(crate) fn wakeups_of<'a>(
+    key: &[u8],
+    channels: &AwaitedChannels,
+    unix_ms: i64,
+    peek: impl Fn(&[u8]) -> Option<&'a Value>,
+) -> Vec<Wakeup> {
+    let mut signals: Vec<(_, &[u8])> =
         vec![(Awaited::Lock.redisson_channel(key), b"0"), (Awaited::ReadWriteLock.redisson_channel(key), b"1")];
-    if let Some(Value::List(queue)) = peek(&fair_queue(key))
-        && let Some(first) = queue.iter().next()
-        && first.len() <= NAME_BYTES_MAX
-    {
-        wakeups.push(([&wakeups[0].0, &b":"[..], first.bytes(&mut IntBuffer::new())].concat(), b"0"));
+
+    // Redisson's release first drops the owners that have lost their places. Here the next attempt does that. Their
+    // clocks may differ from that of the server, so they get the message too.
+    if let Some(Value::List(queue)) = peek(&fair_queue(key)) {
+        let timeouts = peek(&fair_timeouts(key));
+        for owner in queue.iter().take(LOCK_OWNERS_MAX).take_while(|owner| owner.len() <= NAME_BYTES_MAX) {
+            let mut buffer = IntBuffer::new();
+            let owner = owner.bytes(&mut buffer);
+            signals.push((Awaited::channel_of_fair_waiter(key, owner), b"0"));
+
+            let timeout = if let Some(Value::SortedSet(timeouts)) = timeouts { timeouts.score(owner) } else { None };
+            if timeout.is_none_or(|timeout| timeout > unix_ms as f64) {
+                break;
+            }
+        }
     }
-    wakeups
+
+    let heard = signals.into_iter().filter(|(channel, _)| channels.contains(channel));
+    heard.map(|(channel, message)| Wakeup::Signal(channel, message)).collect()
 }
 
 /// The message for a new subscriber whose next attempt could succeed, and how often it gets it. `name` is the name in
@@ -118,11 +141,11 @@ pub(crate) fn missed_message<'a>(
 /// Whether no client can take this kind of lock while its key has `value`.
 fn excludes(value: &Value, awaited: Awaited) -> bool {
     let Value::Hash(hash) = value else { return true };
-    match kind_of(hash) {
-        Some(LockKind::Read | LockKind::Shared) => awaited != Awaited::ReadWriteLock,
+    match Format::of_hash(hash).map(|format| format.sharing) {
+        Some(Sharing::Readers) => awaited != Awaited::ReadWriteLock,
         // Other locks of the group may be free.
-        Some(LockKind::Multi) => false,
-        Some(_) => true,
+        Some(Sharing::Group) => false,
+        Some(Sharing::Exclusive) => true,
         None => hash.len() == 1,
     }
 }
@@ -134,7 +157,7 @@ fn free_permits<'a>(name: &[u8], unix_ms: i64, peek: impl Fn(&[u8]) -> Option<&'
         Value::String(count) => count.as_int(),
         _ => None,
     });
-    let expired = match peek(&[name, b":timeout"].concat()) {
+    let expired = match peek(&[name, PERMITS_SUFFIX].concat()) {
         Some(Value::SortedSet(ends)) => ends.ranks_by_score(Bound::Unbounded, Bound::Included(unix_ms as f64)).len(),
         _ => 0,
     };

@@ -4,11 +4,9 @@
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
 use super::history::{EndedHold, HoldNote};
-use super::shown::OwnerSource;
+use super::owner::OwnerSource;
 use crate::base::limits::EVENTS_PER_COMMAND_MAX;
-use crate::data_types::value::Value;
 use crate::lock::NAME_BYTES_MAX;
-use crate::lock::format::{LockKind, kind_of};
 use crate::lock::names::LockNames;
 use crate::lock::usage::Evidence;
 
@@ -67,16 +65,10 @@ pub enum LockEvent {
 /// How a hold that has ended was stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stored {
-    /// As a hash.
-    Hash,
-    /// As the hash of Redisson's read lock. Its holders have hold keys.
-    ReadLock,
-    /// As the hash of LOCK .. SHARED. Its holders have hold keys.
+    /// In a format that only locks have. Their libraries name the owner when they release it.
+    Lock,
+    /// As the hash of several readers, which was deleted before the hold key of this one.
     SharedLock,
-    /// As the hold key of a reader of Redisson.
-    ReadHold,
-    /// As the hold key of LOCK .. SHARED.
-    SharedHold,
     /// As a string, whose value is the owner.
     String,
     /// As a string that did not count as a lock at that moment.
@@ -145,13 +137,6 @@ pub struct LockActivity {
 }
 
 impl LockActivity {
-    pub(crate) fn count_taken(&mut self, db: usize, key: &[u8]) {
-        self.taken += 1;
-        if self.reports_taken {
-            self.report_taken(db, key);
-        }
-    }
-
     #[cold]
     pub(crate) fn report_taken(&mut self, db: usize, key: &[u8]) {
         if self.accepts(key, b"") {
@@ -166,12 +151,10 @@ impl LockActivity {
         }
     }
 
-    #[inline]
-    pub(crate) fn count_end(&mut self, value: &Value, held_ms: i64, end: HoldEnd) {
+    /// Only the expiry of a hold that `has_lease` counts. A client may let a string expire on purpose.
+    pub(crate) fn count_end(&mut self, held_ms: i64, end: HoldEnd, has_lease: bool) {
         self.holds.record(held_ms);
-        // Each holder of a shared lock has a lease of its own.
-        let has_lease = |hash| kind_of(hash).is_some_and(|kind| kind != LockKind::Shared);
-        self.expired += u64::from(end == HoldEnd::Expired && matches!(value, Value::Hash(hash) if has_lease(hash)));
+        self.expired += u64::from(end == HoldEnd::Expired && has_lease);
     }
 
     /// Returns false if there is no room for the event.

@@ -1,7 +1,7 @@
 //! What the view knows about clients. Nodes of different versions exchange these types, from feature level 3 on.
 
 use crate::lock::LockName;
-use crate::lock::format::quoted;
+use crate::lock::quoted;
 use crate::protocol::request::ClientId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;

@@ -56,6 +56,8 @@ pub(crate) struct HoldNote {
     pub(crate) has_common_value: bool,
     /// Whether a caller was refused when the hold had lasted for longer than one lease.
     pub(crate) has_refused_past_lease: bool,
+    /// Whether one of several holds of the key has ended, so that the others may be younger than the key.
+    pub(crate) has_lost_a_holder: bool,
 }
 
 /// A hold that has ended, without its key and owner.

@@ -4,7 +4,7 @@
 use super::attempts::Attempts;
 use super::clients::ClientLabel;
 use super::digest::digest;
-use super::shown::OwnerSource;
+use super::owner::OwnerSource;
 use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;

@@ -21,7 +21,8 @@ pub(crate) use holders::{ConnectedHolders, Identity, Presence};
 pub(crate) use holds::WatchedHolds;
 pub(crate) use rules::{COSTS, Rule, Rules};
 
-use super::{LockKind, Origin, is_auxiliary_string, kind_of};
+use super::format::Format;
+use super::{Origin, is_auxiliary_string};
 use crate::data_types::value::Value;
 
 /// The TTL that clients see past the lease. It is short, because Redisson sleeps for it, and adds it to nested leases.
@@ -32,8 +33,7 @@ pub(crate) fn covers(key: &[u8], value: &Value, origin: Origin) -> bool {
     match value {
         Value::String(_) => matches!(origin, Origin::Nx | Origin::Script) && !is_auxiliary_string(key),
         // A read lock has several holders, and the owner of LOCK has chosen between a lease and a session.
-        Value::Hash(hash) => matches!(kind_of(hash), Some(LockKind::Redisson | LockKind::Write)),
-        _ => false,
+        _ => Format::if_hash(value).is_some_and(|format| format.is_extendable),
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn ClientStream>, watch: Op
     };
     let mut relay = ClientRelay::new(id, timeouts, crate::node::server::may_write, agent.clock.now());
     relay.restores_subscriptions = agent.options.restores_subscriptions;
-    relay.share_redisson_instances(&agent.redisson);
+    relay.share_seen_libraries(&agent.libraries);
     let connection = Box::new(Connection {
         agent: Arc::clone(agent),
         client,

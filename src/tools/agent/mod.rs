@@ -26,7 +26,7 @@ pub(crate) use http::serve_health;
 pub(crate) use listener::{ListenAddress, Listener};
 
 use crate::agent_protocol::frame::Stamp;
-use crate::agent_protocol::relay::RedissonInstances;
+use crate::agent_protocol::relay::SeenLibraries;
 use crate::base::time::{Clock, Millis};
 use crate::config::{Config, ConfigError, Tls};
 use crate::node::net::endpoint::Socket;
@@ -78,7 +78,7 @@ struct Agent {
     idle_clients: UnboundedSender<idle::IdleClient>,
     /// The newest one that a probe has got, for all connections.
     stamp: Mutex<Stamp>,
-    redisson: Arc<Mutex<RedissonInstances>>,
+    libraries: Arc<Mutex<SeenLibraries>>,
     /// The ids of the connections that the leader must drain.
     drained: Mutex<Vec<[u8; 16]>>,
 }
@@ -95,7 +95,7 @@ impl Agent {
             link_check: LinkCheck::default(),
             idle_clients,
             stamp: Mutex::default(),
-            redisson: Arc::default(),
+            libraries: Arc::default(),
             drained: Mutex::default(),
         });
         tokio::spawn(idle::give_turns(Arc::clone(&agent), idle_queue));

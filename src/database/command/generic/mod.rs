@@ -84,7 +84,7 @@ const EXISTS: DataCommand = Command::new(
         ..Spec::new("exists", -2, Group::Generic, READ_FAST)
     },
     |cx, out| {
-        cx.keys.recorder.lock_records.script.has_probed = true;
+        cx.keys.report(|events| events.existence_read());
         let found = cx.args[1..].iter().filter(|key| cx.keys.inspect(key).is_some()).count();
         out.int(found as i64);
         Ok(())

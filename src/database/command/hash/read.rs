@@ -152,9 +152,8 @@ pub(super) const HEXISTS: DataCommand = Command::new(
     },
     |cx, out| {
         let there = cx.keys.read_as::<Hash>(cx.args[1])?.is_some_and(|hash| hash.contains(cx.args[2]));
-        if !there && !cx.scripted {
-            // This is Redisson's `isHeldByCurrentThread`. A script is judged as a whole.
-            cx.keys.note_absent_owner(cx.args[1], cx.args[2]);
+        if !there {
+            cx.keys.report(|events| events.field_missing(cx.args[1], cx.args[2]));
         }
         out.int(i64::from(there));
         Ok(())

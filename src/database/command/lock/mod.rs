@@ -1,18 +1,19 @@
 //! Reads the holds of a lock, and stores what [`lock`](crate::lock) has decided: changes the keys, and records the
-//! events and the effects for the journal. `shared.rs` has what only shared holds need.
+//! events and the effects for the journal. `shared.rs` has what only shared holds need, and `release.rs` ends a hold.
 
-pub(crate) mod acquisition;
+mod release;
 mod shared;
 
+pub(crate) use release::{Releasable, releasable, release};
 pub(crate) use shared::{allowed_deadline, check_hold_key, is_shared_hold_key, repair_holds};
 
 use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
 use crate::data_types::value::{EncodingLimits, Hash, Value};
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, Token};
+use crate::lock::format::readers::hold_key;
 use crate::lock::request::{Action, Occupancy};
-use crate::lock::shared::hold_key;
-use crate::lock::{Holder, Origin, fields};
+use crate::lock::{Holder, fields};
 use crate::protocol::request::ClientId;
 
 use super::CommandError;
@@ -60,7 +61,7 @@ fn current_holds(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<(H
         let holder = holder(keys, key, owner)?;
         let occupancy = occupancy_of(holder, keys, key, owner);
         if matches!(occupancy, Occupancy::Shared(_)) {
-            keys.exists(&hold_key(key, owner));
+            keys.depend_on(&hold_key(key, owner));
         }
         if keys.recorder.lock_records.broken_holds.is_empty() {
             return Ok((holder, occupancy));
@@ -140,44 +141,6 @@ fn set_deadline(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline) {
 fn add_to_session(keys: &mut DbHandle<'_>, key: &[u8], client: ClientId) {
     let hold = keys.state.session_hold(keys.db, key).expect("the key has just got such a token");
     keys.state.sessions.add_hold(hold, client, keys.now);
-}
-
-/// A hold that UNLOCK can release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Releasable {
-    /// The owner holds the lock alone, in any format.
-    Lock,
-    SharedHold,
-}
-
-/// What UNLOCK would release; `None` if `owner` does not hold the lock `key`.
-///
-/// # Errors
-/// As [`occupancy`], except for a string without a deadline that `SET .. NX` created.
-#[inline]
-pub(crate) fn releasable(
-    keys: &mut DbHandle<'_>,
-    key: &[u8],
-    owner: &[u8],
-) -> Result<Option<Releasable>, CommandError> {
-    Ok(match current_holds(keys, key, owner) {
-        Ok((_, Occupancy::Own { is_shared: true })) => Some(Releasable::SharedHold),
-        Ok((Holder::Owner | Holder::OwnerInOtherFormat, _)) => Some(Releasable::Lock),
-        Ok((Holder::None | Holder::OtherOwner, _)) => None,
-        Err(_) if keys.state.origin(keys.db, key) == Origin::Nx => {
-            let holder = keys.peek(key).and_then(|value| Holder::of(value, owner));
-            (holder == Some(Holder::OwnerInOtherFormat)).then_some(Releasable::Lock)
-        }
-        Err(error) => return Err(error),
-    })
-}
-
-/// Releases the hold of `owner` on the lock `key`.
-pub(crate) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8], hold: Releasable) {
-    match hold {
-        Releasable::Lock => delete(keys, key),
-        Releasable::SharedHold => shared::release(keys, key, owner),
-    }
 }
 
 /// Deletes a lock or a hold key, if it exists.

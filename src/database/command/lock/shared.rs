@@ -1,18 +1,17 @@
-//! Stores [shared holds](crate::lock::shared), and keeps the hash of a lock and its hold keys in agreement.
+//! Stores [shared holds](crate::lock::format::readers), and keeps the hash of a lock and its hold keys in agreement.
 //!
 //! Invariant: the hash does not expire before a hold of LOCK. Its deadline is at least that of each such hold, and each
 //! session that keeps a hold keeps the hash, too. The deadline may be later: the end of the last hold deletes the hash.
 
+use super::release::apply;
 use super::{FIELDS_SET, Terms, add_to_session, delete, set_deadline, set_lease};
 use crate::base::event::EventClasses;
-use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{EncodingLimits, Hash, StringValue, Value};
 use crate::database::command::CommandError;
 use crate::database::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Token};
+use crate::lock::format::readers::{self, SHARED_MODE, SharedHolder, admits_readers, as_shared, hold_key};
 use crate::lock::request::{Action, Occupancy};
-use crate::lock::shared::{Reader, SHARED_MODE, as_shared, hold_key, nth_hold_key, owners};
-use crate::lock::{LockKind, kind_of};
 
 /// What has the name of a hold key.
 #[derive(PartialEq, Eq)]
@@ -26,7 +25,7 @@ enum HoldKey {
 fn find_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> HoldKey {
     let name = hold_key(key, owner);
     let Some(value) = keys.peek(&name) else { return HoldKey::Missing };
-    let is_ours = Reader::ours(&name, value).is_some_and(|reader| reader.key == key);
+    let is_ours = SharedHolder::ours(&name, value).is_some_and(|reader| reader.key == key);
     if is_ours && keys.state.deadline_of(keys.db, &name).is_some() { HoldKey::Ours } else { HoldKey::Foreign }
 }
 
@@ -38,7 +37,7 @@ pub(super) fn occupancy(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> Occupa
     let has_field = hash.contains(owner);
     if has_field && find_hold_key(keys, key, owner) == HoldKey::Ours {
         Occupancy::Own { is_shared: true }
-    } else if matches!(kind_of(hash), Some(LockKind::Read | LockKind::Shared)) {
+    } else if keys.peek(key).is_some_and(admits_readers) {
         Occupancy::Shared(hash.len() - 1 - usize::from(has_field))
     } else {
         Occupancy::Exclusive
@@ -71,7 +70,7 @@ pub(super) fn store(
         let joins = !hash.insert(mode, read, limits);
         hash.insert(terms.owner, b"1", limits);
         if joins {
-            keys.recorder.count_joined_lock(key, keys.now);
+            keys.report(|events| events.joined(key));
         }
         keys.changed(key, FIELDS_SET);
         keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
@@ -94,7 +93,7 @@ pub(super) fn store(
 }
 
 /// A deadline that a step of the wall clock does not move, like those of the holds.
-fn server_deadline(at: Millis) -> Deadline {
+pub(super) fn server_deadline(at: Millis) -> Deadline {
     Deadline { at, wall: false }
 }
 
@@ -124,37 +123,15 @@ pub(crate) fn repair_holds(keys: &mut DbHandle<'_>) {
     keys.db = selected;
 }
 
-/// Removes the field of a hold that has ended. After the last hold of LOCK, the others decide when the hash ends.
+/// Removes the field of a hold that has ended. The remaining holds decide when the hash ends.
 fn remove_field(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
-    if !keys.exists(key) || keys.peek(key).and_then(as_shared).is_none() {
-        return;
-    }
-    let is_last = keys.state.shared_holds(keys.db, key).next().is_none();
-    let others_end = if is_last { end_of_other_holds(keys, key) } else { None };
-    if is_last && others_end.is_none() {
-        return delete(keys, key);
-    }
-    if let Some(Value::Hash(hash)) = keys.write(key)
-        && hash.remove(owner)
+    if keys.exists(key)
+        && keys.peek(key).and_then(as_shared).is_some()
+        && let Some(lock) = keys.state.read_lock(keys.db, key, keys.now)
     {
-        keys.changed(key, Event::new(EventClasses::HASH, "hdel"));
-        keys.log(&[b"HDEL", key, owner]);
+        let changes = readers::leave(lock, owner);
+        apply(keys, key, changes);
     }
-    if let Some(end) = others_end {
-        set_deadline(keys, key, server_deadline(end));
-        if let Some(token) = keys.state.token(keys.db, key).filter(|token| token.session) {
-            keys.set_token(key, Token { session: false, ..token });
-        }
-    }
-}
-
-/// The latest deadline of the hold keys of all owners, as Redisson computes it; `None` if none has a hold key.
-fn end_of_other_holds(keys: &DbHandle<'_>, key: &[u8]) -> Option<Millis> {
-    let holds = owners(keys.peek(key).and_then(as_shared)?).flat_map(|(owner, count)| {
-        (1..=count.min(LOCK_OWNERS_MAX as i64)).map(move |nth| nth_hold_key(key, owner, nth))
-    });
-    let deadlines = holds.filter_map(|name| keys.state.deadline_of(keys.db, &name));
-    deadlines.filter(|deadline| !deadline.passed(keys.now)).map(|deadline| deadline.at).max()
 }
 
 /// Whether the key has the lease of a hold of LOCK .. SHARED. Only LOCK changes that lease: Redisson's watchdog would

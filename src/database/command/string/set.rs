@@ -14,7 +14,8 @@ use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
-use crate::lock::{Origin, UNLOCK_LATCH_PREFIX};
+use crate::lock::Origin;
+use crate::lock::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
 use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
@@ -215,7 +216,7 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if !holds {
         match options.condition {
             Condition::Missing => cx.keys.count_refused_lock(key, value),
-            Condition::Equal(owner) => cx.keys.note_absent_owner(key, owner),
+            Condition::Equal(owner) => cx.keys.report(|events| events.owner_missing(key, owner)),
             _ => {}
         }
         if !options.answers_old {
@@ -265,10 +266,8 @@ fn set_cost(cx: &mut CostContext<'_>) -> Cost {
         true => Purpose::Replacement,
         false => store_purpose(cx, value),
     };
-    // Each release of Redisson stores its result for some seconds.
-    let is_latch =
-        cx.has_changed_data && matches!(cx.args[2..], [[_], b"px", _]) && key.starts_with(UNLOCK_LATCH_PREFIX);
-    let options = Options::parse(&cx.args[3..], &cx.keys).ok().filter(|_| !is_latch);
+    let completes_release = cx.has_changed_data && stores_result_of_release(cx.args);
+    let options = Options::parse(&cx.args[3..], &cx.keys).ok().filter(|_| !completes_release);
     // A script that renews several locks sends a write without effect for each lock that it has lost.
     let effective = options.filter(|options| match cx.exists(1) {
         true => options.condition.holds(&mut cx.keys, key).unwrap_or(false),
@@ -492,7 +491,7 @@ pub(super) const GETDEL: DataCommand = Command::new(
 fn getdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let key = cx.args[1];
     write_string(cx.keys.read_as(key)?, out);
-    cx.keys.count_data_use(key);
+    cx.keys.report(|events| events.used_as_data(key));
     if cx.keys.delete(key) {
         cx.keys.log(&[b"DEL", key]);
     }

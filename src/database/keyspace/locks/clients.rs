@@ -2,11 +2,9 @@
 //!
 //! The journal does not name clients. So after a restart or a crash, a hold has no client until its next renewal.
 
-use crate::data_types::value::Value;
 use crate::database::keyspace::db::Item;
 use crate::database::keyspace::{LeaseInfo, Recorder, RecorderMode, State};
-use crate::lock::shared::is_hold_key;
-use crate::lock::{LockKind, kind_of};
+use crate::lock::format::is_renewed_for_others;
 use crate::protocol::request::ClientId;
 
 /// Who gives a key a new deadline.
@@ -24,8 +22,8 @@ impl Item {
     /// Notes that the hold is renewed, and that the running command is not one of its client.
     #[cold]
     pub(super) fn note_other_client(&mut self, by: Renewer, recorder: &Recorder) {
-        // The script of a library checks the owner first. But those of Redisson also renew what other owners hold.
-        let is_checked = || recorder.is_scripted && !self.is_part_of_shared_lock();
+        // The script of a library checks the owner first.
+        let is_checked = || recorder.is_scripted && !is_renewed_for_others(self.key.as_bytes(), &self.value);
         let replaces = match by {
             Renewer::Holder => true,
             // A former leader forgets the client, which may have another connection by now.
@@ -34,13 +32,6 @@ impl Item {
         };
         if replaces {
             self.lease.set_client(recorder.author);
-        }
-    }
-
-    fn is_part_of_shared_lock(&self) -> bool {
-        match &self.value {
-            Value::Hash(hash) => matches!(kind_of(hash), Some(LockKind::Read | LockKind::Shared | LockKind::Multi)),
-            _ => is_hold_key(self.key.as_bytes()),
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Failed attempts to take a key, and the strings that are locks only because clients wait for them.
+//! What the view has noted about unusual holds, and the strings that are locks only because clients wait for them.
 
 use crate::base::shrink::Shrink;
-use crate::base::time::{Deadline, Millis};
-use crate::data_types::value::Value;
-use crate::database::keyspace::{DbHandle, LockEvent, Recorder, State};
-use crate::lock::libraries::registry::is_registry_lock;
-use crate::lock::shared::is_hold_key;
+use crate::base::time::Deadline;
+use crate::database::keyspace::{Db, Recorder, State};
+use crate::lock::format::readers::is_hold_key;
+use crate::lock::format::recognition::{is_lock_if_awaited, is_shown};
+use crate::lock::usage::Evidence;
 use crate::lock::view::history::HoldNote;
-use crate::lock::{self, LockKind, LockName, Origin};
+use crate::lock::{Certainty, LockName, Shape};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,114 +46,58 @@ impl Contention {
         self.notes.contains_key(&handle)
     }
 
+    pub(super) fn find_note(&self, handle: u32) -> Option<HoldNote> {
+        self.notes.get(&handle).copied()
+    }
+
     pub(super) fn is_promoted(&self, handle: u32) -> bool {
         self.promoted.contains(&handle)
     }
 }
 
-impl Recorder {
-    /// Counts a further holder of a shared lock.
-    pub(crate) fn count_joined_lock(&mut self, key: &[u8], now: Millis) {
-        if let Some(observation) = &mut self.observation
-            && !self.lock_records.is_revoking
-            && !self.locks.names.excludes(key)
-        {
-            self.locks.taken += 1;
-            observation.granted(key, false, now);
-        }
-    }
-}
-
-impl DbHandle<'_> {
-    /// Counts that a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is empty
-    /// if a script has read the deadline of the lock. No effect if the key is not a lock, unless it was created like
-    /// one and other clients keep trying.
-    pub fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
-        if !owner.is_empty() {
-            self.note_attempt(key, owner);
-            self.recorder.lock_records.script.is_refused = true;
-        }
-        let (hash, db) = (self.state.hash(key), &self.state.dbs[self.db]);
-        let Some(item) = db.find(hash, key).map(|handle| &db.items[handle]) else { return };
-        let is_refusal = match &item.value {
-            // Redisson's scripts read the deadline only if they did not get the lock, except that of the multi-lock.
-            // Scripts of other libraries may read the deadline of a string for other reasons.
-            Value::Hash(hash) if owner.is_empty() => {
-                item.lease.is_lock() && lock::kind_of(hash).is_some_and(|kind| kind != LockKind::Multi)
-            }
-            _ if owner.is_empty() => false,
-            Value::String(holder) if !item.lease.is_lock() => {
-                // The threads of a program share its connections.
-                let is_other = || !item.lease.is_client(self.recorder.author) || holder.scalar() != *owner;
-                item.lease.is_candidate()
-                    && is_other()
-                    && self.recorder.observation.as_mut().is_some_and(|it| it.refused(hash ^ self.db as u64, self.now))
-            }
-            _ => item.lease.is_lock(),
-        };
-        if is_refusal {
-            self.recorder.lock_records.script.is_refused = true;
-            self.recorder.locks.count_refused(self.db, key, owner);
-        }
-    }
-
-    /// Counts that LOCK did not get the lock `key` for `owner`.
-    pub fn count_refused_owner(&mut self, key: &[u8], owner: &[u8]) {
-        self.recorder.lock_records.script.is_refused = true;
-        self.recorder.locks.count_refused(self.db, key, owner);
-    }
-
-    /// Reports the locks of a database that is about to be emptied. Each string of `SET .. NX` may be one.
-    pub(in crate::database::keyspace) fn report_flushed_locks(&mut self, db: usize) {
-        let count = self.state.dbs[db].lock_count + self.state.dbs[db].unlisted_nx_count;
-        if count > 0 {
-            self.recorder.locks.events.push(LockEvent::Flushed { db, count });
-        }
-    }
-}
-
 impl State {
-    /// Notes that an owner waits for `key`, or that its holder has waited for `waited_ms`. A candidate, or a string
-    /// that a registry took, is listed from now on, until [`State::demote_lock`].
+    /// Notes that an owner waits for `key`, or that its holder has waited for `waited_ms`. A string that may be a lock
+    /// is listed from now on, until [`State::demote_lock`].
     pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], waited_ms: Option<i64>) {
-        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
-        let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun()) else { return };
+        let Some(handle) = self.handle_of(db, key) else { return };
+        let db = &mut self.dbs[db];
         let item = &db.items[handle];
-        if !item.lease.is_lock() && (item.lease.is_candidate() || is_registry_lock(key, &item.value)) {
+        if item.lease.has_begun() && !item.lease.is_lock() && is_lock_if_awaited(key, &item.value, item.lease) {
             db.set_lock(handle, true);
             db.contention.promoted.insert(handle);
         }
-        if db.items[handle].lease.is_lock() || is_hold_key(key) {
-            let note = db.contention.note(handle);
+        if let Some(note) = db.note_of_hold(handle) {
             note.waited_ms = waited_ms.unwrap_or(note.waited_ms);
         }
     }
 
-    /// Changes the note of the hold of `key`, if that is a lock.
+    /// Changes the note of `key`, if that is a lock or a hold key.
     pub(crate) fn note_hold(&mut self, db: usize, key: &[u8], change: impl FnOnce(&mut HoldNote)) {
-        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
-        if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.is_lock()) {
-            change(db.contention.note(handle));
+        if let Some(note) = self.handle_of(db, key).and_then(|handle| self.dbs[db].note_of_hold(handle)) {
+            change(note);
         }
     }
 
-    /// See [`HoldNote::has_refused_past_lease`].
-    pub(super) fn has_refused_past_lease(&self, db: usize, key: &[u8]) -> bool {
-        let db = &self.dbs[db];
-        let note = db.find(self.hash(key), key).and_then(|handle| db.contention.notes.get(&handle));
-        note.is_some_and(|note| note.has_refused_past_lease)
+    /// The evidence for a key that the view shows. For a free lock, only its name counts.
+    pub(crate) fn evidence(&self, db: usize, key: &[u8], recorder: &Recorder) -> Evidence {
+        let (observation, names) = (recorder.observed(), &recorder.locks.names);
+        let database = &self.dbs[db];
+        match self.handle_of(db, key).filter(|handle| database.items[*handle].lease.is_lock()) {
+            Some(at) => observation.evidence(database.as_lock(db, at), database.contention.is_promoted(at), names),
+            None => Evidence::of(names.classify(key, Shape::Token) == Certainty::Certain, observation.usage_of(key)),
+        }
     }
 
     /// Whether only refusals suggest that `key` is a lock. A rate limiter or a duplicate filter causes them, too.
     pub(crate) fn is_unconfirmed_lock(&self, db: usize, key: &[u8], recorder: &Recorder) -> bool {
-        let (hash, db) = (self.hash(key), &self.dbs[db]);
-        db.find(hash, key).is_some_and(|handle| {
-            let item = &db.items[handle];
+        let (database, names) = (&self.dbs[db], &recorder.locks.names);
+        self.handle_of(db, key).is_some_and(|handle| {
+            let item = database.as_lock(db, handle);
             item.lease.is_candidate()
-                && !db.was_extended(handle)
-                && (!item.lease.is_lock() || db.contention.is_promoted(handle))
-                && !item.is_known_lock(&recorder.locks.names, recorder.observation.as_deref())
-                && (item.lease.origin() == Origin::Nx || !is_registry_lock(key, &item.value))
+                && !database.was_extended(handle)
+                && (!item.lease.is_lock() || database.contention.is_promoted(handle))
+                && !is_shown(key, item.value, item.lease.origin(), names)
+                && !recorder.observed().confirms(item, names)
         })
     }
 
@@ -166,13 +110,18 @@ impl State {
 
     /// No client waits for one of the [`State::promoted_locks`] any more.
     pub(crate) fn demote_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder) {
-        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
-        if let Some(handle) = db.find(hash, key)
-            && db.contention.promoted.remove(&handle)
-            && !db.was_extended(handle)
-            && !db.items[handle].is_known_lock(&recorder.locks.names, recorder.observation.as_deref())
+        if let Some(handle) = self.handle_of(db, key)
+            && self.dbs[db].contention.promoted.remove(&handle)
         {
-            db.set_lock(handle, false);
+            self.dbs[db].judge_lock(db, handle, &recorder.locks.names, recorder.observation.as_deref());
         }
+    }
+}
+
+impl Db {
+    fn note_of_hold(&mut self, handle: u32) -> Option<&mut HoldNote> {
+        let item = &self.items[handle];
+        let has_note = item.lease.is_lock() || item.lease.has_begun() && is_hold_key(item.key.as_bytes());
+        has_note.then(|| self.contention.note(handle))
     }
 }

@@ -4,9 +4,9 @@ use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::database::keyspace::{DbHandle, RecorderMode, State, Token};
 use crate::lock::HoldId;
-use crate::lock::libraries::redisson::{is_token_counter, token_counter};
+use crate::lock::format::readers::is_hold_key;
+use crate::lock::format::redisson::{is_token_counter, token_counter};
 use crate::lock::libraries::token_sharing::shared_token;
-use crate::lock::shared::is_hold_key;
 use crate::lock::tokens::next_token;
 
 impl State {

@@ -2,8 +2,8 @@
 
 use crate::database::keyspace::State;
 use crate::lock::HoldId;
+use crate::lock::format::readers::as_shared;
 use crate::lock::invariants::{Hold, Holds};
-use crate::lock::shared::as_shared;
 use std::collections::BTreeMap;
 
 impl State {

@@ -3,7 +3,7 @@
 use crate::base::time::Deadline;
 use crate::database::keyspace::State;
 use crate::lock::Holder;
-use crate::lock::shared::{as_shared, hold_key};
+use crate::lock::format::readers::{as_shared, hold_key};
 
 impl State {
     /// The deadline of the hold of `owner`, if that is a lease which only LOCK renews; `None` for a session lock and

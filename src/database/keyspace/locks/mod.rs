@@ -2,7 +2,7 @@
 
 mod clients;
 mod contention;
-mod evidence;
+mod events;
 mod fencing;
 mod final_leases;
 #[cfg(test)]
@@ -10,9 +10,7 @@ mod invariants;
 mod leases;
 mod lifecycle;
 mod origin;
-mod overlaps;
 mod scan;
-mod scripts;
 mod session_holds;
 mod shared_holds;
 mod watchdog;
@@ -20,7 +18,6 @@ mod watchdog;
 pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
 pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};
-pub use scan::{HeldLock, LockCursor};
-pub(super) use scripts::ScriptTrace;
+pub use scan::LockCursor;
 pub(crate) use session_holds::DetachedSessions;
 pub(crate) use shared_holds::{BrokenHold, HoldPart};

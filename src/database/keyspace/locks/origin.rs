@@ -8,6 +8,7 @@
 
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::Value;
+use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
 use crate::lock::{NAME_BYTES_MAX, Origin, has_default_name, is_auxiliary_string};
 use crate::storage::replication::FeatureLevel;
@@ -56,9 +57,49 @@ impl State {
 }
 
 impl DbHandle<'_> {
+    /// Marks an item that a command of the kind `by` has created. Returns the origin that its effect must name.
+    #[inline(always)]
+    pub(in crate::database::keyspace) fn mark_created(&mut self, handle: u32, key: &[u8], by: Origin) -> Origin {
+        let origin = self.next_origin(key, Origin::Unknown, by, false);
+        if origin != Origin::Unknown {
+            self.state.dbs[self.db].items[handle].lease.set_origin(origin);
+        }
+
+        match by {
+            Origin::Nx => self.watch_grant(handle),
+            Origin::Script => self.mark_scripted(handle, key),
+            Origin::Cache => self.state.dbs[self.db].items[handle].key.mark_cache_entry(),
+            _ => {}
+        }
+        if by == Origin::Cache { by } else { origin }
+    }
+
+    /// Like [`DbHandle::mark_created`], for an item that is about to get `value`. It loses its token.
+    pub(in crate::database::keyspace) fn mark_replaced(
+        &mut self,
+        handle: u32,
+        value: &Value,
+        by: Origin,
+        loses_deadline: bool,
+    ) -> Origin {
+        let is_cache_entry = by == Origin::Cache && self.stays_cache_entry(handle, value);
+        let by = if by == Origin::Cache { Origin::Plain } else { by };
+
+        self.remove_item_token(handle);
+        self.watch_replacement(handle, value);
+        let has_new_origin = self.before_replacing(handle, value, by, loses_deadline);
+        self.state.dbs[self.db].items[handle].key.set_written(AccessTime::at(self.now), is_cache_entry);
+
+        match has_new_origin {
+            _ if is_cache_entry => Origin::Cache,
+            true => by,
+            false => Origin::Unknown,
+        }
+    }
+
     /// A script has created a string. The mark is stored even while the watchdog is off, because it may be turned on
     /// before the lease ends.
-    pub(in crate::database::keyspace) fn mark_scripted(&mut self, handle: u32, key: &[u8]) {
+    fn mark_scripted(&mut self, handle: u32, key: &[u8]) {
         if is_auxiliary_string(key)
             || key.len() > NAME_BYTES_MAX
             || self.recorder.usable_level(self.state) < FeatureLevel::SEVEN
@@ -105,7 +146,7 @@ impl DbHandle<'_> {
     /// Whether an existing item is a cache entry after a plain write of `value`. Some libraries renew a lock with such
     /// a write, so a short string must have been one before. In an entry, the leader has decided that already.
     #[inline]
-    pub(in crate::database::keyspace) fn stays_cache_entry(&self, handle: u32, value: &Value) -> bool {
+    fn stays_cache_entry(&self, handle: u32, value: &Value) -> bool {
         self.state.dbs[self.db].items[handle].key.is_cache_entry()
             || self.recorder.mode == RecorderMode::Applying
             || value.len() > TOKEN_BYTES_MAX
@@ -114,18 +155,16 @@ impl DbHandle<'_> {
     /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`
     /// says whether it had that value.
     #[inline]
-    pub(in crate::database::keyspace) fn next_origin(
-        &self,
-        key: &[u8],
-        old: Origin,
-        by: Origin,
-        is_same: bool,
-    ) -> Origin {
+    fn next_origin(&self, key: &[u8], old: Origin, by: Origin, is_same: bool) -> Origin {
         let level = || self.recorder.usable_level(self.state);
         match by {
             Origin::Nx => Origin::Nx,
-            Origin::Plain if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
-                if has_default_name(key) { Origin::Plain } else { Origin::Unknown }
+            Origin::Plain | Origin::Cache if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
+                if has_default_name(key) {
+                    Origin::Plain
+                } else {
+                    Origin::Unknown
+                }
             }
             _ => old,
         }
@@ -133,13 +172,7 @@ impl DbHandle<'_> {
 
     /// Prepares an item for a new value: sets its origin, and ends its hold unless the value renews it. Returns
     /// whether the origin has changed.
-    pub(in crate::database::keyspace) fn before_replacing(
-        &mut self,
-        handle: u32,
-        value: &Value,
-        by: Origin,
-        loses_deadline: bool,
-    ) -> bool {
+    fn before_replacing(&mut self, handle: u32, value: &Value, by: Origin, loses_deadline: bool) -> bool {
         let item = &self.state.dbs[self.db].items[handle];
         let old = item.lease.origin();
         let has_owner = item.lease.is_lock() || old == Origin::Nx;

@@ -1,55 +1,12 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
-use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, TOKEN_BYTES_MAX};
-use crate::base::time::{Deadline, Millis};
-use crate::data_types::value::Value;
-use crate::database::keyspace::{Db, LeaseInfo, Recorder, State};
-use crate::lock::shared::is_hold_key;
-use crate::lock::view::lease_info::NEVER;
+use crate::base::time::Millis;
+use crate::database::keyspace::{Db, HeldLock, LeaseInfo, Recorder, State};
+use crate::lock::format::Keys;
+use crate::lock::format::readers::is_hold_key;
+use crate::lock::format::recognition::{Declarations, is_shown};
 use crate::lock::view::observation::Observation;
-use crate::lock::view::shown::ShownHolders;
-use crate::lock::view::stuck::Stuck;
-use crate::lock::{self, Certainty, LockNames, Origin, Shape};
-
-/// A key that is a lock. Its deadline may have passed.
-#[derive(Clone, Copy)]
-pub struct HeldLock<'a> {
-    /// Its database.
-    pub db: usize,
-    /// Its key.
-    pub key: &'a [u8],
-    /// Its value, which contains the owner.
-    pub value: &'a Value,
-    /// The end of the lease. The greatest possible time if the lock never expires.
-    pub deadline: Deadline,
-    /// When a client took the lock, and which client.
-    pub lease: LeaseInfo,
-}
-
-impl HeldLock<'_> {
-    /// The time until the lease ends; `None` if the lock never expires.
-    pub(crate) fn left_ms(&self, now: Millis) -> Option<i64> {
-        (self.deadline != NEVER).then(|| self.deadline.at.since(now).max(0))
-    }
-
-    /// `None` if the key is data. A hash in the format of a lock has holders even without a deadline.
-    pub(crate) fn holders(&self) -> Option<ShownHolders> {
-        let has_format = || matches!(self.value, Value::Hash(hash) if lock::kind_of(hash).is_some());
-        (self.lease.is_lock() || self.lease.is_candidate() || has_format())
-            .then(|| ShownHolders::of(self.value, self.lease.origin()))?
-    }
-
-    /// Why the lock may be stuck, if so many owners wait for it.
-    pub(crate) fn stuck(&self, state: &State, waiters: usize, slow_ms: i64, now: Millis) -> Option<Stuck> {
-        let has_refused = || state.has_refused_past_lease(self.db, self.key);
-        Stuck::of(self.value, self.lease.age_ms(now), self.deadline != NEVER, waiters, slow_ms, has_refused)
-    }
-
-    /// Whether `SET .. NX` or SETNX created the key.
-    pub(crate) fn is_nx(&self) -> bool {
-        self.lease.origin() == Origin::Nx
-    }
-}
+use crate::lock::{Certainty, LockNames, Origin};
 
 /// The progress of a scan. A scan begins with the default.
 ///
@@ -82,40 +39,17 @@ impl State {
 
     /// The lock `key`; `None` if the key is missing or is not a lock.
     pub fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
-        self.key_as_lock(db, key).filter(|lock| lock.lease.is_lock())
+        self.stored(db, key).filter(|lock| lock.lease.is_lock())
     }
 
-    /// [`LockNames::classify`], for which the patterns of `lock-watchdog` are names of locks, too.
-    pub(crate) fn classify(&self, key: &[u8], shape: Shape, names: &LockNames) -> Certainty {
-        let is_watched = shape != Shape::Data && self.watchdog.find(key).is_some();
-        if is_watched { Certainty::Certain } else { names.classify(key, shape) }
+    pub(crate) fn declarations<'a>(&'a self, names: &'a LockNames) -> Declarations<'a> {
+        Declarations { names, watchdog: &self.watchdog }
     }
 
     /// Whether `key` exists and is a lock.
     pub(crate) fn classify_stored(&self, db: usize, key: &[u8], names: &LockNames) -> Certainty {
-        let Some(item) = self.key_as_lock(db, key) else { return Certainty::NoLock };
-        let has_deadline = item.deadline != NEVER;
-        let shape = match item.value {
-            Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Shape::Data,
-            Value::String(_) if item.is_nx() => Shape::Acquisition,
-            _ if !has_deadline => Shape::Data,
-            Value::String(_) if self.origin(db, key) == Origin::Script => Shape::Acquisition,
-            Value::String(_) => Shape::Token,
-            Value::Hash(hash) if lock::kind_of(hash).is_some() => Shape::Lock,
-            collection if collection.len() <= NAMED_LOCK_ELEMENTS_MAX => Shape::Small,
-            _ => Shape::Data,
-        };
-        self.classify(key, shape, names)
-    }
-
-    /// Any key, as if it were a lock; `None` if it is missing.
-    pub(crate) fn key_as_lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
-        Some(self.item_as_lock(db, self.dbs[db].find(self.hash(key), key)?))
-    }
-
-    fn item_as_lock(&self, db: usize, handle: u32) -> HeldLock<'_> {
-        let (item, deadline) = (&self.dbs[db].items[handle], self.deadline(db, handle).unwrap_or(NEVER));
-        HeldLock { db, key: item.key.as_bytes(), value: &item.value, deadline, lease: item.lease }
+        let classify = |item| self.declarations(names).classify_stored(item, self.origin(db, key));
+        self.stored(db, key).map_or(Certainty::NoLock, classify)
     }
 
     /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
@@ -189,7 +123,7 @@ impl State {
     ) -> bool {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
-            handles.for_each(|handle| db.recheck_lock(handle, names, observation, now));
+            handles.for_each(|handle| db.recheck_lock(cursor.db, handle, names, observation, now));
             return true;
         }
         false
@@ -198,18 +132,26 @@ impl State {
     /// [`State::recheck_observed_locks`] for one key.
     pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder, now: Millis) {
         if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
-            self.dbs[db].recheck_lock(handle, &recorder.locks.names, recorder.observation.as_deref(), now);
+            self.dbs[db].recheck_lock(db, handle, &recorder.locks.names, recorder.observation.as_deref(), now);
         }
     }
 }
 
 impl Db {
-    fn recheck_lock(&mut self, handle: u32, names: &LockNames, observation: Option<&Observation>, now: Millis) {
-        let Some(item) = self.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { return };
-        item.lease.limit_age(now);
-        let is_lock = item.is_known_lock(names, observation)
+    fn recheck_lock(&mut self, db: usize, at: u32, names: &LockNames, observation: Option<&Observation>, now: Millis) {
+        if let Some(item) = self.items.get_mut(at).filter(|item| item.lease.has_begun()) {
+            item.lease.limit_age(now);
+            self.judge_lock(db, at, names, observation);
+        }
+    }
+
+    /// Decides again whether an item whose hold has begun counts as a lock.
+    pub(super) fn judge_lock(&mut self, db: usize, handle: u32, names: &LockNames, observation: Option<&Observation>) {
+        let item = self.as_lock(db, handle);
+        let is_lock = is_shown(item.key, item.value, item.lease.origin(), names)
+            || observation.is_some_and(|it| it.is_used_as_lock(item, names))
             || self.contention.is_promoted(handle)
-            || !names.excludes(self.items[handle].key.as_bytes()) && self.was_extended(handle);
+            || !names.excludes(item.key) && self.was_extended(handle);
         self.set_lock(handle, is_lock);
     }
 }

@@ -1,4 +1,4 @@
-//! The items of [shared locks](crate::lock::shared).
+//! The items of [shared locks](crate::lock::format::readers).
 //!
 //! A hold of LOCK .. SHARED needs both its field in the hash and its hold key. Any command can remove one of them, so
 //! the keyspace reports that, and [`repair_holds`](crate::database::command::lock::repair_holds) removes the other in
@@ -7,13 +7,14 @@
 use crate::base::time::Deadline;
 use crate::data_types::value::Value;
 use crate::database::keyspace::{DbHandle, RecorderMode, State};
-use crate::lock::shared::{Reader, as_shared, hold_key, is_hold_key, owners};
+use crate::lock::format::ends_hold_within_key;
+use crate::lock::format::native::owners;
+use crate::lock::format::readers::{SharedHolder, as_shared, hold_key, is_hold_key};
 use crate::lock::{Holder, Name};
 
 /// A hold that LOCK .. SHARED has taken. Its deadline may have passed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SharedHold {
-    pub(crate) token: u64,
     pub(crate) deadline: Deadline,
 }
 
@@ -43,21 +44,15 @@ impl State {
     pub(crate) fn shared_hold(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<SharedHold> {
         let (name, database) = (hold_key(key, owner), &self.dbs[db]);
         let handle = database.find(self.hash(&name), &name)?;
-        Reader::ours(&name, &database.items[handle].value).filter(|reader| reader.key == key)?;
-        let token = database.tokens.get(handle)?.number;
-        Some(SharedHold { token, deadline: self.deadline(db, handle)? })
+        SharedHolder::ours(&name, &database.items[handle].value).filter(|reader| reader.key == key)?;
+        database.tokens.get(handle)?;
+        Some(SharedHold { deadline: self.deadline(db, handle)? })
     }
 
     /// The key of the lock of which `name` is a hold key of LOCK .. SHARED; `None` for other keys.
     pub(crate) fn lock_of_hold_key<'a>(&self, db: usize, name: &'a [u8]) -> Option<&'a [u8]> {
-        self.reader(db, name).filter(|reader| reader.is_ours && self.token(db, name).is_some()).map(|reader| reader.key)
-    }
-
-    /// The hold for which the key `name` stands, also one of Redisson; `None` if it is no hold key.
-    #[inline]
-    pub(crate) fn reader<'a>(&self, db: usize, name: &'a [u8]) -> Option<Reader<'a>> {
         let value = is_hold_key(name).then(|| self.value(db, name))??;
-        Reader::of(name, value, |key| self.value(db, key).is_some())
+        SharedHolder::ours(name, value).filter(|_| self.token(db, name).is_some()).map(|reader| reader.key)
     }
 
     /// The deadline of a key, without any side effect. It may have passed.
@@ -70,6 +65,9 @@ impl DbHandle<'_> {
     /// A command has removed fields from the hash `key`, perhaps not all of `fields`. An exclusive lock loses its
     /// token. A shared one loses the holds of these owners.
     pub(crate) fn fields_removed(&mut self, key: &[u8], fields: &[&[u8]]) {
+        if ends_hold_within_key(fields) {
+            self.state.note_hold(self.db, key, |note| note.has_lost_a_holder = true);
+        }
         if self.state.token(self.db, key).is_none() {
             return;
         }
@@ -98,7 +96,7 @@ impl DbHandle<'_> {
         match value {
             Value::String(_) => {
                 // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
-                let reader = Reader::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
+                let reader = SharedHolder::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
                 let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
                 self.recorder.lock_records.broken_holds.extend(broken);
             }

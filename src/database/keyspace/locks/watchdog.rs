@@ -21,11 +21,11 @@ use crate::base::secrets::hash_secrets;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
-use crate::lock::view::shown::ShownHolders;
+use crate::lock::format::named_owners;
 use crate::lock::view::stats::naming::shorten_key;
 use crate::lock::view::values::may_identify_holder;
 use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
-use crate::lock::{HoldId, Origin, quoted};
+use crate::lock::{HoldId, quoted};
 use crate::protocol::request::Argv;
 use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
@@ -234,7 +234,7 @@ impl DbHandle<'_> {
             Some(watched) => watched.check_author(handle, |it| holders.is_holder(self.recorder.author, it)),
             None => self.claim(handle),
         };
-        self.recorder.lock_records.script.has_claimed |= claims;
+        self.recorder.lock_records.has_claimed |= claims;
         claims
     }
 
@@ -272,8 +272,7 @@ impl DbHandle<'_> {
         let db = &mut self.state.dbs[self.db];
         let is_named = |owner: &[u8]| may_identify_holder(owner) && words.contains(&owner);
         if let Some(holders) = &self.recorder.holders
-            && let Some(found) = ShownHolders::of(&db.items[handle].value, Origin::Unknown)
-            && found.owners.iter().any(|(owner, _)| is_named(owner))
+            && named_owners(&db.items[handle].value).iter().any(|(owner, _)| is_named(owner))
         {
             db.watched_mut().confirm_claim(handle, |claimant| holders.is_holder(self.recorder.author, claimant));
         }
@@ -316,9 +315,7 @@ impl DbHandle<'_> {
     fn report_extension(&mut self, handle: u32, end: HoldEnd) {
         let db = &self.state.dbs[self.db];
         let key = db.items[handle].key.as_bytes();
-        if matches!(db.items[handle].value, Value::Hash(_)) {
-            self.recorder.lock_records.freed_extended_locks.push(key.into());
-        }
+        self.recorder.lock_records.announcements.extension_ended(key, &db.items[handle].value);
 
         // Without a rule, an operator has ended the extension.
         let Some(rule @ Rule { pattern, .. }) = self.state.watchdog.find(key) else { return };

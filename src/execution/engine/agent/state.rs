@@ -14,10 +14,10 @@ use crate::execution::engine::{Engine, Flow};
 use crate::execution::pubsub::Kind;
 use crate::execution::session::{AgentLink, Client, LinkPhase, RestoreRequests, Session, SessionFlags};
 use crate::execution::tracking::{Mode, Tracker};
-use crate::lock::libraries::channels::Awaited;
+use crate::lock::format::readers::as_shared;
+use crate::lock::libraries::channels::awaited_key_kind;
 use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::sessions::HandedLock;
-use crate::lock::shared::as_shared;
 use crate::lock::tokens::Token;
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
@@ -126,9 +126,7 @@ fn owned<'a>(state: &'a State, locks: impl Iterator<Item = SessionLock<'a>>) -> 
 
 /// Whether the server tells a new subscriber of this channel all that it needs.
 fn gets_missed_messages(channel: &[u8]) -> bool {
-    // The channel of a registry is any name that ends in `-channel`, and applications use such names, too.
-    channel.starts_with(CHANNEL_PREFIX)
-        || Awaited::of_subscription(channel, false).is_some_and(|(awaited, _)| awaited != Awaited::Registry)
+    channel.starts_with(CHANNEL_PREFIX) || awaited_key_kind(channel).is_some()
 }
 
 fn write_options(session: &Session, db: usize, out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! LOCKCHECK and LOCKWATCH: ask which owner holds a lock, without a place in its queue.
 
-use crate::data_types::value::{Hash, StringValue, Value};
+use crate::data_types::value::{Hash, Value};
 use crate::database::command::args::{self, is};
 use crate::database::command::{Access, CommandError, DataContext, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::DbHandle;
@@ -11,9 +11,8 @@ use crate::execution::engine::transaction::selected_db;
 use crate::execution::engine::waiters::{ANY_STATE, Wait};
 use crate::execution::engine::{Engine, permissions};
 use crate::execution::session::Client;
-use crate::lock::libraries::redisson::{WRITER_SUFFIX, token_counter};
-use crate::lock::shared::{as_shared, hold_key, owners};
-use crate::lock::{Holder, LockKind, is_revoked, is_valid_owner, kind_of};
+use crate::lock::format::native::owners;
+use crate::lock::{Holder, is_revoked};
 use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::{Argv, Owned};
 
@@ -43,43 +42,25 @@ fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
         [key, owner, word, token] if is(word, "token") => (key, owner, Some(args::int(token)?)),
         _ => return Err(CommandError::Syntax),
     };
-    match held_token(keys, key, owner) {
-        None => Err(CommandError::Text("NOTHELD the owner does not hold the lock")),
-        Some(token) if wanted.is_some() && token != wanted => {
-            Err(CommandError::Text("NOTHELD the hold of the owner does not have this token"))
-        }
-        Some(_) => Ok(()),
+
+    depend_on_hold(keys, key, owner);
+    let lock = keys.peek(key).and_then(|_| keys.state.read_lock(keys.db, key, keys.now));
+    let Some(lock) = lock.filter(|lock| lock.is_held_by(owner)) else {
+        return Err(CommandError::Text("NOTHELD the owner does not hold the lock"));
+    };
+    if wanted.is_some() && lock.token(owner) != wanted {
+        return Err(CommandError::Text("NOTHELD the hold of the owner does not have this token"));
     }
+    Ok(())
 }
 
-/// `None` unless `owner` holds the lock in any format; otherwise the fencing token, if the hold has one.
-fn held_token(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Option<Option<i64>> {
-    // The reply waits for the last change of each key that it looks up.
-    let has_deadline = keys.deadline(key)?.is_some();
-    let token_of = |keys: &DbHandle<'_>, key: &[u8]| keys.state.token(keys.db, key).map(|token| token.number as i64);
-    let value = keys.peek(key)?;
-    let hash = match value {
-        Value::String(holder) => return (holder.scalar() == *owner).then_some(None),
-        Value::Hash(hash) if has_deadline && is_valid_owner(owner) => hash,
-        _ => return None,
-    };
-    let kind = kind_of(hash);
-    if kind == Some(LockKind::Write) && hash.contains(&[owner, WRITER_SUFFIX].concat()) {
-        return Some(None);
+/// Makes the reply wait until the last change of each key that the check reads is committed. Otherwise it could
+/// confirm a hold that a failover undoes.
+fn depend_on_hold(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
+    keys.depend_on(key);
+    if let Some(beside) = keys.state.read_lock(keys.db, key, keys.now).and_then(|lock| lock.key_beside(owner)) {
+        keys.depend_on(&beside);
     }
-    // The fields of a group of `getMultiLock` are many locks, not owners.
-    (hash.contains(owner) && kind != Some(LockKind::Multi)).then_some(())?;
-    if as_shared(value).is_some() {
-        let hold_key = hold_key(key, owner);
-        return keys.exists(&hold_key).then(|| token_of(keys, &hold_key));
-    }
-    if kind != Some(LockKind::Redisson) {
-        let is_lock = kind.is_some() || Holder::of(value, owner) != Some(Holder::OtherOwner);
-        return is_lock.then(|| token_of(keys, key));
-    }
-    let counter = token_counter(key);
-    keys.exists(&counter);
-    Some(keys.peek_as::<StringValue>(&counter).ok().flatten().and_then(StringValue::as_int))
 }
 
 /// Evaluates each LOCKCHECK of a transaction, before any of its commands runs.

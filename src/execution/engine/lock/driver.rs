@@ -10,10 +10,9 @@ use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::quota::LockChange;
 use crate::lock::claim::Order;
-use crate::lock::libraries::wakeups::{Wakeup, redisson_wakeups};
+use crate::lock::format::readers::{as_shared, hold_key};
 use crate::lock::queue::{KeyState, Next, OtherRequestWaits, Surroundings};
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
-use crate::lock::shared::{as_shared, hold_key};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::ClientId;
 use crate::protocol::resp::Encoder;
@@ -131,10 +130,10 @@ impl Engine {
             && keys.iter().filter_map(hold_of).any(|hold| state.sessions.is_crowded_without(hold, client))
     }
 
-    /// Returns the database in which the caller releases a hold on `key`. If Redisson's clients wait for the lock, they
-    /// get the next turn.
+    /// Returns the database in which the caller releases a hold on `key`. If clients wait for the lock on a
+    /// channel, they get the next turn.
     pub(super) fn begin_release(&mut self, db: usize, key: &[u8]) -> DbHandle<'_> {
-        if !self.redisson_wakeups(db, key).is_empty() {
+        if !self.wakeups(db, key).is_empty() {
             self.local.waiters.locks_mut().releasing_for_outsiders(db, key);
         }
         self.replica.recorder.begin_command();
@@ -197,7 +196,7 @@ impl Engine {
         if is_held && self.replica.state.token(db, key).is_none() {
             self.local.waiters.locks_mut().taken_by_other_command(db, key);
         }
-        let wakeups = if is_held { Vec::new() } else { self.redisson_wakeups(db, key) };
+        let wakeups = if is_held { Vec::new() } else { self.wakeups(db, key) };
         let state = match is_held {
             true => KeyState::Held,
             false if wakeups.is_empty() => KeyState::Free,
@@ -210,7 +209,7 @@ impl Engine {
             Some(Next::Owner(calls)) => {
                 self.grant_locks(calls);
                 if !wakeups.is_empty() && self.replica.state.value(db, key).and_then(as_shared).is_some() {
-                    // Redisson's readers can join.
+                    // The readers among them can join.
                     self.local.send_wakeups(&wakeups);
                 }
             }
@@ -282,27 +281,6 @@ impl Engine {
         if self.local.waiters.any_signalled() || has_places || self.replica.state.sessions.has_ended() {
             self.finish_command();
         }
-    }
-
-    /// Tells Redisson's clients of the free locks without a queue, unless a client has done so.
-    pub(in crate::execution::engine) fn announce_freed_locks(&mut self) {
-        for (db, key) in self.local.waiters.wakeups_mut().take_unannounced() {
-            if self.replica.db_handle(db).peek(&key).is_none() {
-                let wakeups = self.redisson_wakeups(db, &key);
-                self.local.send_wakeups(&wakeups);
-            }
-        }
-    }
-
-    /// The messages for the clients of Redisson that wait for the lock `key`. O(1) while they wait for no lock at all.
-    fn redisson_wakeups(&mut self, db: usize, key: &[u8]) -> Vec<Wakeup> {
-        if !self.local.clients.pubsub().has_lock_channels() {
-            return Vec::new();
-        }
-        let keys = self.replica.db_handle(db);
-        let mut wakeups = redisson_wakeups(key, |key| keys.peek(key));
-        wakeups.retain(|(channel, _)| self.local.clients.pubsub().has_receivers(channel));
-        wakeups
     }
 }
 

@@ -24,8 +24,8 @@ use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult}
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::database::command::{Access, Flags, Group, KeySpec, Spec, lock};
 use crate::execution::session::SessionFlags;
+use crate::lock::format::readers::hold_key;
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
-use crate::lock::shared::hold_key;
 use crate::protocol::reply::Sink;
 use crate::storage::replication::FeatureLevel;
 use parse::Form;
@@ -97,9 +97,9 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
     }
     let mut database = cx.engine.replica.db_handle(request.db);
     if request.acquire == Acquire::Never {
-        request.keys.iter().for_each(|key| database.note_absent_owner(key, request.owner));
+        request.keys.iter().for_each(|key| database.report(|events| events.owner_missing(key, request.owner)));
     } else {
-        request.keys.iter().for_each(|key| database.note_attempt(key, request.owner));
+        request.keys.iter().for_each(|key| database.report(|events| events.attempted(key, request.owner)));
         cx.engine.check_refusal(cx.client, cx.args, &request)?;
         count_refusal(cx, &request);
     }
@@ -193,10 +193,14 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
             engine.notify(|observer, engine| observer.queue_left(engine, db, key, owner));
         }
         if let Some(hold) = lock::releasable(&mut engine.replica.db_handle(db), key, owner)? {
+            let needs_wakeups = hold.needs_wakeups();
             lock::release(&mut engine.begin_release(db, key), key, owner, hold);
+            if needs_wakeups {
+                engine.wake_subscribers(db, key);
+            }
             released += 1;
         } else {
-            engine.replica.db_handle(db).note_absent_owner(key, owner);
+            engine.replica.db_handle(db).report(|events| events.owner_missing(key, owner));
         }
     }
     out.int(released);

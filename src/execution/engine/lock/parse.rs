@@ -4,9 +4,9 @@ use crate::base::limits::{LOCK_ARGUMENT_BYTES_MAX, MLOCK_KEYS_MAX, QUEUE_CHANNEL
 use crate::database::command::CommandError;
 use crate::database::command::args::{self, is};
 use crate::execution::engine::blocking::timeout_ms;
+use crate::lock::format::readers::can_share_both;
 use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
-use crate::lock::shared::can_share_both;
 use crate::lock::{NAME_BYTES_MAX, is_valid_owner};
 use crate::protocol::request::Argv;
 

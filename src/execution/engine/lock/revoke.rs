@@ -3,17 +3,16 @@
 use super::parse::{self, Form};
 use super::{RELEASES, mark_leases_final};
 use crate::base::time::Deadline;
-use crate::data_types::value::Value;
 use crate::database::command::lock::{self, Releasable, Terms};
 use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::DbHandle;
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::execution::engine::quota::LockChange;
+use crate::lock::format::Keys;
+use crate::lock::format::readers::hold_key;
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
-use crate::lock::revocation::{NOT_REVOCABLE, is_revoked, placeholder};
-use crate::lock::shared::hold_key;
-use crate::lock::{LockKind, kind_of};
+use crate::lock::revocation::{NOT_REVOCABLE, is_held_by_others, is_revoked, placeholder};
 use crate::protocol::reply::Sink;
 
 pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
@@ -64,7 +63,7 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         cx.engine.check_lock_change(LockChange::Renew { adds_connection: false }, &request)?;
         let Replica { state, recorder, limits, now, .. } = &mut cx.engine.replica;
         recorder.begin_command();
-        let lease_of = |key: &[u8]| Some(state.key_as_lock(request.db, key)?.lease);
+        let lease_of = |key: &[u8]| Some(state.stored(request.db, key)?.lease);
         let leases = [
             (keys[0], lease_of(keys[0])),
             (&hold_key(keys[0], &placeholder)[..], lease_of(&hold_key(keys[0], owner)).filter(|_| is_shared)),
@@ -74,9 +73,9 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         lock::release(&mut database, keys[0], owner, if is_shared { Releasable::SharedHold } else { Releasable::Lock });
         let action = if earlier.is_some() { Action::Renew } else { Action::Take };
         let terms = Terms { owner: &placeholder, is_shared, deadline, session: None };
-        database.recorder.lock_records.is_revoking = true;
+        database.recorder.observed_mut().is_revoking = true;
         lock::store(&mut database, keys[0], action, &terms, limits);
-        recorder.lock_records.is_revoking = false;
+        recorder.observed_mut().is_revoking = false;
         // The view keeps showing the holder, which the operator may have to stop.
         for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
             state.inherit_hold(request.db, key, lease);
@@ -90,7 +89,7 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// `None` if `owner` certainly does not hold the lock `key`. Deletes its hold if that has expired.
 ///
 /// # Errors
-/// The key is no lock of LOCK, or `owner` holds it with a session or with Redisson.
+/// The key is no lock of LOCK, or `owner` holds it with a session or with another library.
 fn find_hold(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Option<Hold>, CommandError> {
     let occupancy = lock::occupancy(keys, key, owner).map_err(|_| CommandError::Text(NOT_REVOCABLE))?;
     if let Occupancy::Own { is_shared } = occupancy
@@ -98,10 +97,8 @@ fn find_hold(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Option
     {
         return Ok(Some(Hold { deadline, is_shared }));
     }
-    let is_known = |hash| matches!(kind_of(hash), Some(LockKind::Lock | LockKind::Shared | LockKind::Read));
     match keys.peek(key) {
-        None => Ok(None),
-        Some(Value::Hash(hash)) if is_known(hash) && !hash.contains(owner) => Ok(None),
-        Some(_) => Err(CommandError::Text(NOT_REVOCABLE)),
+        Some(value) if !is_held_by_others(value, owner) => Err(CommandError::Text(NOT_REVOCABLE)),
+        _ => Ok(None),
     }
 }

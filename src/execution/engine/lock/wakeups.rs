@@ -2,13 +2,13 @@
 
 use crate::database::keyspace::DbHandle;
 use crate::execution::acl::AclRequest;
+use crate::execution::engine::Engine;
 use crate::execution::engine::clients::messages::{Departure, EncodedMessage, PendingMessages};
 use crate::execution::engine::local::Local;
 use crate::execution::pubsub::Kind;
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::libraries::channels::Awaited;
-use crate::lock::libraries::registry::registries_of;
-use crate::lock::libraries::wakeups::{Wakeup, missed_message};
+use crate::lock::libraries::wakeups::{Wakeup, missed_message, wakeups_of};
 use crate::lock::queue::CHANNEL_PREFIX;
 use std::sync::Arc;
 
@@ -39,13 +39,58 @@ impl Subscription<'_> {
     }
 }
 
+impl Engine {
+    /// The messages for the clients that wait on a channel for the lock `key`. O(1) while no lock has such clients.
+    #[inline]
+    pub(super) fn wakeups(&mut self, db: usize, key: &[u8]) -> Vec<Wakeup> {
+        let channels = self.local.clients.pubsub().awaited();
+        if !channels.has_locks() {
+            return Vec::new();
+        }
+
+        let keys = self.replica.db_handle(db);
+        let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
+        wakeups_of(key, channels, unix_ms, |key| keys.peek(key))
+    }
+
+    pub(super) fn wake_subscribers(&mut self, db: usize, key: &[u8]) {
+        let wakeups = self.wakeups(db, key);
+        self.local.send_wakeups(&wakeups);
+    }
+
+    /// Tells the subscribers of the free locks without a queue, unless a client has done so.
+    pub(in crate::execution::engine) fn announce_freed_locks(&mut self) {
+        for (db, key) in self.local.waiters.wakeups_mut().take_unannounced() {
+            if self.replica.db_handle(db).peek(&key).is_none() {
+                self.wake_subscribers(db, &key);
+            }
+        }
+    }
+
+    /// Sends the [announcements](crate::lock::libraries::announcements) of the command that ends.
+    #[cold]
+    pub(in crate::execution::engine) fn send_announcements(&mut self) {
+        let wakeups = self.replica.recorder.lock_records.announcements.take(self.local.clients.pubsub().awaited());
+        self.local.send_wakeups(&wakeups);
+    }
+}
+
 impl Local {
-    /// Publishes each message, also to subscribers of shard channels. Subscribers of patterns get none: Redisson uses
-    /// no patterns, and matching a million freed locks takes too long.
+    /// Publishes each message. A signal also goes to the subscribers of its shard channel, but not to those of
+    /// patterns, because matching a million freed locks takes too long.
     pub(super) fn send_wakeups(&mut self, wakeups: &[Wakeup]) {
-        for (channel, message) in wakeups {
-            for kind in [Kind::Channel, Kind::Shard] {
-                self.clients.publish_without_patterns(kind, Departure::AfterCommit, channel, message);
+        for wakeup in wakeups {
+            match wakeup {
+                Wakeup::Signal(channel, message) => {
+                    for kind in [Kind::Channel, Kind::Shard] {
+                        self.clients.publish_without_patterns(kind, Departure::AfterCommit, channel, message);
+                    }
+                }
+                Wakeup::Key { name, is_pattern, key } => {
+                    let kind = if *is_pattern { Kind::Pattern } else { Kind::Channel };
+                    let sessions: Vec<_> = self.clients.pubsub().receivers(kind, name).cloned().collect();
+                    sessions.iter().for_each(|session| self.name_free_lock(Subscription { session, kind, name }, key));
+                }
             }
         }
     }
@@ -69,28 +114,15 @@ impl Local {
             to.send(self.clients.messages_mut(), message, count);
         } else if kind != Kind::Shard {
             // Of all databases, as PUBLISH would.
-            for (db, key) in keys.state.freed_locks.recent(keys.now) {
-                if registries_of(key).any(|registry| registry == name) && keys.state.value(db, key).is_none() {
+            for (db, key) in keys.state.freed_locks.recent(name, keys.now) {
+                if keys.state.value(db, key).is_none() {
                     self.name_free_lock(to, key);
                 }
             }
         }
     }
 
-    /// Tells the subscribers of its registry that a lock has expired, or was deleted without a message.
-    pub(in crate::execution::engine) fn announce_registry_lock(&mut self, key: &[u8]) {
-        for format in Awaited::Registry.formats() {
-            let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
-            for name in registries_of(key).map(|registry| format.subscription(registry)) {
-                let sessions: Vec<_> = self.clients.pubsub().receivers(kind, &name).cloned().collect();
-                for session in &sessions {
-                    self.name_free_lock(Subscription { session, kind, name: &name }, key);
-                }
-            }
-        }
-    }
-
-    /// Sends the key of a free lock to the subscriber of a registry, if its user may read that key.
+    /// Sends the key of a free lock to a subscriber, if its user may read that key.
     fn name_free_lock(&mut self, to: Subscription<'_>, key: &[u8]) {
         if let Some(get) = self.commands.by_full_name(b"get")
             && let Some(user) = { self.permissions.users.of(to.session.info.lock().user.as_deref()) }

@@ -6,8 +6,6 @@
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::session::{Session, SessionFlags};
-use crate::lock::libraries::channels::Awaited;
-use crate::lock::libraries::wakeups::Wakeup;
 use crate::lock::watchdog::{ConnectedHolders, Identity};
 use crate::protocol::request::ClientId;
 use crate::storage::replication::FeatureLevel;
@@ -137,17 +135,5 @@ impl Engine {
     /// See [`ConnectedHolders::take_keepalive_requests`].
     pub(crate) fn take_keepalive_requests(&mut self) -> Vec<ClientId> {
         self.replica.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
-    }
-
-    /// Wakes all waiters of the fair locks that have ended after an extension. Redisson drops waiters from its queue
-    /// some time after the expiry that it has expected, and would never send them a message.
-    #[cold]
-    pub(in crate::execution::engine) fn wake_fair_waiters(&mut self) {
-        for key in std::mem::take(&mut self.replica.recorder.lock_records.freed_extended_locks) {
-            let prefix = [&Awaited::Lock.redisson_channel(&key), &b":"[..]].concat();
-            let channels = self.local.clients.pubsub().redisson_channels_with(&prefix);
-            let wakeups: Vec<Wakeup> = channels.map(|channel| (channel.to_vec(), &b"0"[..])).collect();
-            self.local.send_wakeups(&wakeups);
-        }
     }
 }

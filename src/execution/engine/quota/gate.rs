@@ -7,13 +7,13 @@ use crate::base::limits::{
 };
 use crate::config::Config;
 use crate::database::command::cost::{CostContext, DeclaredCost, cost_of};
-use crate::database::command::lock::acquisition::{ScriptInput, Write};
 use crate::database::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::{blocking, blocking_stream, lock};
 use crate::lock::Certainty;
+use crate::lock::acquisition::{ScriptInput, Write};
 use crate::lock::view::stats::naming::name_of;
 use crate::protocol::request::Argv;
 use crate::storage::journal::{Effects, Full, Journal, WriteClass};
@@ -100,8 +100,10 @@ impl Gate<'_> {
 
     /// Whether a write takes a lock. It `is_watched` if it belongs to a transaction after WATCH.
     pub(super) fn classify(&mut self, Request { db, row, argv, script }: Request<'_>, is_watched: bool) -> Certainty {
-        let write = Write { spec: row.spec, argv, script: script.map(|script| script.input), is_watched };
-        write.classify(&self.replica.db_handle(db))
+        let Replica { state, recorder, now, .. } = &*self.replica;
+        let script = script.map(|script| script.input);
+        let write = Write { command: row.spec.name, argv, script, is_watched, keys: state, db, now: *now };
+        write.classify(state.declarations(&recorder.locks.names))
     }
 
     /// The level of memory after the server has allocated `added_bytes` more, whatever eviction may free.

@@ -5,7 +5,6 @@
 
 use crate::base::limits::SCRIPT_LOG_BYTES_MAX;
 use crate::base::number;
-use crate::database::command::lock::acquisition::ScriptInput;
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::ScriptSource;
 use crate::execution::acl::Origin;
@@ -18,6 +17,7 @@ use crate::execution::engine::scripts::error_recorder::ErrorRecorder;
 use crate::execution::engine::scripts::function_stats::RunningFunction;
 use crate::execution::engine::{Engine, permissions};
 use crate::execution::session::Client;
+use crate::lock::acquisition::ScriptInput;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::script::{self, Host, Interrupt, LogLevel, RunStatus, Script, Sha};
@@ -294,7 +294,7 @@ impl ServerContext<'_> {
         let (db, no_touch) = (self.client.db, self.client.no_touch);
         let (keys, args) = split_keys(self.args)?;
         let dirty = self.engine.replica.recorder.dirty;
-        self.engine.replica.recorder.lock_records.script = Default::default();
+        self.engine.replica.db_handle(db).begin_script();
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
         let input = ScriptInput { keys, args };
         let mut host = ScriptHost {
@@ -317,7 +317,7 @@ impl ServerContext<'_> {
         // SELECT inside a script does not affect the client.
         (self.client.db, self.client.no_touch) = (db, no_touch);
         let has_written = self.engine.replica.recorder.dirty != dirty;
-        self.engine.replica.db_handle(db).note_script(name.as_bytes(), keys, args, has_written);
+        self.engine.replica.db_handle(db).end_script(name.as_bytes(), keys, args, has_written);
         let stats = &mut self.engine.local.stats;
         stats.fails = !error_recorder.errors.is_empty();
         if status.uncounted_error {

@@ -17,7 +17,7 @@ impl LockMonitor {
         // The search took some time, in which an owner may have got its lock.
         let still_waits = |Edge { wait: Wait { claim, order, .. }, key, .. }: &Edge| match order {
             Some(order) => engine.local.waiters.locks().place(*order).is_some(),
-            None => self.attempts.get(claim.db, key, &claim.owner).is_some(),
+            None => engine.replica.recorder.observed().attempts.get(claim.db, key, &claim.owner).is_some(),
         };
 
         let lasting = cycles.iter().filter(|cycle| cycle.iter().all(still_waits));

@@ -8,8 +8,7 @@ use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
 use crate::execution::engine::{Call, Engine};
 use crate::execution::session::ip_of;
-use crate::lock::libraries::redisson::is_redisson_owner;
-use crate::lock::libraries::symfony;
+use crate::lock::format::removed_owner;
 use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
@@ -58,7 +57,7 @@ impl Ending<'_> {
             return holder.is_some_and(|holder| !is_same_program(holder));
         }
         match self.details.stored {
-            Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::ReadHold | Stored::SharedHold => true,
+            Stored::Lock | Stored::SharedLock => true,
             // Any program may replace its data, or remove the last element.
             Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,
             // Some libraries release their own lock with DEL.
@@ -74,10 +73,11 @@ impl LockMonitor {
     /// `call` is the request that has ended the hold, if there is one.
     pub(super) fn hold_ended<'a>(&mut self, engine: &mut Engine, mut ending: Ending<'a>, call: Option<Call<'a>>) {
         let EndDetails { mut hold, note, stored, is_by_holder, .. } = ending.details;
-        // The scripts of Redisson and Symfony remove the owner before the key, but have it among their arguments.
-        let argument = |is_owner: fn(&[u8]) -> bool| call?.argv.iter().copied().find(|arg| is_owner(arg));
+
+        // Some scripts remove the owner before the key, but have it among their arguments.
+        let argument = || removed_owner(call?.argv, stored == Stored::Lock);
         if ending.owner.is_empty() && stored == Stored::Other {
-            ending.owner = argument(symfony::is_owner).unwrap_or_default();
+            ending.owner = argument().unwrap_or_default();
         }
         let mut outcome = match ending.end {
             HoldEnd::Expired => Outcome::Expired,
@@ -86,12 +86,11 @@ impl LockMonitor {
         };
         match call.filter(|_| outcome == Outcome::Released && !note.is_some_and(|note| note.is_planned)) {
             None => hold.ended_by = 0,
-            Some(call) if call.row.spec.name == "lockrevoke" && stored != Stored::SharedLock => {
+            Some(call) if call.row.spec.name == "lockrevoke" => {
                 outcome = Outcome::Revoked;
                 log_intervention("revoked", &ending, call, &Participants::of(&hold, engine, &self.clients));
             }
-            // The holds of a shared lock end with it, and are examined themselves.
-            Some(_) if is_by_holder || stored == Stored::SharedLock => {}
+            Some(_) if is_by_holder => {}
             Some(call) => {
                 let participants = Participants::of(&hold, engine, &self.clients);
                 if ending.is_forced(call, &participants) {
@@ -100,17 +99,17 @@ impl LockMonitor {
                 }
             }
         }
-        if ending.owner.is_empty() && matches!(stored, Stored::Hash | Stored::ReadLock) {
-            ending.owner = argument(is_redisson_owner).unwrap_or_default();
+        if ending.owner.is_empty() && stored == Stored::Lock {
+            ending.owner = argument().unwrap_or_default();
         }
         self.note_slow_ending(engine, &ending);
         let Ending { key, owner, .. } = ending;
+        let is_awaited = || engine.replica.recorder.observed().attempts.of(hold.db, key).next().is_some();
         let note = match stored {
-            // Each holder has an entry of its own. But the hold keys of Redisson outlast its `forceUnlock`.
-            Stored::ReadLock | Stored::SharedLock if outcome != Outcome::Forced => return,
-            Stored::ReadHold | Stored::SharedHold => {
-                note.or(self.attempts.of(hold.db, key).next().map(|_| HoldNote::default()))
-            }
+            // The reader gets its entry when its hold key ends. But an operator must find the intervention.
+            Stored::SharedLock if outcome != Outcome::Forced => return,
+            // The waiters of a reader are noted at the hash of its lock.
+            Stored::Lock => note.or_else(|| is_awaited().then(HoldNote::default)),
             _ => note,
         };
 
@@ -124,8 +123,8 @@ impl LockMonitor {
     fn note_slow_ending(&self, engine: &mut Engine, ending: &Ending<'_>) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
         let is_confirmed = ending.end == HoldEnd::Released || ending.details.note.is_none_or(|note| !note.is_promoted);
-        let is_lock = is_confirmed && !matches!(stored, Stored::ReadHold | Stored::SharedHold | Stored::UnlistedString);
-        let has_lease = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedHold);
+        let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
+        let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
         if !is_slow && (!has_expired || !has_lease || slow_ms == i64::MAX) {
             return;
@@ -151,7 +150,7 @@ impl LockMonitor {
 
     /// Reports the holders that have returned with `call`.
     pub(super) fn report_late_holders(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
-        for ((db, key), late) in std::mem::take(&mut engine.replica.recorder.lock_records.late_holders) {
+        for ((db, key), late) in std::mem::take(&mut engine.replica.recorder.observed_mut().late_holders) {
             let caller = call.and_then(|call| self.clients.get(engine, call.client.session.id));
             if caller.as_ref().is_some_and(is_operator) {
                 continue;

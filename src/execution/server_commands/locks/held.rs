@@ -1,23 +1,30 @@
-//! [`Held`]: the holders of a key, without the names that a user may not see.
+//! [`Held`]: the holds of a key, without the names that a user may not see.
 
 use super::readable::ShowsOwner;
-use crate::database::keyspace::HeldLock;
+use crate::lock::format::{Hold, Lock};
+use crate::lock::shorten_owner;
 use crate::lock::view::digest::digest;
-use crate::lock::view::shown::ShownHolders;
 
-/// A key that has holders, as one user may see it.
+/// A key that counts as a lock, as one user may see it.
 pub(super) struct Held<'a> {
-    pub(super) lock: HeldLock<'a>,
-    pub(super) holders: ShownHolders,
+    pub(super) lock: Lock<'a>,
+    pub(super) kind: &'static str,
+    /// Oldest first. Empty if the format names no owner.
+    pub(super) holds: Vec<Hold<'a>>,
+    hides_owners: bool,
 }
 
 impl<'a> Held<'a> {
     /// `None` if the key is data.
-    pub(super) fn of(lock: HeldLock<'a>, shows_owner: impl ShowsOwner) -> Option<Self> {
-        let mut holders = lock.holders()?;
-        if !shows_owner(lock.key, holders.first_owner(), holders.source) {
-            holders.owners.iter_mut().for_each(|(owner, _)| *owner = digest(owner).into_bytes());
-        }
-        Some(Self { lock, holders })
+    pub(super) fn of(lock: Lock<'a>, shows_owner: impl ShowsOwner) -> Option<Self> {
+        let kind = lock.shown_format()?.name(lock.item.value);
+        let holds = lock.holds();
+        let hides_owners = holds.first().is_some_and(|it| !shows_owner(lock.item.key, &it.owner, lock.owner_source()));
+        Some(Self { lock, kind, holds, hides_owners })
+    }
+
+    pub(super) fn shown_owner(&self, hold: &Hold<'_>) -> Vec<u8> {
+        let owner = shorten_owner(&hold.owner);
+        if self.hides_owners { digest(&owner).into_bytes() } else { owner }
     }
 }

@@ -12,6 +12,7 @@ use super::waits::LockView;
 use crate::database::keyspace::{HeldLock, LockCursor};
 use crate::execution::engine::{Engine, WaitId};
 use crate::lock::LockName;
+use crate::lock::format::Keys;
 use crate::lock::view::top_locks::TopLocks;
 use crate::protocol::reply::Reply;
 use indexmap::IndexMap;
@@ -43,10 +44,11 @@ pub(super) struct ListOptions {
 impl ListOptions {
     /// Compares only what the user may see. Otherwise patterns would reveal a hidden owner.
     fn matches_holder(&self, view: LockView<'_>, lock: HeldLock<'_>, shows_owner: impl ShowsOwner) -> bool {
-        let matches = |owner: &[u8]| self.search.matches_holder(owner, || view.client(view.hold_of(lock, owner)));
+        let matches = |owner: &[u8], item| self.search.matches_holder(owner, || view.client(item));
         !self.search.needs_holder()
-            || Held::of(lock, shows_owner).is_some_and(|Held { holders, .. }| {
-                matches(holders.first_owner()) || holders.owners.iter().skip(1).any(|(owner, _)| matches(owner))
+            || Held::of(view.read(lock), shows_owner).is_some_and(|held| match &held.holds[..] {
+                [] => matches(b"", lock),
+                holds => holds.iter().any(|hold| matches(&held.shown_owner(hold), hold.item)),
             })
     }
 }
@@ -82,7 +84,7 @@ impl ListRequest {
                     && options.matches_holder(view, lock, &shows_owner)
                 {
                     let rank = match options.order {
-                        ListOrder::Age => lock.lease.age_ms(engine.replica.now),
+                        ListOrder::Age => view.read(lock).age_ms(),
                         ListOrder::Waiters => view.count_named_waiters(lock.db, lock.key) as i64,
                     };
                     found.offer(rank, lock.db, lock.key);
@@ -102,7 +104,7 @@ impl ListRequest {
         awaited.retain(|((db, key), _)| {
             let matches = |lock| options.matches_holder(view, lock, &shows_owner);
             options.search.matches_key(key)
-                && state.key_as_lock(*db, key).map_or(!options.search.needs_holder(), matches)
+                && state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
                 && (options.order == ListOrder::Waiters || state.lock(*db, key).is_none())
         });
         let reply = |found: TopLocks| {

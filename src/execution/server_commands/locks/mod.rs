@@ -197,8 +197,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
-    // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
-    cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
+    cx.engine.replica.db_handle(db).depend_on(key);
     // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
     cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder, now);
     // The key is an argument, so the user may read it.

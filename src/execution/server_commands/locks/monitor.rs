@@ -1,9 +1,10 @@
-//! [`LockMonitor`] follows the clients that wait for locks, and schedules the scans. It keeps no counter and no
+//! [`LockMonitor`] adds the clients to the events of locks, and schedules the scans. It keeps no counter and no
 //! history, but reports what it finds to the [observation](crate::lock::view::observation).
 
 use super::clients::ClientLabels;
 use super::endings::Ending;
 use super::list::ListRequest;
+use super::slow_scan::SlowScan;
 use super::waits::LockView;
 use crate::base::time::Millis;
 use crate::config::Config;
@@ -12,9 +13,7 @@ use crate::execution::engine::{Call, Engine, Observer};
 use crate::execution::session::Session;
 use crate::lock::LockNames;
 use crate::lock::deadlock::{Cycle, Wait};
-use crate::lock::view::attempts::FailedAttempts;
 use crate::lock::view::clients::HandedHolds;
-use crate::lock::view::top_locks::OldestLocks;
 
 /// Scans run in slices of this length. The engine serves other clients between them, for at least `PAUSE_MS`.
 const SLICE_US: i64 = 500;
@@ -25,21 +24,9 @@ const HANDLES_PER_CLOCK_READ: usize = 1000;
 const RECHECK_PAUSE_MS_PER_SLICE: i64 = 100;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// A scan of all locks for slow holds.
-pub(super) struct SlowScan {
-    pub(super) began: Millis,
-    pub(super) cursor: LockCursor,
-    pub(super) found: OldestLocks,
-    /// Those that may be stuck even without waiters. They are kept apart, so that older holds do not hide them.
-    pub(super) stuck: OldestLocks,
-    /// The first time at which another hold can become slow.
-    pub(super) next: Millis,
-}
-
 /// The state of the LOCKS commands. The engine notifies it of events, and calls it when a scan must continue.
 #[derive(Default)]
 pub(in crate::execution::server_commands) struct LockMonitor {
-    pub(super) attempts: FailedAttempts,
     pub(super) clients: ClientLabels,
     /// The LOCKS LIST requests whose scans have not finished.
     pub(super) list_requests: Vec<ListRequest>,
@@ -102,7 +89,7 @@ impl LockMonitor {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let details = engine.replica.recorder.observed_mut().take_end_details();
+        let details = std::mem::take(&mut engine.replica.recorder.observed_mut().end_details);
         for (index, event) in events.iter().enumerate() {
             match event {
                 LockEvent::Refused { db, key, owner } => {
@@ -113,18 +100,18 @@ impl Observer for LockMonitor {
                 LockEvent::Taken { db, key } => self.taken(engine, *db, key),
                 LockEvent::Ended { key, owner, end, .. } => {
                     let Some(&Some(details)) = details.get(index) else { continue };
-                    self.attempts.hold_ended(key);
+                    engine.replica.recorder.observed_mut().attempts.hold_ended(key);
                     self.hold_ended(engine, Ending { key, owner, end: *end, details }, call);
                 }
                 LockEvent::Flushed { db, count } => self.locks_flushed(engine, *db, *count, call),
             }
         }
         self.report_late_holders(engine, call);
-        engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
+        engine.replica.recorder.locks.reports_taken = !engine.replica.recorder.observed().attempts.is_empty();
     }
 
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
-        if let Some(attempts) = self.attempts.remove(db, key, owner) {
+        if let Some(attempts) = engine.replica.recorder.observed_mut().attempts.remove(db, key, owner) {
             let now = engine.replica.now;
             engine.replica.recorder.observed_mut().gave_up(key, now.since(attempts.first), now);
         }

@@ -1,7 +1,7 @@
 //! [`ReadableKeys`]: which keys a subcommand without a key among its arguments may show to its caller.
 
 use crate::execution::engine::{Engine, ServerContext};
-use crate::lock::view::shown::OwnerSource;
+use crate::lock::view::owner::OwnerSource;
 use std::sync::Arc;
 
 /// The user of a request, and its subcommand. The default may read no key.

@@ -5,14 +5,11 @@ use super::held::Held;
 use super::readable::ShowsOwner;
 use super::waits::{LockView, Waiter};
 use crate::base::time::Millis;
-use crate::data_types::value::Value;
 use crate::database::keyspace::HeldLock;
-use crate::lock::LockKind;
-use crate::lock::libraries::channels::Awaited;
-use crate::lock::libraries::redisson;
+use crate::lock::format::Hold;
+use crate::lock::libraries::waiting::awaited_kind;
 use crate::lock::usage::Evidence;
 use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::shown::ShownKind;
 use crate::lock::view::stuck::Stuck;
 use crate::protocol::reply::Reply;
 
@@ -28,42 +25,49 @@ impl LockView<'_> {
         is_detailed: bool,
         shows_owner: impl ShowsOwner,
     ) -> Option<Reply> {
-        let (now, item) = (self.engine.replica.now, self.engine.replica.state.key_as_lock(db, key));
-        let held = item.and_then(|lock| Held::of(lock, shows_owner));
+        let now = self.engine.replica.now;
+        let lock = self.engine.replica.state.read_lock(db, key, now);
+        let held = lock.and_then(|lock| Held::of(lock, shows_owner));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
-        if waiters == 0 && held.as_ref().is_none_or(|held| !held.lock.lease.is_lock() && !held.lock.is_nx()) {
+        let is_lock = held.as_ref().is_some_and(|held| held.lock.item.lease.is_lock());
+        if waiters == 0 && !is_lock && held.as_ref().is_none_or(|held| !held.lock.item.is_nx()) {
             return None;
         }
-        let owners = held.as_ref().map_or(&[][..], |held| &held.holders.owners);
-        let owner = held.as_ref().map_or(&[][..], |held| held.holders.first_owner());
-        let kind = held.as_ref().map_or_else(|| self.kind_without_holder(db, key), |held| held.holders.kind.name());
-        let hold = held.as_ref().map(|held| held.lock).filter(|lock| lock.lease.has_begun());
-        let held_ms = hold.map_or(0, |lock| lock.lease.age_ms(now));
-        let expiring = hold.filter(|lock| lock.left_ms(now).is_some());
+
+        // The oldest hold stands for the lock. A format without owners has only its key.
+        let holds = held.as_ref().map_or(&[][..], |held| &held.holds);
+        let oldest = held.as_ref().zip(holds.first());
+        let item = held.as_ref().map(|held| holds.first().map_or(held.lock.item, |hold| hold.item));
+        let item = item.filter(|item| item.lease.has_begun());
+        let held_ms = item.map_or(0, |item| item.lease.age_ms(now));
+        let expiring = item.filter(|item| item.left_ms(now).is_some());
+        let token = oldest.and_then(|(held, hold)| held.lock.token(&hold.owner));
+
         let mut pairs = vec![
             ("key", Reply::Bulk(key.to_vec())),
             ("db", Reply::Int(db as i64)),
-            ("kind", text(kind)),
-            ("owner", Reply::Bulk(owner.to_vec())),
-            ("owners", Reply::Int(owners.len() as i64)),
-            ("holds", Reply::Int(owners.iter().map(|(_, holds)| *holds).fold(0, i64::saturating_add))),
-            ("token", held.as_ref().and_then(|held| self.token(held, owner)).map_or(Reply::Nil, Reply::Int)),
+            ("kind", text(self.kind(db, key, held.as_ref()))),
+            ("owner", Reply::Bulk(oldest.map_or(Vec::new(), |(held, hold)| held.shown_owner(hold)))),
+            ("owners", Reply::Int(holds.len() as i64)),
+            ("holds", Reply::Int(holds.iter().map(|hold| hold.count).fold(0, i64::saturating_add))),
+            ("token", token.map_or(Reply::Nil, Reply::Int)),
             ("held-ms", Reply::Int(held_ms)),
-            ("renewed-ms", Reply::Int(expiring.map_or(held_ms, |lock| lock.lease.renewed_ms(now, lock.deadline)))),
-            ("left-ms", item.map_or(Reply::Int(0), |item| left_ms(item, now))),
+            ("renewed-ms", Reply::Int(expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline)))),
+            ("left-ms", lock.map_or(Reply::Int(0), |lock| left_ms(lock.item, now))),
         ];
-        pairs.extend(client_fields(hold.and_then(|lock| self.client(self.hold_of(lock, owner)))));
+        pairs.extend(client_fields(item.and_then(|item| self.client(item))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
         if is_detailed {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));
-            let holders = held.iter().flat_map(|held| owners.iter().map(|(owner, _)| self.holder(held, owner)));
+            let holders = held.iter().flat_map(|held| holds.iter().map(|hold| self.holder(held, hold)));
             pairs.push(("holders", Reply::Array(holders.collect())));
         }
+
         if self.engine.replica.state.is_unconfirmed_lock(db, key, &self.engine.replica.recorder) {
             pairs.push(("unconfirmed", Reply::Int(1)));
-        } else if hold.is_some_and(|lock| lock.lease.is_lock()) && !self.evidence(db, key).is_certain() {
+        } else if is_lock && !self.evidence(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
         if let Some((past_ms, left_ms)) = self.engine.replica.state.extension_ms(db, key, now) {
@@ -82,56 +86,38 @@ impl LockView<'_> {
         let replica = &self.engine.replica;
         let lock =
             replica.state.lock(db, key).filter(|_| !replica.state.is_unconfirmed_lock(db, key, &replica.recorder))?;
-        lock.stuck(&replica.state, self.count_waiters(db, key), replica.recorder.locks.slow_ms, replica.now)
+        Stuck::of(self.read(lock), self.count_waiters(db, key), replica.recorder.locks.slow_ms)
     }
 
-    /// What the waiters take a key for.
-    fn kind_without_holder(self, db: usize, key: &[u8]) -> &'static str {
-        match self.subscribers(db, key).first() {
-            Some((Awaited::Semaphore, _)) => "redisson-semaphore",
-            Some((Awaited::Latch, _)) => "redisson-latch",
-            _ if self.engine.local.waiters.locks().owner_count(db, key) > 0 => LockKind::Lock.name(),
-            _ if matches!(self.value(db, key), Some(Value::String(_))) => LockKind::String.name(),
-            _ => LockKind::Redisson.name(),
+    /// The format of a lock. For data and for a counter, what its waiters take it for.
+    fn kind(self, db: usize, key: &[u8], held: Option<&Held<'_>>) -> &'static str {
+        if let Some(held) = held.filter(|held| !held.lock.is_counter()) {
+            return held.kind;
         }
+
+        let by_subscriber = self.subscribers(db, key).first().map(|(awaited, _)| *awaited);
+        let has_queue = self.engine.local.waiters.locks().owner_count(db, key) > 0;
+        awaited_kind(by_subscriber, has_queue, self.value(db, key))
     }
 
-    fn holder(self, held: &Held<'_>, owner: &[u8]) -> Reply {
-        let hold = self.hold_of(held.lock, owner);
-        let is_revocable = self.engine.replica.state.revocable_lease(held.lock.db, held.lock.key, owner).is_some();
+    fn holder(self, held: &Held<'_>, hold: &Hold<'_>) -> Reply {
+        let (state, now) = (&self.engine.replica.state, self.engine.replica.now);
+        let HeldLock { db, key, .. } = held.lock.item;
         let mut pairs = vec![
-            ("owner", Reply::Bulk(owner.to_vec())),
-            ("token", self.token(held, owner).map_or(Reply::Nil, Reply::Int)),
-            ("left-ms", left_ms(hold, self.engine.replica.now)),
+            ("owner", Reply::Bulk(held.shown_owner(hold))),
+            ("token", held.lock.token(&hold.owner).map_or(Reply::Nil, Reply::Int)),
+            ("left-ms", left_ms(hold.item, now)),
         ];
-        // Without hold keys, the server knows only the client of one holder.
-        let is_known = hold.key != held.lock.key || held.holders.owners.len() == 1;
-        pairs.extend(client_fields(self.client(hold).filter(|_| is_known)));
-        pairs.push(("revocable", Reply::Int(is_revocable.into())));
-        let extension = self.engine.replica.state.extension_ms(hold.db, hold.key, self.engine.replica.now);
+        pairs.extend(client_fields(self.client(hold.item).filter(|_| hold.is_exact)));
+        pairs.push(("revocable", Reply::Int(state.revocable_lease(db, key, &hold.owner).is_some().into())));
+
+        let extension = state.extension_ms(db, hold.item.key, now);
         pairs.extend(extension.map(|(_, left_ms)| ("watchdog-left-ms", Reply::Int(left_ms))));
         map(pairs)
     }
 
     pub(super) fn client(self, hold: HeldLock<'_>) -> Option<ClientLabel> {
         self.monitor.clients.find(self.engine, hold.lease.client())
-    }
-
-    /// The fencing token of one holder; `None` if it has none.
-    fn token(self, Held { lock, holders }: &Held<'_>, owner: &[u8]) -> Option<i64> {
-        let state = &self.engine.replica.state;
-        let ShownKind::Known(kind) = holders.kind else { return None };
-        match kind {
-            LockKind::Redisson => match self.value(lock.db, &redisson::token_counter(lock.key))? {
-                Value::String(token) => token.as_int(),
-                _ => None,
-            },
-            LockKind::Shared | LockKind::Read => {
-                state.shared_hold(lock.db, lock.key, owner).map(|hold| hold.token as i64)
-            }
-            LockKind::Lock => state.token(lock.db, lock.key).map(|token| token.number as i64),
-            _ => None,
-        }
     }
 }
 

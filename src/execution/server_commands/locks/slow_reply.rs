@@ -13,7 +13,7 @@ pub(super) fn reply(view: LockView<'_>, count: usize, redacts: bool, shows_owner
     let observation = view.engine.replica.recorder.observed();
     let mut ongoing: Vec<_> = observation.slow_now().collect();
     ongoing.sort_by_key(|slow| match slow.kind {
-        SlowKind::Hold if view.monitor.attempts.of(slow.db, &slow.key).next().is_some() => 0,
+        SlowKind::Hold if view.attempts().of(slow.db, &slow.key).next().is_some() => 0,
         SlowKind::Wait => 1,
         SlowKind::Hold if slow.stuck.is_some() => 2,
         SlowKind::Hold => 3,

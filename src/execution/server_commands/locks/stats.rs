@@ -10,6 +10,7 @@ use crate::base::number;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::execution::engine::{Engine, Flow, ServerContext, ServerResult};
+use crate::lock::format::Lock;
 use crate::lock::view::stats::{Counts, MINUTE_MS, Period};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
@@ -140,10 +141,11 @@ fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u
     let mut by_name = AHashMap::<_, Running>::new();
     for ((db, key), waiters) in locks {
         let running = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
-        let waits = monitor.attempts.of(db, &key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
+        let waits = observation.attempts.of(db, &key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
         running.waiters += waiters;
         running.waiting_ms += waits.map(|(_, attempts)| now.since(attempts.first)).sum::<i64>();
-        running.holding_ms = running.holding_ms.max(state.lock(db, &key).map_or(0, |lock| lock.lease.age_ms(now)));
+        let lock = state.read_lock(db, &key, now).filter(|lock| lock.item.lease.is_lock() && !lock.is_counter());
+        running.holding_ms = running.holding_ms.max(lock.map_or(0, Lock::age_ms));
     }
     by_name
 }

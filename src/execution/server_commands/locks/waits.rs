@@ -9,18 +9,19 @@ use crate::data_types::value::{IntBuffer, List, Value};
 use crate::database::keyspace::HeldLock;
 use crate::execution::engine::Engine;
 use crate::execution::pubsub::Kind;
+use crate::execution::session::Session;
 use crate::lock::claim::Claim;
 use crate::lock::deadlock::Wait;
+use crate::lock::format::Lock;
 use crate::lock::libraries::channels::Awaited;
-use crate::lock::libraries::redisson;
-use crate::lock::libraries::registry::registries_of;
+use crate::lock::libraries::waiting::{has_subscribers, stored_queue};
 use crate::lock::request::Mode;
-use crate::lock::shared::{as_shared, hold_key};
-use crate::lock::view::attempts::{Attempts, Caller};
+use crate::lock::view::attempts::{Attempts, Caller, FailedAttempts};
 use crate::lock::view::clients::ClientLabel;
 use crate::lock::{self, LockName, NAME_BYTES_MAX};
 use crate::protocol::request::ClientId;
 use indexmap::{IndexMap, IndexSet};
+use std::sync::Arc;
 
 /// An owner that waits for a lock.
 pub(super) struct Waiter {
@@ -42,28 +43,24 @@ pub(super) struct LockView<'a> {
     pub(super) monitor: &'a LockMonitor,
 }
 
-/// Whether a client subscribes to a channel on which its library reports that the lock is free: a registry if the lock
-/// `is_string`, and otherwise Redisson.
-pub(super) fn has_subscribers(engine: &Engine, key: &[u8], is_string: bool) -> bool {
-    let pubsub = engine.local.clients.pubsub();
-    if is_string {
-        return Awaited::Registry.formats().any(|format| {
-            let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
-            registries_of(key).any(|registry| pubsub.receiver_count(kind, &format.subscription(registry)) > 0)
-        });
-    }
-    [Awaited::Lock, Awaited::ReadWriteLock].iter().any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
-}
-
 impl<'a> LockView<'a> {
     pub(super) fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
         self.engine.replica.state.value(db, key)
     }
 
-    /// The item that has the lease and the client of a holder: its hold key if it shares the lock, or else the lock.
-    pub(super) fn hold_of(self, lock: HeldLock<'a>, owner: &[u8]) -> HeldLock<'a> {
-        let name = as_shared(lock.value).map(|_| hold_key(lock.key, owner));
-        name.and_then(|name| self.engine.replica.state.key_as_lock(lock.db, &name)).unwrap_or(lock)
+    /// An item with the keys beside it.
+    pub(super) fn read(self, item: HeldLock<'a>) -> Lock<'a> {
+        Lock { item, keys: &self.engine.replica.state, now: self.engine.replica.now }
+    }
+
+    pub(super) fn attempts(self) -> &'a FailedAttempts {
+        &self.engine.replica.recorder.observed().attempts
+    }
+
+    /// The sessions that subscribe to a channel, or to the shard channel with its name.
+    fn listeners(self, channel: &[u8]) -> impl Iterator<Item = &'a Arc<Session>> {
+        let pubsub = self.engine.local.clients.pubsub();
+        pubsub.receivers(Kind::Channel, channel).chain(pubsub.receivers(Kind::Shard, channel))
     }
 
     /// The keys for which owners wait, each with their number. O(number of waiters).
@@ -74,7 +71,7 @@ impl<'a> LockView<'a> {
 
     /// The keys for which owners wait or have just waited.
     pub(super) fn maybe_awaited(self) -> IndexSet<LockName, ahash::RandomState> {
-        let tried = self.monitor.attempts.iter().map(|(key, _, attempts)| (attempts.db, key));
+        let tried = self.attempts().iter().map(|(key, _, attempts)| (attempts.db, key));
         let names: IndexSet<_, ahash::RandomState> =
             tried.chain(self.subscribed_keys().take(REMEMBERED_CLIENTS_MAX)).collect();
         let mut names: IndexSet<LockName, ahash::RandomState> =
@@ -84,44 +81,38 @@ impl<'a> LockView<'a> {
         names
     }
 
-    /// The database and the key for which each subscriber of a channel of Redisson waits.
+    /// The database and the key for which each subscriber of the channel of a lock waits.
     fn subscribed_keys(self) -> impl Iterator<Item = (usize, &'a [u8])> {
-        let channels = self.engine.local.clients.pubsub().redisson_channels();
-        let known = channels.filter_map(|(channel, all)| Some((Awaited::of_subscription(channel, false)?, all)));
-        known.filter(|((_, name), _)| name.len() <= NAME_BYTES_MAX).flat_map(move |((awaited, name), subscribers)| {
-            let dbs = subscribers.map(|session| session.activity.activity().db);
+        let channels = self.engine.local.clients.pubsub().awaited().iter();
+        let known = channels.filter_map(|channel| Some((Awaited::of_subscription(channel, false)?, channel)));
+        known.filter(|((_, name), _)| name.len() <= NAME_BYTES_MAX).flat_map(move |((awaited, name), channel)| {
+            let dbs = self.listeners(channel).map(|session| session.activity.activity().db);
             dbs.filter_map(move |db| Some((db, awaited.key(name, |key| self.value(db, key).is_some())?)))
         })
     }
 
-    /// The clients of Redisson that wait for a message about `key`, and what they take it for. One client stands for
-    /// all threads of a process.
+    /// The clients that wait for a message about `key`, and what they take it for. One client stands for all threads of
+    /// a process.
     pub(super) fn subscribers(self, db: usize, key: &[u8]) -> Vec<(Awaited, ClientId)> {
-        let (pubsub, mut found) = (self.engine.local.clients.pubsub(), Vec::new());
-        for awaited in [Awaited::Lock, Awaited::ReadWriteLock, Awaited::Semaphore, Awaited::Latch] {
-            let channel = awaited.redisson_channel(key);
-            let sessions = pubsub.receivers(Kind::Channel, &channel).chain(pubsub.receivers(Kind::Shard, &channel));
-            let sessions = sessions.filter(|session| session.activity.activity().db == db);
+        let mut found = Vec::new();
+        for (awaited, channel) in Awaited::channels_of(key) {
+            let sessions = self.listeners(&channel).filter(|session| session.activity.activity().db == db);
             found.extend(sessions.map(|session| (awaited, session.id)));
         }
         found
     }
 
-    /// The owners in the queue of Redisson's fair lock. A dead one keeps the lock free for minutes.
     fn fair_queue(self, db: usize, key: &[u8]) -> Option<&'a List> {
-        match (self.value(db, &redisson::fair_queue(key))?, self.value(db, key)) {
-            (Value::List(queue), None | Some(Value::Hash(_))) => Some(queue),
-            _ => None,
-        }
+        stored_queue(&self.engine.replica.state, db, key)
     }
 
     /// The owners that have failed to take a lock and may try again. If it is free, those that poll have probably given
     /// up.
     fn recent_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
-        let mut owners = self.monitor.attempts.of(db, key).peekable();
+        let mut owners = self.attempts().of(db, key).peekable();
         let value = owners.peek().and_then(|_| self.value(db, key));
         let is_string = matches!(value, Some(Value::String(_)));
-        let subscribed = owners.peek().is_some() && has_subscribers(self.engine, key, is_string);
+        let subscribed = owners.peek().is_some() && has_subscribers(self.engine.local.clients.pubsub(), key, is_string);
         owners.filter(move |(_, attempts)| {
             attempts.is_trying(self.engine.replica.now, subscribed)
                 && (value.is_some() || subscribed && attempts.awaits_message())
@@ -179,15 +170,14 @@ impl<'a> LockView<'a> {
     }
 
     fn waits_by_owner(self, db: usize, key: &[u8]) -> WaitsByOwner {
-        let Self { engine, monitor } = self;
         let seen =
             |attempts: &Attempts| ((attempts.caller != Caller::Anonymous).then_some(attempts.first), attempts.client);
-        let queue = engine.local.waiters.locks().owners(db, key);
+        let queue = self.engine.local.waiters.locks().owners(db, key);
         let mut owners: WaitsByOwner =
             queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((Some(since), client)))).collect();
         for owner in self.fair_queue(db, key).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {
             let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
-            let known = monitor.attempts.get(db, key, &owner).map(seen);
+            let known = self.attempts().get(db, key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }
         let mut trying: Vec<_> = self.trying_owners(db, key).collect();
@@ -202,9 +192,10 @@ impl<'a> LockView<'a> {
     /// the same one.
     pub(super) fn polling_waits(self) -> Vec<Wait> {
         let now = self.engine.replica.now;
-        let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
+        let polling = self.attempts().iter().filter(|(key, owner, attempts)| {
             let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
-            may_wait && (attempts.is_trying(now, false) || has_subscribers(self.engine, key, false))
+            let pubsub = self.engine.local.clients.pubsub();
+            may_wait && (attempts.is_trying(now, false) || has_subscribers(pubsub, key, false))
         });
         let waits = polling.map(|(key, owner, attempts)| {
             let (keys, owner) = ([key.into()].into(), owner.into());

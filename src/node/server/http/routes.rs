@@ -9,8 +9,7 @@ use crate::execution::engine::{Engine, Handshake};
 use crate::execution::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics, lock_totals, own_status};
 use crate::execution::session::Client;
 use crate::execution::status::{ClusterStatus, OwnStatus};
-use crate::lock::libraries::symfony;
-use crate::lock::view::shown::ShownKind;
+use crate::lock::format::release_command;
 use crate::node::cluster::Cluster;
 use crate::node::net::SharedServer;
 use crate::node::net::peer_stream::damaged_connections;
@@ -418,11 +417,8 @@ async fn end_hold(request: Request<Incoming>, client: &mut CommandClient) -> Res
     // Unlike CLIENT SETNAME, this needs no permission.
     client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
     client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
-    let command: &[&[u8]] = match body["kind"] == ShownKind::Symfony.name() {
-        _ if revokes => &[b"LOCKREVOKE"],
-        true => &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"],
-        false => &[b"UNLOCK"],
-    };
+    let kind = body["kind"].as_str().unwrap_or_default();
+    let command: &[&[u8]] = if revokes { &[b"LOCKREVOKE"] } else { release_command(kind.as_bytes()) };
     Ok(client.call(&[command, &[&field("key")?, &field("owner")?]].concat()).await?)
 }
 

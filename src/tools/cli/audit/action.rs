@@ -3,7 +3,7 @@
 use super::line::Line;
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::base::time::Millis;
-use crate::lock::libraries::redisson::is_redisson_owner;
+use crate::lock::format::redisson::is_redisson_owner;
 use crate::lock::view::values::may_identify_holder;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -2,10 +2,9 @@
 
 use super::lookup::{self, Found};
 use super::tables;
-use crate::lock::libraries::symfony;
+use crate::lock::format::release_command;
 use crate::lock::revocation::{NOT_REVOCABLE, is_revoked};
 use crate::lock::view::history::UNLOCK_CLIENT_NAME;
-use crate::lock::view::shown::ShownKind;
 use crate::tools::cli::arguments::UnlockArguments;
 use crate::tools::cli::client::{ClientError, Timing};
 use crate::tools::cli::console;
@@ -40,11 +39,8 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
             return Err(has_ended());
         }
     }
-    let command: &[&[u8]] = match lock.bytes("kind") {
-        _ if arguments.revoke => &[b"LOCKREVOKE"],
-        Some(kind) if kind == ShownKind::Symfony.name().as_bytes() => &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"],
-        _ => &[b"UNLOCK"],
-    };
+    let kind = lock.bytes("kind").unwrap_or_default();
+    let command: &[&[u8]] = if arguments.revoke { &[b"LOCKREVOKE"] } else { release_command(kind) };
     let request = || command.iter().chain(&[key, hold.owner]).map(|word| word.to_vec()).collect();
     let answer = client.ask(request, Timing::of_operator()).await.map_err(|error| match error {
         ClientError::Refused(why) if why == NOT_REVOCABLE => not_revocable(),

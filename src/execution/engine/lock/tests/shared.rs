@@ -203,8 +203,6 @@ fn redisson_neither_shortens_nor_extends_a_hold() {
         R= :60000
         R: PTTL k
         R= :60000
-        A: UNLOCK k {READER}
-        A= :0
         A: UNLOCK k a
         A= :1
         R: PTTL k

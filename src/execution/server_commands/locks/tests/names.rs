@@ -1,7 +1,7 @@
 //! Keys of any type that count as locks because of their names, and the locks of Symfony.
 
 use super::{ask, listed, send};
-use crate::lock::libraries::symfony::RELEASE_SCRIPT;
+use crate::lock::format::symfony::RELEASE_SCRIPT;
 use crate::storage::journal::Memory;
 use crate::testing::transcript::{Stage, config_of};
 

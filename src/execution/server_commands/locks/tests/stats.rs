@@ -131,11 +131,10 @@ fn a_revoked_lock_keeps_its_client_and_its_age() {
 fn binary_names_that_look_alike_share_a_label() {
     let mut stage = Stage::new();
     send(&mut stage, "A", &[r#"LOCK "k\xff:1" a PX 9"#, r#"LOCK "k\x7f:1" a PX 9"#]);
+    for key in [b"k\xff:1", b"k\x7f:1"].repeat(9) {
+        stage.engine.replica.db_handle(0).report(|events| events.joined(key));
+    }
     let observation = stage.engine.replica.recorder.observed_mut();
-    [b"k\xff:1", b"k\x7f:1"]
-        .repeat(9)
-        .into_iter()
-        .for_each(|key| observation.granted(key, false, stage.engine.replica.now));
     let labels: Vec<_> =
         observation.totals_by_label(stage.engine.replica.now).into_iter().map(|(it, n)| (it, n.granted)).collect();
     assert_eq!(labels, [("k\u{fffd}:*".to_owned(), 20), ("other".to_owned(), 0)]);

@@ -1,13 +1,13 @@
 //! Recognizes the writes with which lock libraries take a lock or wait for it, so that these can use the memory that is
 //! reserved for locks. It looks only at the request and its keys, and only near a limit.
 
+use super::format::recognition::Declarations;
+use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_redisson_owner};
+use super::format::{Keys, symfony};
+use super::view::lease_info::NEVER;
+use super::{Certainty, Shape};
 use crate::base::limits::{SMALL_WRITE_BYTES, TOKEN_BYTES_MAX};
-use crate::database::command::Spec;
-use crate::database::command::args::is;
-use crate::database::keyspace::DbHandle;
-use crate::lock::libraries::redisson::is_redisson_owner;
-use crate::lock::libraries::symfony;
-use crate::lock::{Certainty, Shape};
+use crate::base::time::Millis;
 use crate::protocol::request::Argv;
 
 /// `KEYS` and `ARGV` of a running script.
@@ -20,25 +20,29 @@ pub(crate) struct ScriptInput<'a> {
 /// A write that is about to run.
 #[derive(Clone, Copy)]
 pub(crate) struct Write<'a> {
-    pub(crate) spec: &'a Spec,
+    /// The name of the command in lower case.
+    pub(crate) command: &'a str,
     pub(crate) argv: Argv<'a>,
     pub(crate) script: Option<ScriptInput<'a>>,
     /// Whether it belongs to a transaction after WATCH.
     pub(crate) is_watched: bool,
+    pub(crate) keys: &'a dyn Keys,
+    pub(crate) db: usize,
+    pub(crate) now: Millis,
 }
 
 impl Write<'_> {
     /// Whether the write takes a lock. A script names its lock first, so that name also counts for its other keys.
-    pub(crate) fn classify(self, keys: &DbHandle<'_>) -> Certainty {
-        let shape = self.shape(keys);
+    pub(crate) fn classify(self, declarations: Declarations<'_>) -> Certainty {
+        let shape = self.shape();
         let first_of_script = self.script.and_then(|script| script.keys.first());
         let names = self.argv.get(1).into_iter().chain(first_of_script);
-        names.map(|key| keys.state.classify(key, shape, &keys.recorder.locks.names)).max().unwrap_or_default()
+        names.map(|key| declarations.classify(key, shape)).max().unwrap_or_default()
     }
 
-    fn shape(self, keys: &DbHandle<'_>) -> Shape {
+    fn shape(self) -> Shape {
         let [_, key, rest @ ..] = self.argv else { return Shape::Data };
-        if matches!(self.spec.name, "lock" | "mlock") {
+        if matches!(self.command, "lock" | "mlock") {
             return Shape::Lock;
         }
         let bytes: usize = self.argv.iter().map(|word| word.len()).sum();
@@ -52,16 +56,18 @@ impl Write<'_> {
         // A script or WATCH can test the key first, so it needs no NX.
         let is_conditional = self.script.is_some() || self.is_watched;
         let is_first_key = self.script.is_some_and(|script| script.keys.first() == Some(key));
-        match (self.spec.name, rest) {
+        match (self.command, rest) {
             ("setnx" | "msetnx" | "getset", _) => Shape::Acquisition,
-            ("set", [_, options @ ..]) if options.iter().any(|word| is(word, "nx")) => Shape::Acquisition,
+            ("set", [_, options @ ..]) if options.iter().any(|word| word.eq_ignore_ascii_case(b"nx")) => {
+                Shape::Acquisition
+            }
             ("set" | "setex" | "psetex", _) if is_conditional => Shape::Acquisition,
             ("hincrby" | "hset", [owner, _]) if is_redisson_owner(owner) => Shape::Lock,
             // Reentrant and read-write locks count the holds of each owner.
             ("hincrby", [_, b"1"]) | ("hset", [b"mode", b"read" | b"write"]) if is_first_key => Shape::Acquisition,
             ("hset" | "hsetnx", [_, b"1"]) | ("zadd", [_, _]) if is_first_key => Shape::Token,
             // A fenced lock first draws its token, and a fair one queues its waiters.
-            ("incr", _) | ("rpush", [_]) | ("zadd", [_, _]) if self.is_beside_lock(keys) => Shape::Acquisition,
+            ("incr", _) | ("rpush", [_]) | ("zadd", [_, _]) if self.is_beside_lock() => Shape::Acquisition,
             ("incr" | "incrby" | "hincrby", _) => Shape::Token,
             _ => Shape::Data,
         }
@@ -69,12 +75,12 @@ impl Write<'_> {
 
     /// Whether a script writes to one of its keys after the first, in a way that suggests that the first is a lock: it
     /// creates a counter while that key is missing, or it adds an element while one of both keys has a deadline.
-    fn is_beside_lock(self, keys: &DbHandle<'_>) -> bool {
+    fn is_beside_lock(self) -> bool {
         let Some(ScriptInput { keys: [first, others @ ..], .. }) = self.script else { return false };
-        let has_deadline = |key| keys.state.deadline_of(keys.db, key).is_some();
+        let has_deadline = |key| self.keys.stored(self.db, key).is_some_and(|item| item.deadline != NEVER);
         others.contains(&self.argv[1])
-            && match self.spec.name {
-                "incr" => keys.peek(first).is_none() && others.len() == 1,
+            && match self.command {
+                "incr" => self.keys.living(self.db, first, self.now).is_none() && others.len() == 1,
                 _ => has_deadline(first) || has_deadline(self.argv[1]),
             }
     }
@@ -84,4 +90,10 @@ impl Write<'_> {
 fn names_known_owner(ScriptInput { keys, args }: ScriptInput<'_>) -> bool {
     // A script that is called with many arguments may write as often, and each write gets here.
     args.iter().take(4).any(|arg| is_redisson_owner(arg)) || symfony::attempt(keys, args).is_some()
+}
+
+/// Whether this SET is a part of a release, if its script has already changed data. Redisson stores the result of each
+/// release for some seconds.
+pub(crate) fn stores_result_of_release(argv: Argv<'_>) -> bool {
+    matches!(argv, [_, key, [_], b"px", _] if key.starts_with(UNLOCK_LATCH_PREFIX))
 }

@@ -1,6 +1,5 @@
-//! The conventions of Redisson: how it names owners, channels and the keys beside a lock.
+//! How Redisson names owners, channels and the keys beside a lock.
 
-use crate::data_types::value::{Hash, Scalar};
 use crate::lock::NAME_BYTES_MAX;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
@@ -11,6 +10,8 @@ pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
 const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
 /// Redisson adds this to the owner of a write lock.
 pub(crate) const WRITER_SUFFIX: &[u8] = b":write";
+/// The end of the key in which a semaphore has the leases of its permits.
+pub(in crate::lock) const PERMITS_SUFFIX: &[u8] = b":timeout";
 /// The length of the UUID in the name of each client of Redisson.
 pub(in crate::lock) const UUID_BYTES: usize = 36;
 
@@ -76,13 +77,18 @@ pub(crate) fn is_token_counter(key: &[u8]) -> bool {
 }
 
 /// The key of the list of the owners that wait for the fair lock `key`.
-pub(crate) fn fair_queue(key: &[u8]) -> Vec<u8> {
+pub(in crate::lock) fn fair_queue(key: &[u8]) -> Vec<u8> {
     redisson_name("redisson_lock_queue", key)
+}
+
+/// The key of the sorted set that says when each of these owners loses its place, in the Unix time of its client.
+pub(in crate::lock) fn fair_timeouts(key: &[u8]) -> Vec<u8> {
+    redisson_name("redisson_lock_timeout", key)
 }
 
 /// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts. `None` if it
 /// is too long to be copied for each event.
-pub(crate) fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
+pub(in crate::lock) fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
     let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
     argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
 }
@@ -93,25 +99,6 @@ pub(crate) fn is_acquiring_thread(args: Argv<'_>, owner: &[u8]) -> bool {
         owner.strip_suffix(WRITER_SUFFIX).unwrap_or(owner)
     }
     is_redisson_owner(owner) && args.get(1).is_some_and(|arg| thread(arg) == thread(owner))
-}
-
-/// The value of a field, if it is an owner.
-pub(in crate::lock) fn as_redisson_owner(value: Scalar<'_>) -> Option<&[u8]> {
-    match value {
-        Scalar::Bytes(owner) if is_redisson_owner(owner) => Some(owner),
-        _ => None,
-    }
-}
-
-/// Whether a pair of `hash` is one of the three that a lock of `getMultiLock(group, values)` has.
-pub(in crate::lock) fn is_of_multi_lock(hash: &Hash, (field, value): (&[u8], Scalar<'_>)) -> bool {
-    const COUNT: &[u8] = b":lock_count";
-    match as_redisson_owner(value) {
-        Some(owner) => hash.contains(&[field, b":", owner, COUNT].concat()),
-        None => {
-            field.strip_suffix(COUNT).or_else(|| field.strip_suffix(b":expire_time")).and_then(without_owner).is_some()
-        }
-    }
 }
 
 #[cfg(test)]

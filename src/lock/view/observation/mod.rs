@@ -3,28 +3,41 @@
 //! Only commands of clients are observed. Code that applies entries, such as a follower, a restart or the import of an
 //! RDB file, has no `Observation`. Each table is bounded and may forget, so no grant and no expiry may depend on one.
 //!
-//! The keyspace and `LockMonitor` report *events*, and LOCKS, the metrics and the quota ask *questions*. Only the
-//! totals of [`LockActivity`](super::activity::LockActivity) are counted elsewhere, because they are public fields.
+//! The keyspace and the commands report what happens through [`Events`], and know nothing of what becomes of it.
+//! `LockMonitor` adds what needs the clients. LOCKS, the metrics and the quota ask *questions*. Only the totals of
+//! [`LockActivity`] are kept elsewhere, because they are public fields.
 
-use super::activity::EndDetails;
-use super::attempts::{Attempts, Caller, Refusals};
+mod holds;
+mod overlaps;
+mod requests;
+
+use super::activity::{EndDetails, LockActivity};
+use super::attempts::{Attempts, Caller, FailedAttempts, Refusals};
 use super::deadlocks::{Deadlock, DeadlockCounts, DeadlockLog};
 use super::extensions::ExtensionCounts;
-use super::history::{EndedHold, Grantee, History, LateReport, NewEntry, Participants, PastHold};
-use super::learned::{AcquiringScript, LearnedNames, LearnedScripts};
+use super::history::{Grantee, History, LateReport, NewEntry, Participants, PastHold};
+use super::learned::{LearnedNames, LearnedScripts};
 use super::slow::{SlowEntry, SlowLockLog};
 use super::stats::{Counts, LockStats, MINUTE_MS, Period};
-use crate::base::limits::FAILOVER_DELAY_MS_MAX;
 use crate::base::time::Millis;
 use crate::lock::deadlock::Cycle;
+use crate::lock::format::recognition::{is_declared, is_short_string};
+use crate::lock::format::registry::is_registry_lock;
+use crate::lock::format::{HeldLock, Keys};
 use crate::lock::libraries::token_sharing::MixedTokens;
-use crate::lock::overlap::{KeyClass, LateHolder, LostHold, LostHolds};
-use crate::lock::usage::{Usage, Use};
+use crate::lock::overlap::{LateHolder, LostHolds};
+use crate::lock::usage::{Evidence, Usage, Use};
 use crate::lock::watchdog::ExtensionEnd;
+use crate::lock::{LockName, LockNames};
+use crate::protocol::request::ClientId;
+use requests::ScriptTrace;
 
 /// The tables behind LOCKS and the metrics.
 #[derive(Default)]
 pub(crate) struct Observation {
+    /// The owners that have failed to take a lock, and may be waiting for it.
+    pub(crate) attempts: FailedAttempts,
+    refusals: Refusals,
     stats: LockStats,
     history: History,
     slow: SlowLockLog,
@@ -33,12 +46,33 @@ pub(crate) struct Observation {
     names: LearnedNames,
     scripts: LearnedScripts,
     mixed_tokens: MixedTokens,
-    ended_count: u64,
-    /// The details of each [`LockEvent::Ended`](super::activity::LockEvent::Ended), at the index of that event.
-    end_details: Vec<Option<EndDetails>>,
-    refusals: Refusals,
     lost_holds: LostHolds<Grantee>,
+    ended_count: u64,
     leads_since: Millis,
+
+    // The running request.
+    script: ScriptTrace,
+    /// Set while a command such as DELIFEQ deletes a key whose value it has compared.
+    is_comparing: bool,
+    /// Set while LOCKREVOKE stores a placeholder, which is no grant.
+    pub(crate) is_revoking: bool,
+    /// The details of each [`LockEvent::Ended`](super::activity::LockEvent::Ended), at the index of that event.
+    pub(crate) end_details: Vec<Option<EndDetails>>,
+    /// The holders that have returned after their leases.
+    pub(crate) late_holders: Vec<(LockName, LateHolder<Grantee>)>,
+}
+
+/// Takes the events of one command in one database. It changes no key.
+pub(crate) struct Events<'a> {
+    pub(crate) tables: &'a mut Observation,
+    pub(crate) activity: &'a mut LockActivity,
+    pub(crate) keys: &'a dyn Keys,
+    pub(crate) db: usize,
+    /// The client whose command runs; 0 for none.
+    pub(crate) client: ClientId,
+    /// Whether a script has called the command.
+    pub(crate) is_scripted: bool,
+    pub(crate) now: Millis,
 }
 
 /// Events of the server.
@@ -71,42 +105,6 @@ impl Observation {
 
 /// Events of holds.
 impl Observation {
-    /// A client has got `key`, which is only likely a lock if `is_guess`.
-    #[inline]
-    pub(crate) fn granted(&mut self, key: &[u8], is_guess: bool, now: Millis) {
-        self.stats.count_grant(key, is_guess, now);
-    }
-
-    /// The [`EndedHold::order`] of a hold that is ending.
-    #[inline]
-    pub(crate) fn next_order(&mut self) -> u64 {
-        self.ended_count += 1;
-        self.ended_count
-    }
-
-    /// The holder has released a short hold for which nobody has waited. No other event follows for this usual case.
-    #[inline(always)]
-    pub(crate) fn released_fast(&mut self, key: &[u8], owner: &[u8], hold: EndedHold) {
-        self.stats.count_hold(key, owner, &hold, false);
-        self.history.add_fast(key, owner, hold);
-    }
-
-    /// Any other hold has ended. [`Observation::outcome_decided`] follows after the command.
-    #[inline]
-    pub(crate) fn ended(&mut self, key: &[u8], owner: &[u8], hold: &EndedHold, has_expired: bool) {
-        self.stats.count_hold(key, owner, hold, has_expired);
-    }
-
-    /// Keeps what the event with this index cannot carry, because its type is public.
-    pub(crate) fn describe_end(&mut self, event_index: usize, details: EndDetails) {
-        self.end_details.resize(event_index, None);
-        self.end_details.push(Some(details));
-    }
-
-    pub(crate) fn take_end_details(&mut self) -> Vec<Option<EndDetails>> {
-        std::mem::take(&mut self.end_details)
-    }
-
     /// It is now known how a hold has ended. A [routine](NewEntry::is_routine) one needs no `participants`.
     pub(crate) fn outcome_decided(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
         self.history.add(entry, participants);
@@ -134,11 +132,6 @@ impl Observation {
 
 /// Events of waits.
 impl Observation {
-    /// A client has failed to create a key that is not known as a lock. Returns whether clients keep trying.
-    pub(crate) fn refused(&mut self, key_hash: u64, now: Millis) -> bool {
-        self.refusals.is_repeated(key_hash, now)
-    }
-
     /// An attempt has failed whose value identifies no caller, so its wait cannot be measured.
     pub(crate) fn anonymous_caller_refused(&mut self, key: &[u8], now: Millis) {
         self.stats.count_unknown_wait(key, now);
@@ -189,105 +182,78 @@ impl Observation {
     }
 }
 
-/// Events from which the server learns which names are locks, and which scripts take them.
-impl Observation {
-    /// A client has used a key that was created like a lock. Returns the usage of its name.
-    #[inline]
-    pub(crate) fn used(&mut self, key: &[u8], what: Use) -> Usage {
-        self.names.count(key, what)
-    }
-
-    /// A request that may have compared `owner` has deleted such a key.
-    #[inline]
-    pub(crate) fn released_conditionally(&mut self, key: &[u8], owner: &[u8]) {
-        self.names.count_conditional_release(key, owner);
-    }
-
-    /// Must follow [`Observation::released_conditionally`], with the arguments of that request.
-    #[inline]
-    pub(crate) fn comparing_request_ended(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
-        self.names.judge_releases(keys, args);
-    }
-
-    /// The script or function with this name has taken a lock.
-    pub(crate) fn script_acquired(&mut self, name: &[u8], script: AcquiringScript) {
-        self.scripts.insert(name, script);
-    }
+/// Whether a key is a candidate that could be a lock, so that the use of its name decides.
+#[inline]
+fn is_judged_by_use(item: HeldLock<'_>, names: &LockNames) -> bool {
+    item.lease.is_candidate() && is_short_string(item.value) && !names.excludes(item.key)
 }
 
-/// Events that prove an [overlap](crate::lock::overlap).
+/// What the server learns from the use of keys.
 impl Observation {
-    /// A lease has expired.
-    pub(crate) fn lost(&mut self, db: usize, key: &[u8], hold: LostHold<Grantee>, class: KeyClass) {
-        // The failover may have delayed the release of a holder that had finished in time.
-        let spans_failover = hold.grant.at < self.leads_since;
-        if !spans_failover || hold.lost_at.since(self.leads_since) >= FAILOVER_DELAY_MS_MAX {
-            self.lost_holds.lost(db, key, hold, class);
-        }
-    }
-
-    /// `owner` has got a lock that another owner may have lost.
-    pub(crate) fn entered(&mut self, db: usize, key: &[u8], owner: &[u8], is_shared: bool, client: u64, now: Millis) {
-        let client = Grantee { id: client, ..Grantee::default() };
-        self.lost_holds.granted(db, key, owner, is_shared, &client, now);
-    }
-
-    /// A request has tried to take a lock. `names` says whether it contains an owner.
+    /// A hold begins whose format and name say nothing. Returns the evidence if clients use that name as a lock.
     #[inline]
-    pub(crate) fn attempted(&mut self, db: usize, key: &[u8], names: impl Fn(&[u8]) -> bool) {
-        self.lost_holds.attempted(db, key, names);
+    pub(crate) fn judge_new_hold(&mut self, item: HeldLock<'_>, names: &LockNames) -> Option<Evidence> {
+        let usage = is_judged_by_use(item, names).then(|| self.names.count(item.key, Use::Take))?;
+        usage.is_lock().then(|| Evidence::of(false, usage))
     }
 
-    /// A request has tried to release, renew or check a lock. `names` says whether it contains an owner.
-    pub(crate) fn returned(
-        &mut self,
-        db: usize,
-        key: &[u8],
-        names: impl Fn(&[u8]) -> bool,
-        now: Millis,
-    ) -> Option<LateHolder<Grantee>> {
-        let late = self.lost_holds.returned(db, key, names, now)?;
-        self.names.count(key, Use::CheckedRelease);
-        Some(late)
+    /// A command that compares an owner begins to delete a key.
+    pub(crate) fn comparison_began(&mut self) {
+        self.is_comparing = true;
     }
 
-    /// The request that has [returned](Observation::returned) came from the holder, and not from an operator.
+    pub(crate) fn comparison_ended(&mut self, key: &[u8], owner: &[u8]) {
+        self.is_comparing = false;
+        self.names.judge_releases(&[key], &[owner]);
+    }
+
+    /// The request of one of the [`Observation::late_holders`] came from the holder, and not from an operator.
     pub(crate) fn late_holder_confirmed(&mut self, db: usize, key: &[u8], report: LateReport) {
         self.stats.count_late_holder(key, report.late.successor.is_some(), report.late.returned_at);
         self.history.add_late(db, key, report);
     }
-}
 
-/// Questions about keys and scripts.
-impl Observation {
     /// What clients do with the keys that have the same name as `key`.
     #[inline]
     pub(crate) fn usage_of(&self, key: &[u8]) -> Usage {
         self.names.usage(key)
     }
 
+    /// Whether clients use the name of this key as that of a lock. That may be a guess, so it only labels the key.
+    pub(crate) fn is_used_as_lock(&self, item: HeldLock<'_>, names: &LockNames) -> bool {
+        is_judged_by_use(item, names) && self.usage_of(item.key).is_lock()
+    }
+
+    /// Whether releases that compare an owner prove that the keys of this name are locks.
+    pub(crate) fn is_proven_lock(&self, item: HeldLock<'_>) -> bool {
+        item.lease.is_candidate() && is_short_string(item.value) && self.usage_of(item.key).is_certain()
+    }
+
+    /// Whether more than refusals suggests that a candidate without the name of a lock is one.
+    pub(crate) fn confirms(&self, item: HeldLock<'_>, names: &LockNames) -> bool {
+        self.is_used_as_lock(item, names) || is_compared_by_waiters(item)
+    }
+
+    /// The evidence for a key that the view shows. It `is_promoted` if it is shown only because clients wait for it.
+    pub(crate) fn evidence(&self, item: HeldLock<'_>, is_promoted: bool, names: &LockNames) -> Evidence {
+        if is_declared(item.key, item.value, names) {
+            Evidence::Declared
+        } else if is_promoted && is_compared_by_waiters(item) {
+            Evidence::Use
+        } else {
+            Evidence::of(false, self.usage_of(item.key))
+        }
+    }
+
     /// Whether a name has become a lock, or stopped being one, since the last call.
     pub(crate) fn take_verdict_change(&mut self) -> bool {
         self.names.take_change()
     }
+}
 
-    /// How the script or function with this name takes a lock; `None` if it is not known to take one.
-    #[inline]
-    pub(crate) fn acquiring_script(&self, name: &[u8]) -> Option<AcquiringScript> {
-        self.scripts.get(name)
-    }
-
-    /// Whether the holder of any expired lease may still return.
-    #[inline]
-    pub(crate) fn has_lost_holds(&self) -> bool {
-        !self.lost_holds.is_empty()
-    }
-
-    /// False if no request for `key` can prove an overlap, so that the caller need not work out its owner.
-    #[inline]
-    pub(crate) fn has_lost_hold_of(&self, key: &[u8]) -> bool {
-        self.lost_holds.concerns(key)
-    }
+/// The script with which a registry takes a lock compares its owner.
+fn is_compared_by_waiters(item: HeldLock<'_>) -> bool {
+    !item.is_nx() && is_registry_lock(item.key, item.value)
 }
 
 /// Questions of LOCKS and the metrics.

@@ -1,0 +1,113 @@
+//! Which keys count as locks, for the view, for the reserve of memory and for eviction.
+//!
+//! The view may guess, because a wrong label harms nobody. The reserve and eviction must not: they go only by the
+//! format of a key, by the names that an operator has listed, and by releases that compare an owner.
+
+use super::redisson::PERMITS_SUFFIX;
+use super::registry::is_registry_lock;
+use super::unknown::is_small;
+use super::{Content, Format, HeldLock, symfony};
+use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
+use crate::data_types::value::Value;
+use crate::lock::libraries::key_names;
+use crate::lock::view::lease_info::{LeaseInfo, NEVER};
+use crate::lock::watchdog::Rules;
+use crate::lock::{Certainty, LockNames, Origin, Shape, belongs_to_lock, is_auxiliary_string};
+
+/// Whether the view shows a key that has a deadline, or that `SET .. NX` created: its format is that of a lock, or it
+/// is small and has the name of one. O(length of the key).
+#[inline]
+pub(crate) fn is_shown(key: &[u8], value: &Value, origin: Origin, names: &LockNames) -> bool {
+    match value {
+        _ if names.excludes(key) => false,
+        // A condition or a script suggests a lock, so `redlock:1` is enough then.
+        Value::String(owner) => {
+            let shape = if origin == Origin::Plain { Shape::Small } else { Shape::Token };
+            names.may_be_lock(key, shape) && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
+        }
+        Value::Hash(hash) if Format::of_hash(hash).is_some() => true,
+        _ => is_collection_shown(key, value, names),
+    }
+}
+
+#[inline(never)]
+fn is_collection_shown(key: &[u8], value: &Value, names: &LockNames) -> bool {
+    if let Value::SortedSet(set) = value {
+        if symfony::format_of(set).is_some_and(|format| format.content == Content::OnlyLocks) {
+            return true;
+        }
+        if key.ends_with(PERMITS_SUFFIX) && key.contains(&b'{') {
+            return false;
+        }
+    }
+    names.may_be_lock(key, Shape::Small) && is_small(value) && !key_names::is_auxiliary(key)
+}
+
+/// Whether its format or `lock-names` makes a key in the view certainly a lock.
+pub(in crate::lock) fn is_declared(key: &[u8], value: &Value, names: &LockNames) -> bool {
+    let has_format = match value {
+        Value::String(_) => false,
+        Value::Hash(hash) if Format::of_hash(hash).is_some() => true,
+        // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
+        _ => !names.may_be_lock(key, Shape::Small),
+    };
+    names.classify(key, if has_format { Shape::Lock } else { Shape::Token }) == Certainty::Certain
+}
+
+#[inline]
+pub(in crate::lock) fn is_short_string(value: &Value) -> bool {
+    matches!(value, Value::String(owner) if owner.len() <= STRING_LOCK_OWNER_BYTES_MAX)
+}
+
+/// Whether a value that a script stores together with a deadline becomes a [candidate](LeaseInfo::is_candidate).
+#[inline]
+pub(crate) fn may_be_scripted_lock(key: &[u8], value: &Value) -> bool {
+    is_short_string(value) && !is_auxiliary_string(key)
+}
+
+/// Whether a key that the view does not show becomes a lock for as long as clients wait for it.
+#[inline]
+pub(crate) fn is_lock_if_awaited(key: &[u8], value: &Value, lease: LeaseInfo) -> bool {
+    lease.is_candidate() || is_registry_lock(key, value)
+}
+
+/// The keys that an operator has declared as locks.
+#[derive(Clone, Copy)]
+pub(crate) struct Declarations<'a> {
+    pub(crate) names: &'a LockNames,
+    pub(crate) watchdog: &'a Rules,
+}
+
+impl Declarations<'_> {
+    /// [`LockNames::classify`], for which the patterns of `lock-watchdog` are names of locks, too.
+    pub(crate) fn classify(self, key: &[u8], shape: Shape) -> Certainty {
+        let is_watched = shape != Shape::Data && self.watchdog.find(key).is_some();
+        if is_watched { Certainty::Certain } else { self.names.classify(key, shape) }
+    }
+
+    /// Whether a key with this origin is a lock, for the reserve.
+    pub(crate) fn classify_stored(self, item: HeldLock<'_>, origin: Origin) -> Certainty {
+        let shape = match item.value {
+            Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Shape::Data,
+            Value::String(_) if item.is_nx() => Shape::Acquisition,
+            _ if item.deadline == NEVER => Shape::Data,
+            Value::String(_) if origin == Origin::Script => Shape::Acquisition,
+            Value::String(_) => Shape::Token,
+            Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
+            collection if collection.len() <= NAMED_LOCK_ELEMENTS_MAX => Shape::Small,
+            _ => Shape::Data,
+        };
+        self.classify(item.key, shape)
+    }
+
+    /// Whether eviction must leave a key, because its format or its name shows that it is a lock or belongs to one.
+    pub(crate) fn protect(self, key: &[u8], value: &Value) -> bool {
+        let shape = match value {
+            Value::String(_) => Shape::Token,
+            Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
+            Value::SortedSet(set) if symfony::format_of(set).is_some() => Shape::Lock,
+            _ => Shape::Small,
+        };
+        belongs_to_lock(key) || self.classify(key, shape) > Certainty::NoLock
+    }
+}

@@ -1,0 +1,96 @@
+//! How the clients of each library wait for a lock, so that the view can count them.
+
+use super::channels::{Awaited, Subscriptions};
+use crate::base::time::Millis;
+use crate::data_types::value::{List, Value};
+use crate::lock::LockKind;
+use crate::lock::format::redisson::{fair_queue, is_redisson_owner, script_owner};
+use crate::lock::format::registry::{REGISTRY_WAIT_MS, is_registry_owner, registries_of};
+use crate::lock::format::{HeldLock, Keys};
+use crate::lock::view::attempts::{Attempts, Retries, Sign};
+use crate::lock::watchdog::VISIBLE_TTL_MS;
+use crate::protocol::request::Argv;
+
+/// A request that has failed to take a lock.
+#[derive(Clone, Copy)]
+pub(crate) struct Refusal<'a> {
+    pub(crate) owner: &'a [u8],
+    /// Whether the only sign of it is that a script has read the lease, as those of Redisson do.
+    pub(crate) has_read_lease: bool,
+}
+
+impl<'a> Refusal<'a> {
+    /// `owner` is that of the event, and `argv` the whole request.
+    pub(crate) fn of(owner: &'a [u8], argv: Argv<'a>) -> Self {
+        let has_read_lease = owner.is_empty();
+        Self { owner: if has_read_lease { script_owner(argv).unwrap_or_default() } else { owner }, has_read_lease }
+    }
+
+    /// Whether the request has in fact got the lock. Redisson's script reads the lease after a reader has joined.
+    pub(crate) fn has_joined(self, lock: HeldLock<'_>) -> bool {
+        self.has_read_lease && matches!(lock.value, Value::Hash(owners) if owners.contains(self.owner))
+    }
+
+    /// When the owner will try again. `has_tried` says whether this is not its first attempt.
+    pub(crate) fn retries(self, lock: HeldLock<'_>, has_tried: impl FnOnce() -> bool, now: Millis) -> Retries {
+        if self.has_read_lease && matches!(lock.value, Value::Hash(_)) {
+            let is_extended = lock.deadline.passed(now);
+            return Retries::AfterMessage(if is_extended { VISIBLE_TTL_MS } else { lock.deadline.at.since(now) });
+        }
+
+        // A registry that is going to wait for a message tries a second time after it has subscribed.
+        if is_registry_owner(self.owner) && has_tried() {
+            return Retries::AfterMessage(lock.left_ms(now).unwrap_or(REGISTRY_WAIT_MS));
+        }
+        Retries::Soon
+    }
+
+    /// Whether the owner is a thread that sleeps until a message comes, so that any other attempt is a new call.
+    pub(crate) fn is_subscribed_thread(self, subscriptions: &impl Subscriptions, key: &[u8]) -> bool {
+        is_redisson_owner(self.owner) && has_subscribers(subscriptions, key, false)
+    }
+}
+
+/// Whether a client subscribes to a channel on which its library reports that the lock is free: a registry if the lock
+/// `is_string`, and otherwise Redisson.
+pub(crate) fn has_subscribers(subscriptions: &impl Subscriptions, key: &[u8], is_string: bool) -> bool {
+    if is_string {
+        return Awaited::Registry.formats().any(|format| {
+            registries_of(key).any(|registry| subscriptions.has(&format.subscription(registry), format.is_pattern()))
+        });
+    }
+    Awaited::LOCKS.iter().any(|awaited| subscriptions.has(&awaited.redisson_channel(key), false))
+}
+
+/// What shows that an owner without a place in the queue of LOCK still waits for `key`.
+pub(crate) fn sign_of_waiting(subscriptions: &impl Subscriptions, key: &[u8], owner: &[u8], tried: &Attempts) -> Sign {
+    if !tried.awaits_message() {
+        Sign::None
+    } else if has_subscribers(subscriptions, key, is_registry_owner(owner)) {
+        Sign::Subscriber
+    } else if subscriptions.has(&Awaited::channel_of_fair_waiter(key, owner), false) {
+        Sign::Place
+    } else {
+        Sign::None
+    }
+}
+
+/// The owners that a library has queued for the lock `key` itself, as Redisson does for a fair lock. A dead one keeps
+/// the lock free for minutes.
+pub(crate) fn stored_queue<'a>(keys: &'a dyn Keys, db: usize, key: &[u8]) -> Option<&'a List> {
+    match (keys.stored(db, &fair_queue(key))?.value, keys.stored(db, key).map(|lock| lock.value)) {
+        (Value::List(queue), None | Some(Value::Hash(_))) => Some(queue),
+        _ => None,
+    }
+}
+
+/// The kind in the replies of LOCKS for a key without a known holder: what its waiters take it for.
+pub(crate) fn awaited_kind(by_subscriber: Option<Awaited>, has_queue: bool, value: Option<&Value>) -> &'static str {
+    match by_subscriber {
+        Some(Awaited::Semaphore) => "redisson-semaphore",
+        Some(Awaited::Latch) => "redisson-latch",
+        _ if has_queue => LockKind::Lock.name(),
+        _ if matches!(value, Some(Value::String(_))) => LockKind::String.name(),
+        _ => LockKind::Redisson.name(),
+    }
+}

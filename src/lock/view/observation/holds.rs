@@ -1,0 +1,282 @@
+//! The events of holds: granted, deleted and ended.
+//!
+//! Each key with a TTL has a hold, also a cache entry. The view follows only three kinds of keys:
+//!
+//! - A *lock*, which LOCKS lists: its format, its name or the use of its name says so.
+//! - A *candidate*: a string that `SET .. NX` or a script has created. It becomes a lock if clients release the keys of
+//!   its name ([`usage`](crate::lock::usage)), and it is *promoted* to one for as long as clients wait for it.
+//! - A *hold key*, which stores the lease of one [reader](crate::lock::format::readers).
+
+use super::Events;
+use crate::base::limits::{LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
+use crate::data_types::value::{IntBuffer, Value};
+use crate::lock::format::readers::{SharedHolder, as_shared, is_hold_key, oldest_foreign_hold};
+use crate::lock::format::recognition::is_lock_if_awaited;
+use crate::lock::format::{Content, Format, HeldLock, Lock, sole_owner};
+use crate::lock::overlap::KeyClass;
+use crate::lock::usage::{Evidence, Use};
+use crate::lock::view::activity::{EndDetails, HoldEnd, LockEvent, Stored};
+use crate::lock::view::history::{EndedHold, HoldNote};
+use crate::lock::view::lease_info::LeaseInfo;
+use crate::lock::view::owner::OwnerSource;
+use crate::lock::watchdog::ExpiryReason;
+use crate::lock::{HoldId, Origin, is_revoked, shorten_owner};
+
+/// Grants.
+impl Events<'_> {
+    /// The hold of a key has begun. It has `evidence` if it counts as a lock.
+    #[inline(always)]
+    pub(crate) fn granted(&mut self, item: HeldLock<'_>, id: HoldId, evidence: Option<Evidence>) {
+        let HeldLock { key, value, lease, .. } = item;
+        match evidence {
+            // The placeholder of LOCKREVOKE keeps the lock closed, but no client has got it.
+            Some(_) if self.tables.is_revoking => return,
+            Some(evidence) => {
+                self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
+                self.activity.taken += 1;
+            }
+            None if is_lock_if_awaited(key, value, lease) || is_hold_key(key) => {}
+            // Ordinary data with a TTL.
+            None => return,
+        }
+
+        if self.activity.reports_taken {
+            // Its owner may have waited for it.
+            self.activity.report_taken(self.db, key);
+        }
+        // When the script ends, the server learns from this that it is one that takes a lock.
+        if self.is_scripted && (lease.is_lock() || lease.is_candidate()) {
+            self.tables.script.taken.get_or_insert(id);
+        }
+        if !self.tables.lost_holds.is_empty() {
+            self.note_entry(item);
+        }
+    }
+
+    /// A further reader has got the lock `key`. Only the first one has created that key.
+    pub(crate) fn joined(&mut self, key: &[u8]) {
+        if !self.tables.is_revoking && !self.activity.names.excludes(key) {
+            self.activity.taken += 1;
+            self.tables.stats.count_grant(key, false, self.now);
+        }
+    }
+}
+
+/// The uses from which the server learns whether the candidates of a name are locks.
+impl Events<'_> {
+    /// A client is about to delete a key.
+    #[inline(always)]
+    pub(crate) fn deleted(&mut self, item: HeldLock<'_>) {
+        if self.learns_from(item) {
+            self.count_release(item);
+        }
+    }
+
+    #[inline(never)]
+    fn count_release(&mut self, item: HeldLock<'_>) {
+        let may_compare = self.is_scripted || self.tables.is_comparing;
+        match item.value {
+            Value::String(owner) if may_compare => {
+                self.tables.names.count_conditional_release(item.key, owner.bytes(&mut IntBuffer::new()));
+            }
+            _ => drop(self.tables.names.count(item.key, Use::Release)),
+        }
+    }
+
+    /// A command has used the value of `key` in a way in which no lock is used.
+    pub(crate) fn used_as_data(&mut self, key: &[u8]) {
+        if self.keys.stored(self.db, key).is_some_and(|item| self.learns_from(item)) {
+            self.tables.names.count(key, Use::Data);
+        }
+    }
+
+    /// The usage of a name that `*lock*` matches would decide nothing.
+    #[inline(always)]
+    fn learns_from(&self, item: HeldLock<'_>) -> bool {
+        let names = &self.activity.names;
+        self.is_given_back(item.lease) && !names.matches_default(item.key) && super::is_judged_by_use(item, names)
+    }
+
+    /// Whether a deletion by the running command is the release of a candidate. Scripts also fill caches, so only a
+    /// script releases what a script has stored.
+    #[inline]
+    fn is_given_back(&self, lease: LeaseInfo) -> bool {
+        lease.is_candidate() && (lease.origin() == Origin::Nx || self.is_scripted)
+    }
+}
+
+/// Ends.
+impl Events<'_> {
+    /// The hold of a key has ended. `watchdog` says why the watchdog has not kept one that has expired.
+    #[inline(always)]
+    pub(crate) fn ended(
+        &mut self,
+        item: HeldLock<'_>,
+        end: HoldEnd,
+        note: Option<HoldNote>,
+        watchdog: impl FnOnce() -> ExpiryReason,
+    ) {
+        let HeldLock { key, lease, .. } = item;
+        if self.activity.names.excludes(key) {
+            return;
+        }
+
+        // The holder of an expired lease may still be working, which its return would prove. But a value that several
+        // callers use cannot say who has returned.
+        let is_lock = lease.is_lock() || is_hold_key(key);
+        if end == HoldEnd::Expired && (is_lock || lease.is_candidate()) && !note.is_some_and(|it| it.has_common_value) {
+            let is_known = is_lock && !note.is_some_and(|note| note.is_promoted);
+            self.note_loss(item, if is_known { KeyClass::Lock } else { KeyClass::Candidate }, watchdog());
+        }
+
+        // A candidate that a client has deleted may have been a lock, whatever its name. But if its value is too long
+        // for an owner and nobody has waited, it was a cache entry.
+        let is_released = end == HoldEnd::Released && self.is_given_back(lease);
+        if is_lock || note.is_some() || is_released && item.value.len() <= STRING_LOCK_OWNER_BYTES_MAX {
+            self.count_end(item, end, note);
+        }
+    }
+
+    /// Counts the end of a hold. A fast one that its holder has released goes straight into the history.
+    #[inline(always)]
+    fn count_end(&mut self, item: HeldLock<'_>, end: HoldEnd, note: Option<HoldNote>) {
+        let HeldLock { key, value, lease, .. } = item;
+        let hold = self.ended_hold(lease);
+
+        // Redisson may release on any connection of its pool, but only the owner counts its holds down to zero.
+        let sole = sole_owner(value);
+        let is_by_holder = lease.is_client(self.client) || sole.is_some_and(|(_, has_let_go)| has_let_go);
+
+        // The usual release needs no event, and so no copy of the key on the heap.
+        if end == HoldEnd::Released
+            && is_by_holder
+            && note.is_none()
+            && hold.held_ms < LONG_HOLD_MS_MIN.min(self.activity.slow_ms)
+            && (lease.is_lock() || lease.is_candidate())
+            && let Some((owner, _)) = sole
+        {
+            let mut buffer = IntBuffer::new();
+            let owner = owner.bytes(&mut buffer);
+            if lease.is_lock() {
+                self.activity.holds.record(hold.held_ms);
+            } else {
+                // The grant of a candidate was not counted.
+                self.tables.stats.count_grant(key, true, self.now);
+            }
+            self.tables.stats.count_hold(key, owner, &hold, false);
+            return self.tables.history.add_fast(key, owner, hold);
+        }
+
+        self.describe_end(item, end, EndDetails::of_lock(hold, note, is_by_holder));
+    }
+
+    #[inline(always)]
+    fn ended_hold(&mut self, lease: LeaseInfo) -> EndedHold {
+        self.tables.ended_count += 1;
+        EndedHold {
+            order: self.tables.ended_count,
+            db: self.db,
+            ended: self.now,
+            held_ms: lease.age_ms(self.now),
+            client: lease.client(),
+            ended_by: self.client,
+        }
+    }
+
+    /// Finds out whose hold has ended, and how it was stored.
+    #[cold]
+    fn describe_end(&mut self, item: HeldLock<'_>, end: HoldEnd, mut details: EndDetails) {
+        // A hold key stands for the hold of its reader on the shared lock.
+        if is_hold_key(item.key) && !item.lease.is_lock() {
+            let reader = SharedHolder::of(self.keys, self.db, item.key);
+            if let Some(reader) = reader.filter(|reader| !self.activity.names.excludes(reader.key)) {
+                self.activity.count_end(details.hold.held_ms, end, true);
+                self.report_end(reader.key, reader.owner, end, details);
+            }
+            return;
+        }
+
+        // The hash of readers is no hold itself. Its deletion matters only if it has ended one that goes on without it.
+        let lock = Lock { item, keys: self.keys, now: self.now };
+        if as_shared(item.value).is_some() {
+            if let Some(hold) = oldest_foreign_hold(lock).filter(|_| end == HoldEnd::Released) {
+                let is_by_holder = hold.item.lease.is_client(self.client);
+                let details = EndDetails::of_lock(self.ended_hold(hold.item.lease), None, is_by_holder);
+                self.report_end(item.key, &hold.owner, end, EndDetails { stored: Stored::SharedLock, ..details });
+            }
+            return;
+        }
+
+        if item.lease.is_lock() {
+            self.activity.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
+        }
+        details.stored = stored_as(lock);
+        details.source = lock.owner_source();
+        details.evidence = self.tables.evidence(item, details.is_promoted(), &self.activity.names);
+        let owners = lock.format().map(|format| (format.owners)(item.value)).unwrap_or_default();
+        self.report_end(item.key, owners.first().map_or(&[], |(owner, _)| owner), end, details);
+    }
+
+    /// UNLOCK is about to remove `owner` from a lock, without deleting a key that stands for its hold.
+    pub(crate) fn owner_removed(&mut self, key: &[u8], owner: &[u8]) {
+        let Some(item) = self.keys.stored(self.db, key).filter(|_| !self.activity.names.excludes(key)) else { return };
+
+        // A lock without a deadline has no age.
+        let hold = self.ended_hold(item.lease);
+        let hold = EndedHold { held_ms: if item.lease.has_begun() { hold.held_ms } else { 0 }, ..hold };
+        self.report_end(key, owner, HoldEnd::Released, EndDetails::of_lock(hold, None, false));
+    }
+
+    /// Counts the hold in the statistics, and passes it on to the monitor, which knows the clients.
+    fn report_end(&mut self, key: &[u8], owner: &[u8], end: HoldEnd, details: EndDetails) {
+        let EndDetails { hold, stored, evidence, .. } = details;
+        let owner = shorten_owner(owner);
+
+        // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
+        let was_unknown = stored == Stored::UnlistedString || details.is_promoted();
+        let is_hold = stored != Stored::SharedLock && !is_revoked(&owner);
+        if is_hold && !(was_unknown && end == HoldEnd::Expired) {
+            if was_unknown {
+                self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
+            }
+            self.tables.stats.count_hold(key, &owner, &hold, end == HoldEnd::Expired);
+        }
+
+        // The type of the event is public, so it cannot carry the details.
+        let event_index = self.activity.events.len();
+        if self.activity.report_end(key, owner, &hold, end) {
+            self.tables.end_details.resize(event_index, None);
+            self.tables.end_details.push(Some(details));
+        }
+    }
+
+    /// The database `db` is about to be emptied. It has `count` keys that may be locks.
+    pub(crate) fn flushed(&mut self, db: usize, count: usize) {
+        if count > 0 {
+            self.activity.events.push(LockEvent::Flushed { db, count });
+        }
+    }
+}
+
+impl EndDetails {
+    /// For a hold in a format that only locks have.
+    fn of_lock(hold: EndedHold, note: Option<HoldNote>, is_by_holder: bool) -> Self {
+        Self { hold, note, stored: Stored::Lock, source: OwnerSource::Lock, evidence: Evidence::Declared, is_by_holder }
+    }
+
+    fn is_promoted(&self) -> bool {
+        self.note.is_some_and(|note| note.is_promoted)
+    }
+}
+
+fn stored_as(lock: Lock<'_>) -> Stored {
+    let HeldLock { value, lease, .. } = lock.item;
+    match (lock.format().map(|format| format.content), value) {
+        (_, Value::String(_)) if !lease.is_lock() => Stored::UnlistedString,
+        (_, Value::String(_)) if lease.origin() != Origin::Plain => Stored::String,
+        (Some(Content::OnlyLocks), Value::Hash(_)) => Stored::Lock,
+        // A script has removed the last owner. A larger hash has grown since its hold began, so it was data.
+        (None, _) if value.len() <= 1 => Stored::Lock,
+        _ => Stored::Other,
+    }
+}

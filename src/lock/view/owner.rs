@@ -1,0 +1,33 @@
+//! [`OwnerSource`]: who may see the owner of a key that may be data.
+
+use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
+use crate::lock::{Certainty, LockNames, Origin, Shape, has_default_name};
+
+/// Where the name of an owner comes from. The log and the metrics show only [`OwnerSource::Lock`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnerSource {
+    /// A request or a format that only locks have.
+    Lock,
+    /// The value of a string with this origin.
+    String(Origin),
+    /// An element of a collection that may be data.
+    Element,
+}
+
+impl OwnerSource {
+    /// Whether a user who may not read `key` may see its `owner`. Any client can make a string look awaited, so only
+    /// its name counts.
+    pub(crate) fn is_public(self, key: &[u8], owner: &[u8], names: &LockNames) -> bool {
+        match self {
+            Self::Lock => true,
+            Self::String(origin) => {
+                let is_named_lock = origin != Origin::Plain && has_default_name(key);
+                let shape = if is_named_lock { Shape::Token } else { Shape::Unproven };
+                owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
+                    && names.classify(key, shape) == Certainty::Certain
+                    && !names.excludes(key)
+            }
+            Self::Element => false,
+        }
+    }
+}
