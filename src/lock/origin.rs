@@ -6,7 +6,7 @@ pub(crate) enum Origin {
     /// Any other command, or a file of Redis.
     #[default]
     Unknown,
-    /// `SET .. NX` or SETNX. Such a string can be a lock without a deadline.
+    /// `SET .. NX`, SETNX or their forms for several keys. Such a string can be a lock without a deadline.
     Nx,
     /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this mark.
     Plain,

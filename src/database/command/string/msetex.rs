@@ -1,7 +1,7 @@
 //! MSETEX of Redis 8.4: MSET with a condition and a lifetime for all keys.
 
 use super::WRITE;
-use super::set::{Condition, Options, store_by};
+use super::set::{Condition, Options, are_all_missing, store_by};
 use crate::base::number::parse_int;
 use crate::database::command::lock::log_session_lease;
 use crate::database::command::spec::{Begin, Find};
@@ -43,17 +43,21 @@ fn msetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     let deadline = options.new_deadline(&cx.keys, "msetex")?;
-    for [key, _] in pairs {
-        if !options.condition.holds(&mut cx.keys, key)? {
-            out.int(0);
-            return Ok(());
-        }
+    let (holds, by) = match options.condition {
+        Condition::Missing => (are_all_missing(&mut cx.keys, pairs), Origin::Nx),
+        Condition::Present => (pairs.iter().all(|[key, _]| cx.keys.exists(key)), Origin::Unknown),
+        _ => (true, Origin::Unknown),
+    };
+    if !holds {
+        out.int(0);
+        return Ok(());
     }
+
     for [key, value] in pairs {
         if deadline == NewDeadline::Unchanged {
             log_session_lease(&mut cx.keys, key);
         }
-        store_by(cx, key, value, deadline, Origin::Unknown);
+        store_by(cx, key, value, deadline, by);
     }
     out.int(1);
     Ok(())

@@ -531,14 +531,24 @@ pub(super) const MSETNX: DataCommand = Command::new(
 );
 
 fn msetnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let whole = cx.args.len() % 2 == 1;
-    if whole && cx.args[1..].iter().step_by(2).any(|key| cx.keys.exists(key)) {
-        out.int(0);
-        return Ok(());
+    let (pairs, []) = cx.args[1..].as_chunks() else {
+        return Err(args::arity(&MSETNX.spec));
+    };
+    let are_free = are_all_missing(&mut cx.keys, pairs);
+    if are_free {
+        store_pairs(cx, &MSETNX.spec, Origin::Nx)?;
     }
-    store_pairs(cx, &MSETNX.spec, Origin::Unknown)?;
-    out.int(1);
+    out.int(i64::from(are_free));
     Ok(())
+}
+
+/// Whether none of the keys exists. Otherwise the first one that does has refused a lock, as for SETNX.
+pub(super) fn are_all_missing(keys: &mut DbHandle<'_>, pairs: &[[&[u8]; 2]]) -> bool {
+    let taken = pairs.iter().find(|[key, _]| keys.exists(key));
+    if let Some([key, value]) = taken {
+        keys.count_refused_lock(key, value);
+    }
+    taken.is_none()
 }
 
 fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: Origin) -> CommandResult {
@@ -553,7 +563,8 @@ fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: Origin) -> CommandResu
 
     if origins.iter().all(|origin| *origin == Origin::Cache) {
         cx.keys.log(&[&[&b"MPUT"[..]], &cx.args[1..]].concat());
-    } else if origins.iter().any(|origin| matches!(origin, Origin::Cache | Origin::Plain)) {
+    } else if origins.iter().any(|origin| *origin != Origin::Unknown) {
+        // Each effect names its origin, because nodes before 0.9.0 take MSETNX for no lock.
         for ([key, value], origin) in pairs.iter().zip(origins) {
             match origin.effect() {
                 (name, Some(word)) => cx.keys.log(&[name, key, value, word]),

@@ -125,7 +125,7 @@ pub(super) fn action_of<'a>(command: &str, line: &'a Line<'_>) -> Option<(Action
     let action = match (command, arguments) {
         ("get", []) => Action::Read,
         ("set", [value, options @ ..]) => set(Owner::new(value), options, now)?,
-        ("setnx", [value]) => Action::Attempt(Owner::new(value), Ttl::None),
+        ("setnx" | "msetnx", [value]) => Action::Attempt(Owner::new(value), Ttl::None),
         ("setex", [time, value]) => set(Owner::new(value), &[b"ex", time], now)?,
         ("psetex", [time, value]) => set(Owner::new(value), &[b"px", time], now)?,
         ("getset", [value]) => Action::TakeOver(Owner::new(value)),

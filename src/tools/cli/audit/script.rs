@@ -41,6 +41,8 @@ struct Steps {
 #[derive(Clone, Copy)]
 enum Write {
     Key(Action<'static>),
+    /// MSETNX with several keys, which takes all or none.
+    JointAttempt(Owner),
     /// A reentrant lock is a hash that counts the holds of each owner.
     CountUp {
         owner: Owner,
@@ -86,6 +88,10 @@ impl Scripts {
             return;
         }
         self.has_read |= is_read;
+        if command == "msetnx" && line.words.len() > 3 {
+            return self.add_joint_attempt(line);
+        }
+
         let action = action_of(command, line);
         let keys = action.map_or(line.words.get(1..2).unwrap_or_default(), |(_, keys)| keys);
         for key in keys.iter().filter(|key| may_be_lock(key)) {
@@ -94,6 +100,15 @@ impl Scripts {
             steps.add(command, &line.words[2..], action.map(|(action, _)| action));
             self.steps.truncate(AUDIT_SCRIPT_KEYS_MAX);
         }
+    }
+
+    fn add_joint_attempt(&mut self, line: &Line<'_>) {
+        let (pairs, _) = line.words[1..].as_chunks();
+        for [key, value] in pairs.iter().filter(|[key, _]| may_be_lock(key)).take(AUDIT_SCRIPT_KEYS_MAX) {
+            let steps = self.steps.entry((line.db, SmallVec::from_slice(key))).or_default();
+            steps.write = Some(Write::JointAttempt(Owner::new(value)));
+        }
+        self.steps.truncate(AUDIT_SCRIPT_KEYS_MAX);
     }
 
     /// Passes on the actions of the running script, if there is one.
@@ -176,6 +191,8 @@ impl Steps {
         let tests_owner = self.reads_value || self.field.is_some();
         Some(match self.write {
             Some(Write::Key(Action::Attempt(owner, ttl))) => Action::Attempt(owner, ttl_or(ttl)),
+            // Another key may have refused it although this one is free, so only the TTL that follows shows a grant.
+            Some(Write::JointAttempt(owner)) => Action::Attempt(owner, self.ttl?),
             Some(Write::Key(Action::Overwrite(owner, ttl, _))) if self.is_read => {
                 Action::Store(owner, ttl_or(ttl), owners)
             }

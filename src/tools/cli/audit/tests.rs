@@ -76,6 +76,9 @@ fn ttl_must_come_with_the_grant() {
         ("1 a:1 SETNX k $A; 1 a:1 EXPIRE k 9", "two-step"),
         ("1 a:1 MULTI; 0 a:1 SETNX k $A; 0 a:1 EXPIRE k 9; 0 a:1 EXEC", ""),
         ("1 a:1 EVAL s 1 k $A | SETNX k $A | EXPIRE k 9", ""),
+        ("1 a:1 MSETNX k $A", "no-ttl"),
+        ("1 a:1 EVAL s 1 k $A | MSETNX k $A | PEXPIRE k 9000", ""),
+        ("1 a:1 EVAL s 2 j k $A | MSETNX j $A k $A | PEXPIRE k 9000", ""),
         ("1 a:1 SET k $A NX EXAT 1700000009", ""),
     ] {
         assert_finds(&format!("{take}; 1 a:1 DELIFEQ k $A;").repeat(3), expected);
