@@ -6,7 +6,7 @@ use crate::lock::format::release_command;
 use crate::lock::revocation::{NOT_REVOCABLE, is_revoked};
 use crate::lock::view::history::UNLOCK_CLIENT_NAME;
 use crate::tools::cli::arguments::UnlockArguments;
-use crate::tools::cli::client::{ClientError, Timing};
+use crate::tools::cli::client::{Client, ClientError, Timing};
 use crate::tools::cli::console;
 use crate::tools::cli::entry::{Entry, duration, json_text, shown};
 use crate::tools::cli::outcome::{Exit, Outcome};
@@ -35,7 +35,7 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
     if !arguments.yes {
         console::confirm(&question(hold, &name, arguments.revoke))?;
         // While the user was reading, the same owner may have taken the lock again.
-        if !matches!(lookup::find(&mut client, key).await?, Found::Lock(now) if holds(Entry(&now)).contains(&hold)) {
+        if !is_listed(&mut client, key, hold).await? {
             return Err(has_ended());
         }
     }
@@ -44,6 +44,7 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
     let request = || command.iter().chain(&[key, hold.owner]).map(|word| word.to_vec()).collect();
     let answer = client.ask(request, Timing::of_operator()).await.map_err(|error| match error {
         ClientError::Refused(why) if why == NOT_REVOCABLE => not_revocable(),
+        ClientError::Refused(why) if why.starts_with("WRONGTYPE") => not_releasable(&name),
         ClientError::Refused(why) if arguments.revoke && why.starts_with("ERR unknown command") => {
             Exit::Unavailable.because("--revoke needs a server of version 0.4.0")
         }
@@ -57,11 +58,24 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
             format!("Revoked {name}. Its lease ends in {}.", duration(left_ms))
         }
         _ if arguments.revoke => return Err(has_ended()),
+        OwnedFrame::Integer(0) if is_listed(&mut client, key, hold).await? => return Err(not_releasable(&name)),
         // The first of several attempts may have released it.
         OwnedFrame::Integer(0) if !answer.is_repeated => return Err(has_ended()),
         _ => format!("Released {name}."),
     };
     Ok(Outcome::done(arguments.json, &result, format_args!("{text}")))
+}
+
+async fn is_listed(client: &mut Client, key: &[u8], hold: Hold<'_>) -> Result<bool, ClientError> {
+    Ok(matches!(lookup::find(client, key).await?, Found::Lock(lock) if holds(Entry(&lock)).contains(&hold)))
+}
+
+/// Servers before 0.9.0 cannot release readers and groups, and none can release a hash whose fields have TTLs.
+fn not_releasable(name: &str) -> Outcome {
+    Exit::NOT_DONE.because(format_args!(
+        "{name} is still listed, but the server cannot release a lock in this form. Release it with the library that \
+         took it, or delete the key"
+    ))
 }
 
 fn not_revocable() -> Outcome {
@@ -102,9 +116,16 @@ fn holds<'a>(lock: Entry<'a>) -> Vec<Hold<'a>> {
 fn choose<'a>(lock: Entry<'a>, owner: Option<&[u8]>) -> Result<Hold<'a>, Outcome> {
     let key = lock.text("key").unwrap_or_default();
     match (&holds(lock)[..], owner) {
-        ([], _) => Err(Exit::NOT_DONE.because(format_args!(
-            "the server knows no holder of {key}. Release it with the library that took it, or delete the key"
-        ))),
+        ([], _) => {
+            let why = match lock.bytes("kind") {
+                Some(b"redisson-semaphore" | b"redisson-latch") => ", because a semaphore or latch stores only a count",
+                Some(b"string") => ", because it stores a count or other data, and no owner",
+                _ => "",
+            };
+            Err(Exit::NOT_DONE.because(format_args!(
+                "the server knows no holder of {key}{why}. Release it with the library that took it, or delete the key"
+            )))
+        }
         ([only], None) => Ok(*only),
         (all, None) => {
             Err(Exit::Usage.because(format_args!("{key} has {} holders: choose one with --owner", all.len())))
