@@ -8,6 +8,8 @@
 mod guides;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/libraries.rs"]
+mod libraries;
 #[path = "tidy/platform.rs"]
 mod platform;
 #[path = "tidy/shape.rs"]
@@ -36,7 +38,7 @@ struct Rule {
 }
 
 fn rules() -> impl Iterator<Item = &'static Rule> {
-    layers::RULES.iter().chain(platform::RULES).chain(words::RULES).chain(shape::RULES).chain(guides::RULES)
+    [layers::RULES, libraries::RULES, platform::RULES, words::RULES, shape::RULES, guides::RULES].into_iter().flatten()
 }
 
 #[test]

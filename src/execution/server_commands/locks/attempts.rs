@@ -1,7 +1,6 @@
 //! Follows each caller from its first failed attempt until it gets the lock or gives up.
 
 use super::monitor::{LockMonitor, PAUSE_MS};
-use super::waits::LockView;
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
 use crate::execution::engine::{Call, Engine};
@@ -100,7 +99,7 @@ impl LockMonitor {
 
         let owner_count = engine.replica.recorder.observed().attempts.len();
         engine.replica.recorder.locks.reports_taken = owner_count > 0;
-        let (view, mut unwanted, mut is_wanted) = (LockView { engine, monitor: self }, Vec::new(), false);
+        let (view, mut unwanted, mut is_wanted) = (self.view(engine), Vec::new(), false);
         for (db, key) in engine.replica.state.promoted_locks() {
             if view.is_wanted(db, &key) { is_wanted = true } else { unwanted.push((db, key)) }
         }
@@ -138,7 +137,7 @@ impl LockMonitor {
         recorder.locks.waits.record(waited_ms);
         recorder.observed_mut().wait_succeeded(key, waited_ms, now);
         if waited_ms >= recorder.locks.slow_ms {
-            let wait = LockView { engine, monitor: self }.ongoing_wait(key, owner, &attempts);
+            let wait = self.view(engine).ongoing_wait(key, owner, &attempts);
             engine.replica.recorder.observed_mut().slow_ended(SlowEntry { end: Some((now, "taken")), ..wait }, now);
         }
     }

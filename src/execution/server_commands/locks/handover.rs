@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 impl LockView<'_> {
     /// The holds of each client. A lock with waiters can occur twice.
     pub(super) fn export_holds(self) -> Vec<HandedHolds> {
-        let Self { engine, monitor } = self;
+        let Self { engine, clients } = self;
         let state = &engine.replica.state;
         let awaited = self.maybe_awaited().into_iter().filter_map(|(db, key)| state.lock(db, &key));
         let holds = awaited.chain(state.holds_among_first(HANDOVER_SEARCHED_KEYS_MAX));
@@ -25,7 +25,7 @@ impl LockView<'_> {
             }
             by_client.entry(hold.lease.client()).or_default().push((hold.db, hold.key.into()));
         }
-        by_client.into_iter().map(|(id, keys)| HandedHolds { client: monitor.clients.find(engine, id), keys }).collect()
+        by_client.into_iter().map(|(id, keys)| HandedHolds { client: clients.find(engine, id), keys }).collect()
     }
 }
 

@@ -72,7 +72,7 @@ impl ListRequest {
     pub(super) fn scan(&mut self, engine: &mut Engine, monitor: &LockMonitor) -> bool {
         let Self { options, cursor, found, .. } = self;
         scan_slice(engine, |engine, count| {
-            let view = LockView { engine, monitor };
+            let view = monitor.view(engine);
             let may_read = options.with_nx.then(|| options.readable.filter(engine));
             let shows_owner = options.readable.owner_filter(engine);
             // One match can take milliseconds.
@@ -97,7 +97,7 @@ impl ListRequest {
     /// The reply, from the locks that the scan has found and the other keys for which owners wait.
     pub(super) fn into_reply(self, engine: &Engine, monitor: &LockMonitor) -> Reply {
         let Self { options, cursor, mut found, .. } = self;
-        let (view, state) = (LockView { engine, monitor }, &engine.replica.state);
+        let (view, state) = (monitor.view(engine), &engine.replica.state);
         let shows_owner = options.readable.owner_filter(engine);
         let mut awaited: Vec<_> = view.awaited().collect();
         let all_waiters: usize = awaited.iter().map(|(_, waiters)| *waiters).sum();

@@ -2,7 +2,6 @@
 
 use super::fields::map;
 use super::monitor::LockMonitor;
-use super::waits::LockView;
 use super::with_monitor;
 use crate::database::keyspace::Histogram;
 use crate::execution::engine::Engine;
@@ -68,7 +67,7 @@ pub fn lock_metrics(engine: &mut Engine) -> LockMetrics {
 
 impl LockMonitor {
     pub(super) fn count_waiters(&self, engine: &Engine) -> usize {
-        LockView { engine, monitor: self }.awaited().map(|(_, waiters)| waiters).sum()
+        self.view(engine).awaited().map(|(_, waiters)| waiters).sum()
     }
 }
 

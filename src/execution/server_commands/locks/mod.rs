@@ -40,7 +40,6 @@ use cursor::ListCursor;
 use list::{ListOptions, ListOrder, ListRequest};
 use readable::ReadableKeys;
 use search::Search;
-use waits::LockView;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCKS];
 
@@ -202,7 +201,7 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder, now);
     // The key is an argument, so the user may read it.
     let report = with_monitor(cx.engine, |engine, monitor| {
-        LockView { engine, monitor }.report(db, key, true, |_: &[u8], _: &[u8], _| true)
+        monitor.view(engine).report(db, key, true, |_: &[u8], _: &[u8], _| true)
     });
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
@@ -222,7 +221,7 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let found = slow_reply::reply(LockView { engine, monitor }, max_count, redacts, readable.owner_filter(engine));
+        let found = slow_reply::reply(monitor.view(engine), max_count, redacts, readable.owner_filter(engine));
         if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);

@@ -57,6 +57,10 @@ pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, 
 }
 
 impl LockMonitor {
+    pub(super) fn view<'a>(&'a self, engine: &'a Engine) -> LockView<'a> {
+        LockView { engine, clients: &self.clients }
+    }
+
     /// Adds a request. [`Observer::timers_run`] continues its scan and replies.
     pub(super) fn add_list_request(&mut self, request: ListRequest, now: Millis) {
         self.list_requests.push(request);
@@ -118,7 +122,7 @@ impl Observer for LockMonitor {
     }
 
     fn polling_waits(&self, engine: &Engine) -> Vec<Wait> {
-        LockView { engine, monitor: self }.polling_waits()
+        self.view(engine).polling_waits()
     }
 
     fn deadlocks_found(&mut self, engine: &mut Engine, cycles: &[Cycle]) {
@@ -176,7 +180,7 @@ impl Observer for LockMonitor {
     }
 
     fn export_holds(&self, engine: &Engine) -> Vec<HandedHolds> {
-        LockView { engine, monitor: self }.export_holds()
+        self.view(engine).export_holds()
     }
 
     fn import_holds(&mut self, engine: &mut Engine, holds: &[HandedHolds]) {

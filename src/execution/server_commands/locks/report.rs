@@ -117,7 +117,7 @@ impl LockView<'_> {
     }
 
     pub(super) fn client(self, hold: HeldLock<'_>) -> Option<ClientLabel> {
-        self.monitor.clients.find(self.engine, hold.lease.client())
+        self.clients.find(self.engine, hold.lease.client())
     }
 }
 

@@ -85,7 +85,7 @@ impl LockMonitor {
         }
 
         // The next scan is due when another hold or wait becomes slow, but scans take a small share of the time.
-        let view = LockView { engine, monitor: self };
+        let view = self.view(engine);
         let pause_ms = SLOW_SCAN_PAUSE_MS.max(now.since(scan.began) * SLOW_SCAN_PAUSE_FACTOR);
         let for_holds = scan.next.max(Millis(now.0 + pause_ms));
         let for_waits = view.next_slow_wait().map(|at| at.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
@@ -166,7 +166,7 @@ impl<'a> LockView<'a> {
             stuck: None,
             began: attempts.first,
             end: None,
-            client: self.monitor.clients.get(self.engine, attempts.client),
+            client: self.clients.get(self.engine, attempts.client),
         }
     }
 

@@ -58,7 +58,7 @@ pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRes
     let readable = ReadableKeys::new(cx, "locks|stats");
     with_monitor(cx.engine, |engine, monitor| {
         let running = running_by_name(engine, monitor);
-        write_stats(out, LockView { engine, monitor }, &options, &running, readable.filter(engine));
+        write_stats(out, monitor.view(engine), &options, &running, readable.filter(engine));
     });
     Ok(Flow::Next)
 }
@@ -131,7 +131,7 @@ struct Running {
 
 /// Each of these names has a row afterwards.
 fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u8>, Running> {
-    let mut locks: Vec<_> = LockView { engine, monitor }.awaited().collect();
+    let mut locks: Vec<_> = monitor.view(engine).awaited().collect();
     locks.extend(engine.replica.recorder.observed().slow_now().map(|slow| ((slow.db, slow.key.clone()), 0)));
     let (state, recorder, now) = (&engine.replica.state, &mut engine.replica.recorder, engine.replica.now);
     locks.retain(|((db, key), _)| !state.is_unconfirmed_lock(*db, key, recorder));
@@ -193,7 +193,7 @@ fn write_findings(out: &mut dyn Sink, period: &Period, view: LockView<'_>, may_r
     write_number(out, "overlaps", counts.overlaps as i64);
     write_number(out, "outlived", counts.outlived as i64);
     write_number(out, "unknown-waits", counts.unknown_waits as i64);
-    let client = view.monitor.clients.find(view.engine, longest.client).filter(|_| may_read(&longest.key));
+    let client = view.clients.find(view.engine, longest.client).filter(|_| may_read(&longest.key));
     let client = client.unwrap_or_default();
     for text in [b"longest-hold-client-addr", client.addr.as_bytes(), b"longest-hold-client-name", &client.name] {
         out.bulk(text);

@@ -2,7 +2,7 @@
 //!
 //! The sources are the queue of LOCK, the queue of Redisson's fair lock, failed attempts, and subscriptions.
 
-use super::monitor::LockMonitor;
+use super::clients::ClientLabels;
 use crate::base::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, List, Value};
@@ -36,11 +36,11 @@ pub(super) struct Waiter {
 /// The start of the wait and the client of each owner that waits, if they are known.
 type WaitsByOwner = IndexMap<Vec<u8>, Option<(Option<Millis>, ClientId)>, ahash::RandomState>;
 
-/// Reads what the engine and the monitor know about locks.
+/// Reads what the engine knows about locks, and finds their clients.
 #[derive(Clone, Copy)]
 pub(super) struct LockView<'a> {
     pub(super) engine: &'a Engine,
-    pub(super) monitor: &'a LockMonitor,
+    pub(super) clients: &'a ClientLabels,
 }
 
 impl<'a> LockView<'a> {
@@ -77,7 +77,7 @@ impl<'a> LockView<'a> {
         let mut names: IndexSet<LockName, ahash::RandomState> =
             names.into_iter().map(|(db, key)| (db, key.into())).collect();
         names.extend(self.engine.local.waiters.locks().locks().take(REMEMBERED_CLIENTS_MAX));
-        names.retain(|(_, key)| !self.monitor.names.excludes(key));
+        names.retain(|(_, key)| !self.engine.replica.recorder.locks.names.excludes(key));
         names
     }
 
@@ -157,7 +157,7 @@ impl<'a> LockView<'a> {
     /// The owners that wait for a key: first the queue of LOCK, then the first [`LOCK_OWNERS_MAX`] in the queue of
     /// Redisson's fair lock, then the owners that try again and again, or else the subscribers.
     pub(super) fn waiters(self, db: usize, key: &[u8]) -> Vec<Waiter> {
-        let label = |client| self.monitor.clients.get(self.engine, client);
+        let label = |client| self.clients.get(self.engine, client);
         let named = self.waits_by_owner(db, key).into_iter().map(|(owner, known)| Waiter {
             owner,
             since: known.and_then(|(since, _)| since),
