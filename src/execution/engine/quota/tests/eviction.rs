@@ -181,6 +181,36 @@ fn declared_cache_is_evicted_whatever_its_type_but_its_locks_stay() {
     stage.assert_replays();
 }
 
+/// The view takes all three names for locks, but only one of them has releases that compare an owner.
+#[test]
+fn only_a_compared_release_protects_a_declared_name() {
+    let mut stage = Stage::with_simulated_memory(&[&LRU[..], &["--cache-names", "wp:*"]].concat());
+    for release in ["DEL wp:deleted:@", "DELIFEQ wp:compared:@ owner"] {
+        let key = release.split(' ').nth(1).unwrap();
+        for nth in ["1", "2", "3"] {
+            stage.ask(&format!("SET {key} owner NX").replace('@', nth));
+            assert_eq!(stage.ask(&release.replace('@', nth)), ":1");
+        }
+    }
+    for key in ["wp:deleted:4", "wp:compared:4", "wp:awaited"] {
+        assert_eq!(stage.ask(&format!("SET {key} owner NX")), "+OK");
+    }
+    (0..5).for_each(|_| assert_eq!(stage.ask("SET wp:awaited other NX"), "nil"));
+    assert_eq!(stage.engine.replica.state.lock_count(), 3);
+
+    stage.turn_cache_over();
+    assert_eq!(stage.ask("KEYS wp:*"), r#"["wp:compared:4"]"#);
+}
+
+#[test]
+fn evictions_do_not_turn_a_cache_into_locks() {
+    let mut stage = Stage::with_simulated_memory(&[&LRU[..], &["--cache-names", ":1:*"]].concat());
+    for nth in 0..3000 {
+        assert_eq!(stage.ask(&format!("SET :1:price:{nth} {} NX EX 9000", "v".repeat(200))), "+OK");
+    }
+    assert_eq!((stage.engine.replica.state.lock_count(), stage.ask("LOCKS HISTORY")), (0, "[]".to_owned()));
+}
+
 #[test]
 fn collection_that_is_only_written_is_in_use() {
     let mut stage = Stage::with_simulated_memory(&[&LRU[..], &["--cache-names", "*"]].concat());

@@ -4,6 +4,7 @@ mod clients;
 mod corpus;
 mod evidence;
 mod history;
+mod holds;
 mod names;
 mod overlaps;
 mod search;
