@@ -299,8 +299,10 @@
 //!   lets a key expire. So an idle session lock needs no timer.
 //! - The watchdog works in the same way: a key keeps its client's deadline, and the keyspace asks the watchdog after
 //!   that has passed. So an extension needs no entry, and each leader finds the same maximum (`lock/watchdog/`).
-//! - What LOCKS and the metrics remember has one owner, `lock/view/observation.rs`. The recorder holds it, so that the
-//!   keyspace can count a usual grant or release directly, without copying the key into an event.
+//! - What LOCKS and the metrics remember has one owner, `lock/view/observation/`. The recorder holds it, and its
+//!   events are calls, so that a usual grant or release copies no key.
+//! - A format of a lock is a table of functions, and reads other keys through a trait object (`lock/format/`). Only
+//!   reports and the releases of operators call these, so a format can be described in one place at no cost to a grant.
 //! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.

@@ -68,7 +68,7 @@ Common options (docs/reference/options.md in the manual lists all):
   --cluster-nodes A,B,C     form a Raft cluster of the nodes at these addresses (HOST:PORT)
   --tls-port PORT           the port for TLS; needs --tls-cert-file and --tls-key-file
   --maxmemory BYTES         refuse new data above this size, such as 2gb
-  --maxmemory-policy NAME   with allkeys-lru, evict cache entries instead, but never a lock
+  --maxmemory-policy NAME   with allkeys-lru, evict cache entries instead, but no known lock
   --maxclients COUNT        the maximum number of connections [default: 10000]
   --logfile PATH            the log file [default: standard output]
 

@@ -2,7 +2,7 @@
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
-//! connection: a client is a number. `database/keyspace/locks/` connects it to the keys, and `database/command/lock/`
+//! connection: a client is a number. `database/keyspace/locks/` lets it read the keys, and `database/command/lock/`
 //! changes them. `execution/engine/lock/` has the commands, and carries out the decisions.
 //! `execution/server_commands/locks/` has the view.
 //!
@@ -10,7 +10,7 @@
 //!
 //! | What | Where | Belongs to | Survives |
 //! |---|---|---|---|
-//! | A *hold*: an owner with a deadline | `format.rs`, `shared.rs` | a database | everything: it is in the journal |
+//! | A *hold*: an owner with a deadline | `format/` | a database | everything: it is in the journal |
 //! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
 //! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned failover |
 //! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned failover |
@@ -55,10 +55,26 @@
 //!
 //! # Other libraries, and the view
 //!
-//! `names.rs` says which keys are locks by their names and shapes, and `usage.rs` by what clients do with them.
+//! `format/` describes what each library stores, and `libraries/` how its clients wait. `names.rs` says which keys are
+//! locks by their names, `usage.rs` by what clients do with them, and `acquisition.rs` which writes take one.
 //! `overlap.rs` proves that a lock had two holders.
-//! `libraries/` has the conventions of other lock libraries, and `view/` records what LOCKS and the metrics show,
-//! including the statistics by name. `view/observation.rs` owns its tables.
+//!
+//! `view/` records what LOCKS and the metrics show. The keyspace and the commands report their events to
+//! `view/observation/`, which owns all of its tables. A guess of the view only labels a key, and decides nothing.
+//!
+//! # How to add a format
+//!
+//! 1. Describe it as a `static` `Format` in a new file of `format/`. Begin with `..Format::SOLE_OWNER`, and state what
+//!    differs: its owners, the lease of each hold, and the changes of a release.
+//! 2. Return it from `Format::of_hash` or `Format::of_value`. If no data look like it, `format/recognition.rs` must
+//!    accept it whatever its name, which is already so for a hash. The list, UNLOCK, LOCKCHECK, the log, the alerts and
+//!    eviction then follow.
+//! 3. If it has keys beside the lock, add their names to `libraries/key_names.rs`, so that they are neither listed nor
+//!    evicted. If its clients wait on a channel, add a row to `libraries/channels.rs`. If its first write does not look
+//!    like taking a lock, tell `acquisition.rs`, so that it may use the reserve.
+//! 4. Add its cases to `execution/server_commands/locks/tests/holds.rs`, and a test with the real library.
+//!
+//! Outside of this module, only the dashboard needs a label. `tests/tidy/libraries.rs` checks that.
 
 pub(crate) mod acquisition;
 pub(crate) mod claim;

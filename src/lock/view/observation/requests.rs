@@ -150,7 +150,9 @@ impl Events<'_> {
             // A renewal has the same arguments, so this erases no lost hold.
             self.activity.count_refused(db, key, owner);
         } else if let Some((key, owner)) = symfony::attempt(keys, args)
-            && matches!(peek(key), Some(Value::SortedSet(set)) if symfony::format_of(set).is_some() && !set.contains(owner))
+            && let Some(Value::SortedSet(set)) = peek(key)
+            && symfony::format_of(set).is_some()
+            && !set.contains(owner)
         {
             self.found_taken(key, owner);
         } else if let Some(script) = self.tables.scripts.get(name)
