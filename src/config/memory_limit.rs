@@ -48,10 +48,15 @@ impl Config {
         self.effective_maxmemory_bytes() / MARGIN_DIVISOR
     }
 
-    /// The memory without data that may exceed `maxmemory`: about half of the room that the sizing rule provides. With
-    /// the reserve for locks, it ends at the level `critical`.
+    /// By how much a worker may exceed `maxmemory` when it replaces a value. It leaves locks their reserve.
+    pub(crate) fn worker_margin_bytes(&self) -> u64 {
+        (2 * self.margin_bytes()).min(self.memory_level_bytes() / 4)
+    }
+
+    /// The memory without data that may exceed `maxmemory`: the room of the sizing rule, minus what the process itself
+    /// needs. With the reserve for locks, it ends at the level `critical`.
     pub(crate) fn spare_bytes_max(&self) -> u64 {
-        let bytes = self.effective_maxmemory_bytes() / 8 + MEMORY_LIMIT_RESERVE_BYTES / 2;
+        let bytes = self.effective_maxmemory_bytes() / 4 + MEMORY_LIMIT_RESERVE_BYTES / 2;
         bytes.min(self.memory_level_bytes() / 2)
     }
 

@@ -118,6 +118,8 @@ pub(crate) struct Cost {
     pub(crate) added: Added,
     /// If the journal entry contains stored data, although the request is short: their size, as far as it is known.
     pub(crate) logged_bytes: Option<usize>,
+    /// If the write only replaces existing values: their size. A worker rewrites a job like this when it starts it.
+    pub(crate) replaced_bytes: Option<usize>,
 }
 
 impl Cost {
@@ -128,7 +130,7 @@ impl Cost {
     pub(crate) const DELETION: Self = Self::new(Purpose::Deletion, Added::Nothing);
 
     pub(crate) const fn new(purpose: Purpose, added: Added) -> Self {
-        Self { purpose, added, logged_bytes: None }
+        Self { purpose, added, logged_bytes: None, replaced_bytes: None }
     }
 
     /// This cost, but with `added` if `adds` is true, and otherwise with nothing added.
@@ -141,9 +143,14 @@ impl Cost {
         Self { logged_bytes: Some(bytes), ..self }
     }
 
+    /// This cost, for a request that may replace values of `bytes`.
+    pub(crate) const fn replacing(self, bytes: Option<usize>) -> Self {
+        Self { replaced_bytes: bytes, ..self }
+    }
+
     /// The highest level of memory that admits the write. If `maxmemory` applied to renewals, a full server would end
     /// leases early, and reentrant locks could not be released.
-    pub(crate) fn memory_level(self) -> Level {
+    pub(crate) fn highest_memory_level(self) -> Level {
         match (self.purpose, self.added) {
             (Purpose::Growth | Purpose::Replacement, _) => Level::Normal,
             // Without a limit, such writes could make each of a million small values long.
@@ -153,7 +160,7 @@ impl Cost {
     }
 
     /// The highest level of the disk that admits the write, if it fits into the journal's limit for data.
-    pub(crate) fn disk_level(self, caller: Caller) -> Level {
+    pub(crate) fn highest_disk_level(self, caller: Caller) -> Level {
         match (self.purpose, caller) {
             _ if self.logged_bytes.is_some() => Level::Normal,
             (Purpose::Growth | Purpose::Update, Caller::Client) => Level::Normal,
@@ -185,7 +192,7 @@ impl Allowance {
         let fits = if cost.completes_lock() {
             // The key may have any length.
             self.used_bytes < 2 * ALLOWANCE_BYTES
-        } else if cost.memory_level() == Level::Exhausted {
+        } else if cost.highest_memory_level() == Level::Exhausted {
             total_bytes <= ALLOWANCE_BYTES
         } else {
             // For example, Redisson stores the result of a release in a new key.

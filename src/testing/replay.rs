@@ -7,6 +7,7 @@
 use crate::base::limits::NUMBER_BYTES_MAX;
 use crate::config::Config;
 use crate::database::command::{Flags, KeyFormat, Packer, data_bytes};
+use crate::database::keyspace::State;
 use crate::database::quota::{Added, Purpose};
 use crate::execution::engine::{Commands, Family};
 use crate::execution::server_commands::FAMILIES;
@@ -176,6 +177,28 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
         }
         entries.extend(packer.finish());
         assert_eq!(state_of(&entries), before, "with seed {seed}");
+    }
+}
+
+#[test]
+fn count_of_growth_follows_each_request() {
+    let sum = |state: &State| state.sum_of_item_bytes() as i64;
+    for seed in seeds(100) {
+        let mut generator = Generator::new(seed);
+        for _ in 0..400 {
+            let state = &mut generator.stage.engine.replica.state;
+            state.count_growth(true);
+            let before_bytes = sum(state);
+            let request = generator.request();
+            generator.send("A", request.clone());
+
+            // A flush is not counted, and the timer ends a count that the quota does not need.
+            let state = &generator.stage.engine.replica.state;
+            let shown = request.join(&b' ').escape_ascii().to_string();
+            if let Some(grown_bytes) = state.grown_bytes().filter(|_| !shown.contains("FLUSH")) {
+                assert_eq!(grown_bytes, sum(state) - before_bytes, "{shown} with seed {seed}");
+            }
+        }
     }
 }
 

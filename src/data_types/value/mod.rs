@@ -31,7 +31,6 @@ pub use hash::{Hash, HashIter, IncrementError};
 pub use list::List;
 pub use scalar::{IntBuffer, Scalar};
 pub use set::Set;
-pub(crate) use shared::snapshot_copy_bytes;
 pub use sorted_set::{Inserted, LexBound, NotANumber, SortedSet, SortedSetIter};
 pub use stream::Stream;
 pub use string::StringValue;

@@ -47,8 +47,9 @@ impl DbHandle<'_> {
         &mut self.state.dbs[self.db]
     }
 
-    /// Copies an item that is about to change for a snapshot that has not visited it yet.
+    /// Announces a change of an item, and copies it for a snapshot that has not visited it yet.
     pub(super) fn capture_before_change(&mut self, handle: u32) {
+        self.state.announce_change(self.db, handle, false);
         if self.state.dbs[self.db].snapshot.is_some() {
             self.state.capture_before_change(self.db, handle);
         }
@@ -192,6 +193,7 @@ impl DbHandle<'_> {
         self.recorder.count_unlogged(Effects::bytes_of(&[key]));
         let now = self.now;
         let handle = self.db_mut().insert(hash, key, value, now);
+        self.state.announce_change(self.db, handle, true);
         self.recorder.record(self.db, key, Some(CREATED), ChangeKind::EventOnly);
         handle
     }

@@ -49,6 +49,7 @@ fn address_of(value: &Value) -> usize {
 impl State {
     /// Continues a defragmentation for about as long as a copy of `work_bytes` takes. Returns false at its end.
     pub(crate) fn defragment(&mut self, scan: &mut DefragmentationScan, mut work_bytes: usize) -> bool {
+        self.settle_growth();
         while work_bytes > 0 && scan.pass < PASSES {
             let handle = scan.next_handle;
             let mut done_bytes = VISIT_BYTES;

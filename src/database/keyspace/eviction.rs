@@ -103,8 +103,8 @@ pub(crate) enum EvictionStep {
 }
 
 impl Item {
-    /// The memory that its eviction frees.
-    fn evicted_bytes(&self) -> usize {
+    /// The memory that it takes, and that its eviction frees.
+    pub(super) fn bytes(&self) -> usize {
         size_of::<Item>() + INDEX_BYTES + self.heap_bytes()
     }
 
@@ -198,7 +198,7 @@ impl DbHandle<'_> {
             }
             scan.remaining_gap = scan.gap;
             if !is_idle && self.is_evictable(scan.db, handle, rule) {
-                scan.add_to_sample(item.key.accessed(), item.evicted_bytes());
+                scan.add_to_sample(item.key.accessed(), item.bytes());
             }
         }
         None
@@ -240,7 +240,7 @@ impl DbHandle<'_> {
     fn evict(&mut self, scan: &mut EvictionScan, handle: u32) -> usize {
         let db = scan.db;
         self.db = db;
-        let bytes = self.state.dbs[db].items[handle].evicted_bytes();
+        let bytes = self.state.dbs[db].items[handle].bytes();
         let hash = self.state.hash(self.state.dbs[db].items[handle].key.as_bytes());
         let Item { key, value, .. } = self.remove_evicted_item(hash, handle);
         self.discard(value);

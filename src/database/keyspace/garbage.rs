@@ -19,19 +19,16 @@ pub enum Garbage {
     Db(Box<Db>),
 }
 
-impl Garbage {
-    fn estimate_bytes(&self) -> u64 {
+impl Db {
+    /// The memory that is freed when it is dropped, or more.
+    pub(super) fn estimate_bytes(&self) -> u64 {
         /// Clients do not notice the time that it takes to add up so many cells.
         const COUNTED_CELLS_MAX: usize = 4096;
-        match self {
-            Self::Value(value) => value.memory_usage() as u64,
-            Self::Db(db) if db.items.extent() <= COUNTED_CELLS_MAX => {
-                let heap_bytes = db.items.iter().map(|(_, item)| item.heap_bytes());
-                (db.overhead() + heap_bytes.sum::<usize>()) as u64
-            }
+        if self.items.extent() > COUNTED_CELLS_MAX {
             // The most that it can hold. A sample could miss the one list that fills the server.
-            Self::Db(_) => allocated_bytes().saturating_sub(pending_garbage_bytes()),
+            return allocated_bytes().saturating_sub(pending_garbage_bytes());
         }
+        (self.overhead() + self.items.iter().map(|(_, item)| item.heap_bytes()).sum::<usize>()) as u64
     }
 }
 
@@ -44,7 +41,10 @@ pub(crate) struct PendingGarbage {
 
 impl PendingGarbage {
     pub(crate) fn new(garbage: Garbage) -> Self {
-        let bytes = garbage.estimate_bytes();
+        let bytes = match &garbage {
+            Garbage::Value(value) => value.memory_usage() as u64,
+            Garbage::Db(db) => db.estimate_bytes(),
+        };
         PENDING_BYTES.fetch_add(bytes, Ordering::Relaxed);
         Self { garbage: Some(garbage), bytes }
     }

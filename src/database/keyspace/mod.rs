@@ -13,6 +13,7 @@ mod defragmentation;
 mod eviction;
 mod field_expiry;
 mod garbage;
+mod growth;
 mod key;
 mod libraries;
 mod locks;

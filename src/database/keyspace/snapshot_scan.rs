@@ -58,8 +58,8 @@ const LENGTH_PER_STEP: usize = 16 * 1024;
 pub(super) struct SnapshotScan {
     /// Copies of items that were about to change before the scan reached them.
     captured: Vec<CapturedItem>,
-    /// Emptied databases that the scan has not finished.
-    flushed_dbs: Vec<Db>,
+    /// Emptied databases that the scan has not finished, each with its size.
+    flushed_dbs: Vec<(Db, u64)>,
 }
 
 /// What keeps the items of a database past their deadlines.
@@ -147,9 +147,9 @@ impl State {
         let Some(scan) = &mut self.snapshot_scan else { return false };
         let extenders = Extenders { sessions: &self.sessions, watchdog: &self.watchdog, db: None };
         out.append(&mut scan.captured);
-        if let Some(mut db) = scan.flushed_dbs.pop() {
+        if let Some((mut db, bytes)) = scan.flushed_dbs.pop() {
             if db.scan_snapshot(count, out, extenders) {
-                scan.flushed_dbs.push(db);
+                scan.flushed_dbs.push((db, bytes));
             } else {
                 garbage.push(Garbage::Db(Box::new(db)));
             }
@@ -166,7 +166,12 @@ impl State {
     pub fn end_snapshot_scan(&mut self, garbage: &mut Vec<Garbage>) {
         self.dbs.iter_mut().for_each(|db| db.snapshot = None);
         let flushed_dbs = self.snapshot_scan.take().map(|scan| scan.flushed_dbs).unwrap_or_default();
-        garbage.extend(flushed_dbs.into_iter().map(|db| Garbage::Db(Box::new(db))));
+        garbage.extend(flushed_dbs.into_iter().map(|(db, _)| Garbage::Db(Box::new(db))));
+    }
+
+    /// The size of the emptied databases that the scan keeps, or more.
+    pub(crate) fn flushed_bytes(&self) -> u64 {
+        self.snapshot_scan.iter().flat_map(|scan| &scan.flushed_dbs).map(|(_, bytes)| bytes).sum()
     }
 
     /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
@@ -181,11 +186,10 @@ impl State {
     }
 
     /// Keeps a database that was emptied if the scan has not finished it; gives it back otherwise.
-    pub(super) fn keep_for_snapshot(&mut self, flushed_dbs: Db) -> Option<Db> {
-        match &mut self.snapshot_scan {
-            Some(scan) if flushed_dbs.snapshot.is_some() => scan.flushed_dbs.push(flushed_dbs),
-            _ => return Some(flushed_dbs),
-        }
+    pub(super) fn keep_for_snapshot(&mut self, db: Db) -> Option<Db> {
+        let Some(scan) = self.snapshot_scan.as_mut().filter(|_| db.snapshot.is_some()) else { return Some(db) };
+        let bytes = db.estimate_bytes();
+        scan.flushed_dbs.push((db, bytes));
         None
     }
 }

@@ -4,6 +4,7 @@
 use super::cluster_settings::ClusterSettings;
 use super::db::{Db, top};
 use super::db_handle::DbHandle;
+use super::growth::Growth;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
 use super::scan_order::ScanOrder;
@@ -39,6 +40,7 @@ pub struct State {
     /// Whether a long key has ever had a deadline. If not, no database needs to be asked.
     pub(super) had_long_expiring_key: bool,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
+    pub(super) growth: Option<Growth>,
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
     pub(crate) freed_locks: FreedLocks,
@@ -75,6 +77,7 @@ impl State {
             last_token: 0,
             had_long_expiring_key: false,
             snapshot_scan: None,
+            growth: None,
             libraries: Libraries::new(),
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
@@ -229,6 +232,7 @@ impl State {
     }
 
     pub(super) fn swap(&mut self, a: usize, b: usize) {
+        self.settle_growth();
         self.dbs.swap(a, b);
         self.sessions.swap_databases(a, b);
         // Under a name that another lock may have had, they could be smaller than that lock's.
@@ -238,6 +242,7 @@ impl State {
 
     pub(super) fn take_db(&mut self, index: usize, now: Millis) -> Db {
         self.remove_session_holds(index);
+        self.settle_growth();
         std::mem::replace(&mut self.dbs[index], Db::new(now, self.wall_offset_ms))
     }
 

@@ -31,7 +31,8 @@ fn each_cost_has_its_highest_levels() {
         (Cost::RELEASE.logging(0), Exhausted, [Normal; 3]),
         (Cost::DELETION, Exhausted, [Exhausted, Critical, Critical]),
     ] {
-        assert_eq!((cost.memory_level(), callers.map(|caller| cost.disk_level(caller))), (memory, disk), "{cost:?}");
+        let levels = (cost.highest_memory_level(), callers.map(|caller| cost.highest_disk_level(caller)));
+        assert_eq!(levels, (memory, disk), "{cost:?}");
     }
 }
 

@@ -11,7 +11,7 @@ use crate::base::limits::MEMORY_LIMIT_RESERVE_BYTES;
 use crate::base::platform::process::resident_bytes;
 use crate::database::keyspace::DefragmentationScan;
 
-/// The resident memory is measured whenever so many bytes have turned over.
+/// The resident memory is measured whenever so many bytes have turned over, and by the leader once a second.
 const MEASUREMENT_INTERVAL_BYTES: usize = 1 << 20;
 /// The bytes that may be copied for each one that turns over.
 const WORK_PER_BYTE: usize = 4;
@@ -24,7 +24,7 @@ pub(super) struct Defragmentation {
     unmeasured_bytes: usize,
     /// The least waste since the last defragmentation has ended. Another one would not remove it.
     lasting_waste_bytes: u64,
-    /// By how much eviction stays below `maxmemory`.
+    /// By how much eviction stays below `maxmemory`, according to the last measurement.
     pub(super) pressure_bytes: usize,
 }
 
@@ -34,10 +34,7 @@ impl Engine {
         if !self.evicts() {
             return;
         }
-        self.local.defragmentation.unmeasured_bytes += turnover_bytes;
-        if self.local.defragmentation.unmeasured_bytes >= MEASUREMENT_INTERVAL_BYTES {
-            self.review_fragmentation();
-        }
+        self.watch_resident_memory(turnover_bytes);
 
         // The eviction of one huge collection must not make the next request wait.
         let work_bytes = WORK_PER_BYTE * turnover_bytes.min(MEASUREMENT_INTERVAL_BYTES);
@@ -49,12 +46,21 @@ impl Engine {
         }
     }
 
-    /// Begins a defragmentation if the waste has grown, and adjusts the pressure.
-    fn review_fragmentation(&mut self) {
+    /// Counts bytes that were added or evicted, and measures the resident memory if that is due.
+    pub(super) fn watch_resident_memory(&mut self, turnover_bytes: usize) {
+        self.local.defragmentation.unmeasured_bytes += turnover_bytes;
+        if self.local.defragmentation.unmeasured_bytes >= MEASUREMENT_INTERVAL_BYTES {
+            self.review_resident_memory();
+        }
+    }
+
+    /// Begins a defragmentation if the waste has grown, and finds the pressure.
+    pub(super) fn review_resident_memory(&mut self) {
         #[cfg(test)]
         if self.local.quota.memory.simulated_overhead_bytes.is_some() {
             return;
         }
+        let copied_bytes = self.local.persistence.running_snapshot().map_or(0, |_| self.transient_bytes());
         let used_bytes = self.used_memory();
         let hole_bytes = resident_bytes().saturating_sub(used_bytes);
         let waste_bytes = hole_bytes + self.replica.state.vacant_bytes() as u64;
@@ -68,16 +74,14 @@ impl Engine {
             defragmentation.scan.get_or_insert_default();
         }
 
-        // Memory in use above `maxmemory` is left out, because the buffers of clients must not empty the cache.
+        // Memory in use above `maxmemory` is left out, because the buffers of clients must not empty the cache. Only
+        // the copies count for which the sizing rule has no room.
         let limit_bytes = config.effective_maxmemory_bytes();
         let calm_bytes = limit_bytes + limit_bytes / 8 + MEMORY_LIMIT_RESERVE_BYTES;
-        let excess_bytes = (used_bytes.min(limit_bytes) + hole_bytes).saturating_sub(calm_bytes);
+        let excess_bytes = (used_bytes.min(limit_bytes) + hole_bytes).saturating_sub(calm_bytes)
+            + copied_bytes.saturating_sub(config.spare_bytes_max());
         // In a small server, most of the resident memory is not the cache's.
         let pressure_bytes_max = (limit_bytes / 3).min(limit_bytes.saturating_sub(MEMORY_LIMIT_RESERVE_BYTES));
-        let needed_bytes = (3 * excess_bytes).min(pressure_bytes_max) as usize;
-
-        // The leader measures only while it evicts. If the pressure fell at once, the cache would refill unwatched.
-        let eased_bytes = defragmentation.pressure_bytes.saturating_sub(MEASUREMENT_INTERVAL_BYTES / 2);
-        defragmentation.pressure_bytes = needed_bytes.max(eased_bytes);
+        defragmentation.pressure_bytes = (3 * excess_bytes).min(pressure_bytes_max) as usize;
     }
 }

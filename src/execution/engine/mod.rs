@@ -210,8 +210,8 @@ impl Engine {
     /// The part of the engine that works with files.
     #[inline]
     pub(crate) fn storage(&mut self) -> Storage<'_> {
-        let Local { persistence, config, env, timer, .. } = &mut self.local;
-        persistence.with(&mut self.replica, &mut *self.journal, config, &**env, timer)
+        let Local { persistence, config, env, timer, quota, .. } = &mut self.local;
+        persistence.with(&mut self.replica, &mut *self.journal, config, &**env, timer, &mut quota.memory)
     }
 
     /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_turn`]
@@ -223,7 +223,7 @@ impl Engine {
         if agent::concerns_agent(client, argv) {
             return self.execute_for_agent(client, argv);
         }
-        let reply_bytes_max = self.begin_request(client);
+        let reply_bytes_max = self.begin_request(client, argv);
         let mut reply = std::mem::take(&mut client.reply);
         let start = reply.len();
         let (flow, called) = self.run_request(client, argv, &mut reply, reply_bytes_max);
@@ -233,14 +233,14 @@ impl Engine {
 
     /// Does what is due before a request. Returns the maximum length of its reply.
     #[inline(always)]
-    fn begin_request(&mut self, client: &Client) -> usize {
+    fn begin_request(&mut self, client: &Client, argv: Argv<'_>) -> usize {
         let begins_turn = self.turn_start_us.is_none();
         self.read_clock();
         if self.local.waiters.locks().has_calls() && self.leads() {
             self.serve_expired_locks();
         }
         if self.local.quota.eviction.due_batches > 0 {
-            self.evict_before_request();
+            self.evict_before_request(argv);
         }
         if begins_turn && self.replica.measure_wall_step(self.read_us).is_some() && self.leads() {
             // The request may contain a Unix time.

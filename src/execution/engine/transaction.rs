@@ -74,7 +74,6 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
-    cx.engine.begin_transaction_quota(&transaction.queue);
     cx.engine.replica.recorder.is_watched = is_watched;
     let mut flow = Flow::Next;
     for request in &transaction.queue {
@@ -229,6 +228,12 @@ pub(super) fn selected_db(row: &RegisteredCommand, argv: Argv<'_>) -> Option<usi
     if row.spec.name == "select" { args::count(argv[1]).ok() } else { None }
 }
 
+/// The database in which the client's next request will run, also if it is queued. `databases` is their number.
+pub(super) fn database_of(client: &Client, databases: usize) -> usize {
+    let selected = client.transaction.as_ref().and_then(|transaction| transaction.selected_db);
+    selected.filter(|db| *db < databases).unwrap_or(client.db)
+}
+
 /// Calls `visit` for the request, and if it is EXEC for all queued requests. Also passes the database in which each one
 /// will run. `databases` is their number.
 pub(super) fn for_each_request(
@@ -241,7 +246,7 @@ pub(super) fn for_each_request(
 ) {
     let mut db = client.db;
     let exists = |db: &usize| *db < databases;
-    visit(client.transaction.as_ref().and_then(|it| it.selected_db).filter(exists).unwrap_or(db), row, argv);
+    visit(database_of(client, databases), row, argv);
     for argv in queued_requests(client, row).map(Owned::argv) {
         let Ok(row) = commands.lookup(&argv) else { continue };
         visit(db, row, &argv);

@@ -1,5 +1,6 @@
 //! [`Turn`]: the requests of one connection that run while the engine is locked once.
 
+use super::quota::LARGE_BYTES;
 use super::{Engine, Flow};
 use crate::execution::session::Client;
 use crate::protocol::request::Argv;
@@ -13,6 +14,12 @@ pub(crate) struct Turn<'a>(&'a mut Engine);
 impl<'a> Turn<'a> {
     pub(crate) fn begin(engine: &'a mut Engine) -> Self {
         Self(engine)
+    }
+
+    /// Whether a request of `bytes` may run in this turn. See [`Engine::evict_before_large_request`].
+    #[inline]
+    pub(crate) fn make_room(&mut self, bytes: usize, budget_us: i64) -> bool {
+        bytes <= LARGE_BYTES || self.0.evict_before_large_request(budget_us)
     }
 
     /// See [`Engine::execute`].

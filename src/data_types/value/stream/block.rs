@@ -72,10 +72,6 @@ impl Block {
         self.bytes.len()
     }
 
-    pub(super) fn memory_usage(&self) -> usize {
-        size_of::<Self>() + self.bytes.capacity()
-    }
-
     /// The field names that entries can share.
     pub(crate) fn names(&self) -> impl Iterator<Item = Scalar<'_>> + Clone {
         Words(&self.bytes[..self.name_bytes])

@@ -5,7 +5,7 @@ use super::block::{Block, Entry, word_bytes};
 use super::id_map::IdMap;
 use crate::base::limits::STREAM_BLOCK_BYTES_MAX;
 use crate::data_types::value::Scalar;
-use crate::data_types::value::shared::{HeapBytes, Shared};
+use crate::data_types::value::shared::Shared;
 use std::fmt;
 
 /// When a new entry begins a new block: `stream-node-max-entries` and `stream-node-max-bytes`. 0 is no limit.
@@ -179,7 +179,7 @@ impl Entries {
             block.make_mut().remove(skipped, count);
             self.used_bytes += block.used_bytes();
         } else {
-            self.blocks.remove(base).into_iter().for_each(Shared::leave);
+            self.blocks.remove(base);
         }
         self.len -= count;
     }
@@ -241,12 +241,6 @@ impl Entries {
 
     pub(super) fn unshare(&mut self) {
         self.blocks.for_each_mut(|block| *block = Shared::new(Block::clone(block)));
-    }
-}
-
-impl HeapBytes for Block {
-    fn heap_bytes(&self) -> usize {
-        self.memory_usage()
     }
 }
 

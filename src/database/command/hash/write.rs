@@ -75,7 +75,8 @@ fn set_fields_cost(cx: &mut CostContext<'_>) -> Cost {
         ([[field, number]], []) if number.len() <= NUMBER_BYTES_MAX && old_len(field).is_some() => Cost::UPDATE,
         (pairs, _) => {
             let adds = pairs.iter().any(|[field, value]| old_len(field).is_none_or(|len| len < value.len()));
-            Cost::GROWTH.adding_if(adds, Added::Arguments)
+            let replaced_bytes = pairs.iter().map(|[field, _]| old_len(field)).sum();
+            Cost::GROWTH.adding_if(adds, Added::Arguments).replacing(replaced_bytes)
         }
     }
 }

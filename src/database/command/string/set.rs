@@ -273,7 +273,10 @@ fn set_cost(cx: &mut CostContext<'_>) -> Cost {
         true => options.condition.holds(&mut cx.keys, key).unwrap_or(false),
         false => !only_replaces,
     });
-    Cost::new(purpose, effective.map_or(Added::Nothing, |options| store_adds(cx, value, options.lifetime.is_some())))
+    match effective {
+        Some(options) => store_cost(cx, purpose, value, options.lifetime.is_some()),
+        None => Cost::new(purpose, Added::Nothing),
+    }
 }
 
 /// To store the token that a lock already has is a renewal.
@@ -282,18 +285,15 @@ fn store_purpose(cx: &mut CostContext<'_>, value: &[u8]) -> Purpose {
     if is_same && value.len() <= TOKEN_BYTES_MAX && !cx.is_persistent(1) { Purpose::Release } else { Purpose::Growth }
 }
 
-/// What [`store_by`] adds to the data.
-fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Added {
-    match cx.keys.peek(cx.args[1]) {
-        Some(Value::String(old)) if old.len() >= value.len() => {
-            if sets_deadline && cx.is_persistent(1) {
-                Added::Attribute
-            } else {
-                Added::Nothing
-            }
-        }
+/// The cost of [`store_by`].
+fn store_cost(cx: &mut CostContext<'_>, purpose: Purpose, value: &[u8], sets_deadline: bool) -> Cost {
+    let old_len = if let Some(Value::String(old)) = cx.keys.peek(cx.args[1]) { Some(old.len()) } else { None };
+    let added = match old_len {
+        Some(len) if len >= value.len() && sets_deadline && cx.is_persistent(1) => Added::Attribute,
+        Some(len) if len >= value.len() => Added::Nothing,
         _ => Added::Arguments,
-    }
+    };
+    Cost::new(purpose, added).replacing(old_len)
 }
 
 /// The origin of a string that a command stores without a condition. A script may have checked one itself, and WATCH
@@ -396,7 +396,8 @@ fn set_for(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command
 
 fn set_for_cost(cx: &mut CostContext<'_>) -> Cost {
     let value = cx.args[3];
-    Cost::new(store_purpose(cx, value), store_adds(cx, value, true))
+    let purpose = store_purpose(cx, value);
+    store_cost(cx, purpose, value, true)
 }
 
 pub(super) const GETSET: DataCommand = Command::new(
@@ -417,7 +418,7 @@ fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
 }
 
 fn getset_cost(cx: &mut CostContext<'_>) -> Cost {
-    Cost::new(Purpose::Growth, store_adds(cx, cx.args[2], false))
+    store_cost(cx, Purpose::Growth, cx.args[2], false)
 }
 
 pub(super) const GETEX: DataCommand = Command::new(

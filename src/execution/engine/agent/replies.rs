@@ -30,7 +30,7 @@ impl Engine {
         if is_unrepeatable(self.local.commands, client, argv) {
             return close(&mut client.reply, CloseReason::Unrepeatable);
         }
-        let reply_bytes_max = self.begin_request(client).min(OUTPUT_BYTES_MAX);
+        let reply_bytes_max = self.begin_request(client, argv).min(OUTPUT_BYTES_MAX);
         let mut reply = std::mem::take(&mut client.reply);
         let start = frame::begin(&mut reply);
         let (mut flow, called) = self.run_request(client, argv, &mut reply, reply_bytes_max);

@@ -303,15 +303,14 @@ impl Engine {
 
     /// Continues the running snapshot for about `budget_us`.
     pub(in crate::execution::engine) fn snapshot_slice(&mut self, budget_us: i64) {
-        match self.storage().continue_snapshot(budget_us) {
-            Some((SnapshotKind::Journal, outcome)) => self.first_snapshot_ended(&outcome),
-            // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the log.
-            Some(_) => {
-                self.continue_log_start();
-                self.compact_if_due();
-            }
-            None => {}
+        let Some((kind, outcome)) = self.storage().continue_snapshot(budget_us) else { return };
+        self.adopt_eviction_setting();
+        if kind == SnapshotKind::Journal {
+            return self.first_snapshot_ended(&outcome);
         }
+        // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the log.
+        self.continue_log_start();
+        self.compact_if_due();
     }
 }
 

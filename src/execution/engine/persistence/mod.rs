@@ -26,6 +26,7 @@ pub(crate) use snapshot::SnapshotKind;
 pub(crate) use stream::SnapshotStream;
 
 use super::Environment;
+use super::quota::MemoryMeter;
 use super::timer_state::Timer;
 use crate::base::time::{Clock, Millis};
 use crate::config::Config;
@@ -80,6 +81,7 @@ pub(crate) struct Storage<'a> {
     config: &'a Config,
     env: &'a dyn Environment,
     timer: &'a mut Timer,
+    memory: &'a mut MemoryMeter,
 }
 
 impl Persistence {
@@ -113,8 +115,9 @@ impl Persistence {
         config: &'a Config,
         env: &'a dyn Environment,
         timer: &'a mut Timer,
+        memory: &'a mut MemoryMeter,
     ) -> Storage<'a> {
-        Storage { own: self, replica, journal, config, env, timer }
+        Storage { own: self, replica, journal, config, env, timer, memory }
     }
 
     pub(crate) fn saves(&self) -> &Saves {

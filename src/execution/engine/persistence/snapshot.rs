@@ -105,6 +105,7 @@ impl Storage<'_> {
         if self.own.snapshot.is_some() {
             return Ok(false);
         }
+        self.memory.watch_overhead(&mut self.replica.state, self.journal);
         let now = self.replica.clock.now();
         let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
         let (result, outcome) = channel();

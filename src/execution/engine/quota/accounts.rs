@@ -60,7 +60,9 @@ pub(super) struct Run {
     pub(super) transaction: Option<u64>,
     /// Whether it began during a shortage, so that it pays for what it adds.
     pub(super) is_charged: bool,
-    /// Set by the first write.
+    /// Whether it is a transaction that adds data within its margin.
+    pub(super) overdraws: bool,
+    /// Set by EXEC, or by the first write of a script.
     pub(super) ids: Option<RunIds>,
     /// Why the quota has refused one of its writes.
     pub(super) refusal: Option<CommandError>,
@@ -139,15 +141,18 @@ impl Accounts {
             let may_be_persistent = before.may_be_persistent && (is_token || run.ids.is_none());
             let is_lock = may_be_persistent || sizes.state.deadline_of(db, key).is_some();
             let certainty = if is_lock { before.certainty } else { Certainty::NoLock };
+            let mut base_bytes = before.bytes;
             let (ledger, runs) = match run.ids {
                 Some(runs) if !self.has_room(certainty, bytes - before.bytes, reserve_bytes) => {
+                    // The jobs that overdraw leave their queue last, so that each earlier one frees room.
+                    base_bytes = if run.overdraws { 0 } else { base_bytes };
                     (&mut self.scripts, runs)
                 }
                 _ if certainty == Certainty::Certain => (&mut self.certain_locks, RunIds::default()),
                 _ if certainty == Certainty::Possible => (&mut self.possible_locks, RunIds::default()),
                 _ => continue,
             };
-            ledger.charge(runs, db, key, before.bytes..bytes);
+            ledger.charge(runs, db, key, base_bytes..base_bytes + bytes - before.bytes);
         }
 
         for (db, key, before, bytes) in changes.filter(|(.., before, bytes)| *bytes < before.bytes) {

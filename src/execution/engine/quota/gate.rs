@@ -107,26 +107,36 @@ impl Gate<'_> {
     }
 
     /// The level of memory after the server has allocated `added_bytes` more, whatever eviction may free.
-    fn memory_level(&mut self, added_bytes: usize) -> Level {
+    fn level_before_eviction(&mut self, added_bytes: usize) -> Level {
         let excess_bytes = self.memory.excess_bytes(&self.replica.state, self.config, self.journal, added_bytes);
         self.level_of(excess_bytes, 0)
     }
 
-    /// The level of a server that exceeds `maxmemory`, for a request that may have `margin_bytes` more, and the room
-    /// of deleted data. The higher levels count each byte, because they keep the process below its memory limit.
-    pub(super) fn level_of(&self, excess_bytes: u64, margin_bytes: u64) -> Level {
-        let room_bytes = margin_bytes + self.memory.freed_soon_bytes(self.config);
+    /// The level of a server that exceeds `maxmemory`, for a request that may have `margin_bytes` more. The higher
+    /// levels count each byte, because they keep the process below its memory limit.
+    pub(super) fn level_of(&mut self, excess_bytes: u64, margin_bytes: u64) -> Level {
+        // As the sizing rule says, a snapshot may also copy one huge collection.
+        let spare_bytes_max = self.config.spare_bytes_max() + self.replica.state.largest_change_bytes();
         match Level::of_memory(excess_bytes, self.config.memory_level_bytes()) {
-            Level::Tight if self.shortage_bytes(excess_bytes) <= room_bytes => Level::Normal,
+            Level::Tight if self.shortage_bytes(excess_bytes, spare_bytes_max) <= margin_bytes => Level::Normal,
             level => level,
         }
     }
 
     /// The part of an excess that refuses writes or evicts keys. It leaves out what locks and scripts were given, so
-    /// that they take no room from others, and the memory that holds no data.
-    pub(super) fn shortage_bytes(&self, excess_bytes: u64) -> u64 {
-        let spare_bytes = self.memory.spare_bytes(&self.replica.state).min(self.config.spare_bytes_max());
+    /// that they take no room from others, and up to `spare_bytes_max` that hold no data.
+    pub(super) fn shortage_bytes(&mut self, excess_bytes: u64, spare_bytes_max: u64) -> u64 {
+        let spare_bytes = self.memory.spare_bytes(&self.replica.state, self.config, self.journal, spare_bytes_max);
         excess_bytes.saturating_sub(spare_bytes + self.accounts.admitted_bytes() as u64)
+    }
+
+    /// Whether a write is a replacement that stays within the margin of workers. It counts by what it adds, although
+    /// `excess_bytes` contain its request and its entry.
+    pub(super) fn admits_replacement(&mut self, cost: Cost, excess_bytes: u64) -> bool {
+        cost.replaced_bytes.is_some_and(|bytes| {
+            let margin_bytes = self.config.worker_margin_bytes() + (bytes + bytes.min(SCRIPT_GROWTH_BYTES)) as u64;
+            self.level_of(excess_bytes, margin_bytes) == Level::Normal
+        })
     }
 
     /// Gives back the charges for data that are gone, among the next `count` of each kind.
@@ -164,7 +174,7 @@ impl Gate<'_> {
             Some(script) => Caller::Script { may_hold_lock: self.may_hold_lock(request, script.input.keys.first()) },
             None => Caller::Client,
         };
-        write_class(cost.disk_level(caller))
+        write_class(cost.highest_disk_level(caller))
     }
 
     /// See [`Caller::Script`].
@@ -181,7 +191,7 @@ impl Gate<'_> {
 impl Gate<'_> {
     /// The size of the reserve, if locks can use it now. It is memory, so it does not help on a full disk.
     pub(super) fn reserve_bytes(&mut self) -> usize {
-        let is_usable = self.memory_level(0) < Level::Critical && !self.is_disk_short();
+        let is_usable = self.level_before_eviction(0) < Level::Critical && !self.is_disk_short();
         if is_usable { self.config.lock_reserve_bytes() as usize } else { 0 }
     }
 
@@ -218,55 +228,69 @@ impl Gate<'_> {
 
 /// Scripts and transactions.
 impl Gate<'_> {
-    /// Decides about a script or transaction during a shortage, before it has changed anything.
+    /// Decides about a script during a shortage, before it has changed anything.
     #[cold]
-    pub(super) fn check_first_write(&mut self, request: Request<'_>) -> CommandResult {
-        let cost = self.cost(request);
-        let ids = self.identify_run(request, cost);
+    pub(super) fn check_first_write(&mut self, request: Request<'_>, script: &ScriptQuota<'_>) -> CommandResult {
+        let ids = self.identify_run(request, script);
         let run = self.run.get_or_insert_default();
         run.is_charged = true;
-        run.ids = run.ids.or(ids);
-        let ids = run.ids.unwrap_or_default();
-        self.review(REVIEWS_PER_REQUEST);
+        run.ids = Some(ids);
 
-        let allows_oom = request.script.is_some_and(|script| script.allows_oom);
-        let is_limited = request.script.is_some_and(|script| script.began_above_maxmemory) && !allows_oom;
-        let is_growth = request.row.is(Flags::DENYOOM) && cost.memory_level() == Level::Normal;
-        if is_limited && is_growth && !self.reserve_admits_write(request, cost, false) {
-            return Err(OUT_OF_MEMORY);
+        let cost = self.cost(request);
+        let is_limited = script.began_above_maxmemory && !script.allows_oom;
+        if is_limited && request.row.is(Flags::DENYOOM) && cost.highest_memory_level() == Level::Normal {
+            self.review(REVIEWS_PER_REQUEST);
+            let added_bytes = request_bytes(request.argv).min(SCRIPT_GROWTH_BYTES);
+            let excess_bytes = self.memory.excess_bytes(&self.replica.state, self.config, self.journal, added_bytes);
+            if !self.reserve_admits_write(request, cost, false) && !self.admits_replacement(cost, excess_bytes) {
+                return Err(OUT_OF_MEMORY);
+            }
         }
 
         if self.is_disk_short() {
             // A longer value would exceed the headroom, or use the space that is left for releases.
             let takes_updates = self.journal.check_space(WriteClass::Update).is_ok();
             let value_bytes_max = if takes_updates { ALLOWANCE_BYTES } else { SMALL_WRITE_BYTES };
-            let is_too_long = |script: &ScriptQuota<'_>| script.input.args.iter().any(|it| it.len() > value_bytes_max);
-            if request.script.is_some_and(is_too_long) || self.accounts.scripts.is_growing(ids, ALLOWANCE_BYTES) {
-                return Err(self.journal.check_space(WriteClass::Growth).err().unwrap_or_else(Full::no_space).into());
+            if script.input.args.iter().any(|arg| arg.len() > value_bytes_max) {
+                return Err(self.disk_error());
             }
         }
 
-        let level_max = if allows_oom { Level::Tight } else { Level::Normal };
-        let is_short = is_limited || self.memory_level(0) > level_max;
+        let level_max = if script.allows_oom { Level::Tight } else { Level::Normal };
+        let is_short = is_limited || self.level_before_eviction(0) > level_max;
+        self.check_share(is_short)
+    }
+
+    /// Refuses a run whose earlier ones have used up their share of the disk, or of a memory that `is_short`.
+    pub(super) fn check_share(&mut self, is_short: bool) -> CommandResult {
+        self.review(REVIEWS_PER_REQUEST);
+        let ids = self.run.as_ref().and_then(|run| run.ids).unwrap_or_default();
+        if self.is_disk_short() && self.accounts.scripts.is_growing(ids, ALLOWANCE_BYTES) {
+            return Err(self.disk_error());
+        }
         if is_short && self.accounts.scripts.is_growing(ids, SCRIPT_GROWTH_BYTES) { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
-    /// Identifies a run by its scripts and by how it begins, because one script may both add data and renew a lock.
-    /// `None` for a single command, and for a transaction that cannot add data.
-    fn identify_run(&mut self, Request { db, row, argv, script }: Request<'_>, cost: Cost) -> Option<RunIds> {
-        let transaction = self.run.as_ref().and_then(|run| run.transaction);
-        let program = transaction.or(script.map(|script| hash_of(script.name)))?;
-        let (state, key) = (&self.replica.state, argv.get(1).copied().unwrap_or_default());
-        let has_deadline = state.deadline_of(db, key).is_some();
-        let by_program = RunId(hash_of((program, row.id, has_deadline)));
+    fn disk_error(&self) -> CommandError {
+        self.journal.check_space(WriteClass::Growth).err().unwrap_or_else(Full::no_space).into()
+    }
 
-        // Some clients put their values into the text of a script, so that each run has a new one. These runs still
-        // begin by moving a counter of one name in one direction. A lock has a deadline, so no renewal gets this id.
-        let changes_counter =
-            state.value(db, key).is_some() && !has_deadline && row.is(Flags::DENYOOM) && cost.added == Added::Nothing;
+    /// Identifies a run by its scripts and by how it begins, because one script may both add data and renew a lock.
+    fn identify_run(&mut self, request: Request<'_>, script: &ScriptQuota<'_>) -> RunIds {
+        let program = self.run.as_ref().and_then(|run| run.transaction).unwrap_or_else(|| hash_of(script.name));
+        let key = request.argv.get(1).copied().unwrap_or_default();
+        let has_deadline = self.replica.state.deadline_of(request.db, key).is_some();
+        [Some(RunId(hash_of((program, request.row.id, has_deadline)))), self.counter_id(request)]
+    }
+
+    /// Some clients put their values into the text of a script, so that each run has a new one. These runs still begin
+    /// by moving a counter of one name in one direction. A lock has a deadline, so no renewal gets this id.
+    pub(super) fn counter_id(&mut self, request: Request<'_>) -> Option<RunId> {
+        let (Request { db, row, argv, .. }, state) = (request, &self.replica.state);
+        let key = argv.get(1).filter(|key| state.value(db, key).is_some() && state.deadline_of(db, key).is_none())?;
         let is_negative = argv.last().is_some_and(|amount| amount.starts_with(b"-"));
-        let by_counter = changes_counter.then(|| RunId(hash_of((row.id, name_of(key), is_negative))));
-        Some([Some(by_program), by_counter])
+        let changes_counter = row.is(Flags::DENYOOM) && self.cost(request).added == Added::Nothing;
+        changes_counter.then(|| RunId(hash_of((row.id, name_of(key), is_negative))))
     }
 
     /// Checks that a write stays within the headroom of its script or transaction, and notes what it adds.
@@ -314,7 +338,7 @@ impl Gate<'_> {
         } else if bytes as u64 > self.config.client_query_buffer_limit_bytes {
             // A script may write no more than a client may send.
             Err(CommandError::Text("ERR The changes of this script exceed client-query-buffer-limit"))
-        } else if bytes as u64 > SCRIPT_MEMORY_BYTES_MAX && self.memory_level(bytes) >= Level::Critical {
+        } else if bytes as u64 > SCRIPT_MEMORY_BYTES_MAX && self.level_before_eviction(bytes) >= Level::Critical {
             // The journal copies the entry.
             Err(OUT_OF_MEMORY)
         } else {
@@ -335,7 +359,7 @@ impl Gate<'_> {
     /// From the level `critical` on, stops a script or transaction that has taken much memory. Writes that add no data
     /// take some, too, for example for messages.
     fn check_taken_memory(&mut self) -> CommandResult {
-        if self.memory_level(0) < Level::Critical {
+        if self.level_before_eviction(0) < Level::Critical {
             return Ok(());
         }
         let used_bytes = self.memory.used_bytes(&self.replica.state);
@@ -350,7 +374,7 @@ impl Gate<'_> {
     /// left for them either.
     #[cold]
     pub(super) fn settle(&mut self, run: &Run) {
-        let has_room = self.memory_level(0) < Level::Exhausted && !self.is_data_margin_used_up();
+        let has_room = self.level_before_eviction(0) < Level::Exhausted && !self.is_data_margin_used_up();
         let reserve_bytes = self.reserve_bytes();
         let sizes = Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() };
         let is_exempt = has_room && run.ids.is_some() && run.has_consumed(sizes);

@@ -83,13 +83,12 @@ impl Engine {
     #[inline(always)]
     pub(super) fn memory_level(&mut self, added_bytes: usize) -> Level {
         let excess_bytes = self.excess_bytes(added_bytes);
-        if excess_bytes == 0 { Level::Normal } else { self.level_of(excess_bytes, 0) }
+        if excess_bytes == 0 { Level::Normal } else { self.level_of(excess_bytes) }
     }
 
     /// The level of a server that exceeds `maxmemory`. That is no shortage while eviction keeps up.
-    pub(super) fn level_of(&mut self, excess_bytes: u64, margin_bytes: u64) -> Level {
-        let is_covered = self.evicts() && self.local.quota.eviction.covers(excess_bytes, &self.local.config);
-        if is_covered { Level::Normal } else { self.gate().level_of(excess_bytes, margin_bytes) }
+    pub(super) fn level_of(&mut self, excess_bytes: u64) -> Level {
+        if self.eviction_covers(excess_bytes) { Level::Normal } else { self.gate().level_of(excess_bytes, 0) }
     }
 
     /// Whether memory is short for a request with these arguments, or for any request.
@@ -111,10 +110,18 @@ impl Engine {
         self.local.quota.memory.used_bytes(&self.replica.state)
     }
 
+    /// What a snapshot keeps, and the buffers of a burst. 0 unless a snapshot runs or the server evicts.
+    pub(crate) fn transient_bytes(&mut self) -> u64 {
+        self.local.quota.memory.transient_bytes(&self.replica.state, &*self.journal)
+    }
+
     /// From now on, the used memory is the size of the data plus `overhead_bytes`.
     #[cfg(test)]
     pub(crate) fn simulate_memory(&mut self, overhead_bytes: u64) {
-        self.local.quota.memory.simulated_overhead_bytes = Some(overhead_bytes);
+        if self.local.quota.memory.simulated_overhead_bytes.replace(overhead_bytes).is_none() {
+            self.replica.state.count_growth(false);
+            self.adopt_eviction_setting();
+        }
     }
 
     /// Tells the journal by how much the loaded data exceed its files, as they do after COPY.
@@ -253,7 +260,7 @@ impl Engine {
             reports.last_refused_lock = Some(self.replica.now);
         }
 
-        let finds_nothing = self.evicts() && !self.local.quota.eviction.covers(0, &self.local.config);
+        let finds_nothing = self.evicts() && self.local.quota.eviction.is_stalled;
         if error == OUT_OF_MEMORY && finds_nothing { NOTHING_TO_EVICT } else { error }
     }
 }

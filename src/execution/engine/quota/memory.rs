@@ -5,10 +5,13 @@
 //!
 //! The log that a node of a cluster keeps in memory does not count for `maxmemory`, as Redis does not count its
 //! replication buffers. Otherwise taking and releasing locks would fill an empty server.
+//!
+//! All else that is no data is *overhead*. While a snapshot runs or the server evicts, the meter knows the usual
+//! overhead, and what exceeds that is *transient*. So one subtraction finds all that a snapshot keeps: copied pages,
+//! replaced or evicted values, and its buffers.
 
 use crate::base::allocator::allocated_bytes;
 use crate::config::Config;
-use crate::data_types::value::snapshot_copy_bytes;
 use crate::database::keyspace::{State, pending_garbage_bytes};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Journal;
@@ -22,6 +25,8 @@ pub(crate) struct MemoryMeter {
     pub(crate) startup_bytes: u64,
     /// The deleted data that another thread was about to free at the last measurement.
     garbage_bytes: u64,
+    /// Valid while State counts its growth. It includes the data from before that count.
+    usual_overhead_bytes: i64,
     /// Tests share the allocator. With this, the used memory is the size of the data plus so many bytes.
     #[cfg(test)]
     pub(crate) simulated_overhead_bytes: Option<u64>,
@@ -34,6 +39,7 @@ impl Default for MemoryMeter {
             peak_bytes: bytes,
             startup_bytes: bytes,
             garbage_bytes: 0,
+            usual_overhead_bytes: 0,
             #[cfg(test)]
             simulated_overhead_bytes: None,
         }
@@ -46,7 +52,7 @@ impl MemoryMeter {
     pub(super) fn used_bytes(&mut self, state: &State) -> u64 {
         #[cfg(test)]
         if let Some(overhead_bytes) = self.simulated_overhead_bytes {
-            return overhead_bytes + state.sum_over_keys(|key, value, _| 64 + key.len() + value.memory_usage()) as u64;
+            return overhead_bytes + state.sum_of_item_bytes() as u64;
         }
         self.garbage_bytes = pending_garbage_bytes();
         let bytes = allocated_bytes();
@@ -54,18 +60,46 @@ impl MemoryMeter {
         bytes
     }
 
-    /// The part of the used memory that holds no data: the cells of deleted keys, and the copies for a snapshot.
-    pub(super) fn spare_bytes(&self, state: &State) -> u64 {
+    /// The cells of deleted keys.
+    fn vacant_bytes(&self, state: &State) -> u64 {
         #[cfg(test)]
         if self.simulated_overhead_bytes.is_some() {
             return 0;
         }
-        (state.vacant_bytes() + snapshot_copy_bytes()) as u64
+        state.vacant_bytes() as u64
     }
 
-    /// The room that deleted data are about to leave. They make none if even an empty server exceeds `maxmemory`.
-    pub(super) fn freed_soon_bytes(&self, config: &Config) -> u64 {
-        if config.effective_maxmemory_bytes() > self.startup_bytes { self.garbage_bytes } else { 0 }
+    /// By how much the overhead exceeds the usual one; 0 while it is not watched.
+    fn extra_overhead_bytes(&mut self, state: &State, journal: &dyn Journal) -> i64 {
+        let Some(grown_bytes) = state.grown_bytes() else { return 0 };
+        let known_bytes = grown_bytes + (journal.memory_bytes() + self.vacant_bytes(state)) as i64;
+        self.used_bytes(state) as i64 - known_bytes - self.usual_overhead_bytes
+    }
+
+    /// Takes the present overhead as the usual one, except for what is known to be transient.
+    pub(in crate::execution::engine) fn watch_overhead(&mut self, state: &mut State, journal: &dyn Journal) {
+        let transient_bytes = self.extra_overhead_bytes(state, journal).max(0);
+        state.count_growth(true);
+        self.usual_overhead_bytes += self.extra_overhead_bytes(state, journal) - transient_bytes;
+    }
+
+    /// Lets the usual overhead follow the present one, but rise by at most `step_bytes`.
+    pub(super) fn adjust_overhead(&mut self, state: &State, journal: &dyn Journal, step_bytes: u64) {
+        self.usual_overhead_bytes += self.extra_overhead_bytes(state, journal).min(step_bytes as i64);
+    }
+
+    /// What a snapshot keeps, and the buffers of a burst.
+    pub(super) fn transient_bytes(&mut self, state: &State, journal: &dyn Journal) -> u64 {
+        self.extra_overhead_bytes(state, journal).max(0) as u64 + state.flushed_bytes()
+    }
+
+    /// The used memory that holds no data, up to `bytes_max`. Deleted data that another thread is about to free have no
+    /// such limit, but they make no room if even an empty server exceeds `maxmemory`.
+    pub(super) fn spare_bytes(&mut self, state: &State, config: &Config, journal: &dyn Journal, bytes_max: u64) -> u64 {
+        let transient_bytes = self.transient_bytes(state, journal);
+        let garbage_bytes =
+            if config.effective_maxmemory_bytes() > self.startup_bytes { self.garbage_bytes } else { 0 };
+        garbage_bytes + (self.vacant_bytes(state) + transient_bytes.saturating_sub(garbage_bytes)).min(bytes_max)
     }
 
     /// By how much the server exceeds `maxmemory` after it has allocated `added_bytes` more.

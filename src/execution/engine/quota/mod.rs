@@ -2,25 +2,26 @@
 //!
 //! Each kind of caller has one check: [`Engine::check_request_quota`], [`Engine::check_queued_quota`],
 //! [`Engine::check_script_quota`] and [`Engine::check_lock_change`]. They return at once unless a limit is near. Only
-//! then does `gate.rs` ask a command for its cost, and `accounts.rs` charges what was admitted. `levels.rs` measures
-//! and reports the shortage, and `eviction.rs` prevents it. This module names no data command.
+//! then do `requests.rs` and `gate.rs` ask a command for its cost, and `accounts.rs` charges what was admitted.
+//! `levels.rs` measures and reports the shortage, and `eviction.rs` prevents it. This module names no data command.
 
 mod accounts;
 mod eviction;
 mod gate;
 mod levels;
 mod memory;
+mod requests;
 
+pub(crate) use eviction::LARGE_BYTES;
 pub(super) use gate::{OUT_OF_MEMORY, Request, ScriptQuota};
 pub(crate) use levels::RefusedWrites;
-pub(crate) use memory::request_bytes;
+pub(crate) use memory::{MemoryMeter, request_bytes};
 
 use super::Engine;
 use super::commands::RegisteredCommand;
-use super::scripts::ScriptCache;
-use super::transaction::{for_each_request, is_queued_in_transaction, queued_requests};
+use super::transaction::{database_of, for_each_request, queued_requests};
 use crate::base::limits::{
-    ENTRY_BYTES_MAX, KEPT_BYTES_MAX, SCRIPT_GROWTH_BYTES, SHORT_TOKEN_BYTES, SMALL_WRITE_BYTES, TOKEN_BYTES_MAX,
+    ENTRY_BYTES_MAX, SCRIPT_GROWTH_BYTES, SHORT_TOKEN_BYTES, SMALL_WRITE_BYTES, TOKEN_BYTES_MAX,
 };
 use crate::database::command::{CommandResult, Flags, Group};
 use crate::database::quota::{LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST};
@@ -32,10 +33,8 @@ use crate::protocol::request::{Argv, Owned};
 use crate::storage::journal::{Full, WriteClass};
 use accounts::{Accounts, KEY_OVERHEAD_BYTES, Run};
 use eviction::Eviction;
-use gate::{ENTRY_TOO_LARGE, Gate, entry_bytes_with, hash_of};
+use gate::{ENTRY_TOO_LARGE, Gate, entry_bytes_with};
 use levels::Reports;
-use memory::MemoryMeter;
-use std::collections::BTreeSet;
 
 /// The state of the quota. It must be created before the server loads data.
 #[derive(Default)]
@@ -44,6 +43,8 @@ pub(crate) struct Quota {
     accounts: Accounts,
     /// The running request, if it is near a limit.
     run: Option<Box<Run>>,
+    /// Whether the running request is a transaction that was admitted as a whole.
+    is_decided: bool,
     pub(crate) eviction: Eviction,
     reports: Reports,
 }
@@ -90,8 +91,9 @@ impl Engine {
             // counted already, in the buffer of its connection.
             let excess_bytes = self.excess_bytes(own_bytes.min(SCRIPT_GROWTH_BYTES));
             self.begin_eviction_request(flags, excess_bytes > 0);
-            if excess_bytes > 0 && self.needs_memory(client, row, argv, excess_bytes) {
-                return Err(OUT_OF_MEMORY);
+            if excess_bytes > 0 {
+                let db = database_of(client, self.replica.state.databases());
+                self.check_memory(client, Request::of_client(db, row, argv), excess_bytes)?;
             }
             self.check_kept_arguments(client, row, argv)?;
         }
@@ -103,35 +105,22 @@ impl Engine {
                 self.gate().check_size(request, flags.contains(Flags::DENYOOM), bytes)?;
             }
         }
+        if flags.contains(Flags::RUNS_QUEUE) {
+            self.check_transaction(client, row, flags, argv)?;
+        }
         Ok(())
     }
 
     /// Must be called after each request that was admitted or refused.
     #[inline(always)]
     pub(super) fn end_request_quota(&mut self) {
+        self.local.quota.is_decided = false;
         if let Some(run) = self.local.quota.run.take() {
             self.gate().settle(&run);
         }
-        if let Some(before_bytes) = self.local.quota.eviction.shortage_before_bytes.take() {
-            self.measure_growth(before_bytes);
+        if let Some(before_bytes) = self.local.quota.eviction.grown_before_bytes.take() {
+            self.end_eviction_request(before_bytes);
         }
-    }
-
-    /// Must be called before EXEC runs its `queue`. During a shortage, the whole transaction is one run.
-    pub(super) fn begin_transaction_quota(&mut self, queue: &[Owned]) {
-        if !self.out_of_memory(&[]) && self.check_journal(WriteClass::Growth).is_ok() {
-            return;
-        }
-        let name_of = |request: &Owned| {
-            let (argv, row) = (request.argv(), self.lookup(&request.argv()).ok()?);
-            let script = argv.get(1).filter(|_| row.spec.group == Group::Scripting);
-            (script.is_some() || row.is(Flags::DENYOOM)).then(|| hash_of((row.id, script)))
-        };
-        let names: BTreeSet<u64> = queue.iter().filter_map(name_of).collect();
-
-        let run = self.local.quota.run.get_or_insert_default();
-        run.is_charged = true;
-        run.transaction = (!names.is_empty()).then(|| hash_of(names));
     }
 
     /// Checks a request of a transaction that is running.
@@ -139,7 +128,7 @@ impl Engine {
     pub(super) fn check_queued_quota(&mut self, db: usize, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
         let has_changed_data = self.has_changed_data();
         let run = self.local.quota.run.as_ref();
-        // The transaction has lost its first change, so it must not make the others.
+        // A script or the headroom has cost the transaction its first change, so it must not make the others.
         if let Some(error) = run.and_then(|run| run.refusal.as_ref())
             && !has_changed_data
             && row.is(Flags::WRITE | Flags::MAY_REPLICATE)
@@ -150,9 +139,8 @@ impl Engine {
             return Ok(());
         }
 
-        let begins = !has_changed_data && run.is_some_and(|run| run.is_charged);
         if run.is_some() || entry_bytes_with(&self.replica, argv) >= LARGE_ENTRY_BYTES || self.may_lack_headroom() {
-            self.check_run(Request::of_client(db, row, argv), begins, true)?;
+            self.check_run(Request::of_client(db, row, argv), false, true)?;
         }
         Ok(())
     }
@@ -175,16 +163,17 @@ impl Engine {
             && (bytes >= LARGE_ENTRY_BYTES || request_bytes(request.argv) > SMALL_WRITE_BYTES)
             || is_first && request.script.is_some_and(|script| script.read_bytes > SMALL_WRITE_BYTES);
         if is_short || is_long || self.local.quota.run.is_some() || self.may_lack_headroom() {
-            self.check_run(request, is_short && is_first && !has_changed_data, is_first)?;
+            self.check_run(request, is_short && is_first && !self.is_admitted(), is_first)?;
         }
         Ok(())
     }
 
-    /// Checks a write of a script or transaction near a limit. It `begins` the run if that can still be refused whole.
+    /// Checks a write of a script or transaction near a limit. It `begins` a script that can still be refused whole.
     #[cold]
     fn check_run(&mut self, request: Request<'_>, begins: bool, is_first: bool) -> CommandResult {
         let mut gate = self.gate();
-        let admitted = if begins { gate.check_first_write(request) } else { Ok(()) };
+        let admitted =
+            request.script.filter(|_| begins).map_or(Ok(()), |script| gate.check_first_write(request, script));
         admitted
             .and_then(|()| gate.check_headroom(request, is_first))
             .map_err(|error| self.refuse_write(request, error))
@@ -196,7 +185,8 @@ impl Engine {
     pub(super) fn check_lock_change(&mut self, change: LockChange, request: &LockRequest<'_>) -> CommandResult {
         let LockRequest { db, keys, owner, mode, .. } = *request;
         let memory_level_max = match change {
-            LockChange::Take | LockChange::Enqueue if !self.has_changed_data() => Level::Normal,
+            LockChange::Take if !self.is_admitted() => Level::Normal,
+            LockChange::Enqueue if !self.has_changed_data() => Level::Normal,
             LockChange::Renew { adds_connection: true } if !self.has_changed_data() => Level::Tight,
             LockChange::Grant if owner.len() > SHORT_TOKEN_BYTES => Level::Tight,
             _ => Level::Exhausted,
@@ -340,69 +330,15 @@ impl Engine {
         class
     }
 
-    /// Whether the engine refuses the request, with which it exceeds `maxmemory` by `excess_bytes`.
-    #[cold]
-    fn needs_memory(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>, excess_bytes: u64) -> bool {
-        if row.is(Flags::DENYOOM) {
-            self.gate().review(REVIEWS_PER_REQUEST);
-        }
-        // A worker stores the job that it has just taken with a transaction, and buffers may have taken that room. So
-        // a transaction gets a margin, a wide one during a snapshot, and pays for its growth as a script does.
-        let margin_bytes = client.transaction.as_ref().map_or(0, |queued| {
-            let bytes = 2 * self.local.config.margin_bytes() + (queued.bytes + 2 * request_bytes(argv)) as u64;
-            let snapshot_bytes = self.local.persistence.running_snapshot().map(|_| self.local.config.spare_bytes_max());
-            snapshot_bytes.unwrap_or(bytes.min(SCRIPT_GROWTH_BYTES as u64))
-        });
-        let level = self.level_of(excess_bytes, margin_bytes);
-        if level == Level::Normal {
-            return false;
-        }
-
-        // The writes of a transaction are charged while it runs.
-        let runs_alone = client.transaction.is_none() || !is_queued_in_transaction(row) && !row.is(Flags::RUNS_QUEUE);
-        let mut is_refused = false;
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
-            if is_refused || !ScriptCache::of(self).request_flags(row, argv).contains(Flags::DENYOOM) {
-                return;
-            }
-            // A script can declare the flag. Its cost is not known.
-            if !row.is(Flags::DENYOOM) {
-                is_refused = true;
-                return;
-            }
-
-            let request = Request::of_client(db, row, argv);
-            let mut gate = self.gate();
-            let cost = gate.cost(request);
-            if level > cost.memory_level() {
-                is_refused = !gate.reserve_admits_write(request, cost, !runs_alone && !client.watched.is_empty());
-                if !is_refused && runs_alone {
-                    gate.note_write(request, true);
-                }
-            }
-        });
-        is_refused
-    }
-
-    /// From the memory level `critical` on, refuses requests whose arguments stay in memory although they add no data.
-    fn check_kept_arguments(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
-        /// An estimate of the memory for one watch, subscription or place in a queue.
-        const ARGUMENT_BYTES: usize = 512;
-        let kept_bytes = || 2 * request_bytes(argv) + argv.len() * ARGUMENT_BYTES;
-        // A client has one blocked request at most. And some clients need WATCH to renew and release a lock.
-        let is_single = row.is(Flags::BLOCKING) || row.spec.group == Group::Transactions && client.watched.is_empty();
-        let keeps = match &client.transaction {
-            Some(queued) => queued.bytes + request_bytes(argv) > KEPT_BYTES_MAX && is_queued_in_transaction(row),
-            None if row.spec.keeps_arguments || row.is(Flags::BLOCKING) => !is_single || kept_bytes() > KEPT_BYTES_MAX,
-            None => false,
-        };
-        if keeps && self.memory_level(kept_bytes()) >= Level::Critical { Err(OUT_OF_MEMORY) } else { Ok(()) }
-    }
-
     /// Whether the running script or transaction has changed data. If so, no shortage refuses its later writes, so that
     /// it does not end after half of its changes.
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
+    }
+
+    /// Whether it is too late to refuse the running script or transaction because `maxmemory` is reached.
+    pub(super) fn is_admitted(&self) -> bool {
+        self.local.quota.is_decided || self.has_changed_data()
     }
 
     #[inline(always)]

@@ -283,8 +283,8 @@ impl ServerContext<'_> {
         if !compat && !no_writes {
             self.engine.check_writable()?;
         }
-        // A transaction that has changed data must not lose one of its scripts.
-        let began_above_maxmemory = self.engine.out_of_memory(self.args) && !self.engine.has_changed_data();
+        // A transaction that was admitted must not lose one of its scripts.
+        let began_above_maxmemory = self.engine.out_of_memory(self.args) && !self.engine.is_admitted();
         let allows_oom = flags.contains(script::Flags::ALLOW_OOM);
         if began_above_maxmemory && !compat && !no_writes && !allows_oom {
             return Err(CommandError::Text(

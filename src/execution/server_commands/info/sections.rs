@@ -4,7 +4,6 @@ use super::{Page, client_buffers, human};
 use crate::base::platform::process::{THREAD_USAGE, kernel_name, machine_memory_bytes};
 use crate::config::Config;
 use crate::config::SentinelPort;
-use crate::data_types::value::snapshot_copy_bytes;
 use crate::database::keyspace::Source;
 use crate::execution::engine::persistence::follower_saves::SaveStatus;
 use crate::execution::engine::{Engine, ScriptMemory, SnapshotKind};
@@ -171,6 +170,7 @@ fn total_system_memory() -> u64 {
 }
 
 pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
+    let copied_bytes = engine.local.persistence.running_snapshot().map_or(0, |_| engine.transient_bytes());
     let (now, saves) = (engine.replica.clock.now(), engine.local.persistence.saves());
     let progress = engine.local.persistence.snapshot_progress();
     let image = progress.filter(|(purpose, ..)| *purpose == SnapshotKind::Image);
@@ -179,7 +179,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
         SaveStatus { is_running: engine.local.persistence.is_saving(), has_failed: saves.failed, last_save_s: None };
     let save = page.follower_save.unwrap_or(own_save);
     page.constants(&[("loading", "0"), ("async_loading", "0"), ("current_cow_peak", "0")]);
-    page.line("current_cow_size", snapshot_copy_bytes());
+    page.line("current_cow_size", copied_bytes);
     page.constants(&[("current_cow_size_age", "0"), ("current_fork_perc", "0.00")]);
     page.line("current_save_keys_processed", passed);
     page.line("current_save_keys_total", keys);

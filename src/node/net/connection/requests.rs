@@ -126,6 +126,11 @@ impl Connection {
             let consumed = match parsed {
                 Ok(Parsed::Incomplete) => return (Stopped::NoRequest, used),
                 Ok(Parsed::Empty { consumed }) => consumed,
+                Ok(Parsed::Request { consumed }) if !turn.make_room(consumed, TURN_US) => {
+                    // The same request is parsed again in the next turn.
+                    self.parser = Parser::new();
+                    return (Stopped::TurnLimit, used);
+                }
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
                     match with_words(source, self.parser.args(), |argv| turn.execute(&mut self.client, argv)) {

@@ -3,6 +3,7 @@
 mod eviction;
 mod reserve;
 mod scripts;
+mod workers;
 
 use super::LockChange;
 use crate::config::Config;
