@@ -213,8 +213,9 @@ impl Engine {
                 least = Some(least.map_or(certainty, |least| least.min(certainty)));
             }
         });
+        let queued_bytes = client.transaction.as_ref().map_or(0, |queued| queued.bytes);
         match least {
-            Some(certainty) => self.count_refused_write(certainty, argv, error),
+            Some(certainty) => self.count_refused_write(certainty, queued_bytes + request_bytes(argv), error),
             None => error,
         }
     }
@@ -223,7 +224,7 @@ impl Engine {
     #[cold]
     pub(super) fn refuse_write(&mut self, request: Request<'_>, error: CommandError) -> CommandError {
         let certainty = self.classify_for_report(request, self.replica.recorder.is_watched);
-        let error = self.count_refused_write(certainty, request.argv, error);
+        let error = self.count_refused_write(certainty, request_bytes(request.argv), error);
         self.local.quota.run.get_or_insert_default().refusal = Some(error.clone());
         error
     }
@@ -244,8 +245,8 @@ impl Engine {
         }
     }
 
-    /// Counts a refusal, if `error` reports a shortage. Returns the error for the client.
-    pub(super) fn count_refused_write(&mut self, kind: Certainty, argv: Argv<'_>, error: CommandError) -> CommandError {
+    /// Counts the refusal of a write of `bytes`, if `error` reports a shortage. Returns the error for the client.
+    pub(super) fn count_refused_write(&mut self, kind: Certainty, bytes: usize, error: CommandError) -> CommandError {
         let text = error.wire_text();
         let Some(resource) = [&b"OOM"[..], b"MISCONF"].iter().position(|code| text.starts_with(code)) else {
             return error;
@@ -253,7 +254,7 @@ impl Engine {
         let reports = &mut self.local.quota.reports;
         reports.refused.0[resource][kind as usize] += 1;
         if resource == 0 {
-            let bytes = 2 * request_bytes(argv) + self.local.config.margin_bytes() as usize;
+            let bytes = 2 * bytes + self.local.config.margin_bytes() as usize;
             reports.wanted_bytes = bytes.min(SCRIPT_GROWTH_BYTES);
         }
         if kind == Certainty::Certain {

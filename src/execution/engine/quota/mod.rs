@@ -223,7 +223,7 @@ impl Engine {
         self.gate().review(REVIEWS_PER_REQUEST);
         let bytes = keys.iter().map(bytes_of).sum();
         if owner.len() > TOKEN_BYTES_MAX || !self.gate().reserve_admits(Certainty::Certain, bytes) {
-            let error = self.count_refused_write(Certainty::Certain, keys, OUT_OF_MEMORY);
+            let error = self.count_refused_write(Certainty::Certain, request_bytes(keys), OUT_OF_MEMORY);
             // A grant belongs to no running request.
             if let Some(run) = self.local.quota.run.as_mut().filter(|_| !matches!(change, LockChange::Grant)) {
                 run.refusal = Some(error.clone());
