@@ -31,6 +31,11 @@ pub(super) type PreparedSegment = (Box<dyn DiskFile>, u64);
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(files::may_use_reserved_blocks);
 
+/// A file that is open for reading.
+pub(super) trait ReadableFile: Read + Seek {}
+
+impl<T: Read + Seek> ReadableFile for T {}
+
 /// A directory. Written data are durable after [`DiskFile::sync`]; created, renamed and removed files after
 /// [`Disk::sync_directory`].
 pub(super) trait Disk: Send + Sync {
@@ -45,7 +50,7 @@ pub(super) trait Disk: Send + Sync {
     /// Whether `file` still has this name.
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool>;
     /// Opens a file for reading.
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>>;
+    fn read(&self, name: &str) -> io::Result<Box<dyn ReadableFile>>;
     /// Has later calls read the disk, not what the operating system keeps in memory. After a failed sync both differ.
     fn drop_cache(&self, name: &str) -> io::Result<()>;
     /// Reads up to `length` bytes at `offset`; fewer at the end of the file.
@@ -213,7 +218,7 @@ impl Disk for Directory {
         }
     }
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
+    fn read(&self, name: &str) -> io::Result<Box<dyn ReadableFile>> {
         Ok(Box::new(File::open(self.path(name)?)?))
     }
 

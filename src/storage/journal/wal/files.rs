@@ -2,11 +2,12 @@
 //! last record that they cover.
 
 use super::disk::{Disk, is_gone};
-use super::frame::{Batch, Batches, Format, is_of_later_version, was_durable};
+use super::frame::{Batch, Format, is_of_later_version, segment_format, was_durable};
 use super::manifest::Parts;
+use super::segment_reader::SegmentReader;
 use super::{WalError, log_warning};
 use crate::base::time::Millis;
-use std::io::{self, Read};
+use std::io;
 
 /// Suffix of unfinished files.
 pub(super) const PART: &str = ".part";
@@ -109,24 +110,23 @@ pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize, discard: Discard<'_>
 /// Whether the last entry in the segment `first`, before the segment `next`, has no records. A snapshot of all records
 /// before `next` may lack this entry.
 fn ends_without_records(disk: &dyn Disk, first: u64, next: u64) -> io::Result<bool> {
-    let mut bytes = Vec::new();
-    match read_segment(disk, first, &mut bytes) {
+    let name = segment_name(first);
+    let search = || {
+        let (mut reader, head) = SegmentReader::open(disk, &name, first)?;
+        let is_entry = |batch: &Batch<'_>| batch.head.first == next && batch.head.meta.index > 0;
+        let searched = reader.read_batches(|batch, _| if is_entry(batch) { Err(()) } else { Ok(()) })?;
+        check_still_there(disk, &name).map(|()| segment_format(&head, first).is_some() && searched.is_err())
+    };
+    match search() {
         // `keep_snapshots` has removed it since the files were listed, so no recovery needs it.
-        Err(error) if is_gone(&error) => return Ok(false),
-        read => read?,
+        Err(error) if is_gone(&error) => Ok(false),
+        found => found,
     }
-
-    let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.meta.index > 0;
-    Ok(Batches::new(&bytes, first).is_some_and(|mut batches| batches.any(is_entry)))
 }
 
-/// Replaces `bytes` by the contents of the segment `first`.
-fn read_segment(disk: &dyn Disk, first: u64, bytes: &mut Vec<u8>) -> io::Result<()> {
-    let name = segment_name(first);
-    bytes.clear();
-    disk.read(&name)?.read_to_end(bytes)?;
-    // A running server may have renamed the segment and begun to erase it.
-    disk.len(&name).map(drop)
+/// Must be called after a segment was read, because a running server may have renamed it and begun to erase it.
+fn check_still_there(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    disk.len(name).map(drop)
 }
 
 /// Must be called before the log is read: the server may have ended because a sync had failed.
@@ -217,49 +217,12 @@ pub(super) fn read_log(
     {
         start -= 1;
     }
-    let (mut next, mut bytes) = (segments[start], Vec::new());
+    let mut next = segments[start];
     for (nth, &first) in segments.iter().enumerate().skip(start) {
         if first != next {
             return Err(gap(next, first));
         }
-        let is_last = nth + 1 == segments.len();
-        read_segment(disk, first, &mut bytes).map_err(|error| WalError::Io { file: segment_name(first), error })?;
-        let Some(mut batches) = Batches::new(&bytes, first) else {
-            if is_last && parts.is_none() && !was_durable(&bytes, 0, 0) {
-                // Before there was a manifest, a segment had its name before it had its head.
-                end.tail = None;
-                break;
-            }
-            if is_of_later_version(&bytes) {
-                return Err(WalError::LaterVersion { file: segment_name(first) });
-            }
-            return Err(corrupt(first, 0, "its head is damaged"));
-        };
-        let (mut last_at, mut next_at) = (0, batches.at());
-        while let Some(batch) = batches.next() {
-            (last_at, next_at) = (next_at, batches.at());
-            let span = Span { segment: first, start: last_at as u64, end: next_at as u64 };
-            take(&batch, span).map_err(|text| WalError::Refused { file: segment_name(first), text })?;
-            end.time = batch.last_time().or(end.time);
-        }
-        next = batches.next_index();
-        end.last_batches.extend(BatchStart::of(first, last_at as u64, &bytes[last_at..]).filter(|_| next > first));
-        let is_named = parts.map_or(batches.format == Format::NoManifest, |parts| parts.newest >= first);
-        if next > first && !is_named {
-            end.unnamed = Some(first);
-        }
-        let (at, len) = (batches.at() as u64, bytes.len() as u64);
-        let torn = trim_zeros(&bytes[batches.at()..]);
-        let torn_until = at + torn.len() as u64;
-        let (before, format) = (batches.before(), batches.format);
-        end.tail = Some(Tail { first, at, torn_until, len, before, is_named, format });
-        if !torn.is_empty() {
-            if !is_last || was_durable(&bytes, batches.at(), next) {
-                return Err(corrupt(first, at, "a batch of records is damaged"));
-            }
-            let name = segment_name(first);
-            log_warning(&format!("{name}: the server ended during a write. What follows byte {at} is removed"));
-        }
+        next = read_segment(disk, first, nth + 1 == segments.len(), parts, take, &mut end)?;
     }
     end.reached = next - 1;
     if end.reached < after {
@@ -268,6 +231,60 @@ pub(super) fn read_log(
     end.time = end.time.filter(|_| end.reached > after);
     end.last = end.last.max(end.reached);
     Ok(end)
+}
+
+/// Passes the batches of the segment `first` to `take`, and notes in `end` what it has found. Returns the index of the
+/// record after it.
+fn read_segment(
+    disk: &dyn Disk,
+    first: u64,
+    is_last: bool,
+    parts: Option<&Parts>,
+    take: TakeBatch<'_>,
+    end: &mut End,
+) -> Result<u64, WalError> {
+    let name = segment_name(first);
+    let io = |error| WalError::Io { file: name.clone(), error };
+    let (mut reader, head) = SegmentReader::open(disk, &name, first).map_err(io)?;
+    let Some(format) = segment_format(&head, first) else {
+        let rest = reader.read_rest(0).map_err(io)?;
+        check_still_there(disk, &name).map_err(io)?;
+        if is_last && parts.is_none() && !was_durable(&rest.bytes, 0, 0) {
+            // Before there was a manifest, a segment had its name before it had its head.
+            end.tail = None;
+            return Ok(first);
+        }
+        if is_of_later_version(&head) {
+            return Err(WalError::LaterVersion { file: name });
+        }
+        return Err(corrupt(first, 0, "its head is damaged"));
+    };
+
+    let mut last_batch = None;
+    let read = reader.read_batches(|batch, at| {
+        last_batch = BatchStart::of(first, at, batch.bytes());
+        end.time = batch.last_time().or(end.time);
+        take(batch, Span { segment: first, start: at, end: at + batch.len() as u64 })
+    });
+    let rest = read.map_err(io)?.map_err(|text| WalError::Refused { file: name.clone(), text })?;
+    check_still_there(disk, &name).map_err(io)?;
+
+    let SegmentReader { at, next_index: next, before, .. } = reader;
+    end.last_batches.extend(last_batch.filter(|_| next > first));
+    let is_named = parts.map_or(format == Format::NoManifest, |parts| parts.newest >= first);
+    if next > first && !is_named {
+        end.unnamed = Some(first);
+    }
+
+    let torn_until = at + trim_zeros(&rest.bytes).len() as u64;
+    end.tail = Some(Tail { first, at, torn_until, len: rest.file_len, before, is_named, format });
+    if torn_until > at {
+        if !is_last || was_durable(&rest.bytes, at, next) {
+            return Err(corrupt(first, at, "a batch of records is damaged"));
+        }
+        log_warning(&format!("{name}: the server ended during a write. What follows byte {at} is removed"));
+    }
+    Ok(next)
 }
 
 /// `bytes` without the zeros at the end. They are compared in blocks: most of a segment may be zeros.

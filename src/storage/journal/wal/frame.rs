@@ -63,6 +63,12 @@ pub(super) fn segment_head(format: Format, first: u64) -> [u8; SEGMENT_HEAD] {
     head
 }
 
+/// The format in the `head` of the segment that begins with record `first`; `None` if the head is damaged.
+pub(super) fn segment_format(head: &[u8], first: u64) -> Option<Format> {
+    let formats = [Format::NoManifest, Format::SingleServer, Format::Cluster, Format::ChangedMembers];
+    formats.into_iter().find(|format| *head == segment_head(*format, first))
+}
+
 /// Whether a later version of the server has written the segment.
 pub(super) fn is_of_later_version(segment: &[u8]) -> bool {
     segment.starts_with(SEGMENT_MAGIC)
@@ -229,8 +235,7 @@ impl<'a> Batch<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let head = batch_head(bytes)?;
         let head_bytes = head.len();
-        let length = usize::try_from(u64_at(head, 8)).ok()?;
-        let batch = bytes.get(..head_bytes.checked_add(length)?)?;
+        let batch = bytes.get(..announced_len(head)?)?;
         let sum = u32_at(head, 4);
         if crc32c::crc32c(&batch[8..]) != sum {
             return None;
@@ -254,6 +259,11 @@ impl<'a> Batch<'a> {
     /// The records as they are written.
     pub(super) fn body(&self) -> &'a [u8] {
         &self.bytes[self.head_bytes..]
+    }
+
+    /// The batch as it is written.
+    pub(super) fn bytes(&self) -> &'a [u8] {
+        self.bytes
     }
 
     /// How many bytes it takes.
@@ -283,63 +293,26 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The undamaged batches at the beginning of a segment, in order. Each names the checksum of the one before it.
-pub(super) struct Batches<'a> {
-    bytes: &'a [u8],
-    at: usize,
-    next: u64,
-    before: u32,
-    pub(super) format: Format,
+/// The length that the head of the batch at the start of `bytes` states. It may be damaged.
+pub(super) fn announced_len(bytes: &[u8]) -> Option<usize> {
+    let head = batch_head(bytes)?;
+    usize::try_from(u64_at(head, 8)).ok()?.checked_add(head.len())
 }
 
-impl<'a> Batches<'a> {
-    /// Reads the head of the segment that begins with record `first`; `None` if it is damaged.
-    pub(super) fn new(bytes: &'a [u8], first: u64) -> Option<Self> {
-        let head = bytes.get(..SEGMENT_HEAD)?;
-        let formats = [Format::NoManifest, Format::SingleServer, Format::Cluster, Format::ChangedMembers];
-        let format = formats.into_iter().find(|format| *head == segment_head(*format, first))?;
-        Some(Self { bytes, at: SEGMENT_HEAD, next: first, before: 0, format })
-    }
-
-    /// Offset of the next batch.
-    pub(super) fn at(&self) -> usize {
-        self.at
-    }
-
-    /// Index of the next record.
-    pub(super) fn next_index(&self) -> u64 {
-        self.next
-    }
-
-    /// Checksum of the last batch.
-    pub(super) fn before(&self) -> u32 {
-        self.before
-    }
+/// The offset up to which the batches may reach that begin anywhere in `bytes`.
+pub(super) fn extent_of_batches(bytes: &[u8]) -> usize {
+    let starts = memchr::memmem::find_iter(bytes, BATCH_MAGIC);
+    starts.filter_map(|at| announced_len(&bytes[at..])?.checked_add(at)).max().unwrap_or(0)
 }
 
-impl<'a> Iterator for Batches<'a> {
-    type Item = Batch<'a>;
-
-    fn next(&mut self) -> Option<Batch<'a>> {
-        let batch = Batch::parse(&self.bytes[self.at..])?;
-        if batch.head.first != self.next || batch.head.before != self.before {
-            return None;
-        }
-        self.at += batch.len();
-        self.next = batch.next_index();
-        self.before = batch.sum;
-        Some(batch)
-    }
-}
-
-/// Whether an undamaged batch after `from`, wherever it begins, shows that what was at `from` had been durable. That
-/// began with record `next`.
-pub(super) fn was_durable(bytes: &[u8], from: usize, next: u64) -> bool {
+/// Whether an undamaged batch in the `rest` of a segment after the offset `from`, wherever it begins, shows that what
+/// was at `from` had been durable. That began with record `next`.
+pub(super) fn was_durable(rest: &[u8], from: u64, next: u64) -> bool {
     // The value of a client can look like a batch.
-    let rest = skip_records(&bytes[from.min(bytes.len())..], next);
+    let rest = skip_records(rest, next);
     let batches = memchr::memmem::find_iter(rest, BATCH_MAGIC).filter_map(|at| Batch::parse(&rest[at..]));
     batches.into_iter().any(|batch| match batch.head_bytes {
-        BATCH_HEAD => batch.head.durable > from as u64,
+        BATCH_HEAD => batch.head.durable > from,
         _ => batch.head.durable >= next,
     })
 }

@@ -19,7 +19,7 @@
 use super::WalError;
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{Files, PADDING_MARK, PART, segment_name, snapshot_name};
-use super::frame::{Batches, SEGMENT_HEAD};
+use super::frame::{SEGMENT_HEAD, segment_format};
 use crate::base::time::ClockAnchor;
 use parking_lot::Mutex;
 use std::io::{self, Read};
@@ -299,7 +299,7 @@ impl Manifest {
         }
         let lacks_head = |first: &u64| {
             let head = self.disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
-            head.is_ok_and(|head| Batches::new(&head, *first).is_none())
+            head.is_ok_and(|head| segment_format(&head, *first).is_none())
         };
         state.segments.iter().copied().find(lacks_head).map(segment_name)
     }

@@ -41,6 +41,7 @@ mod reader;
 mod repair;
 pub(super) mod replicated;
 mod reserve;
+mod segment_reader;
 mod shared;
 mod snapshot;
 mod status;

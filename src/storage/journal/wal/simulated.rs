@@ -1,7 +1,7 @@
 //! A disk in memory that loses power: what was not synced is kept or lost sector by sector, whatever the order in which
 //! it was written, and names that were not synced are kept up to some point. It can also run out of room, and fail.
 
-use super::disk::{Disk, DiskFile};
+use super::disk::{Disk, DiskFile, ReadableFile};
 use super::files::Files;
 use super::opening::ClosedLog;
 use super::{Wal, WalError, WalOptions};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor};
 use std::sync::Arc;
 
 const SECTOR: usize = 512;
@@ -324,7 +324,7 @@ impl Disk for Simulated {
         Ok(found.map(|content| (0, content as u64)) == Some(file.id()?))
     }
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
+    fn read(&self, name: &str) -> io::Result<Box<dyn ReadableFile>> {
         let action = self.0.lock().before_read.take();
         if let Some(mut action) = action {
             action();
