@@ -40,7 +40,7 @@ pub struct State {
     /// Whether a long key has ever had a deadline. If not, no database needs to be asked.
     pub(super) had_long_expiring_key: bool,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
-    pub(super) growth: Option<Growth>,
+    growth: Option<Growth>,
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
     pub(crate) freed_locks: FreedLocks,
@@ -286,6 +286,41 @@ impl State {
             measure(item.key.as_bytes(), &item.value, usize::from(item.has_deadline()) + usize::from(token.is_some()))
         });
         sizes.sum()
+    }
+}
+
+/// The [`Growth`] of the data.
+impl State {
+    /// Begins the count at 0, or ends it.
+    pub(crate) fn count_growth(&mut self, is_on: bool) {
+        self.growth = is_on.then(Growth::default);
+    }
+
+    /// `None` while nothing is counted.
+    pub(crate) fn grown_bytes(&self) -> Option<i64> {
+        self.growth.as_ref().map(|growth| growth.bytes(&self.dbs))
+    }
+
+    /// The size of the largest item that has changed during the count.
+    pub(crate) fn largest_change_bytes(&self) -> u64 {
+        self.growth.as_ref().map_or(0, |growth| growth.largest_bytes as u64)
+    }
+
+    #[inline(always)]
+    pub(super) fn announce_change(&mut self, db: usize, handle: u32, is_new: bool) {
+        if let Some(growth) = &mut self.growth {
+            growth.announce(&self.dbs, db, handle, is_new);
+        }
+    }
+
+    pub(super) fn settle_growth(&mut self) {
+        self.growth.iter_mut().for_each(|growth| growth.settle(&self.dbs));
+    }
+
+    /// The size of all items, whose change the count is.
+    #[cfg(test)]
+    pub(crate) fn sum_of_item_bytes(&self) -> usize {
+        self.dbs.iter().flat_map(|db| db.items.iter()).map(|(_, item)| item.bytes()).sum()
     }
 }
 

@@ -131,7 +131,7 @@ mod tests {
 
     const FILE_BYTES: usize = 100 * PIECE_BYTES;
 
-    /// A segment of `count` batches without its zeros. Each has a body of zeros, and says that all before it is durable.
+    /// A segment of `count` batches without its zeros. Each has a body of zeros, and calls all earlier ones durable.
     fn segment(count: u64, body_bytes: usize) -> Vec<u8> {
         let (mut bytes, mut before) = (segment_head(Format::SingleServer, 1).to_vec(), 0);
         for first in 1..=count {
