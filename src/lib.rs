@@ -303,6 +303,8 @@
 //!   events are calls, so that a usual grant or release copies no key.
 //! - A format of a lock is a table of functions, and reads other keys through a trait object (`lock/format/`). Only
 //!   reports and the releases of operators call these, so a format can be described in one place at no cost to a grant.
+//! - Nothing counts the copies that a snapshot keeps. The keyspace counts the growth of its data meanwhile
+//!   (`database/keyspace/growth.rs`), and the quota subtracts that from what the allocator reports.
 //! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.

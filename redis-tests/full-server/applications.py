@@ -9,14 +9,17 @@ import functools
 import os
 import re
 import signal
+import subprocess
 import tempfile
 from pathlib import Path
 
 import redis
-from lib import IS_SHORT, THIRD_PARTY, evidence
+from lib import IS_SHORT, ROOT, THIRD_PARTY, evidence, releases
 from lib.downloads import Downloads
 from lib.jvm import OPTIONS, with_redisson
+from lib.nodes import Cluster
 from lib.processes import dialogue, end_group, running
+from lib.server import Server
 from lib.waiting import wait_until
 
 PROGRAMS = Path(__file__).parent / "programs"
@@ -28,6 +31,32 @@ downloads = functools.cache(lambda: Downloads("full-server"))
 def info(server):
     """The integers in INFO."""
     return {field: int(value) for field, value in re.findall(r"(?m)^(\w+):(\d+)\r", server.ask("INFO").decode())}
+
+
+@functools.cache
+def redis_8():
+    folder = subprocess.check_output([ROOT / "redis-tests" / "conda-server", "redis"], text=True)
+    return Path(folder.strip(), "redis-server")
+
+
+@contextlib.contextmanager
+def deployed(nodes, maxmemory, *options):
+    """Yields a single server, or the leader of three nodes."""
+    if nodes == 1:
+        with Server("--maxmemory", maxmemory, *options) as server:
+            yield server
+    else:
+        with Cluster(options=["--maxmemory", maxmemory, *options]) as cluster:
+            cluster.wait_for_level(releases.LEVEL)
+            yield cluster.leader()
+
+
+def cache_options(megabytes, *more):
+    return ["--maxmemory", megabytes * MB, "--maxmemory-policy", "allkeys-lru", *more]
+
+
+def peak_megabytes(server):
+    return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) >> 10
 
 
 def python():

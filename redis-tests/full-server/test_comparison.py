@@ -1,19 +1,16 @@
 """The same traffic on a full Redis and a full holdfast. What Redis runs, holdfast runs, and nothing runs halfway."""
 
 import contextlib
-import functools
 import itertools
 import random
 import re
-import subprocess
-from pathlib import Path
 
 import pytest
-from lib import IS_SHORT, ROOT, SEED
+from lib import IS_SHORT, SEED
 from lib.resp import ErrorReply
 from lib.server import Server
 
-from .applications import MB, info
+from .applications import MB, info, redis_8
 
 pytestmark = pytest.mark.gate
 
@@ -31,16 +28,17 @@ CONTENTS = {"string": "GET @", "lock": "GET @", "counter": "GET @", "list": "LRA
 NUMBERS = range(4)
 
 
-@functools.cache
-def redis_8():
-    folder = subprocess.check_output([ROOT / "redis-tests" / "conda-server", "redis"], text=True)
-    return Path(folder.strip(), "redis-server")
-
-
 def is_refusal(reply):
     if isinstance(reply, list):
         return any(map(is_refusal, reply))
     return isinstance(reply, ErrorReply) and "OOM" in str(reply)
+
+
+def form_of(reply):
+    """What a client can see of a refusal: whether the last reply is an error, which, or which of its elements are."""
+    if isinstance(reply, list):
+        return "errors in the elements" if is_refusal(reply) else None
+    return str(reply).split()[0] if isinstance(reply, ErrorReply) else None
 
 
 class FullServers(contextlib.ExitStack):
@@ -68,7 +66,9 @@ class FullServers(contextlib.ExitStack):
             self.theirs.ask("CONFIG", "SET", "maxmemory", 0)
             expected = self.theirs.ask_all(requests)
             self.theirs.ask("CONFIG", "SET", "maxmemory", self.MAXMEMORY)
-        if not is_refusal(expected):
+        if is_refusal(expected):
+            assert form_of(replies[-1]) == form_of(expected[-1]), str(requests)[:1000]
+        else:
             assert replies == expected, str(requests)[:1000]
         return is_refused
 
@@ -117,6 +117,37 @@ def test_random_requests_transactions_and_scripts(servers, nth):
         refused += servers.play(program)
         servers.assert_same_data(program)
     assert 0 < refused < len(programs) / 2
+
+
+JOB = "x" * 4000
+PUSH = ["EVAL", "return redis.call('rpush', 'list1', ARGV[1])", 0, JOB]
+
+
+@pytest.mark.parametrize("queued", [[["ZADD", "sorted0", 1, "id"], ["RPUSH", "list0", JOB], ["INCR", "counter0"]],
+                                    [PUSH, ["RPUSH", "list0", JOB]], [PUSH]], ids=["commands", "mixed", "script"])
+def test_transaction_just_above_the_limit_is_refused_as_on_redis(servers, queued):
+    """Here the margin admits the first ones, so a later one is refused for another reason than far above the limit."""
+    servers.theirs.ask("SET", "backlog", "x" * 3 * servers.MAXMEMORY)
+    for connection in servers.ours, servers.theirs:
+        connection.ask("CONFIG", "SET", "maxmemory", servers.MAXMEMORY)
+    for _ in range(1500):
+        assert servers.play([["MULTI"], *queued, ["EXEC"]])
+    servers.assert_same_data(queued)
+    assert servers.ours.ask("LLEN", "list0") + servers.ours.ask("LLEN", "list1") in range(500, 1200)
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_popped_jobs_make_room_as_on_redis(is_transaction):
+    def pops_until_a_write_fits(**binary):
+        push = [["MULTI"], ["LPUSH", "jobs", JOB], ["EXEC"]] if is_transaction else [["LPUSH", "jobs", JOB]]
+        with Server("--maxmemory", 8 * MB, **binary) as server, server.connect() as connection:
+            while not is_refusal(connection.ask_all(push)):
+                pass
+            attempt = [("RPOP", "jobs"), ("SET", "result", JOB)]
+            return next(count for count in itertools.count(1) if not is_refusal(connection.ask_all(attempt)))
+
+    # The first use of a command takes the room of six jobs.
+    assert pops_until_a_write_fits() <= max(pops_until_a_write_fits(binary=redis_8()), 20)
 
 
 def test_consumer_takes_batches_with_a_transaction(servers):

@@ -1,31 +1,16 @@
 """Real workers drain the backlog that has filled a server, and real libraries go on releasing locks on it."""
 
-import contextlib
 import itertools
 import random
 
 import pytest
-from lib import IS_SHORT, SEED, releases
-from lib.nodes import Cluster
+from lib import IS_SHORT, SEED
 from lib.resp import ErrorReply
-from lib.server import Server
 from lib.waiting import wait_until
 
-from .applications import MB, Celery, ManyLocks, Queue, info
+from .applications import MB, Celery, ManyLocks, Queue, deployed, info
 
 numbers = itertools.count()
-
-
-@contextlib.contextmanager
-def deployed(nodes, maxmemory, *options):
-    """Yields a single server, or the leader of three nodes."""
-    if nodes == 1:
-        with Server("--maxmemory", maxmemory, *options) as server:
-            yield server
-    else:
-        with Cluster(options=["--maxmemory", maxmemory, *options]) as cluster:
-            cluster.wait_for_level(releases.LEVEL)
-            yield cluster.leader()
 
 
 def set_until_refused(server, prefix, value, *options):

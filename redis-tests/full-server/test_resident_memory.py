@@ -2,30 +2,21 @@
 
 import itertools
 import random
-import re
 import time
-from pathlib import Path
 
 import pytest
 from lib import IS_LONG, SEED, releases
 from lib.nodes import Cluster
 from lib.resp import PIPELINE
 from lib.server import Server
+from lib.waiting import wait_until
 
-from .applications import MB, info
+from .applications import MB, cache_options, info, peak_megabytes
 
 # The sizes of the values in each phase.
 PHASES = {"small": [(100, 900), (20_000, 100_000), (100, 900)], "tiny": [(10, 60), (3000, 7000), (20_000, 100_000)]}
 # The share of the entries of each phase that stay in use.
 HOT_SHARE = 0.02
-
-
-def options(megabytes, *more):
-    return ["--maxmemory", megabytes * MB, "--maxmemory-policy", "allkeys-lru", *more]
-
-
-def peak_megabytes(server):
-    return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) >> 10
 
 
 def turn_over(server, megabytes, phases, command="SET"):
@@ -54,7 +45,7 @@ def turn_over(server, megabytes, phases, command="SET"):
 @pytest.mark.parametrize("phases,command", [("small", "SET"), ("tiny", "SET"), ("small", "HSET")])
 def test_single_server_keeps_the_sizing_rule(phases, command):
     megabytes = 513 if IS_LONG else 200
-    with Server(*options(megabytes, "--cache-names", "cache:*")) as server:
+    with Server(*cache_options(megabytes, "--cache-names", "cache:*")) as server:
         lost = turn_over(server, megabytes, PHASES[phases], command)
         print(f"peak {peak_megabytes(server)} MB at maxmemory {megabytes} MB; {lost:.2%} of the hot keys were evicted")
         assert peak_megabytes(server) <= (megabytes + 32) * 4 // 3
@@ -62,7 +53,7 @@ def test_single_server_keeps_the_sizing_rule(phases, command):
 
 
 def test_leader_and_followers_keep_the_sizing_rule():
-    with Cluster(options=options(128)) as cluster:
+    with Cluster(options=cache_options(128)) as cluster:
         cluster.wait_for_level(releases.LEVEL)
         lost = turn_over(cluster.leader(), 128, PHASES["small"])
         cluster.wait_for_followers()
@@ -73,7 +64,7 @@ def test_leader_and_followers_keep_the_sizing_rule():
 
 
 def test_cache_of_tiny_entries_shrinks_with_maxmemory_and_keeps_its_hot_keys():
-    with Server(*options(100)) as server, server.connect() as connection:
+    with Server(*cache_options(100)) as server, server.connect() as connection:
         def write(numbers):
             requests = [("MSET", *[it for n in range(at, at + 100) for it in (n, "ok")]) for at in numbers[::100]]
             assert set(connection.ask_all(requests)) == {b"OK"}
@@ -89,3 +80,25 @@ def test_cache_of_tiny_entries_shrinks_with_maxmemory_and_keeps_its_hot_keys():
             assert connection.ask("TOUCH", *hot) == len(hot)
         assert connection.ask("DBSIZE") > 100_000
         assert info(server)["used_memory"] < 34 * MB
+
+
+def test_new_sessions_stay_once_the_resident_memory_has_fallen():
+    """A queue takes most of the memory, so that eviction soon finds nothing more."""
+    numbers = itertools.count()
+    with Server(*cache_options(150)) as server, server.connect() as connection:
+        def log_in(count):
+            keys = [f"session:{next(numbers)}" for _ in range(count)]
+            connection.ask_all([("SET", key, "x" * 1000) for key in keys])
+            return keys
+
+        def new_sessions_survive():
+            keys = log_in(200)
+            time.sleep(2.5)
+            return connection.ask("EXISTS", *keys) == len(keys)
+
+        for _ in range(217):
+            connection.ask("RPUSH", "jobs", *["x" * 4000] * 100)
+        while not info(server)["evicted_keys"]:
+            log_in(200)
+        connection.ask("CONFIG", "SET", "maxmemory", 100 * MB)
+        wait_until("new sessions survive", new_sessions_survive)

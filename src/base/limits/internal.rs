@@ -177,7 +177,7 @@ pub(crate) const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
 /// between the levels. Keys that are only possibly locks may use half of it.
 pub(crate) const LOCK_RESERVE_DIVISOR: u64 = 16;
 /// `maxmemory` divided by this is more than buffers usually change the used memory. Eviction may fall behind by so
-/// much, and a transaction runs twice as far above the limit, but by at most `SCRIPT_GROWTH_BYTES`.
+/// much. A replacement runs twice as far above the limit, and a transaction up to `SCRIPT_GROWTH_BYTES` further.
 pub(crate) const MARGIN_DIVISOR: u64 = 32;
 /// The value that a renewal with `HSET` writes: a number of holds, or the end of a lease. A longer one counts as new
 /// data.

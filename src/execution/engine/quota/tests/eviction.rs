@@ -318,6 +318,40 @@ fn write_that_crosses_the_limit_evicts_before_the_next_request() {
 }
 
 #[test]
+fn small_requests_run_while_a_large_write_evicts_tiny_keys_and_the_next_large_one_waits() {
+    let mut stage = Stage::with_simulated_memory(&["--maxmemory", "512kb", "--maxmemory-policy", "allkeys-lru"]);
+    let pairs: String = (0..8000).map(|nth| format!(" {nth} ok")).collect();
+    stage.ask(&format!("MSET{pairs}"));
+    stage.advance(100);
+    assert_eq!(stage.ask(&format!("SET large {}", "x".repeat(300_000))), "+OK");
+    for _ in 0..3 {
+        assert_eq!(stage.ask("SET lock me PX 1000"), "+OK");
+    }
+    assert!(stage.engine.local.quota.eviction.evicted_keys < 500);
+
+    // No time passes here, so only a negative budget ends the turn.
+    assert!(!stage.engine.evict_before_large_request(-1));
+    assert!(stage.engine.evict_before_large_request(0));
+    assert!(stage.engine.used_memory() <= 512 << 10);
+}
+
+#[test]
+fn nothing_is_evicted_for_other_memory_until_it_has_stayed() {
+    let mut stage = Stage::with_simulated_memory(&LRU);
+    (0..9).for_each(|nth| assert_eq!(stage.ask(&format!("SET page:{nth} {}", "x".repeat(10_000))), "+OK"));
+    stage.engine.simulate_memory(50 << 10);
+    let mut keys_after = |ticks| {
+        for _ in 0..ticks {
+            assert_eq!(stage.ask("SET lock me"), "+OK");
+            stage.engine.tick();
+            stage.advance(100);
+        }
+        stage.engine.replica.state.key_count()
+    };
+    assert_eq!([keys_after(2), keys_after(30)], [10, 6]);
+}
+
+#[test]
 fn burst_of_other_memory_does_not_empty_the_cache() {
     let mut stage = Stage::with_simulated_memory(&LRU);
     stage.turn_cache_over();
