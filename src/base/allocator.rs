@@ -34,7 +34,7 @@ pub(crate) const LARGE_BLOCK_BYTES: usize = 128 << 10;
 /// Returns the free memory of this thread, and that which belongs to no thread, to the system. mimalloc does that
 /// before it lets an allocation fail.
 ///
-/// No engine may be running, because the request counts as used memory for a moment.
+/// No other thread may be running the engine, because the request counts as used memory for a moment.
 pub(crate) fn release_free_memory() {
     /// More than fits into the address space, but less than the 2^48 bytes that mimalloc refuses without trying.
     const IMPOSSIBLE_BYTES: usize = (1 << 48) - (1 << 32);

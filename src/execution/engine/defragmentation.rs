@@ -7,14 +7,19 @@
 //! If the resident memory still comes near the sizing rule, the leader evicts more until it has fallen.
 
 use super::Engine;
+use crate::base::allocator::release_free_memory;
 use crate::base::limits::MEMORY_LIMIT_RESERVE_BYTES;
 use crate::base::platform::process::resident_bytes;
+use crate::base::time::Millis;
 use crate::database::keyspace::DefragmentationScan;
 
 /// The resident memory is measured whenever so many bytes have turned over, and by the leader once a second.
 const MEASUREMENT_INTERVAL_BYTES: usize = 1 << 20;
 /// The bytes that may be copied for each one that turns over.
 const WORK_PER_BYTE: usize = 4;
+
+/// The allocator is asked at most this often to return its free memory, because it then looks at all of its pages.
+const RELEASE_INTERVAL_MS: i64 = 900;
 
 /// The state of defragmentation.
 #[derive(Default)]
@@ -24,6 +29,7 @@ pub(super) struct Defragmentation {
     unmeasured_bytes: usize,
     /// The least waste since the last defragmentation has ended. Another one would not remove it.
     lasting_waste_bytes: u64,
+    last_release: Option<Millis>,
     /// By how much eviction stays below `maxmemory`, according to the last measurement.
     pub(super) pressure_bytes: usize,
 }
@@ -54,8 +60,22 @@ impl Engine {
         }
     }
 
-    /// Begins a defragmentation if the waste has grown, and finds the pressure.
+    /// Measures the resident memory. Before keys are evicted for it, the allocator returns what is free. It would
+    /// otherwise keep that until it is busy again, so an idle server would evict each new key.
     pub(super) fn review_resident_memory(&mut self) {
+        self.measure_resident_memory();
+        let (now, defragmentation) = (self.replica.now, &mut self.local.defragmentation);
+        let may_release = defragmentation.last_release.is_none_or(|at| now.since(at) >= RELEASE_INTERVAL_MS);
+        // Tests run several engines in one process.
+        if defragmentation.pressure_bytes > 0 && may_release && !cfg!(test) {
+            defragmentation.last_release = Some(now);
+            release_free_memory();
+            self.measure_resident_memory();
+        }
+    }
+
+    /// Begins a defragmentation if the waste has grown, and finds the pressure.
+    fn measure_resident_memory(&mut self) {
         #[cfg(test)]
         if self.local.quota.memory.simulated_overhead_bytes.is_some() {
             return;
