@@ -55,6 +55,12 @@ pub(crate) fn match_cache_and_disk(path: &Path) -> io::Result<()> {
     Ok(posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?)
 }
 
+/// Starts to write a range to the disk, and does not wait for that. The next sync reports any error.
+pub(crate) fn begin_writeback(file: &File, offset: u64, len: u64) {
+    // `sync_file_range` would need `unsafe`. This advice starts the same writes, and their pages stay in the cache.
+    let _ = posix_fadvise(file, offset.cast_signed(), len.cast_signed(), PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+}
+
 /// False if writes to an old file on the file system of `file` can need new space.
 pub(crate) fn overwrites_in_place(file: &File) -> bool {
     !is_on_btrfs(file)

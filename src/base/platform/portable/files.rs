@@ -41,6 +41,9 @@ pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
     file.set_len(file_len)
 }
 
+/// The next sync writes the range.
+pub(crate) fn begin_writeback(_file: &File, _offset: u64, _len: u64) {}
+
 /// The cache cannot be dropped, so this writes its data to the disk again. It does not if the file is read-only or the
 /// disk is full, because the server must still be able to start.
 pub(crate) fn match_cache_and_disk(path: &Path) -> io::Result<()> {

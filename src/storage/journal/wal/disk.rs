@@ -104,6 +104,8 @@ pub(super) trait DiskFile: Send {
     /// Extends the file to `len_min` bytes, and reserves space for all of it. A copy of a log can have holes where the
     /// original has zeros. After an error the file keeps its space.
     fn allocate(&mut self, len_min: u64) -> io::Result<()>;
+    /// Starts to write `len` bytes at `offset` to the disk, so that the next sync has less to do.
+    fn begin_writeback(&mut self, _offset: u64, _len: u64) {}
     /// Syncs the written data.
     fn sync(&mut self) -> io::Result<()>;
     /// Another handle of the file. If both sync at the same time, only one may get the error.
@@ -383,6 +385,10 @@ impl DiskFile for File {
                 filled => filled,
             },
         }
+    }
+
+    fn begin_writeback(&mut self, offset: u64, len: u64) {
+        files::begin_writeback(self, offset, len);
     }
 
     fn sync(&mut self) -> io::Result<()> {

@@ -118,6 +118,8 @@ impl Segment {
         let end = (self.filled + FILLED_BYTES).min(self.reserved);
         if self.at + FILLED_BYTES / 2 > self.filled && self.filled < end {
             self.file.write_zeros(self.filled, end)?;
+            // The disk is idle until the next batch. Otherwise its replies would wait for these zeros too.
+            self.file.begin_writeback(self.filled, end - self.filled);
             self.filled = end;
         }
         Ok(())
