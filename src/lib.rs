@@ -123,6 +123,8 @@
 //! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
+//! - `hash_index`: finds the keys of a database, and the elements of a large collection. **Invariant:** it grows and
+//!   shrinks by one segment at a time.
 //!
 //! ## `protocol/`: requests and replies
 //!
@@ -318,8 +320,9 @@
 //! - The timer wheel has eleven levels, which cover 63 bits of milliseconds: every deadline that Redis can express.
 //! - Deadlines that were given as Unix time have a second wheel, which runs in wall time. With one wheel, a step of the
 //!   wall clock would have to move millions of timers while clients wait.
-//! - A hash whose fields have deadlines has an encoding of its own, and its timers are outside of its item
+//! - Only a hash whose fields have deadlines has room for them, and its timers are outside of its item
 //!   (`database/keyspace/field_expiry.rs`). So these deadlines cost a lock no memory.
+//! - A packed collection stores no count, because two more bytes would put each lock into a larger block.
 //! - The hash index is extendible hashing ordered by hash. The cursor of SCAN is a hash, so SCAN keeps its guarantee
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 //!   Another leader has other hashes, and begins the scan again (`database/keyspace/scan_order.rs`).

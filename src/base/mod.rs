@@ -1,9 +1,10 @@
-//! Small building blocks that know nothing about keys or clients: limits, numbers, patterns, time, timers and the
-//! calls that differ between operating systems.
+//! Small building blocks that know nothing about keys or clients: limits, numbers, patterns, time, timers, a hash
+//! index, and the calls that differ between operating systems.
 
 pub(crate) mod allocator;
 pub mod event;
 pub mod glob;
+pub(crate) mod hash_index;
 pub(crate) mod limits;
 pub mod number;
 pub(crate) mod platform;

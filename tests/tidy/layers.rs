@@ -7,7 +7,22 @@ use std::collections::{BTreeSet, HashMap};
 /// The folders of `src/` in reading order, each with its modules. A folder without any is a module itself. `testing`
 /// is missing, because only tests compile it.
 const FOLDERS: &[(&str, &[&str])] = &[
-    ("base", &["limits", "number", "event", "glob", "shrink", "secrets", "allocator", "platform", "time", "wheel"]),
+    (
+        "base",
+        &[
+            "limits",
+            "number",
+            "event",
+            "glob",
+            "shrink",
+            "secrets",
+            "allocator",
+            "platform",
+            "time",
+            "wheel",
+            "hash_index",
+        ],
+    ),
     ("protocol", &["reply", "request", "resp"]),
     ("config", &[]),
     ("data_types", &["value", "rdb"]),
@@ -34,12 +49,13 @@ const MODULES: &[(&str, &[&str])] = &[
     ("platform", &[]),
     ("time", &["platform"]),
     ("wheel", &[]),
+    ("hash_index", &[]),
     ("reply", &[]),
     ("request", &[]),
     ("resp", &["number", "reply"]),
     // `resp` splits a line into words: config files have the same quotes as inline requests.
     ("config", &["event", "glob", "reply", "resp"]),
-    ("value", &["number", "shrink"]),
+    ("value", &["number", "shrink", "hash_index"]),
     ("rdb", &["number", "secrets", "value"]),
     ("lock", &["glob", "shrink", "secrets", "time", "request", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
@@ -59,6 +75,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "allocator",
             "time",
             "wheel",
+            "hash_index",
             "request",
             "value",
             "lock",

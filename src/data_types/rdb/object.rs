@@ -39,6 +39,8 @@ const NODE: usize = 8 << 10;
 /// Redis stores larger data in no listpack.
 const LISTPACK_MAX: usize = 1 << 30;
 
+const DUPLICATE_FIELD: Error = Error::Corrupt("duplicate field in a hash");
+
 /// Whether a type byte stands for a string, a list, a set, a sorted set, or a hash without deadlines. All versions of
 /// holdfast read these.
 pub(crate) fn is_basic_type(kind: u8) -> bool {
@@ -283,7 +285,7 @@ fn add(set: &mut Set, member: Scalar<'_>, limits: &EncodingLimits) -> Result<(),
 
 fn put(hash: &mut Hash, field: Scalar<'_>, value: Scalar<'_>, limits: &EncodingLimits) -> Result<(), Error> {
     let new = hash.insert(field.bytes(&mut IntBuffer::new()), value.bytes(&mut IntBuffer::new()), limits);
-    if new { Ok(()) } else { Err(Error::Corrupt("duplicate field in a hash")) }
+    if new { Ok(()) } else { Err(DUPLICATE_FIELD) }
 }
 
 fn add_scored(set: &mut SortedSet, member: Scalar<'_>, score: f64, limits: &EncodingLimits) -> Result<(), Error> {
@@ -300,11 +302,20 @@ fn read_hash<'a>(
     mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
     limits: &EncodingLimits,
 ) -> Result<Value, Error> {
+    /// A hash within the default limits is one batch. The copies of a huge one must not all exist at once.
+    const BATCH_PAIRS: usize = 512;
     let mut hash = Hash::new();
-    while let Some((field, value)) = pair(&mut elements)? {
-        put(&mut hash, field, value, limits)?;
+    loop {
+        let pairs = std::iter::from_fn(|| pair(&mut elements).transpose()).take(BATCH_PAIRS);
+        let batch: Vec<_> =
+            pairs.map(|pair| pair.map(|(field, value)| [field.to_vec(), value.to_vec()])).collect::<Result<_, _>>()?;
+        if hash.insert_all(&batch, limits) < batch.len() {
+            return Err(DUPLICATE_FIELD);
+        }
+        if batch.len() < BATCH_PAIRS {
+            return Ok(Value::Hash(hash));
+        }
     }
-    Ok(Value::Hash(hash))
 }
 
 fn read_sorted_set<'a>(

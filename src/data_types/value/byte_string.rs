@@ -7,6 +7,9 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+/// The two reference counts of an [`Arc`].
+pub(super) const ARC_COUNTER_BYTES: usize = 2 * size_of::<usize>();
+
 /// A `Box` with alignment 1, so that an enum of such boxes takes 9 bytes instead of 16.
 #[repr(Rust, packed)]
 pub(super) struct UnalignedBox<T>(Box<T>);
@@ -163,12 +166,10 @@ impl ByteString {
 
     /// Heap bytes.
     pub(super) fn memory_usage(&self) -> usize {
-        /// The two reference counts of an [`Arc`].
-        const COUNTER_BYTES: usize = 2 * size_of::<usize>();
         match self {
             ByteString::Inline { .. } => 0,
             ByteString::Block(block) => block.as_slice().len(),
-            ByteString::Large(bytes) => size_of::<Arc<[u8]>>() + COUNTER_BYTES + bytes.len(),
+            ByteString::Large(bytes) => size_of::<Arc<[u8]>>() + ARC_COUNTER_BYTES + bytes.len(),
         }
     }
 

@@ -1,18 +1,47 @@
 //! The list type. It has no TTL, blocking or replies.
 
+mod pages;
+
 use std::fmt;
 use std::ops::Range;
 
 use super::byte_string::CowBox;
-use super::pages::Pages;
+use super::packed::{Packed, Rows};
 use super::scalar::Scalar;
 use super::string::StringValue;
-use super::table::TableValue;
+use pages::ListPages;
 
-/// A sequence of strings. Access to both ends and by index is O(1); changes in the middle move 9 bytes for each
-/// element.
+/// The most elements of a packed list, because most operations walk over all of them. Tests convert early.
+const PACKED_LEN_MAX: usize = if cfg!(test) { 16 } else { 128 };
+/// The most bytes of a packed list, because a change at its head moves all of them.
+const PACKED_BYTES_MAX: usize = 8 << 10;
+
+/// A sequence of strings. A short list is packed into one heap block. In a long one, access to both ends is O(1), and
+/// by index O(log n).
 #[derive(Clone)]
-pub struct List(CowBox<Pages<StringValue>>);
+pub struct List(Encoding);
+
+#[derive(Clone)]
+enum Encoding {
+    Packed(Packed),
+    Pages(CowBox<ListPages>),
+}
+
+#[derive(Clone, Copy)]
+enum End {
+    Front,
+    Back,
+}
+
+impl End {
+    /// The indexes of the `count` things nearest to this end, of `len` in all.
+    fn nearest(self, count: usize, len: usize) -> Range<usize> {
+        match self {
+            End::Front => 0..count.min(len),
+            End::Back => len.saturating_sub(count)..len,
+        }
+    }
+}
 
 impl List {
     /// The memory that an element can take besides its text: its allocation, and its place in a half empty list.
@@ -20,56 +49,82 @@ impl List {
 
     /// An empty list.
     pub fn new() -> List {
-        List(CowBox::new(Pages::default()))
+        List(Encoding::Packed(Packed::new()))
     }
 
     /// The number of elements.
     pub fn len(&self) -> usize {
-        self.0.len()
+        match &self.0 {
+            Encoding::Packed(packed) => packed.elements().count(),
+            Encoding::Pages(pages) => pages.len(),
+        }
     }
 
     /// Whether the list is empty.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        match &self.0 {
+            Encoding::Packed(packed) => packed.is_empty(),
+            Encoding::Pages(pages) => pages.len() == 0,
+        }
     }
 
     /// Adds at the head.
     pub fn push_front(&mut self, element: &[u8]) {
-        self.0.push_front(StringValue::new(element));
+        self.insert(0, element);
     }
 
     /// Adds at the tail.
     pub fn push_back(&mut self, element: &[u8]) {
-        self.0.push_back(StringValue::new(element));
+        self.insert(self.len(), element);
     }
 
     /// Removes and returns the first element.
     pub fn pop_front(&mut self) -> Option<StringValue> {
-        self.0.pop_front()
+        match &mut self.0 {
+            Encoding::Packed(packed) => packed.take(0),
+            Encoding::Pages(pages) => pages.pop(End::Front),
+        }
     }
 
     /// Removes and returns the last element.
     pub fn pop_back(&mut self) -> Option<StringValue> {
-        self.0.pop_back()
+        match &mut self.0 {
+            Encoding::Packed(packed) => packed.take(packed.elements().count().checked_sub(1)?),
+            Encoding::Pages(pages) => pages.pop(End::Back),
+        }
     }
 
     /// The element at `index` from the head.
     pub fn get(&self, index: usize) -> Option<Scalar<'_>> {
-        self.0.get(index).map(StringValue::scalar)
+        match &self.0 {
+            Encoding::Packed(packed) => packed.elements().nth(index),
+            Encoding::Pages(pages) => pages.get(index).map(StringValue::scalar),
+        }
     }
 
     /// Replaces the element at `index`; returns false if it does not exist.
     pub fn set(&mut self, index: usize, element: &[u8]) -> bool {
-        let exists = index < self.len();
-        if exists {
-            self.0.replace(index, StringValue::new(element));
+        let len = self.len();
+        if index >= len {
+            return false;
         }
-        exists
+        match self.with_room(len, element) {
+            Encoding::Packed(packed) => packed.splice(packed.offsets_of(index..index + 1), [Scalar::of(element)]),
+            Encoding::Pages(pages) => pages.set(index, StringValue::new(element)),
+        }
+        true
     }
 
     /// Inserts `element` at `index`. O(len). Panics if `index > len`.
     pub fn insert(&mut self, index: usize, element: &[u8]) {
-        self.0.insert(index, StringValue::new(element));
+        let len = self.len();
+        assert!(index <= len, "an element is inserted next to another one");
+        match self.with_room(len + 1, element) {
+            Encoding::Packed(packed) => packed.insert(packed.elements().after(index).offset(), [Scalar::of(element)]),
+            Encoding::Pages(pages) if index == len => pages.push(End::Back, StringValue::new(element)),
+            Encoding::Pages(pages) if index == 0 => pages.push(End::Front, StringValue::new(element)),
+            Encoding::Pages(pages) => pages.insert(index, StringValue::new(element)),
+        }
     }
 
     /// Inserts before the first element that equals `pivot`; returns false if there is none.
@@ -85,75 +140,64 @@ impl List {
     /// The index of the first element that equals `element`.
     pub fn position(&self, element: &[u8]) -> Option<usize> {
         let target = Scalar::of(element);
-        self.0.iter().position(|stored| stored.scalar() == target)
+        self.iter().position(|stored| stored == target)
     }
 
-    /// Removes the first `count` elements that equal `element`, and returns how many there were. Stops searching after
-    /// the last of them.
+    /// Removes the first `count` elements that equal `element`, and returns how many there were. A long list stops
+    /// searching after the last of them.
     pub fn remove_from_front(&mut self, element: &[u8], count: usize) -> usize {
-        let target = Scalar::of(element);
-        let matches = self.0.iter().enumerate().filter(|(_, stored)| stored.scalar() == target).map(|(index, _)| index);
-        let matches: Vec<usize> = matches.take(count).collect();
-        // The remaining elements before the last match move towards the tail, and replace the matches.
-        let mut gaps = matches.iter().rev().copied().peekable();
-        let end = matches.last().map_or(0, |last| last + 1);
-        let mut free = end;
-        for index in (0..end).rev() {
-            if gaps.next_if_eq(&index).is_none() {
-                free -= 1;
-                self.move_element(index, free);
-            }
-        }
-        self.trim(matches.len()..usize::MAX);
-        matches.len()
+        self.remove_equal(End::Front, Scalar::of(element), count)
     }
 
     /// Like [`List::remove_from_front`], but searches from the tail.
     pub fn remove_from_back(&mut self, element: &[u8], count: usize) -> usize {
-        let target = Scalar::of(element);
-        let matches = self.0.iter().enumerate().rev().filter(|(_, stored)| stored.scalar() == target);
-        let matches: Vec<usize> = matches.map(|(index, _)| index).take(count).collect();
-        let mut gaps = matches.iter().rev().copied().peekable();
-        let start = matches.last().copied().unwrap_or(self.0.len());
-        let mut free = start;
-        for index in start..self.0.len() {
-            if gaps.next_if_eq(&index).is_none() {
-                self.move_element(index, free);
-                free += 1;
-            }
-        }
-        self.trim(0..free);
-        matches.len()
+        self.remove_equal(End::Back, Scalar::of(element), count)
     }
 
-    /// Leaves an arbitrary element at `from`.
-    fn move_element(&mut self, from: usize, to: usize) {
-        let elements = &mut *self.0;
-        let moved = elements.replace(from, StringValue::from(0));
-        elements.replace(to, moved);
+    fn remove_equal(&mut self, end: End, target: Scalar<'_>, count: usize) -> usize {
+        let packed = match &mut self.0 {
+            Encoding::Packed(packed) => packed,
+            Encoding::Pages(pages) => return pages.remove_equal(end, target, count),
+        };
+        let matches = packed.elements().enumerate().filter(|(_, stored)| *stored == target);
+        let matches: Vec<usize> = matches.map(|(index, _)| index).collect();
+        let doomed = &matches[end.nearest(count, matches.len())];
+
+        // From the tail, so that the other indexes stay valid.
+        for &index in doomed.iter().rev() {
+            packed.remove_at(index..index + 1);
+        }
+        doomed.len()
     }
 
     /// Removes all elements whose index is not in `kept`, which may extend beyond the end.
     pub fn trim(&mut self, kept: Range<usize>) {
-        let elements = &mut *self.0;
-        for _ in kept.end..elements.len() {
-            elements.pop_back();
-        }
-        for _ in 0..kept.start.min(elements.len()) {
-            elements.pop_front();
+        match &mut self.0 {
+            Encoding::Packed(packed) => {
+                packed.remove_at(kept.end..usize::MAX);
+                packed.remove_at(0..kept.start);
+            }
+            Encoding::Pages(pages) => {
+                let excess = pages.len().saturating_sub(kept.end);
+                pages.discard(End::Back, excess);
+                pages.discard(End::Front, kept.start);
+            }
         }
     }
 
     /// All elements, from either end.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
-        self.0.iter().map(StringValue::scalar)
+        self.range(0..usize::MAX)
     }
 
-    /// The elements with the indexes in `range`, which may extend beyond the end. O(1) for the first.
+    /// The elements with the indexes in `range`, which may extend beyond the end. O(log n) for the first.
     pub fn range(&self, range: Range<usize>) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
-        let end = range.end.min(self.0.len());
-        let elements = &*self.0;
-        (range.start.min(end)..end).map(|index| elements[index].scalar())
+        let end = range.end.min(self.len());
+        let range = range.start.min(end)..end;
+        match &self.0 {
+            Encoding::Packed(packed) => Iter::Packed(packed.elements().after(range.start).rows(range.len())),
+            Encoding::Pages(pages) => Iter::Pages { len: range.len(), elements: pages.range(range) },
+        }
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0: always `quicklist`.
@@ -163,21 +207,81 @@ impl List {
 
     /// Heap bytes.
     pub fn memory_usage(&self) -> usize {
-        size_of::<Pages<StringValue>>() + self.0.memory_usage()
+        match &self.0 {
+            Encoding::Packed(packed) => packed.memory_usage(),
+            Encoding::Pages(pages) => size_of::<ListPages>() + pages.memory_usage(),
+        }
     }
 
     pub(super) fn data_bytes(&self) -> usize {
-        self.0.data_bytes()
+        match &self.0 {
+            Encoding::Packed(packed) => packed.data_bytes(),
+            Encoding::Pages(pages) => pages.data_bytes(),
+        }
+    }
+
+    /// The encoding in which the list can have `len` elements, one of which is `new`. Converts to pages if necessary.
+    #[inline]
+    fn with_room(&mut self, len: usize, new: &[u8]) -> &mut Encoding {
+        if let Encoding::Packed(packed) = &self.0
+            && (len > PACKED_LEN_MAX || packed.memory_usage() + new.len() > PACKED_BYTES_MAX)
+        {
+            let mut pages = ListPages::default();
+            packed.elements().for_each(|element| pages.push(End::Back, StringValue::from(element)));
+            self.0 = Encoding::Pages(CowBox::new(pages));
+        }
+        &mut self.0
     }
 
     pub(super) fn share(&mut self) -> List {
-        if self.0.is_short() { self.clone() } else { List(CowBox::new(self.0.share())) }
+        match &mut self.0 {
+            Encoding::Pages(pages) if !pages.is_short() => List(Encoding::Pages(CowBox::new(pages.share()))),
+            _ => self.clone(),
+        }
     }
 
     pub(super) fn unshare(&mut self) {
-        self.0.unshare(StringValue::unshare);
+        match &mut self.0 {
+            Encoding::Packed(packed) => packed.unshare(),
+            Encoding::Pages(pages) => pages.unshare(),
+        }
     }
 }
+
+enum Iter<'a, I> {
+    Packed(Rows<'a, 1>),
+    Pages { elements: I, len: usize },
+}
+
+impl<'a, I: Iterator<Item = &'a StringValue>> Iterator for Iter<'a, I> {
+    type Item = Scalar<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Scalar<'a>> {
+        match self {
+            Iter::Packed(rows) => rows.next()?.next(),
+            Iter::Pages { elements, len } => elements.next().inspect(|_| *len -= 1).map(StringValue::scalar),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        match self {
+            Iter::Packed(rows) => rows.size_hint(),
+            Iter::Pages { len, .. } => (*len, Some(*len)),
+        }
+    }
+}
+
+impl<'a, I: DoubleEndedIterator<Item = &'a StringValue>> DoubleEndedIterator for Iter<'a, I> {
+    fn next_back(&mut self) -> Option<Scalar<'a>> {
+        match self {
+            Iter::Packed(rows) => rows.next_back()?.next(),
+            Iter::Pages { elements, len } => elements.next_back().inspect(|_| *len -= 1).map(StringValue::scalar),
+        }
+    }
+}
+
+impl<'a, I: Iterator<Item = &'a StringValue>> ExactSizeIterator for Iter<'a, I> {}
 
 impl Default for List {
     fn default() -> List {
@@ -198,116 +302,4 @@ impl fmt::Debug for List {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[derive(Debug, Clone)]
-    enum Op {
-        Push(bool, Vec<u8>),
-        Pop(bool),
-        Set(usize, Vec<u8>),
-        Insert(bool, Vec<u8>, Vec<u8>),
-        Remove(bool, Vec<u8>, usize),
-        Trim(usize, usize),
-    }
-
-    fn op() -> impl Strategy<Value = Op> {
-        let element = || prop_oneof!["[ab1]{0,2}", "-?[0-9]{1,2}"].prop_map(String::into_bytes);
-        prop_oneof![
-            8 => (any::<bool>(), element()).prop_map(|(front, element)| Op::Push(front, element)),
-            2 => any::<bool>().prop_map(Op::Pop),
-            1 => (0usize..40, element()).prop_map(|(index, element)| Op::Set(index, element)),
-            1 => (any::<bool>(), element(), element()).prop_map(|(after, pivot, new)| Op::Insert(after, pivot, new)),
-            1 => (any::<bool>(), element(), 0usize..4).prop_map(|(front, gone, count)| Op::Remove(front, gone, count)),
-            1 => (0usize..3, 10usize..60).prop_map(|(start, end)| Op::Trim(start, end)),
-        ]
-    }
-
-    fn remove(model: &mut Vec<Vec<u8>>, element: &[u8], count: usize) -> usize {
-        let mut removed = 0;
-        while removed < count {
-            let Some(index) = model.iter().position(|stored| stored == element) else { break };
-            model.remove(index);
-            removed += 1;
-        }
-        removed
-    }
-
-    /// Runs `op` on both and compares the results.
-    fn step(list: &mut List, model: &mut Vec<Vec<u8>>, op: Op) {
-        match op {
-            Op::Push(true, element) => {
-                list.push_front(&element);
-                model.insert(0, element);
-            }
-            Op::Push(false, element) => {
-                list.push_back(&element);
-                model.push(element);
-            }
-            Op::Pop(true) => {
-                let expected = (!model.is_empty()).then(|| model.remove(0));
-                assert_eq!(list.pop_front().map(|popped| popped.to_vec()), expected);
-            }
-            Op::Pop(false) => assert_eq!(list.pop_back().map(|popped| popped.to_vec()), model.pop()),
-            Op::Set(index, element) => {
-                assert_eq!(list.set(index, &element), index < model.len());
-                if let Some(place) = model.get_mut(index) {
-                    *place = element;
-                }
-            }
-            Op::Insert(after, pivot, element) => {
-                let index = model.iter().position(|stored| *stored == pivot);
-                let inserted =
-                    if after { list.insert_after(&pivot, &element) } else { list.insert_before(&pivot, &element) };
-                assert_eq!(inserted, index.is_some());
-                if let Some(index) = index {
-                    model.insert(index + usize::from(after), element);
-                }
-            }
-            Op::Remove(true, element, count) => {
-                assert_eq!(list.remove_from_front(&element, count), remove(model, &element, count));
-            }
-            Op::Remove(false, element, count) => {
-                model.reverse();
-                assert_eq!(list.remove_from_back(&element, count), remove(model, &element, count));
-                model.reverse();
-            }
-            Op::Trim(start, end) => {
-                list.trim(start..end);
-                *model = model.iter().take(end).skip(start).cloned().collect();
-            }
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn lists_match_vectors(
-            ops in prop::collection::vec(op(), 1..150),
-            start in 0usize..20,
-            end in 0usize..60,
-        ) {
-            let (mut list, mut model) = (List::new(), Vec::new());
-            for op in ops {
-                step(&mut list, &mut model, op);
-                prop_assert_eq!(list.len(), model.len());
-            }
-            prop_assert_eq!(list.iter().map(Scalar::to_vec).collect::<Vec<_>>(), model.clone());
-            let expected: Vec<_> = model.iter().take(end).skip(start).rev().cloned().collect();
-            prop_assert_eq!(list.range(start..end).rev().map(Scalar::to_vec).collect::<Vec<_>>(), expected);
-            prop_assert_eq!(list.get(start).map(Scalar::to_vec), model.get(start).cloned());
-            prop_assert!(list == list.clone());
-        }
-
-        #[test]
-        fn empty_lists_release_their_memory(len in 200usize..2000) {
-            let mut list = List::new();
-            for _ in 0..len {
-                list.push_back(b"x");
-            }
-            while list.pop_front().is_some() {}
-            prop_assert!(list.memory_usage() <= 64 * 32);
-        }
-    }
-}
+mod tests;

@@ -3,8 +3,8 @@
 //!
 //! The storage format is private; [`Value::encoding`] returns the name that Redis 7.0 would report. The layout is
 //! optimised for locks: a `Value` takes 10 bytes, and a held Redisson lock, a hash with one 38-byte owner, adds one
-//! heap block of 40 bytes. To achieve this, pointers are stored unaligned (`byte_string.rs`) and a small hash is one
-//! block (`small_hash.rs`).
+//! heap block of 40 bytes. To achieve this, pointers are stored unaligned (`byte_string.rs`) and each small
+//! collection is one block (`packed.rs`).
 //!
 //! A snapshot shares a large collection with the keyspace, and a command copies only the pages that it changes
 //! (`pages.rs`, `shared.rs`).
@@ -15,18 +15,18 @@ use std::ops::Range;
 mod byte_string;
 mod hash;
 mod list;
+mod packed;
 mod pages;
 mod rank_tree;
 mod scalar;
 mod set;
 mod shared;
-mod small_hash;
 mod sorted_set;
 pub(crate) mod stream;
 mod string;
 mod table;
 
-pub(crate) use hash::FieldDeadline;
+pub(crate) use hash::{FieldDeadline, FieldTime};
 pub use hash::{Hash, HashIter, IncrementError};
 pub use list::List;
 pub use scalar::{IntBuffer, Scalar};
@@ -105,7 +105,7 @@ impl Value {
     pub(crate) fn in_unix_time(&self, wall_offset_ms: i64) -> Cow<'_, Value> {
         match self {
             Value::Hash(hash) if hash.first_deadline(false).is_some() => {
-                let mut copy = hash.pairs().clone();
+                let mut copy = hash.clone();
                 for (field, deadline) in hash.deadlines() {
                     copy.set_deadline(field, deadline.to_unix(wall_offset_ms));
                 }

@@ -1,31 +1,31 @@
-//! [`Pages`]: the items of a list or of a table, stored so that a change during a snapshot copies one page of them.
+//! [`Pages`]: the entries of a table, stored so that a change during a snapshot copies one page of them.
 //!
 //! A page belongs to its collection alone until [`Pages::share`] is called, and again after its next change. So
 //! commands need no atomic operation while no snapshot runs.
 
 use super::shared::{HeapBytes, Shared};
 use crate::base::shrink::Shrink;
-use std::collections::VecDeque;
 use std::mem;
 use std::ops::{Index, IndexMut};
 
 /// Tests use small pages, so that they have many.
-const PAGE_LEN: usize = if cfg!(test) { 4 } else { 128 };
+pub(super) const PAGE_LEN: usize = if cfg!(test) { 4 } else { 128 };
 
-/// A sequence. Access to both ends and by index is O(1).
+/// A sequence that grows and shrinks at its end. Access by index is O(1).
 #[derive(Clone)]
 pub(super) struct Pages<T> {
-    /// The first items, at most two pages of them. A short sequence has no others.
-    front: VecDeque<T>,
+    /// The first [`PAGE_LEN`] items. A short sequence has no others, and so needs no whole page.
+    front: Vec<T>,
     /// Only the last page can have fewer than [`PAGE_LEN`] items, and none is empty.
-    pages: VecDeque<Page<T>>,
+    pages: Vec<Page<T>>,
     len: usize,
     /// The heap bytes of the items. A change through [`IndexMut`] must not alter them.
     owned_bytes: usize,
 }
 
+/// Up to [`PAGE_LEN`] items, which a snapshot can have too.
 #[derive(Clone)]
-enum Page<T> {
+pub(super) enum Page<T> {
     Own(Vec<T>),
     Shared(Shared<Vec<T>>),
 }
@@ -37,8 +37,15 @@ impl<T: HeapBytes> HeapBytes for Vec<T> {
 }
 
 impl<T> Page<T> {
+    /// A page of these items, with room for [`PAGE_LEN`].
+    pub(super) fn of(items: impl IntoIterator<Item = T>) -> Self {
+        let mut page = Vec::with_capacity(PAGE_LEN);
+        page.extend(items);
+        Self::Own(page)
+    }
+
     #[inline]
-    fn items(&self) -> &[T] {
+    pub(super) fn items(&self) -> &[T] {
         match self {
             Self::Own(items) => items,
             Self::Shared(items) => items,
@@ -47,8 +54,9 @@ impl<T> Page<T> {
 }
 
 impl<T: Clone + HeapBytes> Page<T> {
+    /// The items, to be changed. Copies them if a snapshot has them too.
     #[inline]
-    fn items_mut(&mut self) -> &mut Vec<T> {
+    pub(super) fn items_mut(&mut self) -> &mut Vec<T> {
         if let Self::Shared(_) = self {
             self.make_own();
         }
@@ -63,17 +71,33 @@ impl<T: Clone + HeapBytes> Page<T> {
         *self = Self::Own(items);
     }
 
-    fn into_items(self) -> Vec<T> {
+    pub(super) fn into_items(self) -> Vec<T> {
         match self {
             Self::Own(items) => items,
             Self::Shared(items) => items.into_inner(),
         }
     }
+
+    /// Lets later clones share the items.
+    pub(super) fn share(&mut self) {
+        if let Self::Own(items) = self {
+            *self = Self::Shared(Shared::new(mem::take(items)));
+        }
+    }
+
+    /// Copies the items if a clone shares them, and calls `unshare_item` for each.
+    pub(super) fn unshare(&mut self, unshare_item: impl FnMut(&mut T)) {
+        // Not `make_own`, which would count the original as a snapshot's.
+        if let Self::Shared(items) = self {
+            *self = Self::of(items.iter().cloned());
+        }
+        self.items_mut().iter_mut().for_each(unshare_item);
+    }
 }
 
 impl<T> Default for Pages<T> {
     fn default() -> Self {
-        Self { front: VecDeque::new(), pages: VecDeque::new(), len: 0, owned_bytes: 0 }
+        Self { front: Vec::new(), pages: Vec::new(), len: 0, owned_bytes: 0 }
     }
 }
 
@@ -90,14 +114,10 @@ impl<T> Pages<T> {
 
     #[inline]
     pub(super) fn get(&self, index: usize) -> Option<&T> {
-        match index.checked_sub(self.front.len()) {
+        match index.checked_sub(PAGE_LEN) {
             None => self.front.get(index),
             Some(at) => self.pages.get(at / PAGE_LEN)?.items().get(at % PAGE_LEN),
         }
-    }
-
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
-        (0..self.len).map(|index| &self[index])
     }
 
     /// Heap bytes, with those of the items.
@@ -124,74 +144,31 @@ impl<T: Clone + HeapBytes> Pages<T> {
     pub(super) fn push_back(&mut self, item: T) {
         self.len += 1;
         self.owned_bytes += item.heap_bytes();
-        match self.pages.back_mut() {
-            None if self.front.len() < PAGE_LEN => self.front.push_back(item),
+        match self.pages.last_mut() {
+            None if self.front.len() < PAGE_LEN => self.front.push(item),
             Some(last) if last.items().len() < PAGE_LEN => last.items_mut().push(item),
-            _ => {
-                let mut items = Vec::with_capacity(PAGE_LEN);
-                items.push(item);
-                self.pages.push_back(Page::Own(items));
-            }
+            _ => self.pages.push(Page::of([item])),
         }
     }
 
-    pub(super) fn push_front(&mut self, item: T) {
-        if self.front.len() == 2 * PAGE_LEN {
-            self.pages.push_front(Page::Own(self.front.drain(PAGE_LEN..).collect()));
-        }
-        self.owned_bytes += item.heap_bytes();
-        self.front.push_front(item);
-        self.len += 1;
-    }
-
-    pub(super) fn pop_back(&mut self) -> Option<T> {
+    fn pop_back(&mut self) -> Option<T> {
         self.len = self.len.checked_sub(1)?;
-        let popped = match self.pages.back_mut() {
-            None => self.front.pop_back(),
+        let popped = match self.pages.last_mut() {
+            None => self.front.pop(),
             Some(last) if last.items().len() > 1 => last.items_mut().pop(),
-            Some(_) => self.pages.pop_back()?.into_items().pop(),
+            Some(_) => self.pages.pop()?.into_items().pop(),
         };
         self.shrink();
         popped.inspect(|item| self.owned_bytes -= item.heap_bytes())
     }
 
-    pub(super) fn pop_front(&mut self) -> Option<T> {
-        self.len = self.len.checked_sub(1)?;
-        if self.front.is_empty() {
-            self.front = self.pages.pop_front()?.into_items().into();
-        }
-        let popped = self.front.pop_front();
-        self.shrink();
-        popped.inspect(|item| self.owned_bytes -= item.heap_bytes())
-    }
-
-    /// Moves the items between `index` and the nearer end. Panics if `index > len`.
-    pub(super) fn insert(&mut self, index: usize, item: T) {
-        assert!(index <= self.len, "an item is inserted next to another one");
-        if index < self.len / 2 {
-            let first = self.shift((0..index).rev(), item);
-            self.push_front(first);
-        } else {
-            let last = self.shift(index..self.len, item);
-            self.push_back(last);
-        }
-    }
-
-    /// Moves the items after `index`, which must exist.
-    pub(super) fn shift_remove(&mut self, index: usize) -> T {
-        let last = self.pop_back().expect("the item exists");
-        self.shift((index..self.len).rev(), last)
-    }
-
-    /// Moves the last item to `index`, which must exist.
+    /// Removes the item at `index`, which must exist, and moves the last item there.
     pub(super) fn swap_remove(&mut self, index: usize) -> T {
-        let last = self.pop_back().expect("the item exists");
-        if index == self.len { last } else { self.replace(index, last) }
-    }
-
-    /// Puts `item` at `index`, which must exist, and returns the item from there.
-    pub(super) fn replace(&mut self, index: usize, item: T) -> T {
-        self.shift([index].into_iter(), item)
+        let mut item = self.pop_back().expect("the item exists");
+        if index != self.len {
+            self.update(index, |removed| mem::swap(removed, &mut item));
+        }
+        item
     }
 
     /// Changes the item at `index`, which must exist, in a way that may alter its heap bytes.
@@ -201,34 +178,16 @@ impl<T: Clone + HeapBytes> Pages<T> {
         self.owned_bytes += self[index].heap_bytes();
     }
 
-    /// Puts `item` at the first of the indexes, the item from there at the second, and so on. Returns the last item.
-    fn shift(&mut self, indexes: impl Iterator<Item = usize>, item: T) -> T {
-        self.owned_bytes += item.heap_bytes();
-        let last = indexes.fold(item, |item, index| mem::replace(&mut self[index], item));
-        self.owned_bytes -= last.heap_bytes();
-        last
-    }
-
     /// A clone that shares the pages. O(number of pages).
     pub(super) fn share(&mut self) -> Self {
-        for page in &mut self.pages {
-            if let Page::Own(items) = page {
-                *page = Page::Shared(Shared::new(mem::take(items)));
-            }
-        }
+        self.pages.iter_mut().for_each(Page::share);
         self.clone()
     }
 
     /// Copies the pages that a clone shares, and calls `unshare_item` for each item.
     pub(super) fn unshare(&mut self, mut unshare_item: impl FnMut(&mut T)) {
         self.front.iter_mut().for_each(&mut unshare_item);
-        for page in &mut self.pages {
-            // Not `make_own`, which would count the original as a snapshot's.
-            if let Page::Shared(items) = page {
-                *page = Page::Own(items.to_vec());
-            }
-            page.items_mut().iter_mut().for_each(&mut unshare_item);
-        }
+        self.pages.iter_mut().for_each(|page| page.unshare(&mut unshare_item));
     }
 }
 
@@ -244,7 +203,7 @@ impl<T> Index<usize> for Pages<T> {
 impl<T: Clone + HeapBytes> IndexMut<usize> for Pages<T> {
     #[inline]
     fn index_mut(&mut self, index: usize) -> &mut T {
-        match index.checked_sub(self.front.len()) {
+        match index.checked_sub(PAGE_LEN) {
             None => &mut self.front[index],
             Some(at) => &mut self.pages[at / PAGE_LEN].items_mut()[at % PAGE_LEN],
         }
@@ -262,42 +221,41 @@ mod tests {
         }
     }
 
+    fn content(pages: &Pages<u16>) -> Vec<u16> {
+        (0..).map_while(|index| pages.get(index).copied()).collect()
+    }
+
     #[test]
-    fn changes_at_both_ends_copy_only_the_items_there() {
+    fn removal_copies_only_its_page_and_the_last_one() {
         let mut pages = Pages::default();
         (0..1000).for_each(|item| pages.push_back(item));
         let snapshot = pages.share();
-        pages.push_front(0);
-        pages.pop_back();
+        pages.swap_remove(500);
 
-        let is_copied = |index: &usize| !std::ptr::eq(&snapshot[*index], &pages[index + 1]);
-        assert!((0..999).filter(is_copied).count() <= 2 * PAGE_LEN);
+        let is_copied = |index: &usize| !std::ptr::eq(&snapshot[*index], &pages[*index]);
+        assert!((PAGE_LEN..999).filter(is_copied).count() <= 2 * PAGE_LEN);
     }
 
     proptest! {
         #[test]
-        fn pages_behave_like_a_deque_and_snapshots_never_change(
-            ops in prop::collection::vec((0u8..13, any::<u16>()), 1..300),
+        fn pages_behave_like_a_vector_and_snapshots_never_change(
+            ops in prop::collection::vec((0u8..9, any::<u16>()), 1..300),
         ) {
-            let (mut pages, mut model, mut snapshots) = (Pages::default(), VecDeque::new(), Vec::new());
+            let (mut pages, mut model, mut snapshots) = (Pages::default(), Vec::new(), Vec::new());
             for (action, item) in ops {
                 let index = usize::from(item) % model.len().max(1);
                 match action {
-                    0..3 => (pages.push_back(item), model.push_back(item)).0,
-                    3..6 => (pages.push_front(item), model.push_front(item)).0,
-                    6 => prop_assert_eq!(pages.pop_back(), model.pop_back()),
-                    7 => prop_assert_eq!(pages.pop_front(), model.pop_front()),
-                    8 => (pages.insert(index, item), model.insert(index, item)).0,
-                    9 => snapshots.push((pages.share(), model.clone())),
+                    0..4 => (pages.push_back(item), model.push(item)).0,
+                    4 => prop_assert_eq!(pages.pop_back(), model.pop()),
+                    5 => snapshots.push((pages.share(), model.clone())),
                     _ if model.is_empty() => {}
-                    10 => prop_assert_eq!(Some(pages.shift_remove(index)), model.remove(index)),
-                    11 => prop_assert_eq!(Some(pages.swap_remove(index)), model.swap_remove_back(index)),
-                    _ => prop_assert_eq!(pages.replace(index, item), mem::replace(&mut model[index], item)),
+                    6 | 7 => prop_assert_eq!(pages.swap_remove(index), model.swap_remove(index)),
+                    _ => (pages.update(index, |old| *old = item), model[index] = item).0,
                 }
-                prop_assert!(pages.iter().eq(&model) && pages.get(model.len()).is_none());
+                prop_assert!(content(&pages) == model && pages.len() == model.len());
                 prop_assert_eq!(pages.owned_bytes, model.iter().map(HeapBytes::heap_bytes).sum::<usize>());
             }
-            prop_assert!(snapshots.iter().all(|(snapshot, model)| snapshot.iter().eq(model)));
+            prop_assert!(snapshots.iter().all(|(snapshot, model)| content(snapshot) == *model));
         }
     }
 }

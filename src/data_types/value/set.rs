@@ -1,17 +1,25 @@
 //! The set type. It has no TTL, replies or set algebra, which needs several keys.
 
 use std::fmt;
+use std::ops::Range;
 
 use rand::Rng;
 
 use super::EncodingLimits;
 use super::byte_string::{ByteString, CowBox, UnalignedBox};
-use super::scalar::Scalar;
+use super::packed::{Packed, is_same};
+use super::scalar::{IntBuffer, Scalar};
 use super::string::StringValue;
 use super::table::{self, Table};
 use crate::base::number::parse_int;
 
-/// A set of strings: a sorted array while it contains only integers and few of them, then a hash table.
+/// The most members of a packed set, and the most bytes of each. These are the defaults of Redis 7.2, while Redis 7.0
+/// has no such encoding. Tests convert early.
+const PACKED_LEN_MAX: usize = if cfg!(test) { 16 } else { 128 };
+const PACKED_MEMBER_BYTES_MAX: usize = 64;
+
+/// A set of strings: a sorted array while it contains only integers and few of them. Another small set is packed into
+/// one heap block, and searched linearly; a large one is a hash table.
 ///
 /// Equality is by content.
 #[derive(Clone)]
@@ -21,6 +29,8 @@ pub struct Set(Encoding);
 enum Encoding {
     /// Ascending.
     Ints(UnalignedBox<Vec<i64>>),
+    /// In insertion order. All members are stored as bytes.
+    Packed(Packed),
     Table(CowBox<Table<()>>),
 }
 
@@ -34,19 +44,21 @@ impl Set {
     pub fn len(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => ints.len(),
+            Encoding::Packed(packed) => packed.elements().count(),
             Encoding::Table(table) => table.len(),
         }
     }
 
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        if let Encoding::Packed(packed) = &self.0 { packed.is_empty() } else { self.len() == 0 }
     }
 
-    /// Whether the set contains `member`. O(log n) for encoding `intset`, else O(1).
+    /// Whether the set contains `member`. O(1) for a large set.
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Encoding::Ints(ints) => parse_int(member).is_some_and(|int| ints.binary_search(&int).is_ok()),
+            Encoding::Packed(packed) => find(packed, member).is_ok(),
             Encoding::Table(table) => table.contains_key(member),
         }
     }
@@ -60,10 +72,20 @@ impl Set {
             let Err(index) = ints.binary_search(&int) else { return false };
             ints.insert(index, int);
             if ints.len() > limits.set_max_intset_entries {
-                self.make_table();
+                self.leave_intset();
             }
             return true;
         }
+
+        self.leave_intset();
+        if let Encoding::Packed(packed) = &mut self.0 {
+            let Err((len, end)) = find(packed, member) else { return false };
+            if len < PACKED_LEN_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX {
+                packed.insert(end, [Scalar::Bytes(member)]);
+                return true;
+            }
+        }
+
         let table = self.make_table();
         let is_new = !table.contains_key(member);
         if is_new {
@@ -79,24 +101,31 @@ impl Set {
                 let index = parse_int(member).and_then(|int| ints.binary_search(&int).ok());
                 index.map(|index| ints.remove(index)).is_some()
             }
+            Encoding::Packed(packed) => find(packed, member).map(|offsets| packed.remove(offsets)).is_ok(),
             Encoding::Table(table) => table.index_of(member).map(|index| table.swap_remove(index)).is_some(),
         }
     }
 
     /// All members: in ascending order with encoding `intset`, else in no defined order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Scalar<'_>> {
-        (0..self.len()).map(|index| self.nth(index).expect("index is below len"))
+        let len = self.len();
+        let mut packed = if let Encoding::Packed(packed) = &self.0 { Some(packed.elements()) } else { None };
+        (0..len).map(move |index| {
+            let member = packed.as_mut().map_or_else(|| self.nth(index), Iterator::next);
+            member.expect("index is below len")
+        })
     }
 
-    /// The member at `index` in the order of [`Set::iter`]. O(1).
+    /// The member at `index` in the order of [`Set::iter`]. O(1) for a large set.
     pub fn nth(&self, index: usize) -> Option<Scalar<'_>> {
         match &self.0 {
             Encoding::Ints(ints) => ints.get(index).copied().map(Scalar::Int),
+            Encoding::Packed(packed) => packed.elements().nth(index),
             Encoding::Table(table) => table.entry_at(index).map(|(member, ())| Scalar::Bytes(member.as_slice())),
         }
     }
 
-    /// A random member, each equally likely; `None` if the set is empty. O(1).
+    /// A random member, each equally likely; `None` if the set is empty. O(1) for a large set.
     pub fn random(&self, rng: &mut impl Rng) -> Option<Scalar<'_>> {
         match self.len() {
             0 => None,
@@ -112,17 +141,18 @@ impl Set {
         let index = rng.random_range(0..self.len());
         match &mut self.0 {
             Encoding::Ints(ints) => Some(StringValue::from(ints.remove(index))),
+            Encoding::Packed(packed) => packed.take(index),
             Encoding::Table(table) => Some(StringValue::from_byte_string(table.swap_remove(index).0)),
         }
     }
 
     /// Visits about `count` members from `cursor` on and returns the next cursor; 0 begins and ends a scan. A member
-    /// that exists during the whole scan is visited at least once. With encoding `intset`, one call visits all members,
-    /// as in Redis.
+    /// that exists during the whole scan is visited at least once. In a small set, one call visits all members, as in
+    /// Redis 7.2.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Scalar<'_>)) -> u64 {
         match &self.0 {
-            Encoding::Ints(ints) => {
-                ints.iter().for_each(|&int| visit(Scalar::Int(int)));
+            Encoding::Ints(_) | Encoding::Packed(_) => {
+                self.iter().for_each(visit);
                 0
             }
             Encoding::Table(table) => table::scan_down(cursor, count, table.len(), |index| {
@@ -135,11 +165,9 @@ impl Set {
     /// Returns to encoding `intset` if the members allow it. SPOP of Redis 7.0 does this when at most a fifth of its
     /// count remains.
     pub fn compact(&mut self, limits: &EncodingLimits) {
-        if let Encoding::Table(table) = &self.0
-            && table.len() <= limits.set_max_intset_entries
-            && let Some(mut ints) =
-                table.iter().map(|(member, ())| parse_int(member.as_slice())).collect::<Option<Vec<_>>>()
-        {
+        let may_fit = !matches!(self.0, Encoding::Ints(_)) && self.len() <= limits.set_max_intset_entries;
+        let ints = may_fit.then(|| self.iter().map(Scalar::as_int).collect::<Option<Vec<_>>>());
+        if let Some(mut ints) = ints.flatten() {
             ints.sort_unstable();
             self.0 = Encoding::Ints(UnalignedBox::new(ints));
         }
@@ -149,7 +177,7 @@ impl Set {
     pub fn encoding(&self) -> &'static str {
         match &self.0 {
             Encoding::Ints(_) => "intset",
-            Encoding::Table(_) => "hashtable",
+            Encoding::Packed(_) | Encoding::Table(_) => "hashtable",
         }
     }
 
@@ -157,6 +185,7 @@ impl Set {
     pub fn memory_usage(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => size_of::<Vec<i64>>() + ints.capacity() * size_of::<i64>(),
+            Encoding::Packed(packed) => packed.memory_usage(),
             Encoding::Table(table) => size_of::<Table<()>>() + table.memory_usage(),
         }
     }
@@ -164,20 +193,32 @@ impl Set {
     pub(super) fn data_bytes(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => ints.len() * size_of::<i64>(),
+            Encoding::Packed(packed) => packed.data_bytes(),
             Encoding::Table(table) => table.data_bytes(),
+        }
+    }
+
+    /// Stores the members of an `intset` as text, which changes the encoding to `hashtable`.
+    fn leave_intset(&mut self) {
+        let Encoding::Ints(ints) = &self.0 else { return };
+        if ints.len() > PACKED_LEN_MAX {
+            self.make_table();
+        } else {
+            let texts: Vec<_> = ints.iter().map(i64::to_string).collect();
+            self.0 = Encoding::Packed(texts.iter().map(|text| Scalar::Bytes(text.as_bytes())).collect());
         }
     }
 
     /// Converts to a table if necessary, and returns it.
     fn make_table(&mut self) -> &mut Table<()> {
-        if let Encoding::Ints(ints) = &self.0 {
-            let mut buffer = itoa::Buffer::new();
-            let table = ints.iter().map(|&int| (ByteString::from(buffer.format(int).as_bytes()), ())).collect();
+        if !matches!(self.0, Encoding::Table(_)) {
+            let entry = |member: Scalar<'_>| (ByteString::from(member.bytes(&mut IntBuffer::new())), ());
+            let table = self.iter().map(entry).collect();
             self.0 = Encoding::Table(CowBox::new(table));
         }
         match &mut self.0 {
             Encoding::Table(table) => table,
-            Encoding::Ints(_) => unreachable!("converted above"),
+            Encoding::Ints(_) | Encoding::Packed(_) => unreachable!("converted above"),
         }
     }
 
@@ -189,8 +230,24 @@ impl Set {
     }
 
     pub(super) fn unshare(&mut self) {
-        if let Encoding::Table(table) = &mut self.0 {
-            table.unshare();
+        match &mut self.0 {
+            Encoding::Ints(_) => {}
+            Encoding::Packed(packed) => packed.unshare(),
+            Encoding::Table(table) => table.unshare(),
+        }
+    }
+}
+
+/// The offsets of a member. If it is missing, the error is the number of members, and the offset after them.
+fn find(packed: &Packed, member: &[u8]) -> Result<Range<usize>, (usize, usize)> {
+    let mut elements = packed.elements();
+    let mut len = 0;
+    loop {
+        let start = elements.offset();
+        match elements.next() {
+            None => return Err((len, start)),
+            Some(Scalar::Bytes(stored)) if is_same(stored, member) => return Ok(start..elements.offset()),
+            Some(_) => len += 1,
         }
     }
 }
@@ -219,126 +276,4 @@ impl fmt::Debug for Set {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-    use rand::SeedableRng;
-    use rand::rngs::SmallRng;
-
-    use super::*;
-
-    fn content(set: &Set) -> BTreeSet<Vec<u8>> {
-        set.iter().map(Scalar::to_vec).collect()
-    }
-
-    #[test]
-    fn set_over_the_limit_stays_a_hashtable() {
-        let limits = EncodingLimits { set_max_intset_entries: 3, ..EncodingLimits::default() };
-        let mut set = Set::new();
-        for member in [b"3", b"1", b"2"] {
-            assert!(set.insert(member, &limits));
-        }
-        assert_eq!(set.encoding(), "intset");
-        assert!(set.insert(b"4", &limits));
-        assert_eq!(set.encoding(), "hashtable");
-        assert!(set.remove(b"4"));
-        assert_eq!(set.encoding(), "hashtable");
-        set.compact(&limits);
-        assert_eq!(set.encoding(), "intset");
-        assert!(set.contains(b"1") && set.contains(b"3") && !set.contains(b"4"));
-    }
-
-    #[test]
-    fn sets_of_both_encodings_compare_by_content() {
-        let none = EncodingLimits { set_max_intset_entries: 0, ..EncodingLimits::default() };
-        let (mut ints, mut table) = (Set::new(), Set::new());
-        ints.insert(b"1", &EncodingLimits::default());
-        table.insert(b"1", &none);
-        assert_eq!((ints.encoding(), table.encoding()), ("intset", "hashtable"));
-        assert_eq!(ints, table);
-        assert_eq!(table, ints);
-    }
-
-    #[test]
-    fn random_returns_every_member() {
-        let limits = EncodingLimits::default();
-        let mut rng = SmallRng::seed_from_u64(1);
-        for members in [["1", "2", "3"], ["a", "b", "3"]] {
-            let mut set = Set::new();
-            for member in members {
-                set.insert(member.as_bytes(), &limits);
-            }
-            let visited: BTreeSet<_> = (0..100).filter_map(|_| set.random(&mut rng).map(Scalar::to_vec)).collect();
-            assert_eq!(visited, content(&set));
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn sets_match_btree_set(
-            ops in prop::collection::vec((0u8..10, prop_oneof![60 => "-?[0-9]{1,2}", 1 => "[a-c]{0,20}"]), 1..120),
-            entries in 0usize..40,
-            seed: u64,
-        ) {
-            let limits = EncodingLimits { set_max_intset_entries: entries, ..EncodingLimits::default() };
-            let mut rng = SmallRng::seed_from_u64(seed);
-            let (mut set, mut model, mut over_limit) = (Set::new(), BTreeSet::new(), false);
-            for (action, member) in ops {
-                let member = member.into_bytes();
-                match action {
-                    0 => {
-                        let popped = set.pop_random(&mut rng).map(|popped| popped.to_vec());
-                        prop_assert_eq!(popped.is_some(), !model.is_empty());
-                        prop_assert!(popped.is_none_or(|popped| model.remove(&popped)));
-                    }
-                    1..4 => prop_assert_eq!(set.remove(&member), model.remove(&member)),
-                    _ => {
-                        over_limit |= parse_int(&member).is_none();
-                        prop_assert_eq!(set.insert(&member, &limits), model.insert(member));
-                    }
-                }
-                over_limit |= model.len() > entries;
-                prop_assert_eq!(set.encoding(), if over_limit { "hashtable" } else { "intset" });
-                prop_assert_eq!(set.len(), model.len());
-            }
-            prop_assert_eq!(content(&set), model.clone());
-            prop_assert!(model.iter().all(|member| set.contains(member)));
-            prop_assert!(set == set.clone());
-        }
-
-        #[test]
-        fn scan_visits_every_member_that_stays(
-            steps in prop::collection::vec((1usize..8, prop::collection::vec((0u8..200, any::<bool>()), 0..12)), 1..40),
-            initial in 0u8..200,
-            entries in 0usize..200,
-        ) {
-            let limits = EncodingLimits { set_max_intset_entries: entries, ..EncodingLimits::default() };
-            let name = |member: u8| member.to_string().into_bytes();
-            let mut set = Set::new();
-            for member in 0..initial {
-                set.insert(&name(member), &limits);
-            }
-            let mut stayed: BTreeSet<Vec<u8>> = (0..initial).map(name).collect();
-            let (mut visited, mut cursor) = (BTreeSet::new(), 0);
-            for (count, changes) in steps {
-                cursor = set.scan(cursor, count, |member| { visited.insert(member.to_vec()); });
-                if cursor == 0 {
-                    break;
-                }
-                for (member, insert) in changes {
-                    if insert {
-                        set.insert(&name(member), &limits);
-                    } else {
-                        set.remove(&name(member));
-                        stayed.remove(&name(member));
-                    }
-                }
-            }
-            while cursor != 0 {
-                cursor = set.scan(cursor, 5, |member| { visited.insert(member.to_vec()); });
-            }
-            prop_assert!(stayed.is_subset(&visited));
-        }
-    }
-}
+mod tests;

@@ -5,28 +5,31 @@
 //! n), and their `len()` is the number of members; [`SortedSet::range`] iterates and [`SortedSet::remove_range`]
 //! removes.
 
+mod packed;
+
 use std::fmt;
 use std::ops::{Bound, Range};
-use std::slice;
 
 use rand::Rng;
 
 use super::EncodingLimits;
-use super::byte_string::{ByteString, CowBox, UnalignedBox};
-use super::rank_tree::{RankTree, RankTreeIter, compare};
+use super::byte_string::{ByteString, CowBox};
+use super::packed::{Packed, Rows};
+use super::rank_tree::{RankTree, RankTreeIter};
 use super::string::StringValue;
 use super::table;
+use packed::{PackedSortedSet, next_entry};
 
 /// Members with scores, ordered by score and then by the bytes of the member. Scores are never NaN.
 ///
-/// A small set is a sorted array; a large one finds a score in O(1) and a rank in O(log n). Equality is by content.
+/// Within the limits of the encoding `listpack`, a set is packed into one heap block, and searched linearly. The costs
+/// below are those of a larger one, which finds a score in O(1) and a rank in O(log n). Equality is by content.
 #[derive(Clone)]
 pub struct SortedSet(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
-    /// Ascending.
-    Small(UnalignedBox<Vec<(f64, ByteString)>>),
+    Packed(PackedSortedSet),
     Tree(CowBox<RankTree>),
 }
 
@@ -62,26 +65,29 @@ pub enum LexBound<'a> {
 impl SortedSet {
     /// An empty sorted set with encoding `listpack`.
     pub fn new() -> SortedSet {
-        SortedSet(Encoding::Small(UnalignedBox::new(Vec::new())))
+        SortedSet(Encoding::Packed(PackedSortedSet(Packed::new())))
     }
 
     /// The number of members.
     pub fn len(&self) -> usize {
         match &self.0 {
-            Encoding::Small(entries) => entries.len(),
+            Encoding::Packed(packed) => packed.len(),
             Encoding::Tree(tree) => tree.len(),
         }
     }
 
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        match &self.0 {
+            Encoding::Packed(packed) => packed.0.is_empty(),
+            Encoding::Tree(tree) => tree.len() == 0,
+        }
     }
 
     /// The score of `member`.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.0 {
-            Encoding::Small(entries) => find(entries, member).map(|index| entries[index].0),
+            Encoding::Packed(packed) => packed.find(member).ok().map(|found| found.score),
             Encoding::Tree(tree) => tree.score(member),
         }
     }
@@ -95,20 +101,24 @@ impl SortedSet {
     /// the encoding permanently.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) -> Inserted {
         debug_assert!(!score.is_nan(), "the caller refuses NaN");
-        if let Encoding::Small(entries) = &mut self.0 {
-            if let Some(index) = find(entries, member) {
-                if entries[index].0 == score {
-                    return Inserted::Unchanged;
+        if let Encoding::Packed(packed) = &mut self.0 {
+            match packed.find(member) {
+                Ok(found) if found.score == score => return Inserted::Unchanged,
+                Ok(found) => {
+                    packed.0.remove(found.offsets);
+                    packed.add(member, score);
+                    return Inserted::Updated;
                 }
-                let (_, member) = entries.remove(index);
-                add(entries, member, score);
-                return Inserted::Updated;
-            }
-            if entries.len() < limits.zset_max_listpack_entries && member.len() <= limits.zset_max_listpack_value {
-                add(entries, ByteString::from(member), score);
-                return Inserted::Added;
+                Err(len)
+                    if len < limits.zset_max_listpack_entries && member.len() <= limits.zset_max_listpack_value =>
+                {
+                    packed.add(member, score);
+                    return Inserted::Added;
+                }
+                Err(_) => {}
             }
         }
+
         let tree = self.make_tree();
         match tree.update(member, score) {
             Some(true) => Inserted::Updated,
@@ -133,7 +143,7 @@ impl SortedSet {
     /// Removes a member; returns true if the set contained it.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
-            Encoding::Small(entries) => find(entries, member).map(|index| entries.remove(index)).is_some(),
+            Encoding::Packed(packed) => packed.find(member).map(|found| packed.0.remove(found.offsets)).is_ok(),
             Encoding::Tree(tree) => tree.remove(member),
         }
     }
@@ -141,7 +151,7 @@ impl SortedSet {
     /// The number of members before this one. O(log n).
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
-            Encoding::Small(entries) => find(entries, member),
+            Encoding::Packed(packed) => packed.find(member).ok().map(|found| found.rank),
             Encoding::Tree(tree) => tree.rank(member),
         }
     }
@@ -200,14 +210,14 @@ impl SortedSet {
     pub fn range(&self, ranks: Range<usize>) -> SortedSetIter<'_> {
         let ranks = self.clamp(ranks);
         SortedSetIter(match &self.0 {
-            Encoding::Small(entries) => Iter::Small(entries[ranks].iter()),
+            Encoding::Packed(packed) => Iter::Packed(packed.rows(ranks)),
             Encoding::Tree(tree) => Iter::Tree(tree.iter(ranks)),
         })
     }
 
     /// All members, ascending.
     pub fn iter(&self) -> SortedSetIter<'_> {
-        self.range(0..self.len())
+        self.range(0..usize::MAX)
     }
 
     /// Removes the members at `ranks`, which may extend beyond the end, and returns how many there were.
@@ -215,7 +225,7 @@ impl SortedSet {
         let ranks = self.clamp(ranks);
         let count = ranks.len();
         match &mut self.0 {
-            Encoding::Small(entries) => drop(entries.drain(ranks)),
+            Encoding::Packed(packed) => packed.remove_ranks(ranks),
             Encoding::Tree(tree) => tree.remove_ranks(ranks),
         }
         count
@@ -224,7 +234,7 @@ impl SortedSet {
     /// The member at `index` in an order that stays the same until the next write; for random choices. O(1).
     pub fn nth_unordered(&self, index: usize) -> Option<(&[u8], f64)> {
         match &self.0 {
-            Encoding::Small(entries) => entries.get(index).map(entry),
+            Encoding::Packed(packed) => packed.entry(index),
             Encoding::Tree(tree) => tree.entry(index),
         }
     }
@@ -242,7 +252,7 @@ impl SortedSet {
     /// members, as in Redis.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         match &self.0 {
-            Encoding::Small(_) => {
+            Encoding::Packed(_) => {
                 self.iter().for_each(|(member, score)| visit(member, score));
                 0
             }
@@ -260,10 +270,11 @@ impl SortedSet {
             && self.iter().all(|(member, _)| member.len() <= limits.zset_max_listpack_value);
         match &self.0 {
             Encoding::Tree(_) if fits => {
-                let entries = self.iter().map(|(member, score)| (score + 0.0, ByteString::from(member))).collect();
-                self.0 = Encoding::Small(UnalignedBox::new(entries));
+                let mut packed = PackedSortedSet(Packed::new());
+                self.iter().rev().for_each(|(member, score)| packed.add(member, score));
+                self.0 = Encoding::Packed(packed);
             }
-            Encoding::Small(_) if !fits => {
+            Encoding::Packed(_) if !fits => {
                 self.make_tree();
             }
             _ => {}
@@ -273,7 +284,7 @@ impl SortedSet {
     /// The reply of OBJECT ENCODING in Redis 7.0: `listpack` or `skiplist`.
     pub fn encoding(&self) -> &'static str {
         match &self.0 {
-            Encoding::Small(_) => "listpack",
+            Encoding::Packed(_) => "listpack",
             Encoding::Tree(_) => "skiplist",
         }
     }
@@ -281,38 +292,33 @@ impl SortedSet {
     /// Heap bytes.
     pub fn memory_usage(&self) -> usize {
         match &self.0 {
-            Encoding::Small(entries) => {
-                let owned: usize = entries.iter().map(|(_, member)| member.memory_usage()).sum();
-                size_of::<Vec<(f64, ByteString)>>() + entries.capacity() * size_of::<(f64, ByteString)>() + owned
-            }
+            Encoding::Packed(packed) => packed.0.memory_usage(),
             Encoding::Tree(tree) => size_of::<RankTree>() + tree.memory_usage(),
         }
     }
 
     pub(super) fn data_bytes(&self) -> usize {
         match &self.0 {
-            Encoding::Small(entries) => {
-                entries.iter().map(|(_, member)| super::List::ELEMENT_BYTES + member.memory_usage()).sum()
-            }
+            Encoding::Packed(packed) => packed.0.data_bytes(),
             Encoding::Tree(tree) => tree.data_bytes(),
         }
     }
 
     fn pop(&mut self, rank: usize) -> Option<(StringValue, f64)> {
         let (member, score) = match &mut self.0 {
-            Encoding::Small(entries) if rank < entries.len() => {
-                let (score, member) = entries.remove(rank);
-                (member, score)
+            Encoding::Packed(packed) => {
+                let popped = packed.entry(rank).map(|(member, score)| (ByteString::from(member), score))?;
+                packed.remove_ranks(rank..rank + 1);
+                popped
             }
-            Encoding::Small(_) => return None,
             Encoding::Tree(tree) => tree.pop(rank)?,
         };
         Some((StringValue::from_byte_string(member), score))
     }
 
-    fn partition_point(&self, mut before: impl FnMut(&[u8], f64) -> bool) -> usize {
+    fn partition_point(&self, before: impl FnMut(&[u8], f64) -> bool) -> usize {
         match &self.0 {
-            Encoding::Small(entries) => entries.partition_point(|(score, member)| before(member.as_slice(), *score)),
+            Encoding::Packed(packed) => packed.partition_point(before),
             Encoding::Tree(tree) => tree.partition_point(before),
         }
     }
@@ -343,16 +349,16 @@ impl SortedSet {
 
     /// Converts to a tree if necessary, and returns it.
     fn make_tree(&mut self) -> &mut RankTree {
-        if let Encoding::Small(entries) = &mut self.0 {
+        if let Encoding::Packed(_) = &self.0 {
             let mut tree = RankTree::new();
-            for (score, member) in entries.drain(..) {
-                tree.add(member, score);
+            for (member, score) in self.iter() {
+                tree.add(ByteString::from(member), score);
             }
             self.0 = Encoding::Tree(CowBox::new(tree));
         }
         match &mut self.0 {
             Encoding::Tree(tree) => tree,
-            Encoding::Small(_) => unreachable!("converted above"),
+            Encoding::Packed(_) => unreachable!("converted above"),
         }
     }
 
@@ -365,26 +371,10 @@ impl SortedSet {
 
     pub(super) fn unshare(&mut self) {
         match &mut self.0 {
-            Encoding::Small(entries) => entries.iter_mut().for_each(|(_, member)| member.unshare()),
+            Encoding::Packed(packed) => packed.0.unshare(),
             Encoding::Tree(tree) => tree.unshare(),
         }
     }
-}
-
-fn find(entries: &[(f64, ByteString)], member: &[u8]) -> Option<usize> {
-    entries.iter().position(|(_, stored)| stored.as_slice() == member)
-}
-
-fn add(entries: &mut Vec<(f64, ByteString)>, member: ByteString, score: f64) {
-    let key = (score, member.as_slice());
-    // A listpack of Redis stores an integral score as an integer, and so loses the sign of zero.
-    let score = score + 0.0;
-    let index = entries.partition_point(|(score, member)| compare((*score, member.as_slice()), key).is_lt());
-    entries.insert(index, (score, member));
-}
-
-fn entry((score, member): &(f64, ByteString)) -> (&[u8], f64) {
-    (member.as_slice(), *score)
 }
 
 /// Members of a [`SortedSet`] with their scores, from either end.
@@ -393,7 +383,7 @@ pub struct SortedSetIter<'a>(Iter<'a>);
 
 #[derive(Clone)]
 enum Iter<'a> {
-    Small(slice::Iter<'a, (f64, ByteString)>),
+    Packed(Rows<'a, 2>),
     Tree(RankTreeIter<'a>),
 }
 
@@ -402,14 +392,14 @@ impl<'a> Iterator for SortedSetIter<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Iter::Small(entries) => entries.next().map(entry),
+            Iter::Packed(rows) => next_entry(&mut rows.next()?),
             Iter::Tree(entries) => entries.next(),
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         match &self.0 {
-            Iter::Small(entries) => entries.size_hint(),
+            Iter::Packed(rows) => rows.size_hint(),
             Iter::Tree(entries) => entries.size_hint(),
         }
     }
@@ -418,7 +408,7 @@ impl<'a> Iterator for SortedSetIter<'a> {
 impl DoubleEndedIterator for SortedSetIter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Iter::Small(entries) => entries.next_back().map(entry),
+            Iter::Packed(rows) => next_entry(&mut rows.next_back()?),
             Iter::Tree(entries) => entries.next_back(),
         }
     }

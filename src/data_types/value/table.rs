@@ -1,49 +1,39 @@
-//! The hash table of large hashes, sets and sorted sets, and its scan order.
+//! The hash table of large hashes, sets and sorted sets, and its scan order. No operation moves more than one page of
+//! its entries and one segment of its index, so it grows and shrinks without a pause.
 
 use std::sync::{LazyLock, OnceLock};
-
-use hashbrown::HashTable;
 
 use super::byte_string::ByteString;
 use super::pages::Pages;
 use super::shared::HeapBytes;
+use crate::base::hash_index::HashIndex;
 
 /// The secret seed is the same for the whole process, so a table does not store one. The order of entries does not
 /// depend on it.
 static SEED: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
 
-/// Tables up to this capacity keep it.
-const KEPT_CAPACITY: usize = 64;
+/// A table of up to so many entries is searched linearly. Jobs are such hashes, with one long value, and an index would
+/// add a quarter to their memory.
+const UNINDEXED_LEN_MAX: usize = 16;
 
 /// A map from strings to `V` in which each entry has an index. New entries get the highest one.
 #[derive(Clone)]
 pub(super) struct Table<V> {
     entries: Pages<Entry<V>>,
-    /// The index of each entry, by its hash. A snapshot mostly iterates, so its table builds them only on demand.
-    indexes: OnceLock<HashTable<u32>>,
+    /// The index of each entry, by its hash. A table builds them when it outgrows [`UNINDEXED_LEN_MAX`]. A snapshot
+    /// mostly iterates, so its table builds them only on demand.
+    indexes: OnceLock<Box<HashIndex>>,
 }
 
 #[derive(Clone)]
 struct Entry<V> {
-    hash: KeyHash,
     key: ByteString,
     value: V,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-struct KeyHash(u32);
-
-impl KeyHash {
-    #[inline]
-    fn of(key: &[u8]) -> Self {
-        Self(SEED.hash_one(key) as u32)
-    }
-
-    /// [`HashTable`] uses both the lowest and the highest bits.
-    #[inline]
-    fn wide(self) -> u64 {
-        u64::from(self.0) << 32 | u64::from(self.0)
-    }
+#[inline]
+fn hash_of(key: &[u8]) -> u32 {
+    (SEED.hash_one(key) >> 32) as u32
 }
 
 /// What a [`Table`] stores for a key.
@@ -67,17 +57,13 @@ impl<V: TableValue> HeapBytes for Entry<V> {
 
 impl<V> Default for Table<V> {
     fn default() -> Self {
-        Self { entries: Pages::default(), indexes: HashTable::new().into() }
+        Self { entries: Pages::default(), indexes: OnceLock::new() }
     }
 }
 
 impl<V: TableValue> Table<V> {
     pub(super) fn len(&self) -> usize {
         self.entries.len()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// See [`Pages::is_short`].
@@ -87,12 +73,12 @@ impl<V: TableValue> Table<V> {
 
     #[inline]
     pub(super) fn index_of(&self, key: &[u8]) -> Option<usize> {
-        let hash = KeyHash::of(key);
-        let has_key = |index: &u32| {
-            let entry = &self.entries[*index as usize];
-            entry.hash == hash && entry.key.as_slice() == key
+        let has_key = |index: u32| self.entries[index as usize].key.as_slice() == key;
+        let found = match self.indexes() {
+            Some(indexes) => indexes.find(hash_of(key), has_key),
+            None => (0..self.len() as u32).find(|index| has_key(*index)),
         };
-        self.indexes().find(hash.wide(), has_key).map(|index| *index as usize)
+        found.map(|index| index as usize)
     }
 
     pub(super) fn contains_key(&self, key: &[u8]) -> bool {
@@ -119,48 +105,39 @@ impl<V: TableValue> Table<V> {
         &mut self.entries[index].value
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&ByteString, &V)> {
-        self.entries.iter().map(|entry| (&entry.key, &entry.value))
-    }
-
     /// Adds a key that must be absent, and returns its index.
     pub(super) fn push(&mut self, key: ByteString, value: V) -> usize {
         debug_assert!(!self.contains_key(key.as_slice()), "the caller has looked for the key");
         let index = self.len();
         assert!(index < u32::MAX as usize, "a table names its entries by 32 bits");
 
-        let hash = KeyHash::of(key.as_slice());
-        let (indexes, entries) = self.parts_mut();
-        indexes.insert_unique(hash.wide(), index as u32, hash_at(entries));
-        entries.push_back(Entry { hash, key, value });
+        if let Some(indexes) = self.indexes.get_mut() {
+            indexes.insert(hash_of(key.as_slice()), index as u32);
+        }
+        self.entries.push_back(Entry { key, value });
+
+        // Now, because the first search may come only when the table is huge.
+        self.indexes();
         index
     }
 
     /// Removes the entry at `index`, which must exist, and moves the last entry there.
     pub(super) fn swap_remove(&mut self, index: usize) -> (ByteString, V) {
-        self.remove_index(index);
-        let (indexes, entries) = self.parts_mut();
-        let last = entries.len() - 1;
-        if index != last {
-            let moved = indexes.find_mut(entries[last].hash.wide(), |other| *other as usize == last);
-            *moved.expect("each entry has an index") = index as u32;
+        if let Some(indexes) = self.indexes.get_mut() {
+            let hash_at = |index: usize| hash_of(self.entries[index].key.as_slice());
+            let last = self.entries.len() - 1;
+            let is_removed = indexes.remove(hash_at(index), index as u32);
+            let is_moved = index == last || indexes.replace(hash_at(last), last as u32, index as u32);
+            assert!(is_removed && is_moved, "each entry has an index");
         }
 
-        let Entry { key, value, .. } = entries.swap_remove(index);
+        let Entry { key, value } = self.entries.swap_remove(index);
         (key, value)
-    }
-
-    /// Removes the entry at `index`, which must exist, and keeps the order of the others. O(len).
-    pub(super) fn shift_remove(&mut self, index: usize) {
-        self.remove_index(index);
-        let (indexes, entries) = self.parts_mut();
-        indexes.iter_mut().filter(|other| **other as usize > index).for_each(|later| *later -= 1);
-        entries.shift_remove(index);
     }
 
     /// Heap bytes, with those of the keys and values.
     pub(super) fn memory_usage(&self) -> usize {
-        let index_bytes = self.indexes.get().map_or(0, HashTable::allocation_size);
+        let index_bytes = self.indexes.get().map_or(0, |indexes| size_of::<HashIndex>() + indexes.memory_usage());
         self.entries.memory_usage() + index_bytes
     }
 
@@ -181,35 +158,17 @@ impl<V: TableValue> Table<V> {
         });
     }
 
-    fn remove_index(&mut self, index: usize) {
-        let (indexes, entries) = self.parts_mut();
-        let found = indexes.find_entry(entries[index].hash.wide(), |other| *other as usize == index);
-        found.expect("each entry has an index").remove();
-
-        if indexes.capacity() > KEPT_CAPACITY && indexes.len() < indexes.capacity() / 8 {
-            indexes.shrink_to(indexes.len() * 2, hash_at(entries));
-        }
-    }
-
+    /// Builds them if necessary; `None` if the table needs none.
     #[inline]
-    fn indexes(&self) -> &HashTable<u32> {
-        self.indexes.get_or_init(|| {
-            let mut indexes = HashTable::with_capacity(self.len());
-            for (index, entry) in self.entries.iter().enumerate() {
-                indexes.insert_unique(entry.hash.wide(), index as u32, hash_at(&self.entries));
-            }
-            indexes
-        })
+    fn indexes(&self) -> Option<&HashIndex> {
+        let build = || {
+            let mut indexes = HashIndex::new();
+            indexes.reserve(self.len() as u32);
+            (0..self.len()).for_each(|index| indexes.insert(hash_of(self.entries[index].key.as_slice()), index as u32));
+            Box::new(indexes)
+        };
+        (self.len() > UNINDEXED_LEN_MAX).then(|| &**self.indexes.get_or_init(build))
     }
-
-    fn parts_mut(&mut self) -> (&mut HashTable<u32>, &mut Pages<Entry<V>>) {
-        self.indexes();
-        (self.indexes.get_mut().expect("they were just built"), &mut self.entries)
-    }
-}
-
-fn hash_at<V>(entries: &Pages<Entry<V>>) -> impl Fn(&u32) -> u64 {
-    |index| entries[*index as usize].hash.wide()
 }
 
 /// The keys must be distinct.
@@ -245,8 +204,31 @@ mod tests {
     use super::*;
 
     fn matches(table: &Table<()>, model: &[u8]) -> bool {
+        let keys = (0..).map_while(|index| Some(table.entry_at(index)?.0.as_slice()[0]));
         let has_index = |key: u8| table.index_of(&[key]) == model.iter().position(|other| *other == key);
-        table.iter().map(|(key, ())| key.as_slice()[0]).eq(model.iter().copied()) && (0..=u8::MAX).all(has_index)
+        keys.eq(model.iter().copied()) && (0..=u8::MAX).all(has_index)
+    }
+
+    #[test]
+    fn index_grows_and_shrinks_by_one_segment_at_a_time() {
+        const STEP_BYTES_MAX: usize = 32 << 10;
+        let (mut table, key) = (Table::default(), |number: u32| number.to_le_bytes());
+        let index_bytes = |table: &Table<()>| table.indexes.get().map_or(0, |indexes| indexes.memory_usage());
+        for number in 0..20_000 {
+            let before = index_bytes(&table);
+            table.push(ByteString::from(&key(number)[..]), ());
+            assert!(index_bytes(&table).abs_diff(before) < STEP_BYTES_MAX);
+        }
+        assert!(index_bytes(&table) > 4 * STEP_BYTES_MAX);
+
+        let snapshot = table.share();
+        for number in 0..20_000 {
+            let before = index_bytes(&table);
+            table.swap_remove(table.index_of(&key(number)).expect("it was added"));
+            assert!(index_bytes(&table).abs_diff(before) < STEP_BYTES_MAX);
+        }
+        assert!(table.len() == 0 && index_bytes(&table) < 256);
+        assert!((0..20_000).all(|number| snapshot.index_of(&key(number)) == Some(number as usize)));
     }
 
     proptest! {
@@ -260,8 +242,7 @@ mod tests {
                         table.push(ByteString::from(&[key][..]), ());
                         model.push(key);
                     }
-                    (1..10, Some(index)) => drop((table.swap_remove(index), model.swap_remove(index))),
-                    (_, Some(index)) => drop((table.shift_remove(index), model.remove(index))),
+                    (_, Some(index)) => drop((table.swap_remove(index), model.swap_remove(index))),
                 }
             }
             prop_assert!(matches(&table, &model));

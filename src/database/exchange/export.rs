@@ -245,7 +245,7 @@ impl<W: Write> ImageFile<W> {
         for ((db, key, origin), value, deadline, token) in state.all_with_marks() {
             self.origin(origin)?;
             let pairs = match value {
-                Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.pairs().clone())),
+                Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.without_deadlines())),
                 _ => None,
             };
             self.key(db, key, pairs.as_ref().unwrap_or(value), deadline, token)?;

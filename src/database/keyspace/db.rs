@@ -5,7 +5,7 @@ use super::key::{AccessTime, Key};
 use super::locks::Contention;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
-use super::table::Table;
+use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
@@ -58,7 +58,7 @@ impl Timers for Slab<Item> {
 
 /// A database. The handle of an item does not change. Hashes depend on the `State` that contains the database.
 pub struct Db {
-    pub(super) table: Table,
+    pub(super) table: HashIndex,
     pub(super) items: Slab<Item>,
     wheel: Wheel,
     /// The timers of deadlines that follow the wall clock. This wheel uses wall time, so a step of that clock moves no
@@ -88,7 +88,7 @@ impl Db {
     pub(super) fn new(now: Millis, wall_offset_ms: i64) -> Self {
         let wheel = Wheel::new(now.0.max(0) as u64);
         Self {
-            table: Table::new(),
+            table: HashIndex::new(),
             items: Slab::new(),
             wheel,
             wall_wheel: None,

@@ -89,7 +89,7 @@ impl DbHandle<'_> {
         if self.state.is_expired(self.db, handle, self.now) {
             self.expire(handle);
         } else {
-            self.expire_fields(handle, usize::MAX);
+            self.delete_expired_hash(handle);
         }
     }
 
@@ -136,14 +136,14 @@ impl DbHandle<'_> {
         if stamp {
             db.items[handle].key.set_accessed(now);
         }
-        Some(db.visible_value(handle))
+        Some(&db.items[handle].value)
     }
 
     /// Like [`DbHandle::read`], but returns the deadline too and does not update the access time: for commands about
     /// the key rather than its value (TTL, TYPE, EXISTS).
     pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
-        Some((self.state.dbs[self.db].visible_value(handle), self.visible_deadline(handle)))
+        Some((&self.state.dbs[self.db].items[handle].value, self.visible_deadline(handle)))
     }
 
     /// [`DbHandle::read`] for a command that works on one type.
@@ -307,7 +307,7 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         let handle = db.find(self.state.hash(key), key)?;
         let expired = self.recorder.mode == RecorderMode::Executing && self.is_gone(handle);
-        (!expired).then(|| db.visible_value(handle))
+        (!expired).then(|| &db.items[handle].value)
     }
 
     /// [`DbHandle::peek`] for a command that works on one type.

@@ -3,8 +3,8 @@
 //! A hash has one timer for each of the two clocks, at the earliest deadline of its fields. Commands that remove a
 //! deadline leave the timer alone: it then fires early and is set again.
 //!
-//! Each command that finds a hash first deletes its expired fields. If they must stay for now, readers get a copy of
-//! the hash without them.
+//! Each command that finds a hash first deletes its expired fields. If they must stay for now, or are more than one
+//! batch, the hash hides them instead, and its timer deletes them. A write still deletes those that it names.
 //!
 //! Invariant: each hash with deadlines has a linked timer that is not later than any of them.
 
@@ -13,20 +13,18 @@ use super::{ChangeKind, DbHandle, Event, HoldEnd, RecorderMode, State};
 use crate::base::event::EventClasses;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
-use crate::data_types::value::{FieldDeadline, Hash, Value};
+use crate::data_types::value::{FieldDeadline, FieldTime, Hash, Value};
 use std::collections::BTreeMap;
 
-/// The most fields that a timer deletes in one entry. Other clients must not wait for a mass expiry.
-const FIELDS_PER_TIMER_MAX: usize = 64;
+/// The most fields that a timer or a command deletes at once. Other clients must not wait for a mass expiry.
+const BATCH_FIELDS: usize = 64;
 
 const EXPIRED: Event = Event::new(EventClasses::HASH, "hexpired");
 
-/// The timers and copies of the hashes of one database, by the handles of their items.
+/// The timers of the hashes of one database, by the handles of their items.
 pub(super) struct FieldExpiry {
     server_timers: HashTimers,
     unix_timers: HashTimers,
-    /// Hashes without the expired fields that could not be deleted yet.
-    copies: BTreeMap<u32, Value>,
 }
 
 struct HashTimers {
@@ -80,7 +78,13 @@ impl FieldExpiry {
     /// Follows a step of the wall clock. `back_ms` is 0 for a step forward.
     pub(super) fn step_wall_clock(&mut self, back_ms: u64) {
         self.unix_timers.wheel.rewind(back_ms);
-        self.copies.clear();
+    }
+
+    fn has_due_timer(&self, handle: u32, now: FieldTime) -> bool {
+        [(&self.server_timers, false), (&self.unix_timers, true)].into_iter().any(|(clock, is_unix)| {
+            let at_ms = clock.timers.get(&handle).and_then(Timer::deadline);
+            at_ms.is_some_and(|at_ms| (at_ms as i64) < now.on_clock(is_unix))
+        })
     }
 
     /// Forgets an item that is being removed.
@@ -88,7 +92,6 @@ impl FieldExpiry {
     pub(super) fn remove(&mut self, handle: u32) {
         self.server_timers.set(handle, None);
         self.unix_timers.set(handle, None);
-        self.copies.remove(&handle);
     }
 }
 
@@ -96,28 +99,16 @@ fn expiring_hash(value: &Value) -> Option<&Hash> {
     if let Value::Hash(hash) = value { hash.has_deadlines().then_some(hash) } else { None }
 }
 
-/// Removes up to `count_max` expired fields of a hash, and returns their names.
-fn remove_expired(value: &mut Value, now: Millis, wall_offset_ms: i64, count_max: usize) -> Vec<Vec<u8>> {
-    let Value::Hash(hash) = value else { return Vec::new() };
-    let fields: Vec<_> = hash.expired_fields(now.0, wall_offset_ms).take(count_max).map(<[u8]>::to_vec).collect();
-    for field in &fields {
-        hash.remove(field);
-    }
-    fields
+fn expiring_hash_mut(value: &mut Value) -> Option<&mut Hash> {
+    if let Value::Hash(hash) = value { hash.has_deadlines().then_some(hash) } else { None }
 }
 
 impl Db {
-    /// The value of an item as readers see it, after [`DbHandle::hide_expired_fields`].
-    #[inline(always)]
-    pub(super) fn visible_value(&self, handle: u32) -> &Value {
-        let stored = &self.items[handle].value;
-        self.field_expiry.as_ref().map_or(stored, |expiry| expiry.copies.get(&handle).unwrap_or(stored))
-    }
-
     /// Whether an item is a hash whose fields have all expired.
     #[inline]
     pub(super) fn has_only_expired_fields(&self, handle: u32, now: Millis) -> bool {
-        let is_expired = |hash: &Hash| hash.is_expired(now.0, self.wall_offset_ms);
+        let now = FieldTime::new(now.0, self.wall_offset_ms);
+        let is_expired = |hash: &Hash| hash.expired_len(now) == hash.with_hidden_fields().len();
         self.field_expiry.is_some() && expiring_hash(&self.items[handle].value).is_some_and(is_expired)
     }
 
@@ -154,7 +145,11 @@ impl DbHandle<'_> {
 
     /// Removes the expired fields from a value that is not stored yet. Returns false if they were all that it had.
     pub(crate) fn prune_fields(&self, value: &mut Value) -> bool {
-        remove_expired(value, self.now, self.state.wall_offset_ms(), usize::MAX).is_empty() || !value.is_empty()
+        let Some(hash) = expiring_hash_mut(value) else { return true };
+        for field in hash.expired_fields(self.field_time(), usize::MAX) {
+            hash.remove(&field);
+        }
+        !hash.is_empty()
     }
 
     #[inline(never)]
@@ -165,8 +160,7 @@ impl DbHandle<'_> {
         let expiry = db.field_expiry.get_or_insert_with(|| {
             // The time of a wheel must not be ahead of the next call, which is for the millisecond before now.
             let timers = |offset_ms| HashTimers::new(now_ms.saturating_add(offset_ms).saturating_sub(1));
-            let (server_timers, unix_timers) = (timers(0), timers(offset_ms));
-            Box::new(FieldExpiry { server_timers, unix_timers, copies: BTreeMap::new() })
+            Box::new(FieldExpiry { server_timers: timers(0), unix_timers: timers(offset_ms) })
         });
         let (server_ms, unix_ms) =
             (expiry.server_timers.set(handle, first(false)), expiry.unix_timers.set(handle, first(true)));
@@ -174,58 +168,110 @@ impl DbHandle<'_> {
         self.recorder.next_wakeup = wakeups.into_iter().flatten().min();
     }
 
-    /// Deletes the expired fields of an item, or hides them if expired data must stay. Returns false if no field is
-    /// left.
+    /// Deletes the expired fields of an item, or hides them. Returns false if no field is left.
     #[inline(never)]
     pub(super) fn hide_expired_fields(&mut self, handle: u32) -> bool {
-        let (db, now) = (&mut self.state.dbs[self.db], self.now);
-        let (offset_ms, stored) = (db.wall_offset_ms, &db.items[handle].value);
-        let (Some(hash), Some(expiry)) = (expiring_hash(stored), &mut db.field_expiry) else { return true };
-        let has_expired = hash.expired_fields(now.0, offset_ms).next().is_some();
-        if self.recorder.mode == RecorderMode::Applying || !has_expired {
-            // The command may change the hash.
-            expiry.copies.remove(&handle);
+        let now = self.field_time();
+        let Db { items, field_expiry, .. } = &mut self.state.dbs[self.db];
+        let (Value::Hash(hash), Some(expiry)) = (&mut items[handle].value, field_expiry) else { return true };
+        hash.reveal();
+        if self.recorder.mode == RecorderMode::Applying || !hash.has_deadlines() {
             return true;
         }
-        if !self.recorder.keeps_expired() {
-            return self.expire_fields(handle, usize::MAX);
+
+        // A look at the timers is cheaper than a search in the hash.
+        let expired_len = if expiry.has_due_timer(handle, now) { hash.expired_len(now) } else { 0 };
+        debug_assert!(expired_len == hash.expired_len(now), "no timer is later than a deadline of its hash");
+        if expired_len == 0 {
+            return true;
         }
-        if hash.is_expired(now.0, offset_ms) {
-            return false;
+
+        let has_other_fields = expired_len < hash.len();
+        match (has_other_fields, self.recorder.keeps_expired()) {
+            (false, true) => {}
+            (false, false) => self.delete_expired_hash(handle),
+            (true, false) if expired_len <= BATCH_FIELDS => drop(self.expire_batch(handle)),
+            (true, _) => hash.hide_expired(now),
         }
-        remove_expired(expiry.copies.entry(handle).or_insert_with(|| stored.clone()), now, offset_ms, usize::MAX);
-        true
+        has_other_fields
+    }
+
+    /// Deletes those of `fields` that have expired in the hash `key`. Each command that writes to fields calls this
+    /// first, because [`DbHandle::hide_expired_fields`] may only hide them. Words that are no fields do no harm.
+    #[inline]
+    pub(crate) fn expire_named_fields(&mut self, key: &[u8], fields: &[&[u8]]) {
+        if self.state.dbs[self.db].field_expiry.is_some() {
+            self.expire_hidden_fields(key, fields);
+        }
+    }
+
+    #[inline(never)]
+    fn expire_hidden_fields(&mut self, key: &[u8], fields: &[&[u8]]) {
+        let Some((Value::Hash(hash), _)) = self.find_value(key) else { return };
+        let hidden: Vec<_> = fields.iter().copied().filter(|field| hash.hides(field)).collect();
+        if !hidden.is_empty() {
+            let handle = self.state.dbs[self.db].find(self.state.hash(key), key).expect("it was just found");
+            self.delete_fields(handle, &hidden);
+        }
     }
 
     /// Deletes some expired fields of a hash whose timer was due.
     pub(super) fn run_field_timer(&mut self, handle: u32) {
-        if self.expire_fields(handle, FIELDS_PER_TIMER_MAX) {
+        if self.expire_batch(handle) {
             self.set_field_timers(handle);
         }
     }
 
-    /// Deletes up to `count_max` expired fields, and the key after its last field. Returns whether the key is left.
-    pub(super) fn expire_fields(&mut self, handle: u32, count_max: usize) -> bool {
+    /// Deletes a hash whose fields have all expired. Another thread frees a large one.
+    pub(super) fn delete_expired_hash(&mut self, handle: u32) {
+        let item = &mut self.state.dbs[self.db].items[handle];
+        if let Value::Hash(hash) = &mut item.value {
+            hash.reveal();
+        }
+
+        let key = item.key.as_bytes().to_vec();
+        self.record_expired_fields(&key, &[b"DEL", &key]);
+        self.delete_after_last_field(&key, handle);
+    }
+
+    /// Deletes one batch of expired fields, and the key after its last field. Returns whether the key is left.
+    fn expire_batch(&mut self, handle: u32) -> bool {
+        let hash = expiring_hash(&self.state.dbs[self.db].items[handle].value);
+        let expired = hash.map_or(Vec::new(), |hash| hash.expired_fields(self.field_time(), BATCH_FIELDS));
+        expired.is_empty() || self.delete_fields(handle, &expired.iter().map(Vec::as_slice).collect::<Vec<_>>())
+    }
+
+    /// Deletes expired fields, and the key after its last field. Returns whether the key is left.
+    fn delete_fields(&mut self, handle: u32, fields: &[&[u8]]) -> bool {
         self.capture_before_change(handle);
-        let db = &mut self.state.dbs[self.db];
-        if let Some(expiry) = &mut db.field_expiry {
-            expiry.copies.remove(&handle);
+        let item = &mut self.state.dbs[self.db].items[handle];
+        let Value::Hash(hash) = &mut item.value else { unreachable!("only a hash has fields") };
+        hash.reveal();
+        for field in fields {
+            hash.remove(field);
         }
-        let item = &mut db.items[handle];
-        let fields = remove_expired(&mut item.value, self.now, db.wall_offset_ms, count_max);
-        if fields.is_empty() {
-            return true;
-        }
-        let (key, is_empty) = (item.key.as_bytes().to_vec(), item.value.is_empty());
-        let effect: Vec<&[u8]> = [&b"HDEL"[..], &key].into_iter().chain(fields.iter().map(Vec::as_slice)).collect();
-        let hash = self.state.hash(&key);
-        self.recorder.log_expiry(self.db, &effect);
-        self.recorder.write(hash);
-        self.recorder.record(self.db, &key, Some(EXPIRED), ChangeKind::Expired);
+
+        let (key, is_empty) = (item.key.as_bytes().to_vec(), hash.is_empty());
+        self.record_expired_fields(&key, &[&[&b"HDEL"[..], &key], fields].concat());
         if is_empty {
-            self.remove_item(hash, handle, HoldEnd::Expired);
-            self.notify(&key, super::db_handle::DELETED);
+            self.delete_after_last_field(&key, handle);
         }
         !is_empty
+    }
+
+    fn record_expired_fields(&mut self, key: &[u8], effect: &[&[u8]]) {
+        self.recorder.log_expiry(self.db, effect);
+        self.recorder.write(self.state.hash(key));
+        self.recorder.record(self.db, key, Some(EXPIRED), ChangeKind::Expired);
+    }
+
+    fn delete_after_last_field(&mut self, key: &[u8], handle: u32) {
+        let item = self.remove_item(self.state.hash(key), handle, HoldEnd::Expired);
+        self.discard(item.value);
+        self.notify(key, super::db_handle::DELETED);
+    }
+
+    fn field_time(&self) -> FieldTime {
+        FieldTime::new(self.now.0, self.state.wall_offset_ms())
     }
 }

@@ -26,7 +26,6 @@ mod snapshot_progress;
 mod snapshot_scan;
 mod source;
 mod state;
-mod table;
 mod typed;
 
 pub(crate) use crate::lock::Origin;

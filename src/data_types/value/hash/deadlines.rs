@@ -1,26 +1,24 @@
-//! The deadlines of hash fields. A hash only stores and sorts them: the keyspace decides when a field has expired.
+//! The deadlines of hash fields. A hash only stores them, and hides fields on request: the keyspace has the clock, and
+//! decides when an expired field is deleted.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use super::{Encoding, Hash};
-use crate::data_types::value::EncodingLimits;
-use crate::data_types::value::byte_string::{ByteString, CowBox};
-use crate::data_types::value::table::{Table, TableValue};
+use super::packed::PackedHash;
+use super::{Encoding, Hash, Stored};
+use crate::data_types::value::byte_string::{CowBox, UnalignedBox};
+use crate::data_types::value::scalar::Scalar;
 
 /// The last millisecond of a field. All deadlines in server time sort before those in Unix time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct FieldDeadline(u64);
+pub(crate) struct FieldDeadline(i64);
 
 impl FieldDeadline {
     /// The greatest Unix time that Redis accepts for a field.
-    pub(crate) const MAX_MS: i64 = (1 << 46) - 1;
-    const UNIX: u64 = 1 << 63;
+    pub(crate) const MAX_MS: i64 = Self::UNIX - 1;
+    const UNIX: i64 = 1 << 46;
 
     /// A deadline in Unix time, which follows the wall clock, or else in server time.
     pub(crate) fn new(at_ms: i64, is_unix: bool) -> Self {
         // Files of Redis use 0 for a field without a deadline.
-        Self(at_ms.clamp(1, Self::MAX_MS) as u64 | if is_unix { Self::UNIX } else { 0 })
+        Self(at_ms.clamp(1, Self::MAX_MS) | if is_unix { Self::UNIX } else { 0 })
     }
 
     pub(crate) fn is_unix(self) -> bool {
@@ -29,7 +27,7 @@ impl FieldDeadline {
 
     /// The time on its own clock.
     pub(crate) fn at_ms(self) -> i64 {
-        (self.0 & !Self::UNIX) as i64
+        self.0 & !Self::UNIX
     }
 
     /// The server time, if wall time is ahead of it by `wall_offset_ms`.
@@ -41,153 +39,209 @@ impl FieldDeadline {
     pub(crate) fn to_unix(self, wall_offset_ms: i64) -> Self {
         if self.is_unix() { self } else { Self::new(self.at_ms().saturating_add(wall_offset_ms), true) }
     }
+
+    /// A positive number with the same order.
+    pub(super) fn to_bits(self) -> i64 {
+        self.0
+    }
+
+    /// The inverse of [`FieldDeadline::to_bits`]; `None` for 0.
+    pub(super) fn from_bits(bits: i64) -> Option<Self> {
+        (bits != 0).then_some(Self(bits))
+    }
 }
 
-impl TableValue for FieldDeadline {}
+/// One moment on both clocks.
+#[derive(Clone, Copy)]
+pub(crate) struct FieldTime {
+    server_ms: i64,
+    unix_ms: i64,
+}
 
-/// A hash in which at least one field has a deadline. It is an encoding of its own, so other hashes do not grow.
+impl FieldTime {
+    /// A server time, if wall time is ahead of it by `wall_offset_ms`.
+    pub(crate) fn new(server_ms: i64, wall_offset_ms: i64) -> Self {
+        Self { server_ms, unix_ms: server_ms.saturating_add(wall_offset_ms) }
+    }
+
+    /// The Unix time, or else the server time.
+    pub(crate) fn on_clock(self, is_unix: bool) -> i64 {
+        if is_unix { self.unix_ms } else { self.server_ms }
+    }
+
+    /// Whether a field with this deadline has expired.
+    pub(super) fn is_after(self, deadline: Option<FieldDeadline>) -> bool {
+        deadline.is_some_and(|deadline| deadline.at_ms() < self.on_clock(deadline.is_unix()))
+    }
+}
+
+/// A hash without the fields that have expired at one moment.
 #[derive(Clone)]
-pub(super) struct ExpiringHash {
-    /// It has another encoding.
-    pub(super) pairs: Hash,
-    by_field: Table<FieldDeadline>,
-    /// Each deadline with its index in `by_field`. A change during a snapshot copies all of them.
-    by_time: Arc<BTreeSet<(FieldDeadline, usize)>>,
+pub(super) struct Hiding {
+    /// It hides nothing itself.
+    pub(super) hash: Hash,
+    pub(super) now: FieldTime,
 }
 
-impl ExpiringHash {
-    fn remove_deadline(&mut self, field: &[u8]) {
-        let Some(index) = self.by_field.index_of(field) else { return };
-        let (_, deadline) = self.by_field.swap_remove(index);
-        let by_time = Arc::make_mut(&mut self.by_time);
-        by_time.remove(&(deadline, index));
-        if let Some((_, &moved)) = self.by_field.entry_at(index) {
-            by_time.remove(&(moved, self.by_field.len()));
-            by_time.insert((moved, index));
-        }
+impl Hiding {
+    #[inline(never)]
+    pub(super) fn len(&self) -> usize {
+        self.hash.len() - self.hash.expired_len(self.now)
     }
 
-    /// The deadlines of one clock that are before `end_ms` on that clock, earliest first.
-    fn before(&self, end_ms: i64, is_unix: bool) -> impl Iterator<Item = (FieldDeadline, usize)> {
-        let all = self.by_time.range((FieldDeadline::new(0, is_unix), 0)..).copied();
-        all.take_while(move |(deadline, _)| deadline.is_unix() == is_unix && deadline.at_ms() < end_ms)
+    #[inline(never)]
+    pub(super) fn get(&self, field: &[u8]) -> Option<Scalar<'_>> {
+        self.hash.get(field).filter(|_| !self.hides(field))
     }
 
-    pub(super) fn memory_usage(&self) -> usize {
-        // The nodes of a tree are about two thirds full.
-        let tree_bytes = self.by_time.len() * size_of::<(FieldDeadline, usize)>() * 3 / 2;
-        size_of::<Self>() + self.pairs.memory_usage() + self.by_field.memory_usage() + tree_bytes
-    }
-
-    pub(super) fn deadline_bytes(&self) -> usize {
-        self.by_field.data_bytes()
-    }
-
-    pub(super) fn share(&mut self) -> Self {
-        Self { pairs: self.pairs.share(), by_field: self.by_field.share(), by_time: Arc::clone(&self.by_time) }
-    }
-
-    pub(super) fn unshare(&mut self) {
-        self.pairs.unshare();
-        self.by_field.unshare();
-        Arc::make_mut(&mut self.by_time);
+    fn hides(&self, field: &[u8]) -> bool {
+        self.now.is_after(self.hash.deadline(field))
     }
 }
 
 impl Hash {
-    fn expiring(&self) -> Option<&ExpiringHash> {
-        if let Encoding::Expiring(expiring) = &self.0 { Some(expiring) } else { None }
-    }
-
-    /// Whether any field has a deadline.
+    /// Whether any field has a deadline, even a hidden one.
     #[inline]
     pub(crate) fn has_deadlines(&self) -> bool {
-        matches!(self.0, Encoding::Expiring(_))
+        match self.stored() {
+            Stored::Packed(packed) => packed.has_deadlines(),
+            Stored::Table(table) => table.has_deadlines(),
+        }
     }
 
     /// The deadline of a field; `None` if the field has none or is missing.
     pub(crate) fn deadline(&self, field: &[u8]) -> Option<FieldDeadline> {
-        self.expiring()?.by_field.get(field).copied()
+        let deadline = match self.stored() {
+            Stored::Packed(packed) => packed.deadline(field),
+            Stored::Table(table) => table.deadline(field),
+        };
+        deadline.filter(|deadline| self.shows(*deadline))
     }
 
     /// The fields that have a deadline, in no defined order.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = (&[u8], FieldDeadline)> {
-        let all = self.expiring().into_iter().flat_map(|expiring| expiring.by_field.iter());
-        all.map(|(field, deadline)| (field.as_slice(), *deadline))
+        let (packed, table) = match self.stored() {
+            Stored::Packed(packed) => (packed.has_deadlines().then(|| packed_deadlines(packed)), None),
+            Stored::Table(table) => (None, Some(table.deadlines())),
+        };
+        let all = packed.into_iter().flatten().chain(table.into_iter().flatten());
+        all.filter(|(_, deadline)| self.shows(*deadline))
     }
 
-    /// Sets the deadline of a field; returns false if the field is missing. O(log N).
+    /// Sets the deadline of a field; returns false if the field is missing. O(log n) for a large hash.
     pub(crate) fn set_deadline(&mut self, field: &[u8], deadline: FieldDeadline) -> bool {
-        if !self.contains(field) {
-            return false;
+        match &mut self.0 {
+            Encoding::Packed(packed) => {
+                let exists = packed.find(field).is_ok();
+                if exists {
+                    packed.set_deadline(field, Some(deadline));
+                }
+                exists
+            }
+            Encoding::Table(table) => table.set_deadline(field, deadline),
+            Encoding::Hiding(_) => self.stored_mut(field).set_deadline(field, deadline),
         }
-        if !self.has_deadlines() {
-            let pairs = std::mem::take(self);
-            let expiring = ExpiringHash { pairs, by_field: Table::default(), by_time: Arc::default() };
-            self.0 = Encoding::Expiring(CowBox::new(expiring));
-        }
-        let Encoding::Expiring(expiring) = &mut self.0 else { unreachable!("converted above") };
-        let ExpiringHash { by_field, by_time, .. } = &mut **expiring;
-        let by_time = Arc::make_mut(by_time);
-        let index = by_field.index_of(field).unwrap_or_else(|| by_field.push(ByteString::from(field), deadline));
-        let old = std::mem::replace(by_field.value_mut(index), deadline);
-        by_time.remove(&(old, index));
-        by_time.insert((deadline, index));
-        true
     }
 
-    /// Makes a field persistent; returns false if it had no deadline. O(log N).
+    /// Makes a field persistent; returns false if it had no deadline. O(log n) for a large hash.
     pub(crate) fn remove_deadline(&mut self, field: &[u8]) -> bool {
-        let Encoding::Expiring(expiring) = &mut self.0 else { return false };
-        if !expiring.by_field.contains_key(field) {
-            return false;
+        match &mut self.0 {
+            Encoding::Packed(packed) => {
+                let had_deadline = packed.deadline(field).is_some();
+                if had_deadline {
+                    packed.set_deadline(field, None);
+                }
+                had_deadline
+            }
+            Encoding::Table(table) => table.remove_deadline(field),
+            Encoding::Hiding(_) => self.stored_mut(field).remove_deadline(field),
         }
-        expiring.remove_deadline(field);
-        if expiring.by_field.is_empty() {
-            *self = std::mem::take(&mut expiring.pairs);
+    }
+
+    /// A copy in which all fields are persistent, even the hidden ones.
+    pub(crate) fn without_deadlines(&self) -> Hash {
+        Hash(match self.stored() {
+            Stored::Packed(packed) => Encoding::Packed(packed.without_deadlines()),
+            Stored::Table(table) => Encoding::Table(CowBox::new(table.without_deadlines())),
+        })
+    }
+
+    /// The earliest deadline on one of the two clocks, even of a hidden field. O(log n) for a large hash.
+    pub(crate) fn first_deadline(&self, is_unix: bool) -> Option<FieldDeadline> {
+        match self.stored() {
+            Stored::Packed(packed) if !packed.has_deadlines() => None,
+            Stored::Packed(packed) => {
+                packed_deadlines(packed).map(|(_, deadline)| deadline).filter(|it| it.is_unix() == is_unix).min()
+            }
+            Stored::Table(table) => table.first_deadline(is_unix),
         }
-        true
     }
 
-    /// Like [`Hash::insert`], but the field keeps its deadline.
-    pub(crate) fn insert_keeping_deadline(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
-        self.pairs_mut().insert(field, value, limits)
+    /// The number of fields that have expired, with the hidden ones. O(log n) for a large hash.
+    pub(crate) fn expired_len(&self, now: FieldTime) -> usize {
+        match self.stored() {
+            Stored::Packed(packed) => packed.rows().filter(|row| now.is_after(row.deadline)).count(),
+            Stored::Table(table) => table.expired_len(now),
+        }
     }
 
-    /// The hash without its deadlines.
-    pub(crate) fn pairs(&self) -> &Hash {
-        self.expiring().map_or(self, |expiring| &expiring.pairs)
+    /// Up to `count_max` of the fields that [`Hash::expired_len`] counts.
+    pub(crate) fn expired_fields(&self, now: FieldTime, count_max: usize) -> Vec<Vec<u8>> {
+        match self.stored() {
+            Stored::Packed(packed) => {
+                let expired = packed.rows().filter(|row| now.is_after(row.deadline));
+                expired.take(count_max).map(|row| row.field.to_vec()).collect()
+            }
+            Stored::Table(table) => table.expired_fields(now).take(count_max).map(<[u8]>::to_vec).collect(),
+        }
     }
 
-    pub(super) fn pairs_mut(&mut self) -> &mut Hash {
+    /// Hides the fields that have expired at `now` from all reads, until [`Hash::reveal`]. O(1).
+    ///
+    /// Invariant: no write names a hidden field. The caller must delete such a field first, because a follower hides
+    /// nothing, and would apply the write to the old value.
+    pub(crate) fn hide_expired(&mut self, now: FieldTime) {
+        self.reveal();
+        let hash = std::mem::take(self);
+        self.0 = Encoding::Hiding(UnalignedBox::new(Hiding { hash, now }));
+    }
+
+    /// Ends [`Hash::hide_expired`].
+    pub(crate) fn reveal(&mut self) {
+        if let Encoding::Hiding(hiding) = &mut self.0 {
+            *self = std::mem::take(&mut hiding.hash);
+        }
+    }
+
+    /// Whether [`Hash::hide_expired`] hides this field.
+    pub(crate) fn hides(&self, field: &[u8]) -> bool {
+        matches!(&self.0, Encoding::Hiding(hiding) if hiding.hides(field))
+    }
+
+    /// The hash as the journal knows it.
+    pub(crate) fn with_hidden_fields(&self) -> &Hash {
+        if let Encoding::Hiding(hiding) = &self.0 { &hiding.hash } else { self }
+    }
+
+    /// The hash that hides nothing, for a write to `field`.
+    #[inline(always)]
+    pub(super) fn stored_mut(&mut self, field: &[u8]) -> &mut Hash {
         match self {
-            Hash(Encoding::Expiring(expiring)) => &mut expiring.pairs,
+            Hash(Encoding::Hiding(hiding)) => {
+                debug_assert!(!hiding.hides(field), "no write names a hidden field");
+                &mut hiding.hash
+            }
             plain => plain,
         }
     }
 
-    /// The earliest deadline on one of the two clocks. O(log N).
-    pub(crate) fn first_deadline(&self, is_unix: bool) -> Option<FieldDeadline> {
-        self.expiring()?.before(i64::MAX, is_unix).next().map(|(deadline, _)| deadline)
+    fn shows(&self, deadline: FieldDeadline) -> bool {
+        !self.parts().1.is_some_and(|now| now.is_after(Some(deadline)))
     }
+}
 
-    /// The fields whose deadline is before the server time `now_ms`.
-    pub(crate) fn expired_fields(&self, now_ms: i64, wall_offset_ms: i64) -> impl Iterator<Item = &[u8]> {
-        self.expiring().into_iter().flat_map(move |expiring| {
-            let expired = expiring.before(now_ms, false);
-            let expired = expired.chain(expiring.before(now_ms.saturating_add(wall_offset_ms), true));
-            expired.map(|(_, index)| expiring.by_field.entry_at(index).expect("a valid index").0.as_slice())
-        })
-    }
-
-    /// Whether [`Hash::expired_fields`] are all fields. O(log N).
-    pub(crate) fn is_expired(&self, now_ms: i64, wall_offset_ms: i64) -> bool {
-        self.expiring().is_some_and(|ExpiringHash { pairs, by_time, .. }| {
-            let last_in_server_time = by_time.range(..(FieldDeadline::new(0, true), 0)).next_back();
-            let mut last = last_in_server_time.into_iter().chain(by_time.last());
-            by_time.len() == pairs.len() && last.all(|(deadline, _)| deadline.server_ms(wall_offset_ms) < now_ms)
-        })
-    }
+fn packed_deadlines(packed: &PackedHash) -> impl Iterator<Item = (&[u8], FieldDeadline)> {
+    packed.rows().filter_map(|row| Some((row.field, row.deadline?)))
 }
 
 #[cfg(test)]
@@ -197,45 +251,94 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::data_types::value::EncodingLimits;
 
     const OFFSET_MS: i64 = 7;
 
+    /// The count and the deadline of each field.
+    type Twin = BTreeMap<Vec<u8>, (i64, Option<FieldDeadline>)>;
+
+    /// Compares each kind of read.
+    fn assert_reads(hash: &Hash, twin: &Twin) {
+        let entry = |field: &[u8], value: Scalar<'_>| {
+            (field.to_vec(), (value.as_int().expect("a count"), hash.deadline(field)))
+        };
+        assert_eq!((hash.len(), hash.iter().count(), hash.is_empty()), (twin.len(), twin.len(), twin.is_empty()));
+        assert_eq!(&hash.iter().map(|(field, value)| entry(field, value)).collect::<Twin>(), twin);
+        assert!(hash.iter().eq((0..).map_while(|index| hash.nth(index))));
+        assert!((0..=u8::MAX).all(|field| hash.contains(&[field]) == twin.contains_key(&[field][..])));
+
+        let mut scanned = Twin::new();
+        hash.scan(0, usize::MAX, |field, value| scanned.extend([entry(field, value)]));
+        assert_eq!(&scanned, twin);
+
+        let deadlines = twin.iter().filter_map(|(field, (_, deadline))| Some((&field[..], (*deadline)?)));
+        assert_eq!(hash.deadlines().collect::<BTreeMap<_, _>>(), deadlines.collect());
+    }
+
+    /// Runs one write on both and compares the results.
+    fn write(hash: &mut Hash, twin: &mut Twin, step: u8, field: Vec<u8>, deadline: FieldDeadline, entries: usize) {
+        let limits = EncodingLimits { hash_max_listpack_entries: entries, ..Default::default() };
+        match step {
+            0 => assert_eq!(hash.insert(&field, b"1", &limits), twin.insert(field, (1, None)).is_none()),
+            1 => assert_eq!(hash.remove(&field), twin.remove(&field).is_some()),
+            2 => {
+                let sum = hash.increment(&field, 100, &limits);
+                let (count, _) = twin.entry(field).or_default();
+                *count += 100;
+                assert_eq!(sum, Ok(*count));
+            }
+            3 => {
+                let old = twin.get_mut(&field).and_then(|(_, deadline)| deadline.take());
+                assert_eq!(hash.remove_deadline(&field), old.is_some());
+            }
+            _ => {
+                let found = twin.get_mut(&field).map(|(_, old)| *old = Some(deadline));
+                assert_eq!(hash.set_deadline(&field, deadline), found.is_some());
+            }
+        }
+    }
+
     proptest! {
         #[test]
-        fn deadlines_behave_like_a_map(
-            steps in prop::collection::vec((0..6, 0u8..12, 1i64..40, any::<bool>()), 0..200),
+        fn deadlines_behave_like_a_map_while_fields_are_hidden_and_snapshots_run(
+            steps in prop::collection::vec((0u8..8, any::<u8>(), 1i64..40, any::<bool>()), 0..60),
+            (initial, entries) in prop_oneof![(0u8..8, 4usize..16), (60u8..140, Just(8))],
         ) {
-            let limits = EncodingLimits { hash_max_listpack_entries: 8, ..Default::default() };
-            let mut hash = Hash::new();
-            let mut twin: BTreeMap<Vec<u8>, Option<FieldDeadline>> = BTreeMap::new();
-            for (step, field, at_ms, is_unix) in steps {
-                let (field, deadline) = (vec![field], FieldDeadline::new(at_ms, is_unix));
-                match step {
-                    0 => prop_assert_eq!(hash.insert(&field, b"1", &limits), twin.insert(field, None).is_none()),
-                    1 => prop_assert_eq!(hash.remove(&field), twin.remove(&field).is_some()),
-                    2 => {
-                        hash.increment(&field, 1, &limits).expect("a number");
-                        twin.entry(field).or_default();
-                    }
-                    3 => {
-                        let old = twin.get_mut(&field).and_then(Option::take);
-                        prop_assert_eq!(hash.remove_deadline(&field), old.is_some());
-                    }
-                    _ => {
-                        let found = twin.get_mut(&field).map(|old| *old = Some(deadline));
-                        prop_assert_eq!(hash.set_deadline(&field, deadline), found.is_some());
-                    }
-                }
-                let all = hash.iter().map(|(field, _)| (field.to_vec(), hash.deadline(field)));
-                prop_assert_eq!(&all.collect::<BTreeMap<_, _>>(), &twin);
-                prop_assert_eq!(hash.has_deadlines(), twin.values().any(Option::is_some));
-                let first = twin.values().flatten().filter(|it| it.is_unix() == is_unix).min();
-                prop_assert_eq!(hash.first_deadline(is_unix), first.copied());
-                let expired = twin.iter().filter(|(_, it)| it.is_some_and(|it| it.server_ms(OFFSET_MS) < at_ms));
-                let expired: BTreeSet<_> = expired.map(|(field, _)| &field[..]).collect();
-                prop_assert_eq!(hash.is_expired(at_ms, OFFSET_MS), !twin.is_empty() && expired.len() == twin.len());
-                prop_assert_eq!(hash.expired_fields(at_ms, OFFSET_MS).collect::<BTreeSet<_>>(), expired);
+            let (mut hash, mut twin, mut snapshots) = (Hash::new(), Twin::new(), Vec::new());
+            let filling = (0..initial).flat_map(|field| [0, 3 + field % 3].map(|step| (step, field, 20, false)));
+            for (step, field, at_ms, is_unix) in filling {
+                write(&mut hash, &mut twin, step, vec![field], FieldDeadline::new(at_ms, is_unix), entries);
             }
+
+            for (step, field, at_ms, is_unix) in steps {
+                let (field, now) = (vec![field % (initial + 8)], FieldTime::new(at_ms, OFFSET_MS));
+                let is_expired = |at: Option<FieldDeadline>| at.is_some_and(|it| it.server_ms(OFFSET_MS) < at_ms);
+                if !is_expired(hash.deadline(&field)) {
+                    hash.hide_expired(now);
+                }
+                match step {
+                    7 => snapshots.push((hash.share(), twin.clone())),
+                    _ => write(&mut hash, &mut twin, step, field, FieldDeadline::new(at_ms * 7 % 40, is_unix), entries),
+                }
+
+                let (expired, visible): (Twin, Twin) = twin.clone().into_iter().partition(|(_, it)| is_expired(it.1));
+                hash.hide_expired(now);
+                assert_reads(&hash, &visible);
+                let mut expired_fields = hash.expired_fields(now, usize::MAX);
+                expired_fields.sort();
+                prop_assert!(expired_fields.iter().eq(expired.keys()) && hash.expired_len(now) == expired.len());
+
+                hash.reveal();
+                assert_reads(&hash, &twin);
+                let deadlines = || twin.values().filter_map(|(_, deadline)| *deadline);
+                prop_assert_eq!(hash.has_deadlines(), deadlines().next().is_some());
+                prop_assert_eq!(hash.first_deadline(is_unix), deadlines().filter(|it| it.is_unix() == is_unix).min());
+            }
+
+            snapshots.iter().for_each(|(snapshot, twin)| assert_reads(snapshot, twin));
+            twin.values_mut().for_each(|(_, deadline)| *deadline = None);
+            assert_reads(&hash.without_deadlines(), &twin);
         }
     }
 }

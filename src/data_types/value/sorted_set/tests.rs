@@ -8,6 +8,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::*;
+use crate::data_types::value::rank_tree::compare;
 
 type Model = BTreeMap<Vec<u8>, f64>;
 type Within<'a> = &'a dyn Fn(&str) -> bool;
@@ -50,6 +51,16 @@ fn only_skiplist_keeps_the_sign_of_zero() {
         assert_eq!(set.score(b"zero").map(f64::is_sign_negative), Some(negative));
         assert_eq!(set.insert(b"zero", 0.0, &limits(entries)), Inserted::Unchanged);
         assert_eq!(set.score(b"zero").map(f64::is_sign_negative), Some(negative));
+    }
+}
+
+#[test]
+fn packed_scores_are_exact() {
+    let limit = i64::MAX as f64;
+    for score in [0.1, -1.0, 1.7e12, 9007199254740993.0, limit, -limit, limit * 2.0, f64::MIN, f64::MIN_POSITIVE] {
+        let mut set = SortedSet::new();
+        set.insert(b"member", score, &limits(128));
+        assert_eq!(set.score(b"member"), Some(score));
     }
 }
 
@@ -145,7 +156,7 @@ fn bounds(min: f64, max: f64) -> [(Bound<f64>, Bound<f64>); 4] {
 
 proptest! {
     #[test]
-    fn sorted_sets_match_sorted_vectors(
+    fn sorted_sets_and_their_snapshots_match_sorted_vectors(
         ops in prop::collection::vec(op(), 1..200),
         entries in 0usize..40,
         (min, span) in (-6i8..6, -2i8..6),
@@ -153,12 +164,17 @@ proptest! {
     ) {
         let limits = limits(entries);
         let (mut set, mut model, mut over_limit) = (SortedSet::new(), Model::new(), false);
-        for op in ops {
+        let mut snapshots = Vec::new();
+        for (nth, op) in ops.into_iter().enumerate() {
+            if nth % 16 == 0 {
+                snapshots.push((set.share(), in_order(&model)));
+            }
             step(&mut set, &mut model, op, &limits);
             over_limit |= model.len() > entries;
             let encoding = if over_limit { "skiplist" } else { "listpack" };
             prop_assert_eq!((set.len(), set.encoding()), (model.len(), encoding));
         }
+        prop_assert!(snapshots.iter().all(|(snapshot, order)| owned(snapshot.iter()) == *order));
         let mut order = in_order(&model);
         prop_assert_eq!(owned(set.iter()), order.clone());
         for (rank, (member, score)) in order.iter().enumerate() {

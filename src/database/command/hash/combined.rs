@@ -4,7 +4,7 @@ use super::expiry::{UPDATED, deadline_cost, for_fields};
 use super::field_args::{ExArgs, Time, only_fields};
 use super::field_change::{FieldChange, is_held_by_lock, log_deletion, log_fields};
 use super::read::write_field;
-use super::{event, key};
+use super::{event, expire_named_fields, key};
 use crate::data_types::value::Hash;
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::database::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Spec};
@@ -22,6 +22,7 @@ pub(super) const HGETDEL: DataCommand = Command::new(
 );
 
 fn hgetdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    expire_named_fields(cx);
     let mut hash = cx.keys.write_as::<Hash>(cx.args[1])?;
     let fields = only_fields(cx.args)?;
     let mut deleted = Vec::new();
@@ -50,6 +51,7 @@ pub(super) const HGETEX: DataCommand = Command::new(
 );
 
 fn hgetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    expire_named_fields(cx);
     let argv = cx.args;
     cx.keys.write_as::<Hash>(argv[1])?;
     let ExArgs { fields, time, .. } = ExArgs::of_hgetex(&argv[2..], &cx.keys)?;
@@ -94,6 +96,7 @@ fn hsetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (argv, key) = (cx.args, cx.args[1]);
     let ExArgs { fields, time, must_exist } = ExArgs::of_hsetex(&argv[2..], &cx.keys)?;
     let (pairs, _) = fields.as_chunks::<2>();
+    expire_named_fields(cx);
     let hash = cx.keys.write_as::<Hash>(key)?;
     let exists = |field| hash.as_ref().is_some_and(|hash| hash.contains(field));
     if must_exist.is_some_and(|must_exist| pairs.iter().any(|[field, _]| exists(field) != must_exist))

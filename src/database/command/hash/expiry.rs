@@ -2,7 +2,7 @@
 
 use super::field_args::{self, ExpireArgs, only_fields};
 use super::field_change::{FieldChange, is_held_by_lock};
-use super::key;
+use super::{expire_named_fields, key};
 use crate::data_types::value::Hash;
 use crate::database::command::args::TimeUnit;
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
@@ -75,6 +75,7 @@ pub(super) const HPEXPIREAT: DataCommand = Command::new(
 
 /// If the deadline has already passed, deletes the fields with event `hdel`.
 fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command: &'static str) -> CommandResult {
+    expire_named_fields(cx);
     let (argv, offset_ms) = (cx.args, cx.keys.state.wall_offset_ms());
     cx.keys.write_as::<Hash>(argv[1])?;
     let mut deadline = field_args::deadline(argv[2], unit, &cx.keys, command)?;
@@ -118,6 +119,7 @@ pub(super) const HPERSIST: DataCommand = Command::new(
 );
 
 fn hpersist(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    expire_named_fields(cx);
     let (argv, mut change) = (cx.args, FieldChange::new(None, &cx.keys));
     let mut hash = cx.keys.write_as::<Hash>(argv[1])?;
     let fields = only_fields(argv)?;

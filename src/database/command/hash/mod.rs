@@ -14,7 +14,7 @@ mod write;
 
 pub(super) use field_change::DEADLINE_BYTES;
 
-use super::{Access, DataCommand, KeySpec};
+use super::{Access, DataCommand, DataContext, KeySpec};
 use crate::base::event::EventClasses;
 use crate::database::command::cost::DeclaredCost;
 use crate::database::keyspace::Event;
@@ -55,6 +55,12 @@ pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS, expiry::COSTS, comb
 /// The hash is the first argument of every command here.
 const fn key(access: Access) -> [KeySpec; 1] {
     [KeySpec::one(1, access)]
+}
+
+/// Each write begins with this, so that it finds no expired field that the hash only hides.
+#[inline]
+fn expire_named_fields(cx: &mut DataContext<'_>) {
+    cx.keys.expire_named_fields(cx.args[1], &cx.args[2..]);
 }
 
 const fn event(name: &'static str) -> Event {

@@ -1,7 +1,7 @@
 //! HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
 
 use super::field_change::log_fields;
-use super::{event, key};
+use super::{event, expire_named_fields, key};
 use crate::base::limits::NUMBER_BYTES_MAX;
 use crate::base::number::LongDouble;
 use crate::data_types::value::{Hash, IncrementError, IntBuffer};
@@ -62,8 +62,9 @@ fn set_fields(cx: &mut DataContext<'_>, spec: &Spec) -> Result<i64, CommandError
     let (pairs, []) = cx.args[2..].as_chunks::<2>() else {
         return Err(args::arity(spec));
     };
+    expire_named_fields(cx);
     let hash = cx.keys.write_or_create::<Hash>(cx.args[1])?;
-    let created = pairs.iter().map(|[field, value]| i64::from(hash.insert(field, value, cx.limits))).sum();
+    let created = hash.insert_all(pairs, cx.limits) as i64;
     cx.keys.changed_by(cx.args[1], Some(event("hset")), pairs.len() as u64);
     Ok(created)
 }
@@ -96,6 +97,7 @@ pub(super) const HSETNX: DataCommand = Command::new(
         ..Spec::new("hsetnx", 4, Group::Hash, ADDS)
     },
     |cx, out| {
+        expire_named_fields(cx);
         let hash = cx.keys.write_or_create::<Hash>(cx.args[1])?;
         let absent = !hash.contains(cx.args[2]);
         if absent {
@@ -125,6 +127,7 @@ pub(super) const HDEL: DataCommand = Command::new(
 );
 
 fn hdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    expire_named_fields(cx);
     let mut removed = 0;
     if let Some(hash) = cx.keys.write_as::<Hash>(cx.args[1])? {
         removed = cx.args[2..].iter().filter(|field| hash.remove(field)).count();
@@ -157,6 +160,7 @@ pub(super) const HINCRBY: DataCommand = Command::new(
 
 fn hincrby(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let by = args::int(cx.args[3])?;
+    expire_named_fields(cx);
     // If the hash was created here, the increment cannot fail, so the hash is not empty.
     let hash = cx.keys.write_or_create::<Hash>(cx.args[1])?;
     let sum = hash.increment(cx.args[2], by, cx.limits).map_err(|error| match error {
@@ -194,6 +198,7 @@ fn hincrbyfloat(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if by.is_infinite() {
         return Err(CommandError::Text("ERR value is NaN or Infinity"));
     }
+    expire_named_fields(cx);
     let stored = cx.keys.write_as::<Hash>(key)?.and_then(|hash| hash.get(field));
     let sum = match stored {
         None => Some(by),

@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::data_types::rdb;
+use crate::data_types::value::Value;
 use crate::storage::journal::Memory;
 use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{Scratch, Stage, config_of, replay, replay_with, split};
@@ -12,7 +13,10 @@ fn stage_with(config: Config) -> Stage {
 
 /// The number of fields of `h` in State, with expired ones.
 fn stored_fields(stage: &Stage) -> usize {
-    stage.engine.replica.state.value(0, b"h").map_or(0, |hash| hash.len())
+    match stage.engine.replica.state.value(0, b"h") {
+        Some(Value::Hash(hash)) => hash.with_hidden_fields().len(),
+        _ => 0,
+    }
 }
 
 fn restore(stage: &mut Stage, key: &str, payload: &[u8]) -> String {
@@ -187,6 +191,94 @@ fn mass_expiry_takes_several_entries() {
     let before = stage.engine.journal.last().index;
     stage.advance(6);
     assert_eq!((stored_fields(&stage), stage.engine.journal.last().index - before), (0, 8));
+    stage.assert_replays();
+}
+
+/// A hash `h` with the fields `kept`, `late` and 1 to 500, of which the numbers have expired, but are still stored.
+fn stage_after_mass_expiry() -> Stage {
+    let mut stage = stage_with(config_of(&["--enable-debug-command", "yes", "--hash-max-listpack-entries", "128"]));
+    stage.play(
+        r#"
+        A: DEBUG SET-ACTIVE-EXPIRE 0
+        A= +OK
+        A: EVAL "for i = 1, 500 do redis.call('hsetex', 'h', 'PX', 5, 'FIELDS', 1, i, 7) end" 0
+        A= nil
+        A: HSET h kept 1
+        A= :1
+        A: HSETEX h PX 1000 FIELDS 1 late 2
+        A= :1
+        advance 6
+        "#,
+    );
+    stage
+}
+
+#[test]
+fn reads_hide_a_mass_expiry_and_leave_it_to_the_timer() {
+    let mut stage = stage_after_mass_expiry();
+    stage.play(
+        r#"
+        A: HLEN h
+        A= :2
+        A: HMGET h 1 kept 500
+        A= [nil, "1", nil]
+        A: HGETALL h
+        A= ["kept", "1", "late", "2"]
+        A: HSCAN h 0 COUNT 1000 NOVALUES
+        A= ["0", ["late", "kept"]]
+        A: HPTTL h FIELDS 3 1 kept late
+        A= [:-2, :-1, :994]
+        A: COPY h copy
+        A= :1
+        A: HLEN copy
+        A= :2
+        "#,
+    );
+    assert!(!stage.ask("HRANDFIELD h -50").contains(|letter: char| letter.is_ascii_digit()));
+    let payload = payload_of(&stage, b"h");
+    assert_eq!((restore(&mut stage, "restored", &payload), stage.ask("HLEN restored")), ("+OK".into(), ":2".into()));
+    assert_eq!(stored_fields(&stage), 502);
+    stage.assert_replays();
+
+    stage.play("A: DEBUG SET-ACTIVE-EXPIRE 1\nA= +OK\nadvance 1");
+    assert_eq!(stored_fields(&stage), 2);
+    stage.assert_replays();
+}
+
+#[test]
+fn writes_delete_only_the_hidden_fields_that_they_name() {
+    let mut stage = stage_after_mass_expiry();
+    for (request, reply) in [
+        ("HSET h 101 x", ":1"),
+        ("HMSET h 102 x", "+OK"),
+        ("HSETNX h 103 x", ":1"),
+        ("HINCRBY h 104 -1", ":-1"),
+        ("HINCRBYFLOAT h 105 0.5", "\"0.5\""),
+        ("HSETEX h FNX KEEPTTL FIELDS 1 106 x", ":1"),
+        ("HDEL h 107", ":0"),
+        ("HGETDEL h FIELDS 1 108", "[nil]"),
+        ("HGETEX h PERSIST FIELDS 1 109", "[nil]"),
+        ("HPERSIST h FIELDS 1 110", "[:-2]"),
+        ("HEXPIRE h 9000 FIELDS 1 111", "[:-2]"),
+        ("HTTL h FIELDS 3 104 105 106", "[:-1, :-1, :-1]"),
+        ("HLEN h", ":8"),
+    ] {
+        assert_eq!(stage.ask(request), reply, "{request}");
+        stage.assert_replays();
+    }
+    // The field 1 has gone too, because a count names it.
+    assert_eq!(stored_fields(&stage), 502 - 5 - 1);
+}
+
+#[test]
+fn hash_ends_with_its_last_visible_field() {
+    let mut stage = stage_after_mass_expiry();
+    stage.play("A: HDEL h kept late\nA= :2\nA: DBSIZE\nA= :0");
+    stage.assert_replays();
+
+    let mut stage = stage_after_mass_expiry();
+    stage.play("A: HDEL h kept\nA= :1\nadvance 1000\nA: HINCRBY h 9 1\nA= :1");
+    assert_eq!(stored_fields(&stage), 1);
     stage.assert_replays();
 }
 

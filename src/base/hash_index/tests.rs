@@ -9,7 +9,7 @@ use rand::SeedableRng;
 
 use super::*;
 
-impl Table {
+impl HashIndex {
     /// Panics if a segment, the directory or a count is inconsistent.
     fn audit(&self) {
         let (mut place, mut len, mut cells, mut deepest_segments) = (0, 0, 0, 0);
@@ -41,8 +41,8 @@ fn spread(key: u32) -> u32 {
 }
 
 /// A table of the keys `0..len`. Each key is its own handle and has an evenly distributed hash.
-fn filled(len: u32) -> Table {
-    let mut table = Table::new();
+fn filled(len: u32) -> HashIndex {
+    let mut table = HashIndex::new();
     (0..len).for_each(|key| table.insert(spread(key), key));
     table
 }
@@ -54,15 +54,15 @@ fn random_hashes(seed: u64, len: usize) -> Vec<u32> {
 
 #[test]
 fn empty_table_allocates_nothing_and_a_tiny_one_little() {
-    assert_eq!(Table::new().memory_usage(), 0);
-    assert_eq!(Table::new().find(7, |_| true), None);
+    assert_eq!(HashIndex::new().memory_usage(), 0);
+    assert_eq!(HashIndex::new().find(7, |_| true), None);
     assert!(filled(1).memory_usage() <= 96);
     assert!(filled(50).memory_usage() <= 50 * 14, "{}", filled(50).memory_usage());
 }
 
 #[test]
 fn table_takes_at_most_10_and_a_half_bytes_a_key_at_any_size_from_100_up() {
-    let mut table = Table::new();
+    let mut table = HashIndex::new();
     let mut next_look = 100;
     for (handle, hash) in random_hashes(1, 1_000_000).into_iter().enumerate() {
         table.insert(hash, handle as u32);
@@ -78,7 +78,7 @@ fn table_takes_at_most_10_and_a_half_bytes_a_key_at_any_size_from_100_up() {
 #[test]
 fn reserved_table_is_as_dense_as_one_that_has_grown_and_shrinks_again() {
     for len in [1, 1600, 1601, 3200, 3201, 50_000, 102_400] {
-        let mut table = Table::new();
+        let mut table = HashIndex::new();
         table.reserve(len);
         (0..len).for_each(|key| table.insert(spread(key), key));
         table.reserve(10 * len);
@@ -122,7 +122,7 @@ fn entries_are_found_within_a_few_cells_of_home() {
 #[test]
 fn equal_hashes_beyond_any_segment_are_kept_and_scanned_together() {
     for hash in [0, 0x5a5a_5a5a, u32::MAX] {
-        let mut table = Table::new();
+        let mut table = HashIndex::new();
         for handle in 0..6000 {
             table.insert(hash, handle);
         }
@@ -157,11 +157,11 @@ fn scan_of_exactly_count_entries_is_done_at_once() {
     assert_eq!(seen, 10);
     assert_ne!(table.scan(0, 9, |_| ()), 0);
     assert_eq!(table.scan(u64::MAX, 10, |_| panic!("nothing is there")), 0);
-    assert_eq!(Table::new().scan(0, 10, |_| panic!("nothing is there")), 0);
+    assert_eq!(HashIndex::new().scan(0, 10, |_| panic!("nothing is there")), 0);
 }
 
 /// Chi-square of `draws` draws over the handles `0..len`, in standard deviations from its mean.
-fn skew(table: &Table, len: usize, draws: usize) -> f64 {
+fn skew(table: &HashIndex, len: usize, draws: usize) -> f64 {
     let mut rng = SmallRng::seed_from_u64(42);
     let mut counts = vec![0_u32; len];
     (0..draws).for_each(|_| counts[table.random(&mut rng).unwrap() as usize] += 1);
@@ -173,7 +173,7 @@ fn skew(table: &Table, len: usize, draws: usize) -> f64 {
 
 #[test]
 fn random_is_uniform_over_segments_of_different_depths() {
-    let mut table = Table::new();
+    let mut table = HashIndex::new();
     // The lower half of all hashes has four times as many entries as the upper one.
     for key in 0..10_000_u32 {
         let half = if key.is_multiple_of(5) { 1 << 31 } else { 0 };
@@ -187,7 +187,7 @@ fn random_is_uniform_over_segments_of_different_depths() {
 
 #[test]
 fn random_is_uniform_in_small_tables_and_none_in_empty_ones() {
-    assert_eq!(Table::new().random(&mut SmallRng::seed_from_u64(1)), None);
+    assert_eq!(HashIndex::new().random(&mut SmallRng::seed_from_u64(1)), None);
     for len in [1, 2, 7, 50] {
         let skew = skew(&filled(len), len as usize, 20_000);
         assert!(len == 1 || skew.abs() < 5.0, "{len}: {skew}");
@@ -214,7 +214,7 @@ fn step() -> impl Strategy<Value = Step> {
 /// A table, a hash map as its model, and a scan during which both change. Each key is its own handle. The model stores
 /// whether the scan must still visit the key.
 struct Pair {
-    table: Table,
+    table: HashIndex,
     model: HashMap<u32, Visit>,
     hash: fn(u32) -> u32,
     cursor: u64,
@@ -277,7 +277,7 @@ impl Pair {
 }
 
 fn run(steps: Vec<Step>, hash: fn(u32) -> u32) {
-    let mut pair = Pair { table: Table::new(), model: HashMap::new(), hash, cursor: 0 };
+    let mut pair = Pair { table: HashIndex::new(), model: HashMap::new(), hash, cursor: 0 };
     for step in steps {
         pair.apply(step);
         pair.check();
@@ -289,16 +289,16 @@ fn run(steps: Vec<Step>, hash: fn(u32) -> u32) {
 
 #[test]
 fn hashes_in_a_narrow_range_leave_the_segments_small() {
-    let mut table = Table::new();
+    let mut table = HashIndex::new();
     (0..60_000).for_each(|key| table.insert(spread(key) | !(u32::MAX >> 9), key));
     assert!(table.max_cells <= 3 * MAX_CELLS, "{}", table.max_cells);
 }
 
 #[test]
 fn crowded_segment_is_not_rebuilt_after_each_removal() {
-    let mut table = Table::new();
+    let mut table = HashIndex::new();
     (0..4000).for_each(|key| table.insert(u32::MAX - key, key));
-    let address = |table: &Table| table.directory[table.place(u32::MAX)].cells().as_ptr();
+    let address = |table: &HashIndex| table.directory[table.place(u32::MAX)].cells().as_ptr();
     let rebuilds = (0..4000).filter(|key| {
         let before = address(&table);
         assert!(table.remove(u32::MAX - key, *key));

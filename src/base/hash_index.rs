@@ -1,5 +1,5 @@
-//! The hash index of a database: maps 32-bit hashes to the handles of items. It does not access items; the caller
-//! compares keys.
+//! [`HashIndex`]: the hash table behind each database and each large collection. It maps 32-bit hashes to the handles
+//! of items, and grows and shrinks in small steps. It does not access items; the caller compares keys.
 //!
 //! It uses extendible hashing and keeps the order of the hashes. A directory of 2^D places, indexed by the top D bits
 //! of a hash, refers to *segments* of up to 2048 cells. A segment contains all hashes with a common prefix of `depth`
@@ -7,8 +7,8 @@
 //! with its other half. So arrays are 70 to 87 % full at any size, and the table never moves more than one segment at a
 //! time. (The directory doubles too: 32 bytes for 500 to 1800 keys, so 64 KiB for a million keys.)
 //!
-//! Entries are always ordered by hash, within a segment and across segments. So the cursor of [`Table::scan`] is just
-//! the hash of the next entry.
+//! Entries are always ordered by hash, within a segment and across segments. So the cursor of [`HashIndex::scan`] is
+//! just the hash of the next entry.
 //!
 //! A segment whose depth is less than D owns several adjacent places. It is stored in the first of them; the others
 //! contain a vacant segment with the same depth, from which the first can be computed.
@@ -27,15 +27,15 @@ use segment::{Cell, EMPTY, MAX_CELLS, Segment, capacity_for, next_capacity};
 /// splits, so that a few insertions and removals do not split and merge repeatedly.
 const MAX_MERGED_LEN: usize = 1024;
 
-/// The most entries that [`Table::reserve`] expects in one segment. Chance can give it more before it must split.
+/// The most entries that [`HashIndex::reserve`] expects in one segment. Chance can give it more before it must split.
 const RESERVED_LEN_MAX: usize = 1600;
 
 /// The maximum number of bits of a hash that the directory uses.
 const MAX_DEPTH: u8 = 24;
 
 /// A map from 32-bit hashes, which may repeat, to u32 handles. A table that was never used allocates nothing.
-#[derive(Debug, Default)]
-pub(super) struct Table {
+#[derive(Debug, Default, Clone)]
+pub(crate) struct HashIndex {
     /// 2^depth places; empty if the table was never used.
     directory: Vec<Segment>,
     depth: u8,
@@ -48,15 +48,15 @@ pub(super) struct Table {
     max_cells: usize,
 }
 
-impl Table {
+impl HashIndex {
     /// A table without entries.
-    pub(super) const fn new() -> Table {
-        Table { directory: Vec::new(), depth: 0, deepest_segments: 0, len: 0, cells: 0, max_cells: 0 }
+    pub(crate) const fn new() -> HashIndex {
+        HashIndex { directory: Vec::new(), depth: 0, deepest_segments: 0, len: 0, cells: 0, max_cells: 0 }
     }
 
     /// Gives an empty table the segments for `len` entries, so that it rebuilds few of them until it has these entries.
-    /// [`Table::random`] is slow meanwhile. Does nothing if the table has entries, or if one segment is enough.
-    pub(super) fn reserve(&mut self, len: u32) {
+    /// [`HashIndex::random`] is slow meanwhile. Does nothing if the table has entries, or if one segment is enough.
+    pub(crate) fn reserve(&mut self, len: u32) {
         let count = (len as usize).div_ceil(RESERVED_LEN_MAX).next_power_of_two();
         if self.len > 0 || count == 1 {
             return;
@@ -65,12 +65,12 @@ impl Table {
         let capacity = capacity_for(mean_len + mean_len / 32);
         let directory = (0..count).map(|_| Segment::empty(capacity, depth)).collect();
         let cells = count * capacity;
-        *self = Table { directory, depth, deepest_segments: count, len: 0, cells, max_cells: MAX_CELLS };
+        *self = HashIndex { directory, depth, deepest_segments: count, len: 0, cells, max_cells: MAX_CELLS };
     }
 
     /// Reads the first cell for each hash. The processor waits for these reads at the same time, which is much faster
     /// than one cache miss in each of the later operations.
-    pub(super) fn prefetch(&self, hashes: &[u32]) {
+    pub(crate) fn prefetch(&self, hashes: &[u32]) {
         if self.len > 0 {
             let first_hash = |hash: &u32| {
                 let segment = &self.directory[self.place(*hash)];
@@ -82,12 +82,12 @@ impl Table {
 
     /// The number of entries.
     #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// The handle with this hash for which `eq` returns true. `eq` is called only for handles with exactly this hash.
-    pub(super) fn find(&self, hash: u32, eq: impl Fn(u32) -> bool) -> Option<u32> {
+    pub(crate) fn find(&self, hash: u32, eq: impl Fn(u32) -> bool) -> Option<u32> {
         if self.len == 0 {
             return None;
         }
@@ -99,7 +99,7 @@ impl Table {
     ///
     /// # Panics
     /// If the handle is `u32::MAX`.
-    pub(super) fn insert(&mut self, hash: u32, handle: u32) {
+    pub(crate) fn insert(&mut self, hash: u32, handle: u32) {
         assert!(handle != EMPTY, "handle out of range");
         if self.directory.is_empty() {
             self.directory = vec![Segment::vacant(0)];
@@ -116,7 +116,7 @@ impl Table {
     }
 
     /// Removes `handle` from `hash`; returns false if it does not exist. Rebuilds at most one segment.
-    pub(super) fn remove(&mut self, hash: u32, handle: u32) -> bool {
+    pub(crate) fn remove(&mut self, hash: u32, handle: u32) -> bool {
         let Some((place, index)) = self.locate(hash, handle) else { return false };
         self.directory[place].remove(index);
         self.len -= 1;
@@ -126,8 +126,16 @@ impl Table {
         true
     }
 
+    /// Gives the entry of `hash` and `old` another handle; returns false if it does not exist.
+    pub(crate) fn replace(&mut self, hash: u32, old: u32, new: u32) -> bool {
+        assert!(new != EMPTY, "handle out of range");
+        let Some((place, index)) = self.locate(hash, old) else { return false };
+        self.directory[place].set_handle(index, new);
+        true
+    }
+
     /// All handles, in the order of their hashes.
-    pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> {
         self.directory.iter().flat_map(Segment::entries).map(|entry| entry.handle)
     }
 
@@ -137,7 +145,7 @@ impl Table {
     /// An entry that exists during the whole scan is visited exactly once, whatever is inserted and removed between the
     /// calls: the cursor is the hash of the next entry, and one call visits all entries with the same hash. Any number
     /// is a valid cursor.
-    pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(u32)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(u32)) -> u64 {
         let Ok(from) = u32::try_from(cursor) else { return 0 };
         if self.len == 0 {
             return 0;
@@ -160,7 +168,7 @@ impl Table {
     /// Chooses one of the 2^D places and one of `max_cells` cell numbers at random, until there is an entry. Only the
     /// first place of a segment has cells, so each entry belongs to exactly one of the 2^D * `max_cells` pairs, and all
     /// pairs are equally likely, whatever the depths and sizes of the segments.
-    pub(super) fn random(&self, rng: &mut SmallRng) -> Option<u32> {
+    pub(crate) fn random(&self, rng: &mut SmallRng) -> Option<u32> {
         if self.len == 0 {
             return None;
         }
@@ -174,7 +182,7 @@ impl Table {
     }
 
     /// Allocated bytes. O(1).
-    pub(super) fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         self.directory.capacity() * size_of::<Segment>() + self.cells * size_of::<Cell>()
     }
 

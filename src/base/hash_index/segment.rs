@@ -32,7 +32,7 @@ impl Cell {
 /// the last homes fit, and nothing wraps around.
 ///
 /// Invariant: the entries are in the order of their hashes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Segment {
     cells: Box<[Cell]>,
     len: u32,
@@ -141,6 +141,11 @@ impl Segment {
         cells[index] = entry;
         self.len += 1;
         true
+    }
+
+    /// Changes the handle of the entry at `index`.
+    pub(super) fn set_handle(&mut self, index: usize, handle: u32) {
+        self.cells[index].handle = handle;
     }
 
     /// Removes the entry at `index`, and moves the entries after it towards their homes.
