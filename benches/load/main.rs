@@ -10,7 +10,8 @@
 //! waits for `WORK_MS` after each step.
 //!
 //! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their
-//! time in seconds, and the median and the 99th percentile of the first step, which takes the lock, in milliseconds.
+//! time in seconds, the median and the 99th percentile of the first step, which takes the lock, and the same two of the
+//! whole cycle, in milliseconds.
 
 mod answer;
 mod etcd;
@@ -75,28 +76,36 @@ async fn rounds(mut clients: Vec<impl Client>, pipeline: usize, work: Duration) 
             waits.extend(own_waits);
         }
         let seconds = start.elapsed().as_secs_f64();
-        waits.sort_unstable();
-        let [median, p99] = [50, 99].map(|percent| waits[waits.len() * percent / 100].as_secs_f64() * 1e3);
-        println!("{} {seconds} {median} {p99}", waits.len() * pipeline);
+        let (first_steps, cycles) = waits.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
+        println!("{} {seconds} {} {}", cycles.len() * pipeline, median_and_p99(first_steps), median_and_p99(cycles));
     }
     Ok(())
 }
 
-/// Runs at least one cycle. Returns the time of the first step of each.
-async fn repeat(client: &mut impl Client, end: Instant, work: Duration) -> Result<Vec<Duration>> {
+fn median_and_p99(mut times: Vec<Duration>) -> String {
+    times.sort_unstable();
+    let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100].as_secs_f64() * 1e3);
+    format!("{median} {p99}")
+}
+
+/// Runs at least one cycle. Returns the time of the first step of each, and that of all its steps.
+async fn repeat(client: &mut impl Client, end: Instant, work: Duration) -> Result<Vec<(Duration, Duration)>> {
     let (mut waits, mut start) = (Vec::new(), Instant::now());
     while waits.is_empty() || start < end {
+        let mut first_step = Duration::ZERO;
         for index in 0..client.steps() {
             client.step(index).await?;
             if index == 0 {
-                waits.push(start.elapsed());
+                first_step = start.elapsed();
             }
             if !work.is_zero() {
                 // The timer of tokio would add up to a millisecond.
                 spawn_blocking(move || std::thread::sleep(work)).await?;
             }
         }
-        start = Instant::now();
+        let now = Instant::now();
+        waits.push((first_step, now - start));
+        start = now;
     }
     Ok(waits)
 }

@@ -60,10 +60,14 @@ def resident_bytes(pid: int) -> int:
 
 @dataclass
 class Round:
+    """`median_ms` and `p99_ms` are of the first step of a cycle, which takes the lock."""
+
     cycles: float
     seconds: float
     median_ms: float
     p99_ms: float
+    cycle_median_ms: float
+    cycle_p99_ms: float
     cpu_seconds: float
 
 
@@ -80,8 +84,9 @@ class Load(contextlib.ExitStack):
         answer = self.tell(seconds)
         if not answer:
             raise RuntimeError("the load generator has failed")
-        cycles, took, median_ms, p99_ms = map(float, answer.split())
-        return Round(cycles, took, median_ms, p99_ms, sum(map(cpu_seconds, self.pids)) - before)
+        cycles, took, median_ms, p99_ms, cycle_median_ms, cycle_p99_ms = map(float, answer.split())
+        used = sum(map(cpu_seconds, self.pids)) - before
+        return Round(cycles, took, median_ms, p99_ms, cycle_median_ms, cycle_p99_ms, used)
 
     def rates(self) -> list[float]:
         return [each.cycles / each.seconds for each in self.rounds]

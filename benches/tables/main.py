@@ -21,6 +21,8 @@ import failover
 import memory
 import one_server
 import redis_benchmark
+import renewals
+import shapes
 import snapshots
 import ten_million
 import three_nodes
@@ -43,6 +45,8 @@ ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
     "fleet": agents.fleet,
     "agent": agents.overhead,
     "memory": memory.measure,
+    "shapes": shapes.measure,
+    "renewals": renewals.measure,
     "snapshots": snapshots.measure,
     "eviction": eviction.measure,
     "cache-cost": cache_cost.measure,
