@@ -62,7 +62,7 @@ SHAPES: dict[str, Callable[[str], list[Request]]] = {
         lambda key: [("ZADD", key, NOW_MS + nth, f"{NOW_MS + nth}") for nth in range(20)],
     "a list of 10 ids": lambda key: [("RPUSH", key, 100_000 + nth) for nth in range(10)],
     "a hash of 20 short fields": lambda key: [("HSET", key, f"field{nth:03}", f"value{nth:05}") for nth in range(20)],
-    "a set of 3 short members": lambda key: [("SADD", key, f"value{nth:05}") for nth in range(3)],
+    "a set of 3 short members": lambda key: [("SADD", key, f"member{nth:07}") for nth in range(3)],
     "a hash of one field with a TTL": lambda key: [("HSETEX", key, "PX", TTL_MS, "FIELDS", 1, "field001", "value00001")],
 }
 
