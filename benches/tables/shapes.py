@@ -57,13 +57,15 @@ SHAPES: dict[str, Callable[[str], list[Request]]] = {
     "its fair lock with 3 waiters": fair_lock,
     "its semaphore with 5 leased permits": semaphore,
     "a job: hash of 8 fields, one of 300 bytes": job,
-    "a session: hash of 6 fields of 60 bytes": lambda key: [("HSET", key, f"sessionAttr:name{nth}", "v" * 60) for nth in range(6)],
+    "a session: hash of 6 fields of 60 bytes":
+        lambda key: [("HSET", key, f"sessionAttr:name{nth}", "v" * 60) for nth in range(6)],
     "a rate limit: sorted set of 20 times":
         lambda key: [("ZADD", key, NOW_MS + nth, f"{NOW_MS + nth}") for nth in range(20)],
     "a list of 10 ids": lambda key: [("RPUSH", key, 100_000 + nth) for nth in range(10)],
     "a hash of 20 short fields": lambda key: [("HSET", key, f"field{nth:03}", f"value{nth:05}") for nth in range(20)],
     "a set of 3 short members": lambda key: [("SADD", key, f"member{nth:07}") for nth in range(3)],
-    "a hash of one field with a TTL": lambda key: [("HSETEX", key, "PX", TTL_MS, "FIELDS", 1, "field001", "value00001")],
+    "a hash of one field with a TTL":
+        lambda key: [("HSETEX", key, "PX", TTL_MS, "FIELDS", 1, "field001", "value00001")],
 }
 
 
@@ -84,8 +86,8 @@ def bytes_per_key(binary: Path, shape: Callable[[str], list[Request]], count: in
 
 
 def measure(setup: Setup) -> str:
-    rows = []
+    binaries, rows = (setup.servers["holdfast"], setup.new_redis), []
     for name, shape in SHAPES.items():
-        shown = [bytes_per_key(binary, shape, setup.count(KEYS)) for binary in (setup.servers["holdfast"], setup.new_redis)]
+        shown = [bytes_per_key(binary, shape, setup.count(KEYS)) for binary in binaries]
         rows.append([name, *shown, ratio(*shown)])
     return table(["bytes of memory per key", "holdfast", short_version(setup.new_redis), "ratio"], rows)
