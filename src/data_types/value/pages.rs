@@ -3,13 +3,18 @@
 //! A page belongs to its collection alone until [`Pages::share`] is called, and again after its next change. So
 //! commands need no atomic operation while no snapshot runs.
 
-use super::shared::{HeapBytes, Shared};
+use super::shared::Shared;
 use crate::base::shrink::Shrink;
 use std::mem;
 use std::ops::{Index, IndexMut};
 
 /// Tests use small pages, so that they have many.
 pub(super) const PAGE_LEN: usize = if cfg!(test) { 4 } else { 128 };
+
+/// The memory that an item owns.
+pub(super) trait HeapBytes {
+    fn heap_bytes(&self) -> usize;
+}
 
 /// A sequence that grows and shrinks at its end. Access by index is O(1).
 #[derive(Clone)]
@@ -30,12 +35,6 @@ pub(super) enum Page<T> {
     Shared(Shared<Vec<T>>),
 }
 
-impl<T: HeapBytes> HeapBytes for Vec<T> {
-    fn heap_bytes(&self) -> usize {
-        self.capacity() * size_of::<T>() + self.iter().map(T::heap_bytes).sum::<usize>()
-    }
-}
-
 impl<T> Page<T> {
     /// A page of these items, with room for [`PAGE_LEN`].
     pub(super) fn of(items: impl IntoIterator<Item = T>) -> Self {
@@ -53,7 +52,7 @@ impl<T> Page<T> {
     }
 }
 
-impl<T: Clone + HeapBytes> Page<T> {
+impl<T: Clone> Page<T> {
     /// The items, to be changed. Copies them if a snapshot has them too.
     #[inline]
     pub(super) fn items_mut(&mut self) -> &mut Vec<T> {
@@ -83,15 +82,6 @@ impl<T: Clone + HeapBytes> Page<T> {
         if let Self::Own(items) = self {
             *self = Self::Shared(Shared::new(mem::take(items)));
         }
-    }
-
-    /// Copies the items if a clone shares them, and calls `unshare_item` for each.
-    pub(super) fn unshare(&mut self, unshare_item: impl FnMut(&mut T)) {
-        // Not `make_own`, which would count the original as a snapshot's.
-        if let Self::Shared(items) = self {
-            *self = Self::of(items.iter().cloned());
-        }
-        self.items_mut().iter_mut().for_each(unshare_item);
     }
 }
 
@@ -185,9 +175,8 @@ impl<T: Clone + HeapBytes> Pages<T> {
     }
 
     /// Copies the pages that a clone shares, and calls `unshare_item` for each item.
-    pub(super) fn unshare(&mut self, mut unshare_item: impl FnMut(&mut T)) {
-        self.front.iter_mut().for_each(&mut unshare_item);
-        self.pages.iter_mut().for_each(|page| page.unshare(&mut unshare_item));
+    pub(super) fn unshare(&mut self, unshare_item: impl FnMut(&mut T)) {
+        self.front.iter_mut().chain(self.pages.iter_mut().flat_map(Page::items_mut)).for_each(unshare_item);
     }
 }
 
@@ -200,7 +189,7 @@ impl<T> Index<usize> for Pages<T> {
     }
 }
 
-impl<T: Clone + HeapBytes> IndexMut<usize> for Pages<T> {
+impl<T: Clone> IndexMut<usize> for Pages<T> {
     #[inline]
     fn index_mut(&mut self, index: usize) -> &mut T {
         match index.checked_sub(PAGE_LEN) {

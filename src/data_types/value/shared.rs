@@ -3,11 +3,6 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The memory that something owns.
-pub(super) trait HeapBytes {
-    fn heap_bytes(&self) -> usize;
-}
-
 /// A copy-on-write pointer.
 #[derive(Clone)]
 pub(super) struct Shared<T>(Arc<T>);

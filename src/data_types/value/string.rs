@@ -4,7 +4,6 @@ use std::fmt;
 
 use super::byte_string::{ByteString, CowBox};
 use super::scalar::{IntBuffer, Scalar};
-use super::shared::HeapBytes;
 use super::table::TableValue;
 use crate::base::number::parse_int;
 
@@ -167,12 +166,6 @@ impl StringValue {
             Encoding::ByteString(byte_string) => byte_string.memory_usage(),
             Encoding::Raw(bytes) => size_of::<Vec<u8>>() + bytes.capacity(),
         }
-    }
-}
-
-impl HeapBytes for StringValue {
-    fn heap_bytes(&self) -> usize {
-        self.memory_usage()
     }
 }
 

@@ -4,8 +4,7 @@
 use std::sync::{LazyLock, OnceLock};
 
 use super::byte_string::ByteString;
-use super::pages::Pages;
-use super::shared::HeapBytes;
+use super::pages::{HeapBytes, Pages};
 use crate::base::hash_index::HashIndex;
 
 /// The secret seed is the same for the whole process, so a table does not store one. The order of entries does not

@@ -174,7 +174,7 @@ impl ListPages {
 
     /// Copies all that a clone shares.
     pub(super) fn unshare(&mut self) {
-        self.pages.iter_mut().for_each(|page| page.page.unshare(StringValue::unshare));
+        self.pages.iter_mut().flat_map(|page| page.page.items_mut()).for_each(StringValue::unshare);
     }
 
     /// The place of the page with the element at `index`, which must exist, and its offset in that page.
