@@ -119,5 +119,5 @@ def measure(setup: Setup) -> str:
         shown = f"{own:.0f}", f"{other:.0f}"
         rows.append([f"{name}: {purpose}", *shown, ratio(*shown), str(refused)])
 
-    head = [f"peak RSS, MB; the rule allows {RULE_MB}", "holdfast", short_version(setup.new_redis), "ratio"]
+    head = [f"peak RSS, MB; limit {RULE_MB}", "holdfast", short_version(setup.new_redis), "ratio"]
     return table([*head, "requests that holdfast refused"], rows)
