@@ -67,16 +67,26 @@ def test_celery_drains_a_full_queue_beside_a_full_reserve():
 def test_compaction_takes_no_room_from_a_worker(nodes):
     """These are Celery's requests. Its real worker meets a compaction only now and then."""
     job = "x" * 11_000
+    filing = [("MULTI",), ("ZADD", "unacked_index", 1, "tag"), ("HSET", "unacked", "tag", job), ("EXEC",)]
+
+    def run_job(*before):
+        """Returns whether a compaction was still running after the job had started."""
+        *_, popped = worker.ask_all([*before, ("RPOP", "celery")])
+        *_, filed, persistence = worker.ask_all([*filing, ("INFO", "persistence")])
+        assert (popped, filed) == (job.encode(), [1, 1])
+        worker.ask("DEL", "unacked_index", "unacked")
+        return b"aof_rewrite_in_progress:1" in persistence
+
     with deployed(nodes, 8 * MB, "--appendonly", "yes") as server, server.connect(60) as worker:
-        worker.ask("LPUSH", "celery", *[job] * 100)
-        for _ in range(5):
+        worker.ask("LPUSH", "celery", *[job] * 200)
+        overlapped_compactions = 0
+        while overlapped_compactions < 5:
+            assert worker.ask("LLEN", "celery") >= 5, "too few jobs have met a compaction"
             set_until_refused(server, "other", "x" * 5000)
-            worker.ask("BGREWRITEAOF")
-            for _ in range(20):
-                assert worker.ask("RPOP", "celery")
-                filing = [("ZADD", "unacked_index", 1, "tag"), ("HSET", "unacked", "tag", job)]
-                assert worker.ask_all([("MULTI",), *filing, ("EXEC",)])[-1] == [1, 1]
-                worker.ask("DEL", "unacked_index", "unacked")
+            if run_job(("BGREWRITEAOF",)):
+                overlapped_compactions += 1
+                for _ in range(4):
+                    run_job()
             wait_until("the compaction has ended", lambda: not info(server)["aof_rewrite_in_progress"])
 
 
