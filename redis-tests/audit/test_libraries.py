@@ -16,7 +16,7 @@ REDISSON_NAMES = {"watchdog:*", "fair:*", "catalog:*", "fenced:*", "spin:*"}
 
 
 @pytest.fixture(scope="module",
-                params=["redisson-3.20.0", f"redisson-{REDISSON}", "redis-py", "node-redlock", "redsync"])
+                params=["redisson-3.20.0", f"redisson-{REDISSON}", "redis-py", "node-redlock", "redsync", "redislock"])
 def program(request):
     """The command of a program in programs/, and the names of its locks."""
     downloads = Downloads(f"audit-{request.param}")
@@ -25,10 +25,10 @@ def program(request):
     if request.param == "node-redlock":
         modules = downloads.npm(ioredis="6.2.0", redlock="5.0.0-beta.2") / "node_modules"
         return ["env", f"NODE_PATH={modules}", "node", PROGRAMS / "traffic.js"], {"stock:*"}
-    if request.param == "redsync":
+    if request.param in ("redsync", "redislock"):
         downloads.fetch(["go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-N", "-o", downloads.home,
                          "./traffic"], cwd=THIRD_PARTY / "programs" / "go")
-        return [downloads.home / "traffic"], {"stock:*"}
+        return ["env", f"LIBRARY={request.param}", downloads.home / "traffic"], {"stock:*"}
     jars = redisson_class_path(request.param.removeprefix("redisson-"))
     return ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, PROGRAMS / "Traffic.java"], REDISSON_NAMES
 

@@ -16,7 +16,7 @@
     <dependency>
       <groupId>redis.clients</groupId>
       <artifactId>jedis</artifactId>
-      <version>3.10.0</version>
+      <version>5.2.0</version>
     </dependency>
   </dependencies>
 
