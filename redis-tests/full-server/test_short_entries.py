@@ -6,6 +6,7 @@ from lib.server import Server
 
 from .applications import MB, PROGRAMS, Program, PythonLocks, RedissonLocks, django_get_or_set, downloads, info
 
+SETTINGS = ["--maxmemory-policy", "allkeys-lru", "--maxmemory", 100 * MB, "--cache-names", ":1:* bucket:* redisson*"]
 TURNOVERS = 10
 # For the entries, in addition to what the server needs without them.
 ROOM = 2 * MB
@@ -22,8 +23,7 @@ def django(port):
 
 @pytest.mark.parametrize("cache", [django, bucket4j])
 def test_short_entries_turn_over_beside_idle_locks(cache):
-    with (Server("--maxmemory-policy", "allkeys-lru", "--maxmemory", 100 * MB, "--cache-names", ":1:* bucket:* redisson*") as server,
-          RedissonLocks(server.port) as java, PythonLocks(server.port) as python,
+    with (Server(*SETTINGS) as server, RedissonLocks(server.port) as java, PythonLocks(server.port) as python,
           PythonLocks(server.port, ":1:report:lock") as declared, cache(server.port) as program):
         holders = [java, python, declared]
         for holder in holders:

@@ -390,6 +390,28 @@ def test_locks_in_other_formats_are_shown_and_released_with_a_password_in_the_ur
         window.row("invoice").filter(has_text="q83vEjRW").filter(has_text="forced").wait_for()
 
 
+def test_a_reader_and_a_group_of_redisson_are_released_and_a_refusal_is_not_called_an_end(browser):
+    first, second = (f"5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{thread}" for thread in (1, 2))
+    with open_page(browser) as window:
+        client = window.client("shop")
+        client.ask("HSET", "prices", "mode", "read", first, 1, second, 1)
+        client.ask("HSET", "seats", "12A", first, f"12A:{first}:lock_count", 1)
+        client.ask("HSET", "lock:fields", "worker", 1)
+        client.ask("HPEXPIRE", "lock:fields", LEASE_MS, "FIELDS", 1, "worker")
+        for key in ("prices", "seats", "lock:fields"):
+            client.ask("PEXPIRE", key, LEASE_MS)
+
+        window.open_details("prices").get_by_role("button", name="Release").first.click()
+        window.answer("Release lock")
+        window.sees("Released prices.")
+        assert client.ask("HKEYS", "prices") == [b"mode", second.encode()]
+        for key, outcome in (("seats", "Released seats."), ("lock:fields", "cannot end this form of hold")):
+            window.ask_to_release(key)
+            window.answer("Release lock")
+            window.sees(outcome)
+        assert client.ask("EXISTS", "seats", "lock:fields") == 1
+
+
 def test_the_page_names_the_redis_that_the_server_follows(browser):
     with open_page(browser) as window:
         port = free_port()

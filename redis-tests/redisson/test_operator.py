@@ -132,8 +132,8 @@ def test_counters_have_no_owner_and_cannot_be_released(scene):
     scene.lose_leader()
 
     def check_refusals():
-        listed = scene.listed()
-        assert {key: (lock["owners"], lock["owner"]) for key, lock in listed.items()} == dict.fromkeys(keys.values(), (0, ""))
+        owners = {key: (lock["owners"], lock["owner"]) for key, lock in scene.listed().items()}
+        assert owners == dict.fromkeys(keys.values(), (0, ""))
         for key in keys.values():
             done = scene.tool("unlock", key, "--yes")
             assert done.returncode == 1 and "a count" in done.stderr and "has ended" not in done.stderr, done
@@ -144,10 +144,12 @@ def test_counters_have_no_owner_and_cannot_be_released(scene):
         scene.redisson("count", "use", kind, key)
 
     awaited_while_old = set()
+
     def have_all_been_awaited_while_old():
         listed = scene.listed()
         assert not any("stuck" in lock for lock in listed.values()), listed
-        awaited_while_old.update(key for key, lock in listed.items() if lock["waiters"] and lock["held-ms"] > 2 * SLOW_MS)
+        old = [lock for lock in listed.values() if lock["held-ms"] > 2 * SLOW_MS]
+        awaited_while_old.update(lock["key"] for lock in old if lock["waiters"])
         return awaited_while_old == set(keys.values())
 
     wait_until("each counter is old and has a waiter", have_all_been_awaited_while_old)

@@ -42,6 +42,17 @@ fn only_one_holder_is_released_and_data_stay() {
 }
 
 #[test]
+fn a_hold_that_cannot_be_released_is_not_called_ended() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    for request in ["HSET lock worker 1", "HEXPIRE lock 600 FIELDS 1 worker", "EXPIRE lock 600"] {
+        assert!(!admin.ask(request).starts_with('-'));
+    }
+    run(&mut client(server.port, "unlock lock --yes")).assert_failure(1, "is still listed, but the server cannot");
+    assert_eq!(admin.ask("EXISTS lock"), ":1");
+}
+
+#[test]
 fn a_revoked_job_ends_and_its_lock_stays_for_the_rest_of_the_lease() {
     let server = Server::start(&[]);
     let holdfast = |words: &str| run(&mut client(server.port, words));

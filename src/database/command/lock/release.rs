@@ -51,7 +51,7 @@ fn releasable_in_other_format(
     owner: &[u8],
     error: Option<CommandError>,
 ) -> Result<Option<Releasable>, CommandError> {
-    let lock = keys.state.read_lock(keys.db, key, keys.now).expect("the caller has found the key");
+    let Some(lock) = keys.peek_lock(key) else { return Ok(None) };
     match error {
         Some(error) if !lock.needs_no_deadline() => Err(error),
         _ => Ok(lock.release(owner).map(Releasable::OtherFormat)),

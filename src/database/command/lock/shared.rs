@@ -125,10 +125,8 @@ pub(crate) fn repair_holds(keys: &mut DbHandle<'_>) {
 
 /// Removes the field of a hold that has ended. The remaining holds decide when the hash ends.
 fn remove_field(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
-    if keys.exists(key)
-        && keys.peek(key).and_then(as_shared).is_some()
-        && let Some(lock) = keys.state.read_lock(keys.db, key, keys.now)
-    {
+    keys.depend_on(key);
+    if let Some(lock) = keys.peek_lock(key).filter(|lock| as_shared(lock.item.value).is_some()) {
         let changes = readers::leave(lock, owner);
         apply(keys, key, changes);
     }

@@ -34,6 +34,12 @@ impl DbHandle<'_> {
         }
     }
 
+    /// [`DbHandle::peek`], with the keys beside this one.
+    pub(crate) fn peek_lock(&self, key: &[u8]) -> Option<Lock<'_>> {
+        let item = HeldLock { value: self.peek(key)?, ..self.state.stored(self.db, key)? };
+        Some(Lock { item, keys: self.state, now: self.now })
+    }
+
     /// Counts that a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is empty
     /// if a script has read the deadline of the lock. No effect if the key is not a lock, unless it was created like
     /// one and other clients keep trying.

@@ -44,8 +44,7 @@ fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
     };
 
     depend_on_hold(keys, key, owner);
-    let lock = keys.peek(key).and_then(|_| keys.state.read_lock(keys.db, key, keys.now));
-    let Some(lock) = lock.filter(|lock| lock.is_held_by(owner)) else {
+    let Some(lock) = keys.peek_lock(key).filter(|lock| lock.is_held_by(owner)) else {
         return Err(CommandError::Text("NOTHELD the owner does not hold the lock"));
     };
     if wanted.is_some() && lock.token(owner) != wanted {
@@ -58,7 +57,7 @@ fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
 /// confirm a hold that a failover undoes.
 fn depend_on_hold(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
     keys.depend_on(key);
-    if let Some(beside) = keys.state.read_lock(keys.db, key, keys.now).and_then(|lock| lock.key_beside(owner)) {
+    if let Some(beside) = keys.peek_lock(key).and_then(|lock| lock.key_beside(owner)) {
         keys.depend_on(&beside);
     }
 }

@@ -1,7 +1,7 @@
 //! [`LabelTotals`]: the counters that the metrics export by name. Unlike the rows of names, they never decrease.
 
 use super::naming::{ANY, label_of, readable};
-use super::row::{Counts, Row};
+use super::row::{Counts, NameStats};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
 use crate::base::secrets::hash_secrets;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(super) struct LabelTotals {
 
 impl LabelTotals {
     /// Adds what has happened to a name since the last call.
-    pub(super) fn add(&mut self, name: &[u8], row: &mut Row, minute: i64) {
+    pub(super) fn add(&mut self, name: &[u8], row: &mut NameStats, minute: i64) {
         let counts = row.take_unexported();
         if counts == Counts::default() {
             return;

@@ -16,7 +16,7 @@ pub(super) mod shape_cache;
 mod tests;
 
 pub(crate) use labels::label_text;
-pub(crate) use row::{Counts, Period, Row};
+pub(crate) use row::{Counts, NameStats, Period};
 
 use super::history::EndedHold;
 use crate::base::glob;
@@ -37,7 +37,7 @@ const WAIT_MS_WEIGHT: u64 = 1000;
 /// A name that its family has seen this often gets a row of its own.
 const MEMBER_SIGHTINGS_MIN: u64 = 8;
 
-type Rows = IndexMap<Box<[u8]>, Row, ahash::RandomState>;
+type Rows = IndexMap<Box<[u8]>, NameStats, ahash::RandomState>;
 
 /// The statistics of this server since it began to lead.
 #[derive(Default)]
@@ -170,7 +170,7 @@ impl LockStats {
 /// From a key to its row.
 impl LockStats {
     #[inline(always)]
-    fn row(&mut self, key: &[u8], now: Millis) -> &mut Row {
+    fn row(&mut self, key: &[u8], now: Millis) -> &mut NameStats {
         let index = self.index(key, now);
         &mut self.rows[index]
     }
@@ -228,7 +228,7 @@ impl LockStats {
         self.export();
         let Some((family, members)) = crowding::crowd(&self.rows) else { return self.is_jammed = true };
         let members: Vec<Name> = members.into_iter().map(Name::from_slice).collect();
-        let members: Vec<Row> = members.iter().filter_map(|name| self.rows.swap_remove(&**name)).collect();
+        let members: Vec<NameStats> = members.iter().filter_map(|name| self.rows.swap_remove(&**name)).collect();
         let row = self.rows.entry(family[..].into()).or_default();
         members.into_iter().for_each(|member| row.absorb(member));
         row.members = Some(Default::default());
@@ -245,7 +245,7 @@ impl LockStats {
     }
 
     /// All names, as of the last event.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = (&[u8], &Row)> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&[u8], &NameStats)> {
         self.rows.iter().map(|(name, row)| (&**name, row))
     }
 

@@ -1,4 +1,4 @@
-//! [`Row`]: the last hour of one name.
+//! [`NameStats`]: the last hour of one name.
 
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
 use std::collections::BTreeMap;
@@ -130,7 +130,7 @@ impl Heaviest {
 
 /// The statistics of one name.
 #[derive(Default)]
-pub(crate) struct Row {
+pub(crate) struct NameStats {
     pub(super) current: Period,
     /// The keys of the current minute.
     keys: Heaviest,
@@ -147,7 +147,7 @@ pub(crate) struct Row {
     pub(super) members: Option<Heaviest>,
 }
 
-impl Row {
+impl NameStats {
     /// Whether its keys are only likely locks. A cache must not silence the alerts of a lock with the same name.
     pub(crate) fn is_guess(&self) -> bool {
         self.has_likely_grant && !self.has_certain_grant && !self.is_pattern

@@ -13,7 +13,7 @@ fn word(mut number: u64) -> String {
 }
 
 fn grants(stats: &LockStats) -> BTreeMap<String, u64> {
-    let sum = |row: &Row| Period::sum(row.minutes(stats.minute()).map(|(_, period)| period)).counts.granted;
+    let sum = |row: &NameStats| Period::sum(row.minutes(stats.minute()).map(|(_, period)| period)).counts.granted;
     stats.rows().map(|(name, row)| (String::from_utf8_lossy(name).into_owned(), sum(row))).collect()
 }
 
