@@ -1,21 +1,21 @@
 //! Makes the TLS configuration from settings and PEM files. Error texts are those of Redis's log.
 
 use super::ServerConfig;
+use super::outgoing::{Trust, outgoing_config};
 use crate::base::limits::{TLS_FILE_BYTES_MAX, TLS_INTERMEDIATES_MAX};
 use crate::config::{ClientCerts, Tls};
 use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup, RootCertStore,
-    SignatureScheme, SupportedProtocolVersion,
+    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup, RootCertStore, SignatureScheme,
+    SupportedProtocolVersion,
 };
 use std::fmt::Display;
 use std::io::Read;
@@ -49,17 +49,9 @@ pub(crate) fn server_config(tls: &Tls) -> Result<Arc<ServerConfig>, String> {
 /// # Errors
 /// As [`server_config`].
 pub(super) fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
-    let cert_file = tls.cert_file.as_ref().ok_or("No tls-cert-file configured!")?;
-    let key_file = tls.key_file.as_ref().ok_or("No tls-key-file configured!")?;
-    let provider = provider();
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots(tls)?), Arc::clone(&provider));
-    let verifier = verifier.build().map_err(|error| format!("Failed to configure CA certificates: {error}"))?;
-    let identity = identity(cert_file, key_file, &tls.key_file_pass, &provider)?;
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions(&tls.protocols)?)
-        .map_err(|error| format!("Failed to configure protocols: {error}"))?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyName(verifier)));
-    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
+    tls.cert_file.as_ref().ok_or("No tls-cert-file configured!")?;
+    tls.key_file.as_ref().ok_or("No tls-key-file configured!")?;
+    outgoing_config(tls, Trust::AnyName)
 }
 
 /// The methods that the verifiers of clients and of servers have in common. They call the wrapped verifier.
@@ -89,36 +81,12 @@ macro_rules! delegate_signatures {
     };
 }
 
-/// Checks a certificate, but not the name in it.
-#[derive(Debug)]
-pub(super) struct AnyName(pub(super) Arc<WebPkiServerVerifier>);
-
-impl ServerCertVerifier for AnyName {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        match self.0.verify_server_cert(certificate, &first_intermediates(intermediates), name, ocsp, now) {
-            // The name is checked last.
-            Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-                Ok(ServerCertVerified::assertion())
-            }
-            checked => checked,
-        }
-    }
-
-    delegate_signatures!();
-}
+pub(super) use delegate_signatures;
 
 /// The certificates that the server uses among those that a peer has sent after its own: of the first few, one for each
 /// subject. The verifier checks signatures on all paths through them, on the thread that serves clients. That takes
 /// minutes for 50 forged ones, and still 70 ms for four that have the subject of the authority.
-fn first_intermediates<'der>(all: &[CertificateDer<'der>]) -> Vec<CertificateDer<'der>> {
+pub(super) fn first_intermediates<'der>(all: &[CertificateDer<'der>]) -> Vec<CertificateDer<'der>> {
     // This store trusts nothing. It only parses the subjects.
     let mut parsed = RootCertStore::empty();
     let has_new_subject = |certificate: &&CertificateDer<'_>| {

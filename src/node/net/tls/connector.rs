@@ -1,10 +1,9 @@
 //! TLS for the subcommands that are clients. Unlike a node of a cluster, they check the name of the server.
 
-use super::certificates::{identity, provider, roots};
+use super::outgoing::{Trust, outgoing_config};
 use crate::config::Tls;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,23 +22,14 @@ impl Connector {
     /// # Errors
     /// An invalid file, in one line.
     pub(crate) fn new(ca_file: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<Self, String> {
-        let authorities = match ca_file {
-            Some(file) => roots(&Tls { ca_cert_file: Some(file.to_owned()), ..Tls::default() })?,
-            None => {
-                let mut authorities = RootCertStore::empty();
-                authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-                authorities
-            }
-        };
-        let provider = provider();
-        let own = own.map(|(cert_file, key_file)| identity(cert_file, key_file, b"", &provider)).transpose()?;
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(authorities);
-        let config = match own {
-            Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
-            None => builder.with_no_client_auth(),
-        };
-        Ok(Self(Arc::new(config).into()))
+        Self::trusting(Trust::Name, ca_file, own)
+    }
+
+    /// Like [`Connector::new`], with another rule for the certificate of the server.
+    pub(crate) fn trusting(trust: Trust, ca_file: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<Self, String> {
+        let (cert_file, key_file) = own.map(|(cert, key)| (cert.to_owned(), key.to_owned())).unzip();
+        let tls = Tls { ca_cert_file: ca_file.map(Path::to_owned), cert_file, key_file, ..Tls::default() };
+        Ok(Self(Arc::new(outgoing_config(&tls, trust)?).into()))
     }
 
     /// A connector whose handshakes say that the client is an operator's tool.

@@ -9,6 +9,8 @@ use std::io;
 pub(crate) enum Side {
     /// A subcommand or the agent.
     Client,
+    /// The proxy of `holdfast migrate`, which connects to Redis.
+    MigrationProxy,
     /// A server that accepts a client.
     Server,
     /// A server that connects to another node, or to the source of REPLICAOF.
@@ -40,6 +42,12 @@ impl Side {
         // rustls passes these errors on from the crate webpki, whose types it does not export.
         let is_named = |name| error.to_string().contains(name);
         let text = match error {
+            E::UnknownIssuer | E::BadSignature | E::NotValidForNameContext { .. } | E::Other(_)
+                if matches!(self, Self::MigrationProxy) && !is_named("UnsupportedCertVersion") =>
+            {
+                "no trusted certificate authority (CA) has issued it for this host name. Pass its CA, or the \
+                 certificate itself, with --from-cacert"
+            }
             E::UnknownIssuer | E::BadSignature => &format!(
                 "no trusted certificate authority (CA) has signed it. Pass its CA with {}",
                 if let Self::Client = self { "--cacert" } else { "`tls-ca-cert-file`" }
@@ -73,6 +81,7 @@ impl Side {
 
         let (cert, key) = match self {
             Self::Client => ("--cert", "--key"),
+            Self::MigrationProxy => ("--from-cert", "--from-key"),
             Self::Server | Self::Node => ("`tls-cert-file`", "`tls-key-file`"),
         };
         let peer = if let Self::Server = self { "the client" } else { "the server" };
@@ -97,7 +106,9 @@ impl Side {
 
     fn explain_plaintext(self) -> &'static str {
         match self {
-            Self::Client => "this port has no TLS. Write redis://, or use the server's `tls-port`",
+            Self::Client | Self::MigrationProxy => {
+                "this port has no TLS. Write redis://, or use the server's `tls-port`"
+            }
             Self::Server => "the client does not use TLS. Enable TLS in the client, for example with rediss://",
             Self::Node => "this port has no TLS. Check the port, and that both sides have the same TLS settings",
         }

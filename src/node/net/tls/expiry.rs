@@ -1,4 +1,4 @@
-//! Reads until when the certificate of this server is valid. rustls checks the dates of peers, but reveals none.
+//! Reads until when a certificate is valid. rustls checks the dates of peers, but reveals none.
 
 use super::certificates::certificates;
 use crate::config::Config;
@@ -33,6 +33,11 @@ impl Validity {
     fn read_all(file: Option<&Path>) -> Vec<Self> {
         file.and_then(|file| certificates(file).ok()).iter().flatten().filter_map(|der| Self::parse(der)).collect()
     }
+}
+
+/// Also true if the certificate is malformed.
+pub(super) fn has_expired(der: &[u8], now_s: i64) -> bool {
+    Validity::parse(der).is_none_or(|validity| validity.not_after_s < now_s)
 }
 
 /// The first Unix time at which a certificate in `tls-cert-file` expires, or their authority in `tls-ca-cert-file`.

@@ -1,13 +1,15 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
 //! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
-//! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes. `expiry`
-//! reads how long the own certificate is valid, and `renewal` notices a new one. `errors` explains a failure.
+//! `outgoing` configures these three. `https` accepts clients of the HTTP port. `pacing` lets other tasks run between
+//! handshakes. `expiry` reads how long the own certificate is valid, and `renewal` notices a new one. `errors` explains
+//! a failure.
 
 mod certificates;
 mod connector;
 mod errors;
 mod expiry;
 mod https;
+mod outgoing;
 mod pacing;
 mod peers;
 mod renewal;
@@ -19,6 +21,7 @@ pub(crate) use connector::Connector;
 pub(crate) use errors::Side;
 pub(crate) use expiry::expiry_s;
 pub(crate) use https::PortTls;
+pub(crate) use outgoing::Trust;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, is_damaged, session_key};
