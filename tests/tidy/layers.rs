@@ -221,11 +221,13 @@ const MODULES: &[(&str, &[&str])] = &[
     ("agent", &["platform", "time", "config", "agent_protocol", "planned_failover", "net", "server"]),
     // `net` reads certificates, and `config` has the texts of system errors. `rdb` checks a backup, and `lock` has
     // conventions that clients share with the server. The audit reads the table of commands. The proxy of `migrate`
-    // parses requests, and has the log of `server`.
+    // parses requests, compares keyspace events, hides secrets in keys, and has the log of `server`.
     (
         "cli",
         &[
+            "event",
             "glob",
+            "secrets",
             "platform",
             "time",
             "reply",

@@ -431,7 +431,7 @@ fn poll_read(stream: &mut impl Stream, cx: &mut Context<'_>, take: impl FnOnce(&
 }
 
 /// Writes once. Pending if there is no output. An error discards all output.
-fn poll_write(stream: &mut impl Stream, cx: &mut Context<'_>, output: &mut Buffer) -> Poll<io::Result<()>> {
+pub(crate) fn poll_write(stream: &mut impl Stream, cx: &mut Context<'_>, output: &mut Buffer) -> Poll<io::Result<()>> {
     if output.is_empty() {
         // TLS may have kept some bytes. The next read reports an error, too.
         let _ = Pin::new(stream).poll_flush(cx);

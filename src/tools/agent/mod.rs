@@ -21,6 +21,7 @@ mod shared;
 mod stop;
 mod upkeep;
 
+pub(crate) use connection::poll_write;
 pub(crate) use embedded::EmbeddedAgent;
 pub(crate) use http::serve_health;
 pub(crate) use listener::{ListenAddress, Listener};

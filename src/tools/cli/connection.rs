@@ -1,20 +1,23 @@
-//! One connection to a server, in RESP2. It has no timeouts, and repeats nothing.
+//! One connection of a subcommand to a server. It has no timeouts, and repeats nothing.
 
 use super::address::Address;
+use super::frames::{Scanner, push_request};
+use crate::agent_protocol::Buffer;
 use crate::node::net::endpoint::Stream;
+use crate::node::net::stream::poll_read_with;
 use crate::node::net::tls::{Connector, Side};
-use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode;
-use redis_protocol::resp2::encode::extend_encode_borrowed;
-use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
+use redis_protocol::resp2::types::OwnedFrame;
+use std::future::poll_fn;
 use std::io;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use std::task::{Context, Poll, ready};
+use tokio::io::AsyncWriteExt;
 
 /// The name and the arguments of a command.
 pub(super) type Request = Vec<Vec<u8>>;
 
 /// Why a request has no result.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Failure {
     /// Nothing accepts a connection at the address, or it does not speak the protocol.
     Unreachable(String, Symptom),
@@ -48,15 +51,15 @@ impl Symptom {
 }
 
 impl Failure {
-    fn unreachable(error: io::Error) -> Self {
-        Self::Unreachable(Side::Client.explain(&error), Symptom::of(&error))
+    pub(super) fn unreachable(side: Side, error: &io::Error) -> Self {
+        Self::Unreachable(side.explain(error), Symptom::of(error))
     }
 
-    fn of_transfer(error: io::Error) -> Self {
+    fn of_transfer(side: Side, error: &io::Error) -> Self {
         match error.kind() {
             // In TLS 1.3, a client learns only after the handshake that the server refuses its certificate.
-            io::ErrorKind::InvalidData => Self::unreachable(error),
-            _ => Self::Interrupted(Side::Client.explain(&error), Symptom::of(&error)),
+            io::ErrorKind::InvalidData => Self::unreachable(side, error),
+            _ => Self::Interrupted(side.explain(error), Symptom::of(error)),
         }
     }
 
@@ -91,12 +94,22 @@ impl Failure {
     }
 }
 
+/// If a future of it is dropped, the connection must be dropped, too.
 pub(super) struct Connection {
-    stream: Box<dyn Stream>,
-    input: Vec<u8>,
+    pub(super) stream: Box<dyn Stream>,
+    /// What was received, and not yet read.
+    pub(super) input: Buffer,
+    scanner: Scanner,
+    /// Decides which options an error of TLS names.
+    side: Side,
 }
 
 impl Connection {
+    /// A connection without a login.
+    pub(super) fn over(stream: Box<dyn Stream>, side: Side) -> Self {
+        Self { stream, input: Buffer::default(), scanner: Scanner::default(), side }
+    }
+
     /// Connects, logs in, selects the database, and names this program. `tls` is needed if the address uses TLS.
     pub(super) async fn open(address: &Address, tls: Option<&Connector>, name: Option<&[u8]>) -> Result<Self, Failure> {
         let mut connection = Self::connect(address, tls).await?;
@@ -130,41 +143,61 @@ impl Connection {
     }
 
     /// Sends the login of `address`, if it has one, in one write with `request`. The caller reads the reply to that.
-    async fn log_in_with(&mut self, address: &Address, request: Option<&[Vec<u8>]>) -> Result<(), Failure> {
+    pub(super) async fn log_in_with(&mut self, address: &Address, request: Option<&[Vec<u8>]>) -> Result<(), Failure> {
         let login = login(address);
         self.send(login.as_deref().into_iter().chain(request)).await?;
         if login.is_some() { check_login(self.read().await) } else { Ok(()) }
     }
 
     async fn connect(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
-        let stream = address.socket.connect_with_reset(tls).await.map_err(Failure::unreachable)?;
-        Ok(Self { stream, input: Vec::new() })
+        let connected = address.socket.connect_with_reset(tls).await;
+        let stream = connected.map_err(|error| Failure::unreachable(Side::Client, &error))?;
+        Ok(Self::over(stream, Side::Client))
     }
 
-    /// Sends a request and reads its reply. If the future is dropped, the connection must be dropped, too.
+    /// Sends a request and reads its reply.
     pub(super) async fn call(&mut self, request: &[Vec<u8>]) -> Result<OwnedFrame, Failure> {
         self.send([request]).await?;
         self.read().await
     }
 
     async fn send(&mut self, requests: impl IntoIterator<Item = &[Vec<u8>]>) -> Result<(), Failure> {
-        let mut bytes = BytesMut::new();
+        let mut bytes = Vec::new();
         for request in requests {
-            let words: Vec<_> = request.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
-            extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false).expect("the buffer grows");
+            push_request(&mut bytes, &Vec::from_iter(request.iter().map(Vec::as_slice)));
         }
-        self.stream.write_all(&bytes).await.map_err(Failure::of_transfer)?;
-        self.stream.flush().await.map_err(Failure::of_transfer)
+        self.send_encoded(&bytes).await
     }
 
-    async fn read(&mut self) -> Result<OwnedFrame, Failure> {
+    pub(super) async fn send_encoded(&mut self, requests: &[u8]) -> Result<(), Failure> {
+        self.stream.write_all(requests).await.map_err(|error| Failure::of_transfer(self.side, &error))?;
+        self.stream.flush().await.map_err(|error| Failure::of_transfer(self.side, &error))
+    }
+
+    /// The next reply, which must be in RESP2.
+    pub(super) async fn read(&mut self) -> Result<OwnedFrame, Failure> {
+        match self.read_with(decode).await? {
+            Ok(Some((OwnedFrame::Error(error), _))) => Err(Failure::Refused(error)),
+            Ok(Some((reply, _))) => Ok(reply),
+            Ok(None) | Err(_) => Err(Failure::foreign()),
+        }
+    }
+
+    /// Passes the next frame to `take`, without decoding it.
+    pub(super) async fn read_with<T>(&mut self, take: impl FnOnce(&[u8]) -> T) -> Result<T, Failure> {
         loop {
-            if let Some((reply, length)) = decode(&self.input).map_err(|_| Failure::foreign())? {
-                self.input.drain(..length);
-                return if let OwnedFrame::Error(error) = reply { Err(Failure::Refused(error)) } else { Ok(reply) };
+            if let Some(length) = self.scan()? {
+                let taken = take(&self.input[..length]);
+                self.input.advance(length);
+                return Ok(taken);
             }
             self.fill().await?;
         }
+    }
+
+    /// The length of the first frame of the input, if that is complete. The caller must remove it.
+    pub(super) fn scan(&mut self) -> Result<Option<usize>, Failure> {
+        self.scanner.scan(&self.input).map_err(|_| Failure::foreign())
     }
 
     /// Sends SYNC. The caller reads the reply with [`Connection::read_image_length`] and [`Connection::read_bytes`].
@@ -195,22 +228,26 @@ impl Connection {
         if self.input.is_empty() {
             self.fill().await?;
         }
-        let rest = self.input.split_off(length_max.min(self.input.len()));
-        Ok(std::mem::replace(&mut self.input, rest))
+        let bytes = self.input[..length_max.min(self.input.len())].to_vec();
+        self.input.advance(bytes.len());
+        Ok(bytes)
     }
 
-    async fn fill(&mut self) -> Result<(), Failure> {
-        const READ_BYTES: usize = 64 * 1024;
-        self.input.reserve(READ_BYTES);
-        match self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? {
-            0 => Err(Failure::Interrupted("the server has closed the connection".to_owned(), Symptom::Closed)),
-            _ => Ok(()),
-        }
+    pub(super) async fn fill(&mut self) -> Result<(), Failure> {
+        poll_fn(|cx| self.poll_fill(cx)).await
+    }
+
+    /// Reads once. The end of the input is an error.
+    pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+        let read = ready!(poll_read_with(&mut self.stream, cx, |bytes| self.input.push(bytes)));
+        let read = read.map_err(|error| Failure::of_transfer(self.side, &error))?;
+        let closed = || Failure::Interrupted("the server has closed the connection".to_owned(), Symptom::Closed);
+        Poll::Ready(read.ok_or_else(closed))
     }
 }
 
 /// The request AUTH, if the address has a user or a password.
-fn login(address: &Address) -> Option<Request> {
+pub(super) fn login(address: &Address) -> Option<Request> {
     let words = [Some(b"AUTH".to_vec()), address.user.clone(), Some(address.password.clone().unwrap_or_default())];
     (address.user.is_some() || address.password.is_some()).then(|| words.into_iter().flatten().collect())
 }

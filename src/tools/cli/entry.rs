@@ -25,7 +25,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    fn field(self, name: &str) -> Option<&'a OwnedFrame> {
+    pub(super) fn field(self, name: &str) -> Option<&'a OwnedFrame> {
         self.fields().find(|(found, _)| *found == name.as_bytes()).map(|(_, value)| value)
     }
 

@@ -5,7 +5,8 @@
 //!   `cluster/` changes them, and `backup` downloads the data. `agent` starts the agent. `audit/` finds unsafe locks.
 //!   `migrate/` moves an application from Redis.
 //! - **Servers:** `client` sends a request to whichever `address` answers, over a `connection`, with the `password`.
-//!   `survey` asks all addresses for their cluster, and `advice` adds the next step to a failure.
+//!   `frames` finds the ends of replies. `survey` asks all addresses for their cluster, and `advice` adds the next step
+//!   to a failure.
 //! - **Output:** a subcommand returns its result as an [`Outcome`]. Only `console` writes earlier, for progress and
 //!   questions, and `backup -` for its data. `entry` and `columns` format replies.
 
@@ -21,6 +22,7 @@ mod columns;
 mod connection;
 mod console;
 mod entry;
+mod frames;
 mod identity;
 mod invocation;
 mod lock;

@@ -1,82 +1,150 @@
-//! [`Leases`]: lengthens the short leases on Redis by the time of the pause, in which no holder can renew or release.
+//! [`Leases`]: adds the pause, in which no holder can renew or release, to the TTL of each key that moves.
 //!
-//! This happens before the copy, so it protects a holder whether the switch commits or is cancelled. A longer lease
-//! cannot make two holders. The proxy cannot tell a lock from a throttle, so it lengthens both.
+//! It does not guess which keys are locks, because a longer TTL cannot make two holders. A TTL that could end in the
+//! pause grows on Redis at once. Each other one grows in the copy, or on Redis after a cancel. The table remembers what
+//! each has got, so that none gets the pause twice.
 
-use super::frames::push_request;
+use super::error::Result;
 use super::proxy::Proxy;
-use super::traffic::DbKey;
-use super::wire::{Fallible, Wire};
+use super::record::random_id;
+use super::scan::{BATCH_KEYS, Scan};
+use super::selection::Selection;
+use super::tally::Tally;
+use super::wire::Wire;
+use crate::tools::cli::frames::{self, push_request};
 use crate::tools::cli::system::{Uptime, now};
+use ahash::AHashMap;
 use redis_protocol::resp2::types::OwnedFrame;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-/// A script, because another client may have taken the lock with a longer lease since the proxy has read its TTL.
-const EXTEND: &[u8] = b"local ttl = redis.call('PTTL', KEYS[1]) \
-    if ttl >= 0 and ttl < tonumber(ARGV[1]) then redis.call('PEXPIRE', KEYS[1], ttl + ARGV[2] + 1) end";
-/// A request may run this long after the proxy has noted it.
-const OVERLAP: Duration = Duration::from_secs(1);
+/// Adds milliseconds to a TTL, and returns the old one. A script, because another client may have taken the lock with
+/// a longer lease since the proxy has read its TTL.
+pub(super) const EXTEND: &[u8] = b"local ttl = redis.call('PTTL', KEYS[1]) \
+    if ttl ~= -1 and ttl < 1e12 then redis.call('PEXPIRE', KEYS[1], ttl + ARGV[1] + 1) end return ttl";
+const EXTEND_NAME: &str = "the script that extends leases for the pause, which needs EVAL, PTTL and PEXPIRE";
+/// A TTL of more than 31 years is no lease. The script has the same bound, so that its sum is exact.
+pub(super) const LEASE_MS_MAX: i64 = 1_000_000_000_000;
+/// Redis counts whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
 
-pub(super) struct Leases {
-    pause: Duration,
-    /// The keys whose lease was short at the last look, and the time of that look.
-    short: BTreeSet<DbKey>,
-    checked_at: Uptime,
+/// A key in a database.
+pub(super) type DbKey = (u32, Vec<u8>);
+
+struct Lease {
+    /// The key expires within this period. Its length is the round trip in which the proxy has read the TTL.
+    end: Range<Uptime>,
+    /// What the proxy has added since a client has last set the TTL.
+    added: Duration,
 }
 
+/// The moving keys that have a TTL, by database.
+#[derive(Default)]
+pub(super) struct Leases(BTreeMap<u32, AHashMap<Vec<u8>, Lease>>);
+
 impl Leases {
-    /// Looks at all recent locks before the pause, so that the pause needs to look only at few. Fails if Redis does not
-    /// let the proxy extend a short lease.
-    pub(super) async fn find(proxy: &Proxy, redis: &mut Wire, pause: Duration) -> Fallible<Self> {
-        let mut leases = Self { pause, short: BTreeSet::new(), checked_at: Uptime::ZERO };
-        leases.extend(proxy, redis, 2 * pause, Duration::ZERO).await?;
-        Ok(leases)
+    /// Reads the TTL of each key that moves.
+    pub(super) async fn scan(&mut self, proxy: &Proxy, redis: &mut Wire, selection: &Selection) -> Result<()> {
+        let is_selected = |_, key: &[u8]| selection.contains(key);
+        let scan = Scan { pattern: selection.scan_pattern(), is_selected, commands: &[&[b"PTTL"]] };
+        scan.run(proxy, redis, &mut Tally::default(), async |key| {
+            self.note((key.db, key.name), &key.replies[0], key.asked_at, Duration::ZERO);
+            Ok(())
+        })
+        .await
     }
 
-    /// At the start of the pause: extends the leases of which it could take more than half.
-    pub(super) async fn extend_short(&mut self, proxy: &Proxy, redis: &mut Wire) -> Fallible<()> {
-        self.extend(proxy, redis, 2 * self.pause, self.pause).await
-    }
-
-    /// Later in the pause: extends the leases that would end within `time`.
-    pub(super) async fn extend_ending(&mut self, proxy: &Proxy, redis: &mut Wire, time: Duration) -> Fallible<()> {
-        self.extend(proxy, redis, time, self.pause).await
-    }
-
-    async fn extend(&mut self, proxy: &Proxy, redis: &mut Wire, below: Duration, by: Duration) -> Fallible<()> {
-        let mut keys = std::mem::take(&mut self.short);
-        keys.extend(proxy.traffic.borrow().locks_since(self.checked_at.saturating_sub(OVERLAP)).cloned());
-        self.checked_at = now();
-
-        let [below_ms, by_ms] = [below, by].map(|time| time.as_millis().to_string());
-        for keys in Vec::from_iter(keys).chunk_by(|one, other| one.0 == other.0) {
-            redis.select(keys[0].0).await?;
+    /// Reads the TTL of keys that clients have written.
+    pub(super) async fn update(&mut self, redis: &mut Wire, mut keys: Vec<DbKey>) -> Result<()> {
+        keys.sort_unstable_by_key(|(db, _)| *db);
+        for batch in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(BATCH_KEYS)) {
             let mut requests = Vec::new();
-            keys.iter().for_each(|(_, key)| push_request(&mut requests, &[b"PTTL", key]));
-            redis.send(&std::mem::take(&mut requests)).await?;
+            batch.iter().for_each(|(_, name)| push_request(&mut requests, &[b"PTTL", name]));
+            redis.select(batch[0].0).await?;
 
-            let mut count = 0;
-            for key in keys {
-                // An error means that the proxy has no permission for the key, which then cannot move either.
-                let OwnedFrame::Integer(ttl_ms @ 0..) = redis.read().await? else { continue };
-                let ttl = Duration::from_millis(ttl_ms.unsigned_abs());
-                if ttl < 4 * self.pause {
-                    self.short.insert(key.clone());
-                }
-                if ttl < below {
-                    let request: &[&[u8]] = &[b"EVAL", EXTEND, b"1", &key.1, below_ms.as_bytes(), by_ms.as_bytes()];
-                    proxy.traffic.borrow_mut().note_request(key.0, None, request);
-                    push_request(&mut requests, request);
-                    count += 1;
-                }
-            }
-
+            let asked_at = now();
             redis.send(&requests).await?;
-            for _ in 0..count {
-                redis.read_success("the script that extends short leases for the pause").await?;
+            for key in batch {
+                self.note(key.clone(), &redis.read().await?, asked_at, Duration::ZERO);
             }
         }
         Ok(())
+    }
+
+    /// Extends the leases that may end before `horizon`, until each has got `total`. The shortest come first.
+    pub(super) async fn extend(&mut self, redis: &mut Wire, horizon: Uptime, total: Duration) -> Result<()> {
+        let mut due = Vec::new();
+        for (db, leases) in &self.0 {
+            let short = leases.iter().filter(|(_, lease)| lease.end.start < horizon && lease.added < total);
+            due.extend(short.map(|(name, lease)| (lease.end.start, (*db, name.clone()), total - lease.added)));
+        }
+        due.sort_unstable_by_key(|(end, ..)| *end);
+
+        for batch in due.chunks_mut(BATCH_KEYS) {
+            batch.sort_by_key(|(_, (db, _), _)| *db);
+            for keys in batch.chunk_by(|one, other| one.1.0 == other.1.0) {
+                let mut requests = Vec::new();
+                for (_, (_, name), by) in keys {
+                    push_request(&mut requests, &[b"EVAL", EXTEND, b"1", name, by.as_millis().to_string().as_bytes()]);
+                }
+                redis.select(keys[0].1.0).await?;
+
+                let asked_at = now();
+                redis.send(&requests).await?;
+                for (_, key, by) in keys {
+                    self.note(key.clone(), &redis.read_success(EXTEND_NAME).await?, asked_at, *by);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What the TTL of a key lacks, if each is to get `total`.
+    pub(super) fn lacking(&self, db: u32, name: &[u8], total: Duration) -> Duration {
+        let lease = self.0.get(&db).and_then(|leases| leases.get(name));
+        total.saturating_sub(lease.map_or(Duration::ZERO, |lease| lease.added))
+    }
+
+    /// Redis has reported a TTL, and has then extended it `by` so much.
+    fn note(&mut self, (db, name): DbKey, ttl: &OwnedFrame, asked_at: Uptime, by: Duration) {
+        let leases = self.0.entry(db).or_default();
+        let known = leases.remove(&name);
+        // An error means that the proxy has no permission for the key, which then cannot move either.
+        let OwnedFrame::Integer(ttl_ms @ 0..LEASE_MS_MAX) = *ttl else { return };
+        let ttl = Duration::from_millis(ttl_ms.unsigned_abs());
+        let end = (asked_at + ttl).saturating_sub(ROUNDING)..now() + ttl + ROUNDING;
+
+        // If the lease ends at another time than expected, a client has renewed it, or has taken the lock again.
+        let unchanged = known.filter(|known| known.end.start < end.end && end.start < known.end.end);
+        let added = unchanged.map_or(Duration::ZERO, |known| known.added) + by;
+        leases.insert(name, Lease { end: end.start + by..end.end + by, added });
+    }
+}
+
+/// Fails if Redis would not let the proxy extend `key`. It tries a similar key that does not exist, so nothing changes.
+pub(super) async fn rehearse(redis: &mut Wire, key: &[u8]) -> Result<()> {
+    let missing = [key, random_id().as_bytes()].concat();
+    redis.send(&frames::request(&[b"EVAL", EXTEND, b"1", &missing, b"0"])).await?;
+    redis.read_success(EXTEND_NAME).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_gets_the_pause_once_unless_a_client_has_set_it_again() {
+        let (mut leases, pause, asked_at) = (Leases::default(), Duration::from_secs(200), now());
+        let mut lacking_after = |ttl_s: i64, by| {
+            leases.note((0, b"a".to_vec()), &OwnedFrame::Integer(ttl_s * 1000), asked_at, by);
+            leases.lacking(0, b"a", pause)
+        };
+        assert_eq!(lacking_after(100, Duration::ZERO), pause);
+        assert_eq!(lacking_after(100, pause), Duration::ZERO);
+        assert_eq!(lacking_after(300, Duration::ZERO), Duration::ZERO, "only read");
+        assert_eq!(lacking_after(100, Duration::ZERO), pause, "renewed");
+        assert_eq!(lacking_after(100, pause / 2), pause / 2);
+        assert_eq!(lacking_after(900, Duration::ZERO), pause, "taken with a longer lease");
     }
 }

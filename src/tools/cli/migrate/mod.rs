@@ -5,27 +5,37 @@
 //! follows the marker.** A proxy that starts reads the marker first, so no crash leads a client back to Redis.
 //!
 //! - **The proxy:** `process` has its options, ports and signals, and `steering` decides which server the clients use.
-//! - **Relaying:** each client has a `relay`, which follows its `session` and notes its `traffic`. The `gate` tells all
-//!   relays how far the switch has come. `wire` and `frames` read replies, and `servers` opens connections.
+//!   `failover` follows the primary of Redis.
+//! - **Relaying:** each client has a `relay`, which follows its `session` and notes its `traffic`, with `samples` of
+//!   the requests. The `gate` tells all relays how far the switch has come. `servers` opens each `wire`.
 //! - **The command:** `switch` and the proxy meet in the `record`, a hash on holdfast that also has the marker.
-//! - **An attempt to switch:** `attempt` has the steps in order. `check` compares the servers, and `watch` looks for
-//!   clients that bypass the proxy. `leases` keeps locks from expiring in the pause, and `copy` moves the `selection`.
+//! - **An attempt to switch:** `attempt` runs the `check`, and then the `pause`. `watch` looks for clients that bypass
+//!   the proxy. `leases` adds the pause to each TTL, which it cannot do for `deadlines` in values. `scan` finds the
+//!   `selection` of keys and keeps a `tally`, and `copy` moves them. `error` has each reason for a refusal.
+//!
+//! `docs/internals/migration.md` explains why each step is safe.
 
 mod attempt;
 mod check;
 mod copy;
-mod frames;
+mod deadlines;
+mod error;
+mod failover;
 mod gate;
 mod leases;
+mod pause;
 mod process;
 mod proxy;
 mod record;
 mod relay;
+mod samples;
+mod scan;
 mod selection;
 mod servers;
 mod session;
 mod steering;
 mod switch;
+mod tally;
 mod traffic;
 mod watch;
 mod wire;

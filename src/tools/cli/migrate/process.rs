@@ -9,7 +9,7 @@ use crate::base::limits::CLI_SERVER_TIMEOUT;
 use crate::base::platform::process::host_name;
 use crate::config::{ClientCerts, ConfigError, Tls, read_secret};
 use crate::node::net::silence::SilenceWatch;
-use crate::node::net::tls::{self, Connector, PortTls, ServerConfig, Side};
+use crate::node::net::tls::{self, Connector, PortTls, ServerConfig, Side, Trust};
 use crate::node::server::{flush_log, pause_after, supervisor};
 use crate::tools::agent::{self, EmbeddedAgent, ListenAddress, Listener};
 use crate::tools::cli::address::Address;
@@ -18,7 +18,7 @@ use crate::tools::cli::client::Client;
 use crate::tools::cli::identity::describe_separate;
 use crate::tools::cli::outcome::{Exit, Outcome};
 use clap::Args;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ pub(super) struct ProxyArguments {
     /// Read the proxy's own password for Redis from this file
     #[arg(long, value_name = "FILE")]
     from_password_file: Option<PathBuf>,
-    /// The CA file for verifying Redis [default: the system's CA certificates]
+    /// The CA file for verifying Redis, or the certificate of Redis itself [default: the system's CA certificates]
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
     /// The client certificate for Redis. All clients share it
@@ -78,30 +78,30 @@ pub(super) struct ProxyArguments {
 }
 
 impl ProxyArguments {
-    fn source(&self) -> Result<(Address, Option<Connector>), String> {
-        let mut source = Address::parse(&self.from).map_err(|why| format!("invalid --from: {why}"))?;
+    fn source(&self) -> Result<(Address, Option<Connector>), Outcome> {
+        let mut source = Address::parse(&self.from).map_err(|why| usage(format_args!("invalid --from: {why}")))?;
         if source.db != 0 {
-            return Err("--from must not name a database, because the proxy serves all of them".to_owned());
+            return Err(usage("--from must not name a database, because the proxy serves all of them"));
         }
         if source.to_string() == self.listen.to_string() {
-            return Err("--from is the address of the proxy: set it to the address of Redis".to_owned());
+            return Err(usage("--from is the address of the proxy: set it to the address of Redis"));
         }
         if let Some(path) = self.from_password_file.as_ref().filter(|_| source.password.is_none()) {
-            let unreadable = |why| format!("cannot read a password from {}: {why}", path.display());
+            let unreadable = |why| usage(format_args!("cannot read a password from {}: {why}", path.display()));
             source.password = Some(read_secret(path).map_err(unreadable)?);
         }
 
         if (self.from_cacert.is_some() || self.from_cert.is_some()) && !source.uses_tls() {
-            return Err("with --from-cacert or --from-cert, --from must begin with rediss://".to_owned());
+            return Err(usage("with --from-cacert or --from-cert, --from must begin with rediss://"));
         }
         let own = self.from_cert.as_deref().zip(self.from_key.as_deref());
-        let tls = source.uses_tls().then(|| Connector::new(self.from_cacert.as_deref(), own)).transpose()?;
-        Ok((source, tls))
+        let tls = source.uses_tls().then(|| Connector::trusting(Trust::NameOrPinned, self.from_cacert.as_deref(), own));
+        Ok((source, tls.transpose().map_err(usage)?))
     }
 
-    fn listen_tls(&self) -> Result<Option<Arc<ServerConfig>>, String> {
+    fn listen_tls(&self) -> Result<Option<Arc<ServerConfig>>, Outcome> {
         if self.listen_cert.is_some() && matches!(self.listen, ListenAddress::Unix(_)) {
-            return Err("a Unix socket has no TLS: remove --listen-cert".to_owned());
+            return Err(usage("a Unix socket has no TLS: remove --listen-cert"));
         }
         let tls = Tls {
             cert_file: self.listen_cert.clone(),
@@ -110,12 +110,16 @@ impl ProxyArguments {
             auth_clients: if self.listen_cacert.is_some() { ClientCerts::Required } else { ClientCerts::NotRequested },
             ..Tls::default()
         };
-        self.listen_cert.is_some().then(|| Ok(PortTls::new(&tls)?.resp)).transpose()
+        self.listen_cert.is_some().then(|| Ok(PortTls::new(&tls).map_err(usage)?.resp)).transpose()
     }
 }
 
+fn usage(why: impl std::fmt::Display) -> Outcome {
+    Exit::Usage.because(why)
+}
+
 pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<Outcome, Outcome> {
-    let listen_tls = arguments.listen_tls().map_err(|why| Exit::Usage.because(why))?;
+    let listen_tls = arguments.listen_tls()?;
     let proxy = Rc::new(start(&arguments, servers)?);
     let cannot_listen = |address: String, error: io::Error| {
         Exit::Unavailable.because(format_args!("cannot listen on {address}: {}", ConfigError::reason(&error)))
@@ -141,10 +145,10 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
     };
     let outcome = select! {
         stopped = stop_signal() => stopped.map_err(|error| Exit::CannotStart.because(error)),
-        conflict = steering::run(&proxy, when_ready) => Err(Exit::Usage.because(conflict)),
+        conflict = steering::run(&proxy, when_ready) => Err(usage(conflict)),
         sockets = proxy.route.agent.separate_servers() => {
             let [one, other] = sockets.map(|socket| Address { socket, ..proxy.route.target.clone() });
-            Err(Exit::Usage.because(describe_separate(&one, &other)))
+            Err(usage(describe_separate(&one, &other)))
         }
     };
 
@@ -156,11 +160,11 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
 }
 
 fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome> {
-    let (source, source_tls) = arguments.source().map_err(|why| Exit::Usage.because(why))?;
+    let (source, source_tls) = arguments.source()?;
     let (targets, target_tls) = Client::new(&servers)?.into_parts();
     let own = [arguments.listen.to_string(), source.to_string()];
     if let Some(target) = targets.iter().find(|target| own.contains(&target.to_string())) {
-        return Err(Exit::Usage.because(format_args!("{target} is the proxy or Redis: set --url to holdfast")));
+        return Err(usage(format_args!("{target} is the proxy or Redis: set --url to holdfast")));
     }
 
     let options = agent::Options {
@@ -180,6 +184,8 @@ fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome>
         route: Route { source, source_tls, target: targets[0].clone(), agent },
         gate: Gate::new(),
         traffic: RefCell::default(),
+        failover_probe: Cell::new(None),
+        has_failed_over: Cell::new(false),
         lock_holder: RefCell::default(),
     })
 }
@@ -187,7 +193,7 @@ fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome>
 /// Redis sees only the address of the proxy, so neither its firewall nor `protected-mode` keeps a stranger out.
 async fn warn_if_open(proxy: Rc<Proxy>) {
     if let Ok(anonymous) = proxy.route.connect_to_redis().await
-        && check::needs_login(anonymous).await == Ok(false)
+        && let Ok(false) = check::needs_login(anonymous).await
     {
         tracing::warn!(
             "Redis needs no password, so anyone who reaches the proxy can use it. Restrict access to --listen"
@@ -208,7 +214,7 @@ async fn stop(proxy: &Proxy) {
     if proxy.gate.is_committed() {
         proxy.gate.enter(Phase::Holdfast);
     } else {
-        for phase in [Phase::Hold, Phase::Unblock] {
+        for phase in [Phase::Hold, Phase::Stop] {
             proxy.gate.enter(phase);
             sleep(FLUSH_TIME).await;
             let _ = timeout(STOP_TIME / 2, proxy.gate.settle()).await;

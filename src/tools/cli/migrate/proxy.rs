@@ -3,8 +3,8 @@
 use super::gate::Gate;
 use super::servers::Route;
 use super::traffic::Traffic;
-use super::wire::Wire;
-use std::cell::RefCell;
+use super::wire::{Ends, Wire};
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 /// The time between two looks at the record.
@@ -18,6 +18,10 @@ pub(super) struct Proxy {
     pub(super) route: Route,
     pub(super) gate: Gate,
     pub(super) traffic: RefCell<Traffic>,
-    /// The connection that has stored the copy. It stays open.
+    /// The connection that waits for a failover of Redis.
+    pub(super) failover_probe: Cell<Option<Ends>>,
+    /// Whether it has seen one since the start of the last attempt.
+    pub(super) has_failed_over: Cell<bool>,
+    /// The connection that has stored the copy. It stays open, because for the watchdog it has taken the copied locks.
     pub(super) lock_holder: RefCell<Option<Wire>>,
 }

@@ -24,17 +24,30 @@ end
 local function remember_changes() set('changes', changes() + 1) end
 
 local function check_attempt(attempt)
-  if get('attempt') ~= attempt then return 'the switch was interrupted, or another proxy or switch has started' end
+  if get('attempt') ~= attempt then return 'interrupted' end
 end
 
 local function check_copy(attempt)
   if check_attempt(attempt) then return check_attempt(attempt) end
-  if tonumber(get('changes')) ~= changes() then
-    return 'during the copy, another client has written to holdfast, or holdfast has evicted keys or changed its leader'
-  end
+  if tonumber(get('changes')) ~= changes() then return 'changed' end
 end
 
--- Each returns the reason why it refuses, or nothing.
+-- Stores the key whose command, name, TTL and data begin at this argument.
+local function put(at)
+  local command, key, ttl, data = unpack(ARGV, at, at + 3)
+  local reply
+  if command == 'SET' then
+    reply = redis.pcall('SET', key, data, 'NX', 'PX', ttl)
+  else
+    reply = redis.pcall('RESTORE', key, ttl, data)
+  end
+  if not reply then return 'changed' end
+  if not reply.err then return end
+  if reply.err:find('^OOM') or reply.err:find('^MISCONF') then return 'full\n' .. reply.err end
+  return 'cannot-store\n' .. reply.err .. '\n' .. key
+end
+
+-- Each returns nothing, or its refusal: a code that record.rs knows, and a line for each detail.
 local operations = {}
 
 -- The proxy may relay to Redis from now on, so a copy that has begun is worthless.
@@ -73,12 +86,12 @@ end
 function operations.inspect(attempt, id)
   if check_attempt(attempt) then return check_attempt(attempt) end
   for field, name in pairs(proxies()) do
-    if field ~= 'proxy:' .. id then return 'a second proxy is registered: ' .. name end
+    if field ~= 'proxy:' .. id then return 'second-proxy\n' .. name end
   end
 
   local keys = -1
   for count in redis.call('INFO', 'keyspace'):gmatch(':keys=(%d+)') do keys = keys + count end
-  if keys > 0 then return 'holdfast must be empty, but it has keys (' .. keys .. ')' end
+  if keys > 0 then return 'not-empty\n' .. keys end
 end
 
 function operations.begin(attempt, id)
@@ -96,27 +109,34 @@ function operations.store(attempt, db)
   -- The list comes first, so that it has each key that may exist.
   local keys = {}
   for at = 4, #ARGV, 4 do keys[#keys + 1] = ARGV[at + 1] end
-  if db ~= '0' and redis.pcall('SELECT', db).err then return 'holdfast has no database ' .. db end
+  if db ~= '0' and redis.pcall('SELECT', db).err then return 'no-database\n' .. db end
   if db ~= '0' then redis.call('SELECT', 0) end
   redis.call('RPUSH', COPIED, cmsgpack.pack(db, keys))
 
   if db ~= '0' then redis.call('SELECT', db) end
   for at = 4, #ARGV, 4 do
-    local reply
-    if ARGV[at] == 'SET' then
-      reply = redis.pcall('SET', ARGV[at + 1], ARGV[at + 3], 'NX', 'PX', ARGV[at + 2])
-    else
-      reply = redis.pcall('RESTORE', ARGV[at + 1], ARGV[at + 2], ARGV[at + 3])
-    end
-    if not reply or reply.err then
-      refusal = "holdfast cannot store the key '" .. ARGV[at + 1] .. "': " .. (reply and reply.err or 'it exists')
-      break
-    end
+    refusal = put(at)
+    if refusal then break end
   end
   if db ~= '0' then redis.call('SELECT', 0) end
 
   -- Batches that are already on their way must not continue a copy that lacks a key.
   if refusal then unset('attempt') else remember_changes() end
+  return refusal
+end
+
+-- The clients still wait, so a key that is missing has expired, and was not deleted.
+function operations.renew(db)
+  local refusal
+  if db ~= '0' then redis.call('SELECT', db) end
+  for at = 3, #ARGV, 4 do
+    if redis.call('EXISTS', ARGV[at + 1]) == 1 then
+      redis.call('PEXPIRE', ARGV[at + 1], ARGV[at + 2], 'GT')
+    else
+      refusal = put(at) or refusal
+    end
+  end
+  if db ~= '0' then redis.call('SELECT', 0) end
   return refusal
 end
 

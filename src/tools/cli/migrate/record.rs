@@ -10,12 +10,13 @@
 //! | `copying`, `changes` | The attempt whose keys [`COPIED_KEY`] lists, and the server's count of writes after them. |
 //! | `committed` | The [`Marker`]. Redis gets this field too, because FLUSHALL on holdfast removes it. |
 
-use super::frames;
+use super::error::{Error, Result};
 use super::selection::Selection;
-use super::wire::{Fallible, Wire, strings};
-use crate::base::limits::CLI_SERVER_TIMEOUT;
+use super::wire::{Wire, strings};
+use crate::base::limits::CLI_LIST_TIMEOUT;
 use crate::tools::cli::connection::Request as Words;
 use crate::tools::cli::entry::shown;
+use crate::tools::cli::frames;
 use borsh::{BorshDeserialize, BorshSerialize};
 use rand::{Rng, SeedableRng};
 use redis_protocol::resp2::types::OwnedFrame;
@@ -37,14 +38,23 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// If only reading the keys takes so long, the copy has no chance.
+    pub(super) fn max_pause(&self) -> Duration {
+        Duration::from_millis(self.max_pause_ms)
+    }
+
+    /// If only reading the moving keys takes so long, the copy has no chance.
     pub(super) fn survey_timeout(&self) -> Duration {
-        Duration::from_millis(2 * self.max_pause_ms)
+        2 * self.max_pause()
+    }
+
+    /// The same for listing all keys, which takes longer if most of them stay behind.
+    pub(super) fn list_timeout(&self) -> Duration {
+        5 * self.max_pause()
     }
 
     /// The longest time for all checks.
     pub(super) fn check_timeout(&self) -> Duration {
-        self.survey_timeout() + Duration::from_millis(self.watch_ms) + CLI_SERVER_TIMEOUT
+        self.list_timeout() + self.survey_timeout() + Duration::from_millis(self.watch_ms) + CLI_LIST_TIMEOUT
     }
 }
 
@@ -77,25 +87,34 @@ pub(super) struct Record(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Record {
     /// From the reply of an operation, which is a string if the operation was refused.
-    pub(super) fn of(reply: OwnedFrame) -> Fallible<Self> {
+    pub(super) fn of(reply: &OwnedFrame) -> Result<Self> {
         if let OwnedFrame::BulkString(refusal) = reply {
-            return Err(shown(&refusal));
+            let mut lines = refusal.splitn(3, |byte| *byte == b'\n').map(shown);
+            let [code, detail, key] = std::array::from_fn(|_| lines.next().unwrap_or_default());
+            return Err(match &code[..] {
+                "changed" => Error::TargetChanged,
+                "second-proxy" => Error::SecondProxy(detail),
+                "not-empty" => Error::NotEmpty(detail),
+                "no-database" => Error::NoDatabase(detail),
+                "full" => Error::Full(detail),
+                "cannot-store" => Error::CannotStore { key, why: detail },
+                _ => Error::Interrupted,
+            });
         }
-        let mut words = strings(reply).into_iter();
-        Ok(Self(std::iter::from_fn(|| words.next().zip(words.next())).collect()))
+        Ok(Self(strings(reply).chunks_exact(2).map(|pair| (pair[0].to_vec(), pair[1].to_vec())).collect()))
     }
 
-    pub(super) async fn read(wire: &mut Wire) -> Fallible<Self> {
-        Self::of(wire.require(&[b"HGETALL", RECORD_KEY]).await?)
+    pub(super) async fn read(wire: &mut Wire) -> Result<Self> {
+        Self::of(&wire.require(&[b"HGETALL", RECORD_KEY]).await?)
     }
 
     fn text(&self, field: &str) -> Option<&str> {
         str::from_utf8(self.0.get(field.as_bytes())?).ok()
     }
 
-    fn decode<T: BorshDeserialize>(&self, field: &str) -> Fallible<Option<T>> {
+    fn decode<T: BorshDeserialize>(&self, field: &'static str) -> Result<Option<T>> {
         let decoded = self.0.get(field.as_bytes()).map(|bytes| borsh::from_slice(bytes)).transpose();
-        decoded.map_err(|_| format!("the field `{field}` of holdfast:migrate is from another version of holdfast"))
+        decoded.map_err(|_| Error::OtherVersion(field))
     }
 
     pub(super) fn has_proxy(&self, id: &str) -> bool {
@@ -123,11 +142,11 @@ impl Record {
         self.0.contains_key(&b"committed"[..])
     }
 
-    pub(super) fn marker(&self) -> Fallible<Option<Marker>> {
+    pub(super) fn marker(&self) -> Result<Option<Marker>> {
         self.decode("committed")
     }
 
-    pub(super) fn request(&self) -> Fallible<Option<Request>> {
+    pub(super) fn request(&self) -> Result<Option<Request>> {
         self.decode("request")
     }
 
@@ -180,6 +199,10 @@ pub(super) enum Operation<'a> {
         attempt: &'a str,
         db: u32,
     },
+    /// Like `Store`, but after the commit: stores the keys that have expired since, and extends the others.
+    Renew {
+        db: u32,
+    },
     Commit {
         attempt: &'a str,
         marker: &'a Marker,
@@ -206,6 +229,7 @@ impl Operation<'_> {
             Self::Inspect { attempt, id } => ("inspect", vec![attempt.into(), id.into()]),
             Self::Begin { attempt, id } => ("begin", vec![attempt.into(), id.into()]),
             Self::Store { attempt, db } => ("store", vec![attempt.into(), db.to_string().into()]),
+            Self::Renew { db } => ("renew", vec![db.to_string().into()]),
             Self::Commit { attempt, marker } => ("commit", vec![attempt.into(), encode(marker)]),
             Self::Mark { marker } => ("mark", vec![encode(marker)]),
             Self::Clean => ("clean", Vec::new()),
@@ -214,10 +238,10 @@ impl Operation<'_> {
     }
 
     /// Returns the record after the operation.
-    pub(super) async fn run(self, holdfast: &mut Wire) -> Fallible<Record> {
+    pub(super) async fn run(self, holdfast: &mut Wire) -> Result<Record> {
         let words = self.words();
         holdfast.send(&frames::request(&Vec::from_iter(words.iter().map(Vec::as_slice)))).await?;
-        Record::of(holdfast.read_success("EVAL").await?)
+        Record::of(&holdfast.read_success("EVAL").await?)
     }
 }
 

@@ -1,14 +1,16 @@
 //! [`Route`]: how the proxy reaches Redis and holdfast, and its own logins there. A client never gets these logins.
 
+use super::error::{Error, Result, Server};
 use super::record::{Operation, Record};
-use super::wire::{Fallible, Wire, within};
+use super::wire::{Ends, Wire, within};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
+use crate::lock::view::history::MIGRATE_CLIENT_NAME;
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::silence::SilenceWatch;
 use crate::node::net::tls::{Connector, Side};
 use crate::tools::agent::EmbeddedAgent;
 use crate::tools::cli::address::Address;
-use redis_protocol::resp2::types::OwnedFrame;
+use crate::tools::cli::connection::{Connection, Failure};
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -26,64 +28,55 @@ pub(super) struct Route {
 
 impl Route {
     /// A connection without a login.
-    pub(super) async fn connect_to_redis(&self) -> Fallible<Wire> {
-        let failed = |error| format!("cannot connect to Redis at {}: {}", self.source, Side::Client.explain(&error));
+    pub(super) async fn connect_to_redis(&self) -> Result<Wire> {
+        let failed = |error| Error::RedisUnreachable {
+            address: self.source.to_string(),
+            failure: Failure::unreachable(Side::MigrationProxy, &error),
+        };
         let connected = async { self.open_socket().await.map_err(failed) };
-        let (stream, address) = within(CLI_SERVER_TIMEOUT, "Redis", connected).await?;
-        let mut wire = Wire::new("Redis", stream);
-        wire.local_address = address.into_bytes();
-        Ok(wire)
+        let (stream, ends) = within(CLI_SERVER_TIMEOUT, Server::Redis, connected).await?;
+        Ok(Wire::new(Server::Redis, Connection::over(stream, Side::MigrationProxy), ends))
     }
 
-    async fn open_socket(&self) -> io::Result<(Box<dyn Stream>, String)> {
+    async fn open_socket(&self) -> io::Result<(Box<dyn Stream>, Option<Ends>)> {
         let socket = &self.source.socket;
-        let Socket::Tcp { host, port, .. } = socket else { return Ok((socket.connect(None).await?, String::new())) };
+        let Socket::Tcp { host, port, .. } = socket else { return Ok((socket.connect(None).await?, None)) };
         let stream = TcpStream::connect((host.as_str(), *port)).await?;
         SilenceWatch::start(&stream, KEEPALIVE_TIMEOUT)?;
-        let address = stream.local_addr()?.to_string();
-        Ok((socket.open(stream, self.source_tls.as_ref()).await?, address))
+        let ends = Ends { local: stream.local_addr()?, peer: stream.peer_addr()? };
+        Ok((socket.open(stream, self.source_tls.as_ref()).await?, Some(ends)))
     }
 
     /// A connection without a login, which follows the leader.
-    pub(super) fn connect_to_holdfast(&self) -> Fallible<Wire> {
-        let stream = self.agent.connect().map_err(|error| format!("cannot open a connection to holdfast: {error}"))?;
-        Ok(Wire::new("holdfast", stream))
+    pub(super) fn connect_to_holdfast(&self) -> Result<Wire> {
+        let failed = |error| Error::Connection(Server::Holdfast, Failure::unreachable(Side::Client, &error));
+        let stream = self.agent.connect().map_err(failed)?;
+        Ok(Wire::new(Server::Holdfast, Connection::over(stream, Side::Client), None))
     }
 
-    pub(super) async fn log_in_to_redis(&self) -> Fallible<Wire> {
+    pub(super) async fn log_in_to_redis(&self) -> Result<Wire> {
         let mut wire = self.connect_to_redis().await?;
-        let refusal = within(CLI_SERVER_TIMEOUT, "Redis", log_in(&mut wire, &self.source)).await?;
-        refusal.map_or(Ok(wire), |code| {
-            Err(format!("Redis refuses the login of the proxy with {code}. Check --from and --from-password-file"))
-        })
+        within(CLI_SERVER_TIMEOUT, Server::Redis, wire.log_in(&self.source)).await?;
+        Ok(wire)
     }
 
-    pub(super) async fn log_in_to_holdfast(&self) -> Fallible<Wire> {
+    pub(super) async fn log_in_to_holdfast(&self) -> Result<Wire> {
         let mut wire = self.connect_to_holdfast()?;
-        match within(CLI_SERVER_TIMEOUT, "holdfast", log_in(&mut wire, &self.target)).await?.as_deref() {
-            None => Ok(wire),
-            Some(code @ ("WRONGPASS" | "NOAUTH")) => {
-                Err(format!("holdfast refuses the login of the proxy with {code}. Check --url and --password-file"))
-            }
-            Some(code) => Err(format!("holdfast is not available ({code})")),
-        }
+        within(CLI_SERVER_TIMEOUT, Server::Holdfast, wire.log_in(&self.target)).await?;
+        Ok(wire)
+    }
+
+    /// A connection for a copy. Its name tells holdfast that it is not the real holder of the locks that it stores.
+    pub(super) async fn log_in_to_copy(&self) -> Result<Wire> {
+        let mut wire = self.log_in_to_holdfast().await?;
+        let hello: &[&[u8]] = &[b"HELLO", b"2", b"SETNAME", MIGRATE_CLIENT_NAME];
+        within(CLI_SERVER_TIMEOUT, Server::Holdfast, wire.require(hello)).await?;
+        Ok(wire)
     }
 
     /// Runs the operation on a new connection.
-    pub(super) async fn update_record(&self, operation: Operation<'_>) -> Fallible<Record> {
+    pub(super) async fn update_record(&self, operation: Operation<'_>) -> Result<Record> {
         let mut wire = self.log_in_to_holdfast().await?;
-        within(CLI_SERVER_TIMEOUT, "holdfast", operation.run(&mut wire)).await
+        within(CLI_SERVER_TIMEOUT, Server::Holdfast, operation.run(&mut wire)).await
     }
-}
-
-/// Returns only the code of a refusal, because its text may quote the password.
-async fn log_in(wire: &mut Wire, address: &Address) -> Fallible<Option<String>> {
-    let reply = match (&address.user, &address.password) {
-        (None, None) => wire.call(&[b"PING"]).await?,
-        (None, Some(password)) => wire.call(&[b"AUTH", password]).await?,
-        (Some(user), password) => wire.call(&[b"AUTH", user, password.as_deref().unwrap_or_default()]).await?,
-    };
-    let OwnedFrame::Error(error) = reply else { return Ok(None) };
-    let is_harmless = error.starts_with("NOPERM") || error.contains("without any password configured");
-    Ok((!is_harmless).then(|| error.chars().take_while(char::is_ascii_uppercase).collect()))
 }

@@ -1,15 +1,17 @@
 //! Decides which server the clients use: reads the markers at the start, follows the record until the switch, and
 //! keeps both markers in place after it.
 
+use super::error::{Error, Result, Server};
 use super::gate::Phase;
 use super::proxy::{POLL_PAUSE, Proxy};
 use super::record::{Marker, Operation, RECORD_KEY, Record, encode};
-use super::wire::{Fallible, Wire, within};
-use super::{attempt, check, watch};
+use super::wire::{Wire, within};
+use super::{attempt, check, failover, watch};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
-use redis_protocol::resp2::types::OwnedFrame;
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
+use tokio::select;
 use tokio::time::sleep;
 
 /// The time between two looks at the markers after the switch.
@@ -20,7 +22,8 @@ const MARKER_PAUSE: Duration = Duration::from_secs(1);
 struct Problem(Option<String>);
 
 impl Problem {
-    async fn log_and_wait(&mut self, consequence: &str, why: String) {
+    async fn log_and_wait(&mut self, consequence: &str, why: Error) {
+        let why = why.to_string();
         if self.0.as_ref() != Some(&why) {
             tracing::warn!("{consequence}: {why}");
         }
@@ -30,12 +33,12 @@ impl Problem {
 }
 
 /// Calls `when_ready` once the clients are served. Returns only if the proxy must end, with the reason.
-pub(super) async fn run(proxy: &Rc<Proxy>, when_ready: impl FnOnce()) -> String {
+pub(super) async fn run(proxy: &Rc<Proxy>, when_ready: impl FnOnce()) -> Error {
     let mut problem = Problem::default();
     let found = loop {
         match find_marker(proxy).await {
-            Ok(Ok(found)) => break found,
-            Ok(Err(conflict)) => return conflict,
+            Ok(found) => break found,
+            Err(conflict @ (Error::OtherSource(_) | Error::OtherTarget(_))) => return conflict,
             Err(why) => {
                 problem.log_and_wait("Clients wait, because the proxy cannot tell where they belong", why).await
             }
@@ -49,44 +52,40 @@ pub(super) async fn run(proxy: &Rc<Proxy>, when_ready: impl FnOnce()) -> String 
 
     let marker = match found {
         Some(marker) => marker,
-        None => follow_record(proxy).await,
+        None => select! {
+            marker = follow_record(proxy) => marker,
+            never = failover::follow_primary(proxy) => match never {},
+        },
     };
     proxy.gate.enter(Phase::Holdfast);
     tokio::task::spawn_local(watch::warn_of_writers(Rc::clone(proxy), marker.selection.clone()));
-    tokio::join!(mark_redis(proxy, &marker), keep_marker(proxy, &marker)).1
+    match tokio::join!(mark_redis(proxy, &marker), keep_marker(proxy, &marker)).1 {}
 }
 
-/// Registers the proxy, and reads both markers. The inner error says that one belongs to another migration.
-async fn find_marker(proxy: &Proxy) -> Fallible<Fallible<Option<Marker>>> {
+/// Registers the proxy, and reads both markers.
+async fn find_marker(proxy: &Proxy) -> Result<Option<Marker>> {
     let source = proxy.route.source.to_string();
     let mut holdfast = proxy.route.log_in_to_holdfast().await?;
-    let ids = within(CLI_SERVER_TIMEOUT, "holdfast", check::target_ids(&mut holdfast)).await?;
+    let ids = within(CLI_SERVER_TIMEOUT, Server::Holdfast, check::target_ids(&mut holdfast)).await?;
     let join = Operation::Join { id: &proxy.id, name: &proxy.name, replaces: true };
-    match within(CLI_SERVER_TIMEOUT, "holdfast", join.run(&mut holdfast)).await?.marker()? {
-        Some(marker) if marker.source == source => return Ok(Ok(Some(marker))),
-        Some(Marker { source: other, .. }) => {
-            return Ok(Err(format!(
-                "holdfast has already taken over from the Redis at {other}. To continue that migration, give --from \
-                 the same address. Another Redis needs an empty holdfast"
-            )));
-        }
+    match within(CLI_SERVER_TIMEOUT, Server::Holdfast, join.run(&mut holdfast)).await?.marker()? {
+        Some(marker) if marker.source == source => return Ok(Some(marker)),
+        Some(marker) => return Err(Error::OtherSource(marker.source)),
         None => {}
     }
 
     let mut redis = proxy.route.log_in_to_redis().await?;
-    let record = match within(CLI_SERVER_TIMEOUT, "Redis", redis.call(&[b"HGETALL", RECORD_KEY])).await? {
+    let record = match within(CLI_SERVER_TIMEOUT, Server::Redis, Record::read(&mut redis)).await {
         // Then the proxy could not write a marker there either.
-        OwnedFrame::Error(error) if error.starts_with("NOPERM") || error.starts_with("MOVED") => return Ok(Ok(None)),
-        OwnedFrame::Error(error) => return Err(format!("Redis refuses HGETALL: {error}")),
-        reply => Record::of(reply)?,
+        Err(Error::Refused { reply, .. }) if reply.starts_with("NOPERM") || reply.starts_with("MOVED") => {
+            return Ok(None);
+        }
+        record => record?,
     };
-    Ok(match record.marker()? {
-        Some(marker) if !marker.target_ids.iter().any(|id| ids.contains(id)) => Err(format!(
-            "the clients of the Redis at {source} have already moved to another holdfast, or this one has lost its \
-             data. If Redis has the current data, send it `DEL holdfast:migrate`"
-        )),
+    match record.marker()? {
+        Some(marker) if !marker.target_ids.iter().any(|id| ids.contains(id)) => Err(Error::OtherTarget(source)),
         marker => Ok(marker),
-    })
+    }
 }
 
 /// Runs the attempts that the command requests. Returns after the switch. An outage of holdfast only delays this.
@@ -108,12 +107,12 @@ async fn take_step(
     proxy: &Rc<Proxy>,
     idle: &mut Option<Wire>,
     last_attempt: &mut Option<String>,
-) -> Fallible<Option<Marker>> {
+) -> Result<Option<Marker>> {
     let mut holdfast = match idle.take() {
         Some(wire) => wire,
         None => proxy.route.log_in_to_holdfast().await?,
     };
-    let record = within(CLI_SERVER_TIMEOUT, "holdfast", Record::read(&mut holdfast)).await?;
+    let record = within(CLI_SERVER_TIMEOUT, Server::Holdfast, Record::read(&mut holdfast)).await?;
     if record.is_committed() {
         return record.marker();
     }
@@ -134,7 +133,7 @@ async fn take_step(
         }
     };
     if let Some(operation) = operation {
-        within(CLI_SERVER_TIMEOUT, "holdfast", operation.run(&mut holdfast)).await?;
+        within(CLI_SERVER_TIMEOUT, Server::Holdfast, operation.run(&mut holdfast)).await?;
     }
     *idle = Some(holdfast);
     Ok(None)
@@ -147,7 +146,7 @@ async fn mark_redis(proxy: &Proxy, marker: &Marker) {
         redis.require(&[b"HSET", RECORD_KEY, b"committed", &encode(marker)]).await
     };
     let mut has_warned = false;
-    while let Err(why) = within(CLI_SERVER_TIMEOUT, "Redis", mark()).await {
+    while let Err(why) = within(CLI_SERVER_TIMEOUT, Server::Redis, mark()).await {
         if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!("Cannot note the switch on Redis, which does not matter if Redis is gone: {why}");
         }
@@ -155,8 +154,8 @@ async fn mark_redis(proxy: &Proxy, marker: &Marker) {
     }
 }
 
-/// Writes the marker on holdfast again after FLUSHALL. Never returns.
-async fn keep_marker(proxy: &Proxy, marker: &Marker) -> String {
+/// Writes the marker on holdfast again after FLUSHALL.
+async fn keep_marker(proxy: &Proxy, marker: &Marker) -> Infallible {
     loop {
         // The agent logs a failure of holdfast.
         if let Ok(mut holdfast) = proxy.route.log_in_to_holdfast().await {

@@ -33,13 +33,14 @@ pub(super) struct SwitchArguments {
     /// Leave the keys behind that match this pattern, such as 'cache:*'. Can be repeated
     #[arg(long, value_name = "PATTERN")]
     skip: Vec<OsString>,
-    /// Cancel the switch if the pause would take longer. Keep it below the timeout of your clients
+    /// Cancel the switch if the pause would take longer. Keep it below the timeout of your clients. Each TTL
+    /// grows by this time
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "2")]
     max_pause: Duration,
     /// How long to watch Redis for clients that do not use the proxy
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "5")]
     watch: Duration,
-    /// Switch even if Redis refuses MONITOR, so that such clients cannot be found
+    /// Switch even if Redis has no MONITOR, so that such clients cannot be found
     #[arg(long)]
     unchecked: bool,
     /// Do not ask for confirmation
@@ -129,7 +130,7 @@ impl Command {
         // Another node is asked soon, because the clients may be paused meanwhile.
         let timing = Timing { patience: Duration::from_secs(1), ..Timing::of_operator() };
         let answer = self.client.ask(|| words.clone(), timing).await?;
-        Record::of(answer.reply).map_err(|why| Exit::NOT_DONE.because(why))
+        Record::of(&answer.reply).map_err(|why| Exit::NOT_DONE.because(why))
     }
 
     async fn read(&mut self) -> Result<Record, Outcome> {
@@ -185,7 +186,7 @@ impl Command {
         let attempt = self.attempt.clone();
         let confirm = async {
             self.ask(Operation::Confirm { attempt: &attempt }.words()).await?;
-            self.wait(max_pause + CLI_LIST_TIMEOUT, |record| record.attempt() != Some(&attempt)).await
+            self.wait(max_pause + 2 * CLI_LIST_TIMEOUT, |record| record.attempt() != Some(&attempt)).await
         };
         let is_silent = select! {
             ended = confirm => ended?.is_none(),

@@ -1,22 +1,24 @@
 //! [`Traffic`]: what the switch must know about the requests of all clients. Each table is bounded.
 
+use super::samples::{SampleId, Samples};
+use super::wire::Ends;
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
 use crate::lock::view::stats::naming::{Name, name_of};
 use crate::protocol::request::Argv;
-use crate::tools::cli::system::{Uptime, now};
+use crate::tools::cli::frames::leading_strings;
 use ahash::{AHashMap, AHashSet};
 use indexmap::IndexMap;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
+pub(super) const DEFAULT_USER: &[u8] = b"default";
 const NAMES_MAX: usize = 10_000;
-const RECENT_LOCKS_MAX: usize = 1 << 16;
 const KEY_BYTES_MAX: usize = 1024;
 const SCRIPT_BYTES_MAX: usize = 16 << 20;
 const SCRIPTS_MAX: usize = 5000;
-/// For users, databases, and commands that holdfast lacks.
+/// For users, databases, events, and commands that holdfast lacks.
 const SMALL_TABLE_MAX: usize = 256;
 
 /// How clients use the keys with one name, such as `order:*`.
@@ -28,17 +30,19 @@ pub(super) struct NameUse {
     is_written: bool,
 }
 
-/// A key in a database.
-pub(super) type DbKey = (u32, Vec<u8>);
+pub(super) struct Script {
+    pub(super) code: Vec<u8>,
+    /// False if Redis has only replied with errors, and so may have refused the code itself.
+    pub(super) is_valid: bool,
+}
 
 #[derive(Default)]
 pub(super) struct Traffic {
     pub(super) names: AHashMap<Name, NameUse>,
-    /// The keys that were used like locks, with the time of the last use, by a hash of the database and the key.
-    recent_locks: AHashMap<u64, (DbKey, Uptime)>,
-    /// The code of the scripts by their SHA-1, oldest first.
-    pub(super) scripts: IndexMap<Vec<u8>, Vec<u8>>,
-    /// A faster hash of each.
+    pub(super) samples: Samples,
+    /// The scripts by their SHA-1, oldest first.
+    pub(super) scripts: IndexMap<Vec<u8>, Script>,
+    /// A faster hash of each valid one.
     script_hashes: AHashSet<u64>,
     script_bytes: usize,
     /// The SHA-1 of scripts that have run, but that reached Redis before the proxy started.
@@ -48,10 +52,13 @@ pub(super) struct Traffic {
     pub(super) databases: BTreeSet<u32>,
     /// The commands that Redis has run, and that holdfast lacks.
     pub(super) missing_commands: BTreeSet<Vec<u8>>,
+    /// The keyspace events that subscribers have received, such as `expired`.
+    pub(super) events: BTreeSet<Vec<u8>>,
     pub(super) calls_functions: bool,
     /// Set while MONITOR is watched.
     pub(super) own: Option<OwnRequests>,
-    key_positions: Vec<usize>,
+    /// The positions of the keys and channels in the last request.
+    targets: Vec<usize>,
 }
 
 /// Tells the lines of MONITOR that the proxy has caused from the others.
@@ -82,12 +89,31 @@ fn hash_of(argv: Argv<'_>) -> u64 {
 }
 
 impl Traffic {
-    /// A request goes to Redis. `row` is its command, if holdfast has it.
-    pub(super) fn note_request(&mut self, db: u32, row: Option<&RegisteredCommand>, argv: Argv<'_>) {
+    /// The proxy has opened a connection to Redis.
+    pub(super) fn note_connection(&mut self, ends: Option<Ends>) {
+        if let Some((own, ends)) = self.own.as_mut().zip(ends) {
+            own.addresses.insert(ends.local.to_string().into_bytes());
+        }
+    }
+
+    /// The proxy sends this request to Redis.
+    pub(super) fn note_own_request(&mut self, argv: Argv<'_>) {
         if let Some(unseen) = self.own.as_mut().and_then(|own| own.unseen.as_mut()) {
             *unseen.entry(hash_of(argv)).or_default() += 1;
         }
-        let Some(row) = row.filter(|row| row.spec.arity.unsigned_abs() as usize <= argv.len()) else { return };
+    }
+
+    /// A request of a client goes to Redis. `row` is its command, if holdfast has it. `user` is empty without a login.
+    /// Returns an id if the request has become a sample.
+    pub(super) fn note_request(
+        &mut self,
+        user: &[u8],
+        row: Option<&'static RegisteredCommand>,
+        argv: Argv<'_>,
+    ) -> Option<SampleId> {
+        self.note_own_request(argv);
+        // A login needs no permission, and must not become a sample.
+        let row = row.filter(|row| row.spec.arity.unsigned_abs() as usize <= argv.len() && !row.is(Flags::NO_AUTH))?;
 
         let is_lock_like = match row.spec.name {
             "set" => argv[3..].iter().any(|word| word.eq_ignore_ascii_case(b"NX")),
@@ -96,19 +122,29 @@ impl Traffic {
         };
         self.calls_functions |= matches!(row.spec.name, "fcall" | "fcall_ro");
 
-        let mut positions = std::mem::take(&mut self.key_positions);
-        key_positions(row.spec, argv, &mut positions);
-        for key in positions.drain(..).map(|at| argv[at]).filter(|key| key.len() <= KEY_BYTES_MAX) {
-            self.note_name(key, is_lock_like, row.is(Flags::WRITE));
-            if is_lock_like {
-                self.note_lock(db, key);
+        let mut targets = std::mem::take(&mut self.targets);
+        targets.clear();
+        match row.spec.name {
+            "publish" | "spublish" => targets.push(1),
+            "subscribe" | "psubscribe" | "ssubscribe" => targets.extend(1..argv.len()),
+            _ => drop(key_positions(row.spec, argv, &mut targets)),
+        }
+        let mut names_hash = 0;
+        for target in targets.iter().map(|at| argv[*at]).filter(|target| target.len() <= KEY_BYTES_MAX) {
+            let name = name_of(target);
+            names_hash = xxh3_64_with_seed(&name, names_hash);
+            if row.spec.group != Group::PubSub {
+                self.note_name(name, target, is_lock_like, row.is(Flags::WRITE));
             }
         }
-        self.key_positions = positions;
+
+        let user = if user.is_empty() { DEFAULT_USER } else { user };
+        let sample = self.samples.add(user, (row, argv), &targets, names_hash);
+        self.targets = targets;
+        sample
     }
 
-    fn note_name(&mut self, key: &[u8], is_lock_like: bool, is_write: bool) {
-        let name = name_of(key);
+    fn note_name(&mut self, name: Name, key: &[u8], is_lock_like: bool, is_write: bool) {
         if let Some(known) = self.names.get_mut(&name) {
             known.is_lock_like |= is_lock_like;
             known.is_written |= is_write;
@@ -117,21 +153,23 @@ impl Traffic {
         }
     }
 
-    fn note_lock(&mut self, db: u32, key: &[u8]) {
-        if self.recent_locks.len() == RECENT_LOCKS_MAX {
-            let mut times: Vec<Uptime> = self.recent_locks.values().map(|(_, used_at)| *used_at).collect();
-            let (_, &mut median, _) = times.select_nth_unstable(RECENT_LOCKS_MAX / 2);
-            self.recent_locks.retain(|_, (_, used_at)| *used_at > median);
+    /// Redis has sent a frame that answers no request.
+    pub(super) fn note_message(&mut self, frame: &[u8]) {
+        let mut words = leading_strings(frame);
+        let has_pattern = words.next() == Some(b"pmessage");
+        let event = match (words.nth(usize::from(has_pattern)), words.next()) {
+            (Some(channel), event) if channel.starts_with(b"__keyspace@") => event,
+            (Some(channel), _) if channel.starts_with(b"__keyevent@") => channel.rsplit(|byte| *byte == b':').next(),
+            _ => None,
+        };
+        if let Some(event) = event.filter(|event| event.len() <= KEY_BYTES_MAX && !self.events.contains(*event)) {
+            remember(&mut self.events, event.to_vec());
         }
-        let entry = self.recent_locks.entry(xxh3_64_with_seed(key, db.into()));
-        entry.or_insert_with(|| ((db, key.to_vec()), Uptime::ZERO)).1 = now();
     }
 
-    /// The keys that were used like locks since `start`.
-    pub(super) fn locks_since(&self, start: Uptime) -> impl Iterator<Item = &DbKey> {
-        let keys = self.recent_locks.values().filter(move |(_, used_at)| *used_at >= start).map(|(key, _)| key);
-        // A request may have followed a SELECT that then failed.
-        keys.filter(|(db, _)| *db == 0 || self.databases.contains(db))
+    /// Whether a request has used a key with this name as libraries use a lock.
+    pub(super) fn is_lock_like(&self, key: &[u8]) -> bool {
+        !self.names.is_empty() && self.names.get(&name_of(key)).is_some_and(|known| known.is_lock_like)
     }
 
     /// False if clients write the keys with this name only as data.
@@ -139,7 +177,7 @@ impl Traffic {
         self.names.get(&name_of(key)).is_none_or(|known| known.is_lock_like || !known.is_written)
     }
 
-    pub(super) fn has_code(&self, code: &[u8]) -> bool {
+    pub(super) fn has_valid_code(&self, code: &[u8]) -> bool {
         self.script_hashes.contains(&xxh3_64(code))
     }
 
@@ -147,20 +185,22 @@ impl Traffic {
         self.scripts.contains_key(sha) || self.scripts.contains_key(&sha.to_ascii_lowercase())
     }
 
-    pub(super) fn note_script(&mut self, code: &[u8]) {
-        if !self.script_hashes.insert(xxh3_64(code)) {
+    pub(super) fn note_script(&mut self, code: &[u8], is_valid: bool) {
+        if self.has_valid_code(code) {
             return;
         }
+        self.script_hashes.extend(is_valid.then(|| xxh3_64(code)));
         let sha = sha1_smol::Sha1::from(code).digest().to_string().into_bytes();
         self.unseen_scripts.remove(&sha);
-        self.scripts.insert(sha, code.to_vec());
-        self.script_bytes += code.len();
+        if self.scripts.insert(sha, Script { code: code.to_vec(), is_valid }).is_none() {
+            self.script_bytes += code.len();
+        }
 
         // An application that builds a new script for each call sends its code each time.
         if self.scripts.len() > SCRIPTS_MAX || self.script_bytes > SCRIPT_BYTES_MAX {
             for (_, old) in self.scripts.drain(..self.scripts.len().div_ceil(2)) {
-                self.script_hashes.remove(&xxh3_64(&old));
-                self.script_bytes -= old.len();
+                self.script_hashes.remove(&xxh3_64(&old.code));
+                self.script_bytes -= old.code.len();
             }
         }
     }

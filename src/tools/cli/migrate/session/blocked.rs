@@ -1,7 +1,7 @@
 //! [`Blocked`]: a request that waits on the server, and that the proxy can end there and send again.
 
 use crate::protocol::request::{Argv, Owned};
-use crate::tools::cli::migrate::frames;
+use crate::tools::cli::frames;
 use crate::tools::cli::system::{Uptime, now};
 
 /// Far enough from 0, which means that the request waits forever.
@@ -20,16 +20,10 @@ pub(super) struct Blocked {
 impl Blocked {
     /// `None` if the request does not wait for a key. WAIT cannot be sent again, so the pause waits for its reply.
     pub(super) fn of(name: &str, argv: Argv<'_>) -> Option<Self> {
-        let option = |start: usize| {
-            let mut options = argv.get(start..)?.iter().take_while(|word| !word.eq_ignore_ascii_case(b"STREAMS"));
-            options.position(|word| word.eq_ignore_ascii_case(b"BLOCK")).map(|at| start + at + 1)
-        };
         let (timeout_at, is_in_seconds) = match name {
             "blpop" | "brpop" | "brpoplpush" | "blmove" | "bzpopmin" | "bzpopmax" => (argv.len() - 1, true),
             "blmpop" | "bzmpop" => (1, true),
-            "xread" => (option(1)?, false),
-            // The names of the group and the consumer come first.
-            "xreadgroup" => (option(4)?, false),
+            "xread" | "xreadgroup" => (block_option(argv)?, false),
             _ => return None,
         };
         let timeout = str::from_utf8(argv.get(timeout_at)?).ok()?.parse().ok()?;
@@ -48,5 +42,18 @@ impl Blocked {
             argv[self.timeout_at] = left.as_bytes();
         }
         frames::request(&argv)
+    }
+}
+
+/// The index of the value of BLOCK. The options may have any order, and a group may have the name of one.
+fn block_option(argv: Argv<'_>) -> Option<usize> {
+    let mut at = 1;
+    loop {
+        at += match &argv.get(at)?.to_ascii_uppercase()[..] {
+            b"BLOCK" => return Some(at + 1),
+            b"STREAMS" => return None,
+            b"GROUP" => 3,
+            _ => 1,
+        };
     }
 }

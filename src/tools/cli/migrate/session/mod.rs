@@ -5,17 +5,23 @@ mod blocked;
 mod state;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 pub(super) use state::Step;
 
-use super::frames::{self, error_of, is_message, leading_strings};
+use super::samples::SampleId;
 use super::traffic::{Traffic, remember};
 use crate::execution::engine::{Commands, Family, RegisteredCommand};
 use crate::execution::server_commands::FAMILIES;
 use crate::protocol::request::{Argv, Owned};
+use crate::tools::cli::address::Address;
+use crate::tools::cli::frames::{self, error_of, is_message, leading_strings};
+use crate::tools::cli::system::{Uptime, now};
 use blocked::Blocked;
 use state::{ReplyMode, State};
+use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// The names of the commands for channels, patterns and shard channels, which their confirmations repeat.
 const SUBSCRIBE: [&str; 3] = ["subscribe", "psubscribe", "ssubscribe"];
@@ -35,6 +41,8 @@ enum Awaited {
         missing: Option<usize>,
     },
     Blocked(Box<Blocked>),
+    /// The reply may name other servers.
+    Topology,
     Script(Vec<u8>),
     UnseenScript(Vec<u8>),
     MissingCommand(Vec<u8>),
@@ -44,6 +52,13 @@ struct OpenRequest {
     awaited: Awaited,
     /// The request, if it follows MULTI.
     queued: Option<Vec<u8>>,
+    sample: Option<SampleId>,
+}
+
+impl OpenRequest {
+    fn plain(awaited: Awaited) -> Self {
+        Self { awaited, queued: None, sample: None }
+    }
 }
 
 #[derive(Default)]
@@ -53,9 +68,11 @@ pub(super) struct Session {
     /// The connection after the last reply.
     state: State,
     /// These three describe the connection after the last request, if all open requests succeed.
-    sent_db: u32,
+    sent_user: Vec<u8>,
     has_sent_multi: bool,
     has_sent_watch: bool,
+    /// The time of the last reply, or of the oldest open request if that is later.
+    waiting_since: Uptime,
     /// Whether a request was sent.
     pub(super) has_begun: bool,
     /// Whether Redis has accepted a request, so the client has logged in or needs no login.
@@ -72,28 +89,32 @@ impl Session {
         let row = command_of(argv);
         let name = row.map_or("", |row| row.full_name);
         self.has_begun = true;
+        if self.open.is_empty() {
+            self.sent_user.clone_from(&self.state.user);
+            self.waiting_since = now();
+        }
         if self.is_refused(name, argv) {
             // Redis reports the unknown command in the right order, and aborts a transaction.
             let words = argv[..argv.len().min(2)].join(&b' ').to_ascii_uppercase();
-            self.open.push_back(OpenRequest { awaited: Awaited::Nothing, queued: None });
+            self.open.push_back(OpenRequest::plain(Awaited::Nothing));
             return Some(frames::request(
                 &[&[&words[..], b" (not available through holdfast migrate proxy)"].concat()],
             ));
         }
 
-        if self.open.is_empty() && !self.has_sent_multi {
-            self.sent_db = self.state.db;
-        }
-        traffic.note_request(self.sent_db, row, argv);
+        let sample = traffic.note_request(&self.sent_user, row, argv);
         let queued = self.has_sent_multi.then(|| frames::request(argv));
         let awaited = self.awaited(name, argv, traffic);
-        self.open.push_back(OpenRequest { awaited, queued });
+        self.open.push_back(OpenRequest { awaited, queued, sample });
 
         match (name, argv) {
             ("multi", _) => self.has_sent_multi = true,
             ("watch" | "unwatch", _) if !self.has_sent_multi => self.has_sent_watch = name == "watch",
             ("exec" | "discard" | "reset", _) => (self.has_sent_multi, self.has_sent_watch) = (false, false),
-            ("select", [_, db]) => self.sent_db = state::number(db).unwrap_or(self.sent_db),
+            ("auth", [_, login @ ..]) => self.sent_user = state::user_of(login).to_vec(),
+            ("hello", [_, _, option, user, ..]) if option.eq_ignore_ascii_case(b"AUTH") => {
+                self.sent_user = user.to_vec();
+            }
             // The proxy drops the replies itself, because it could not tell otherwise when a request has run.
             ("client|reply", [_, _, mode]) if ReplyMode::of(mode).is_some() => {
                 return Some(frames::request(&[b"CLIENT", b"REPLY", b"ON"]));
@@ -112,9 +133,10 @@ impl Session {
     fn is_refused(&self, name: &str, argv: Argv<'_>) -> bool {
         let is = |at: usize, word: &str| argv.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()));
         match name {
-            "cluster|slots" | "cluster|shards" | "cluster|nodes" | "sync" | "psync" | "replconf" => true,
-            "script|debug" => true,
+            "cluster|slots" | "cluster|shards" | "cluster|nodes" | "cluster|replicas" | "cluster|slaves" => true,
+            "sync" | "psync" | "replconf" | "script|debug" => true,
             "client|reply" | "monitor" => self.has_sent_multi,
+            "" if is(0, "cluster") => is(1, "replicas") || is(1, "slaves"),
             "" => is(0, "sentinel") || is(0, "psync") || is(0, "client") && is(1, "maint_notifications"),
             _ => name.starts_with("sentinel") || self.has_sent_multi && name.ends_with("subscribe"),
         }
@@ -127,7 +149,7 @@ impl Session {
                 let is_container = command_of(&argv[..1]).is_some();
                 Awaited::MissingCommand(argv[..1 + usize::from(is_container)].join(&b' ').to_ascii_uppercase())
             }
-            ("eval" | "eval_ro", [_, code, ..]) | ("script|load", [_, _, code]) if !traffic.has_code(code) => {
+            ("eval" | "eval_ro", [_, code, ..]) | ("script|load", [_, _, code]) if !traffic.has_valid_code(code) => {
                 Awaited::Script(code.to_vec())
             }
             ("evalsha" | "evalsha_ro", [_, sha, ..]) if !traffic.has_sha(sha) => Awaited::UnseenScript(sha.to_vec()),
@@ -138,32 +160,48 @@ impl Session {
                 Awaited::Confirmations { kind: at % SUBSCRIBE.len(), adds: at < SUBSCRIBE.len(), missing }
             }
             _ if self.has_sent_multi => Awaited::Nothing,
+            ("info" | "role", _) => Awaited::Topology,
             _ => Blocked::of(name, argv).map_or(Awaited::Nothing, |blocked| Awaited::Blocked(Box::new(blocked))),
         }
     }
 
-    /// Redis has sent a frame. Returns whether the client gets it.
-    pub(super) fn receive(&mut self, frame: &[u8], traffic: &mut Traffic) -> bool {
-        if self.confirm(frame) || self.is_unrequested(frame) {
-            return true;
+    /// Redis has sent a frame. Returns what the client gets.
+    pub(super) fn receive<'a>(&mut self, frame: &'a [u8], traffic: &mut Traffic) -> Option<Cow<'a, [u8]>> {
+        let mut shown = Cow::Borrowed(frame);
+        if self.confirm(frame) {
+            return Some(shown);
         }
-        let Some(OpenRequest { awaited, queued }) = self.open.pop_front() else { return true };
+        if self.is_unrequested(frame) {
+            traffic.note_message(frame);
+            return Some(shown);
+        }
+        let Some(OpenRequest { awaited, queued, sample }) = self.open.pop_front() else { return Some(shown) };
+        if !self.open.is_empty() {
+            self.waiting_since = now();
+        }
         if let Awaited::OwnPing = awaited {
-            return false;
+            return None;
         }
 
         let error = error_of(frame);
         let is_shown = self.state.take_reply();
+        if let Some(refused) = sample.filter(|_| error.is_some()) {
+            traffic.samples.remove(refused);
+        }
         match awaited {
             Awaited::Change(name, request) => {
                 self.state.apply(name, request, queued, frame, traffic);
                 self.note_success(error, !matches!(name, "reset" | "quit"), traffic);
                 // CLIENT REPLY decides about its own reply.
                 let decides = error.is_none() && matches!(name, "client|reply" | "reset");
-                return if decides { self.state.reply_mode == ReplyMode::On } else { is_shown };
+                let is_shown = if decides { self.state.reply_mode == ReplyMode::On } else { is_shown };
+                return is_shown.then_some(shown);
             }
-            // A script that fails while it runs is cached too.
-            Awaited::Script(code) if error.is_none_or(|error| !error.starts_with(b"NO")) => traffic.note_script(&code),
+            Awaited::Topology => shown = topology::without_addresses(frame).map_or(shown, Cow::Owned),
+            // A script that fails while it runs is cached too. Only a result proves that Redis has accepted the code.
+            Awaited::Script(code) if error.is_none_or(|error| !error.starts_with(b"NO")) => {
+                traffic.note_script(&code, error.is_none() && queued.is_none());
+            }
             Awaited::UnseenScript(sha) if error.is_none() && !traffic.has_sha(&sha) => {
                 remember(&mut traffic.unseen_scripts, sha.to_ascii_lowercase());
             }
@@ -172,7 +210,7 @@ impl Session {
         }
         self.state.queue(queued.filter(|_| error.is_none()));
         self.note_success(error, true, traffic);
-        is_shown
+        is_shown.then_some(shown)
     }
 
     /// QUIT and RESET need no login, so their replies are no proof of one.
@@ -220,6 +258,16 @@ impl Session {
         self.state.subscriptions.iter().any(|channels| !channels.is_empty())
     }
 
+    /// The channels and patterns.
+    pub(super) fn subscriptions(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.state.subscriptions.iter().flatten()
+    }
+
+    /// How long the client has waited for a reply that the pause would have to wait for, too.
+    pub(super) fn waiting_time(&self) -> Duration {
+        if self.open.is_empty() || self.is_blocked() { Duration::ZERO } else { now() - self.waiting_since }
+    }
+
     pub(super) fn has_open_requests(&self) -> bool {
         !self.open.is_empty()
     }
@@ -239,26 +287,26 @@ impl Session {
     }
 
     /// The blocked request, with the rest of its timeout.
-    pub(super) fn blocked_request(&self, traffic: &mut Traffic) -> Option<Vec<u8>> {
+    pub(super) fn blocked_request(&self) -> Option<Vec<u8>> {
         let Awaited::Blocked(blocked) = &self.open.back()?.awaited else { return None };
-        let request = blocked.remainder();
-        traffic.note_request(self.sent_db, None, &Vec::from_iter(leading_strings(&request)));
-        Some(request)
+        Some(blocked.remainder())
     }
 
-    /// Returns a PING that precedes the open requests. Its reply, even an error, shows that Redis has come this far.
-    /// Returns nothing after MULTI, which would queue it.
-    pub(super) fn own_ping(&mut self) -> Vec<u8> {
+    /// Returns a PING that follows the open requests, except one that may block. Its reply, even an error, shows that
+    /// Redis has come this far. Returns nothing after MULTI, which would queue it.
+    pub(super) fn own_ping(&mut self, traffic: &mut Traffic) -> Vec<u8> {
         if self.has_sent_multi {
             return Vec::new();
         }
-        self.open.push_front(OpenRequest { awaited: Awaited::OwnPing, queued: None });
+        let at = self.open.len() - usize::from(self.may_block());
+        self.open.insert(at, OpenRequest::plain(Awaited::OwnPing));
+        traffic.note_own_request(&[b"PING"]);
         frames::request(&[b"PING"])
     }
 
-    /// The requests that give a new connection the same state. `None` if it must close instead.
-    pub(super) fn steps(&self, is_for_holdfast: bool) -> Option<Vec<Step>> {
-        self.state.steps(is_for_holdfast)
+    /// The requests that give a connection to holdfast the same state. `None` if it must close instead.
+    pub(super) fn steps(&self, administrator: &Address) -> Option<Vec<Step>> {
+        self.state.steps(administrator)
     }
 
     /// The request with which holdfast takes over the dropping of replies. It has no reply.

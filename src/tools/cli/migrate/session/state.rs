@@ -2,9 +2,11 @@
 
 use super::SUBSCRIBE;
 use crate::protocol::request::{Argv, Owned};
-use crate::tools::cli::migrate::frames::{self, error_of};
+use crate::tools::cli::address::Address;
+use crate::tools::cli::connection::login;
+use crate::tools::cli::frames::{self, error_of};
 use crate::tools::cli::migrate::record::RECORD_KEY;
-use crate::tools::cli::migrate::traffic::{Traffic, remember};
+use crate::tools::cli::migrate::traffic::{DEFAULT_USER, Traffic, remember};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A request with one reply.
@@ -45,9 +47,11 @@ struct Transaction {
 pub(super) struct State {
     /// The request AUTH.
     login: Option<Vec<u8>>,
+    /// Empty without a login.
+    pub(super) user: Vec<u8>,
     pub(super) is_resp3: bool,
     name: Vec<u8>,
-    pub(super) db: u32,
+    db: u32,
     /// Requests such as CLIENT SETINFO, by all their words except the value.
     options: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) subscriptions: [BTreeSet<Vec<u8>>; SUBSCRIBE.len()],
@@ -58,8 +62,13 @@ pub(super) struct State {
     transaction: Option<Transaction>,
 }
 
-pub(super) fn number(word: &[u8]) -> Option<u32> {
+fn number(word: &[u8]) -> Option<u32> {
     str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// The user in the arguments of AUTH.
+pub(super) fn user_of<'a>(login: Argv<'a>) -> &'a [u8] {
+    if let [user, _] = login { user } else { DEFAULT_USER }
 }
 
 impl State {
@@ -166,14 +175,14 @@ impl State {
 
     fn log_in(&mut self, login: Argv<'_>, traffic: &mut Traffic) {
         let request = frames::request(&[&[&b"AUTH"[..]], login].concat());
-        traffic.note_login(if let [user, _] = login { user } else { b"default" }, request.clone());
+        self.user = user_of(login).to_vec();
+        traffic.note_login(&self.user, request.clone());
         self.login = Some(request);
     }
 
-    /// `None` if the client would miss a change: of a key that it caches, or on Redis of one that it watches.
-    pub(super) fn steps(&self, is_for_holdfast: bool) -> Option<Vec<Step>> {
-        let gets_invalidations = self.is_tracking || self.subscriptions[0].contains(&b"__redis__:invalidate"[..]);
-        if gets_invalidations || self.is_watching && !is_for_holdfast {
+    /// `None` if the client would miss a change of a key that it caches. `administrator` has the proxy's own login.
+    pub(super) fn steps(&self, administrator: &Address) -> Option<Vec<Step>> {
+        if self.is_tracking || self.subscriptions[0].contains(&b"__redis__:invalidate"[..]) {
             return None;
         }
         let required = |name: &'static str, arguments: Argv<'_>| Step {
@@ -182,14 +191,23 @@ impl State {
         };
         let optional = |request: &Vec<u8>| Step { request: request.clone(), required: None };
 
-        let mut steps = Vec::from_iter(self.login.clone().map(|request| Step { request, required: Some("AUTH") }));
+        let mut steps = Vec::new();
+        let mut client_login = self.login.clone();
+        if self.is_watching {
+            // The commit changes this key, so EXEC fails as it would if a watched key had changed on Redis. The client
+            // may lack the permission for it. It gets the connection only if its own login has replaced the proxy's.
+            if let Some(words) = login(administrator) {
+                steps.push(optional(&frames::request(&Vec::from_iter(words.iter().map(Vec::as_slice)))));
+                client_login.get_or_insert_with(|| frames::request(&[b"AUTH", DEFAULT_USER, b""]));
+            }
+            steps.push(required("WATCH", &[RECORD_KEY]));
+        }
+        steps.extend(client_login.map(|request| Step { request, required: Some("AUTH") }));
         if self.is_resp3 || !self.name.is_empty() {
             // Unlike CLIENT SETNAME, this needs no permission.
             steps.push(required("HELLO", &[if self.is_resp3 { b"3" } else { b"2" }, b"SETNAME", &self.name]));
         }
         steps.extend(self.options.values().map(optional));
-        // The commit changes this key, so EXEC fails as it would if a watched key had changed on Redis.
-        steps.extend(self.is_watching.then(|| required("WATCH", &[RECORD_KEY])));
         steps.extend((self.db != 0).then(|| required("SELECT", &[self.db.to_string().as_bytes()])));
 
         for (command, channels) in SUBSCRIBE.into_iter().zip(&self.subscriptions) {

@@ -1,8 +1,8 @@
 //! Plays the requests of a client and the replies of Redis.
 
 use super::*;
-use crate::tools::cli::system::now;
-use std::time::Duration;
+use crate::tools::cli::entry::shown;
+use crate::tools::cli::migrate::samples::Sample;
 
 #[derive(Default)]
 struct Stage {
@@ -17,7 +17,13 @@ impl Stage {
     }
 
     fn receive(&mut self, lines: &str) -> bool {
-        self.session.receive(format!("{}\r\n", lines.replace(' ', "\r\n")).as_bytes(), &mut self.traffic)
+        self.shown(lines).is_some()
+    }
+
+    fn shown(&mut self, lines: &str) -> Option<String> {
+        let frame = format!("{}\r\n", lines.replace(' ', "\r\n"));
+        let shown = self.session.receive(frame.as_bytes(), &mut self.traffic)?;
+        Some(String::from_utf8_lossy(&shown).replace("\r\n", " "))
     }
 
     fn play(&mut self, dialogue: &[(&str, &str)]) {
@@ -28,7 +34,12 @@ impl Stage {
     }
 
     fn steps(&self) -> Vec<String> {
-        self.session.steps(true).expect("it can move").iter().map(|step| words(&step.request)).collect()
+        self.steps_with("holdfast")
+    }
+
+    fn steps_with(&self, url: &str) -> Vec<String> {
+        let steps = self.session.steps(&Address::parse(url).expect("a URL"));
+        steps.expect("it can move").iter().map(|step| words(&step.request)).collect()
     }
 }
 
@@ -54,7 +65,46 @@ fn open_transaction_keeps_its_requests_and_its_error() {
     let mut stage = Stage::default();
     stage.play(&[("WATCH a", "+OK"), ("MULTI", "+OK"), ("BLPOP a 0", "+QUEUED"), ("SET a b", "-OOM")]);
     assert_eq!(stage.steps(), ["WATCH holdfast:migrate", "MULTI", "BLPOP a 0", "REFUSED-BY-REDIS"]);
-    assert!(stage.session.is_in_transaction() && stage.session.steps(false).is_none());
+    assert!(stage.session.is_in_transaction());
+}
+
+#[test]
+fn login_of_the_client_replaces_that_of_the_proxy_after_a_watch() {
+    let mut stage = Stage::default();
+    stage.play(&[("WATCH a", "+OK")]);
+    assert_eq!(stage.steps_with("admin:key@holdfast"), ["AUTH admin key", "WATCH holdfast:migrate", "AUTH default "]);
+    stage.play(&[("AUTH app secret", "+OK")]);
+    assert_eq!(stage.steps_with("admin:key@holdfast"), ["AUTH admin key", "WATCH holdfast:migrate", "AUTH app secret"]);
+    stage.play(&[("UNWATCH", "+OK")]);
+    assert_eq!(stage.steps_with("admin:key@holdfast"), ["AUTH app secret"]);
+}
+
+#[test]
+fn replies_name_no_other_server() {
+    let mut stage = Stage::default();
+    for (request, reply, shown) in [
+        ("INFO", "$45 connected_slaves:1 slave0:ip=a,port=1 x:1 ", "$25 connected_slaves:1 x:1  "),
+        ("INFO", "=24 txt:# master_host:a x: ", "=11 txt:# x:  "),
+        ("INFO", "$0 ", "$0  "),
+        ("ROLE", "*3 $6 master :7 *1 *3 $1 a $1 1 $1 7", "*3 $6 master :7 *0 "),
+        ("ROLE", "-NOPERM", "-NOPERM "),
+    ] {
+        stage.send(request);
+        assert_eq!(stage.shown(reply).as_deref(), Some(shown));
+    }
+}
+
+#[test]
+fn samples_are_the_accepted_requests_of_each_user() {
+    let mut stage = Stage::default();
+    stage.play(&[("GET shop:v1:7", "_"), ("GET shop:v1:8", "_"), ("GET shop:v2:7", "_"), ("GET secret", "-NOPERM")]);
+    stage.send("AUTH app secret");
+    stage.send("PUBLISH news 1");
+
+    let describe = |sample: &Sample| format!("{}: {}", shown(&sample.user), shown(&sample.request.argv().join(&b' ')));
+    let mut samples = Vec::from_iter(stage.traffic.samples.iter().map(describe));
+    samples.sort();
+    assert_eq!(samples, ["app: PUBLISH news 1", "default: GET shop:v1:7", "default: GET shop:v2:7"]);
 }
 
 #[test]
@@ -98,14 +148,16 @@ fn blocked_request_keeps_the_rest_of_its_timeout() {
         let (mut stage, start) = (Stage::default(), now());
         stage.send(request);
         std::thread::sleep(Duration::from_millis(30));
-        let again = words(&stage.session.blocked_request(&mut stage.traffic).expect(request));
+        let again = words(&stage.session.blocked_request().expect(request));
         let left: f64 = again.split(' ').nth(at).and_then(|word| word.parse().ok()).expect("a timeout");
         (left, (now() - start).as_secs_f64() * 1000.0)
     };
 
-    for (request, at, unit_ms) in
-        [("BRPOP a b 900", 3, 1000.0), ("XREADGROUP GROUP block streams BLOCK 900000 STREAMS s >", 5, 1.0)]
-    {
+    for (request, at, unit_ms) in [
+        ("BRPOP a b 900", 3, 1000.0),
+        ("XREADGROUP GROUP block streams BLOCK 900000 STREAMS s >", 5, 1.0),
+        ("XREADGROUP BLOCK 900000 COUNT 1 GROUP g c STREAMS s >", 2, 1.0),
+    ] {
         let (left, passed_ms) = blocked(request, at);
         let used_ms = 900_000.0 - left * unit_ms;
         assert!((20.0..=passed_ms).contains(&used_ms), "{request}: {used_ms} of {passed_ms} ms");

@@ -22,7 +22,11 @@ impl Scanner {
         }
 
         while self.missing > 0 {
-            let Some((line, _)) = input.get(self.at..).and_then(split_line) else { return Ok(None) };
+            let rest = input.get(self.at..).unwrap_or_default();
+            let Some((line, _)) = split_line(rest) else {
+                // Another protocol may never end its line.
+                return if rest.first().is_none_or(u8::is_ascii_punctuation) { Ok(None) } else { Err(invalid()) };
+            };
             let (bytes, values) = match line {
                 [b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(', ..] | [b'$' | b'*', b'-', ..] => (0, 0),
                 [b'$' | b'=' | b'!', ..] => (length(line).ok_or_else(invalid)? + 2, 0),
@@ -101,5 +105,6 @@ mod tests {
             assert_eq!(found, Some((frame.len(), frame.len())), "{frame:?}");
         }
         assert!(Scanner::default().scan(b"HTTP/1.1 400\r\n").is_err());
+        assert!(Scanner::default().scan(b"\x15\x03\x03").is_err(), "an alert of TLS");
     }
 }

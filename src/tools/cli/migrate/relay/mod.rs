@@ -1,0 +1,347 @@
+//! The task of one client: relays its requests to Redis as far as the [`Phase`] allows, and after the commit only
+//! copies bytes to and from holdfast.
+//!
+//! The client gets only whole replies, so its connection can change the server between any two of them. `moving` has
+//! the steps on holdfast.
+
+mod moving;
+
+pub(super) use moving::rebuild;
+
+use super::error::{Error, Result};
+use super::gate::{Phase, Place};
+use super::proxy::Proxy;
+use super::session::Session;
+use super::wire::Wire;
+use crate::agent_protocol::Buffer;
+use crate::base::limits::{CLI_SERVER_TIMEOUT, LOGIN_ARGUMENT_BYTES_MAX};
+use crate::node::net::endpoint::Stream;
+use crate::node::net::stream::poll_read_with;
+use crate::protocol::resp::{Limits, Parsed, Parser};
+use crate::tools::agent::poll_write;
+use crate::tools::cli::connection::{Connection, Failure};
+use crate::tools::cli::system::{Uptime, now};
+use moving::Target;
+use smallvec::SmallVec;
+use std::cell::Ref;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::AsyncWrite;
+use tokio::time::{Sleep, sleep};
+
+/// A relay stops filling a buffer at this size, so that a slow reader slows down the sender.
+const BUFFER_BYTES: usize = 64 << 10;
+/// It reads so many held requests, because only their end shows that the client has closed.
+const HELD_BYTES_MAX: usize = 8 << 20;
+/// If the relays must read on for clients that do not, they keep so many replies for all of them together.
+const UNREAD_BYTES_MAX: usize = 32 << 20;
+/// A client that closes later than this after a held request has given it up, and may send it again. One that closes
+/// earlier never wanted the reply.
+const GIVE_UP_TIME: Duration = Duration::from_millis(100);
+
+type Opening = Pin<Box<dyn Future<Output = Result<Wire>>>>;
+
+/// The connection to Redis. A relay has at most one in its life.
+enum Link {
+    None,
+    Opening(Opening),
+    Open(Connection),
+    /// The relay has shut down its sending side. Redis then closes the connection, and so ends a blocked command.
+    /// A reply that it has sent before still arrives, unless the time runs out.
+    Ending(Connection, Pin<Box<Sleep>>),
+}
+
+/// Why the relay stops using Redis.
+enum End {
+    Close,
+    Move,
+}
+
+struct Relay {
+    proxy: Rc<Proxy>,
+    place: Rc<Place>,
+    client: Box<dyn Stream>,
+    /// The client sends no more. Its requests still run, because some clients do not wait for a reply.
+    has_client_left: bool,
+    /// The requests that have not gone to Redis.
+    input: Buffer,
+    /// Since when a pause has held the first of them.
+    held_since: Option<Uptime>,
+    parser: Parser,
+    /// Whether `input` is known to contain no complete request.
+    needs_input: bool,
+    /// So much of the first request in `input` has gone to Redis before it was complete.
+    sent_ahead: usize,
+    /// The last reply, after invalid input.
+    farewell: Vec<u8>,
+    to_client: Buffer,
+    to_redis: Buffer,
+    redis: Link,
+    holdfast: Target,
+}
+
+pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: String) {
+    let mut relay = Relay {
+        place: proxy.gate.add(address),
+        proxy,
+        client,
+        has_client_left: false,
+        input: Buffer::default(),
+        held_since: None,
+        parser: Parser::new(),
+        needs_input: true,
+        sent_ahead: 0,
+        farewell: Vec::new(),
+        to_client: Buffer::default(),
+        to_redis: Buffer::default(),
+        redis: Link::None,
+        holdfast: Target::None,
+    };
+    let end = poll_fn(|cx| relay.poll(cx)).await;
+    relay.redis = Link::None;
+    let holdfast = if let End::Move = end { relay.resume_on_holdfast().await } else { None };
+    relay.proxy.gate.remove(&relay.place);
+    // A failure concerns only this client.
+    let _ = Box::pin(relay.finish(holdfast)).await;
+}
+
+impl Relay {
+    fn session(&self) -> Ref<'_, Session> {
+        self.place.session.borrow()
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        let phase = self.proxy.gate.phase();
+        self.place.waker.borrow_mut().clone_from(cx.waker());
+        if self.place.must_close.get() {
+            return Poll::Ready(End::Close);
+        }
+
+        loop {
+            // In this order, one pass takes a request to Redis, or a reply to the client.
+            let has_input = self.poll_client_input(cx, phase).is_ready();
+            let Ok(has_used_redis) = self.use_redis(cx, phase) else { return Poll::Ready(End::Close) };
+            let has_output = self.poll_client_output(cx).is_ready();
+            let has_prepared = self.poll_holdfast(cx, phase).is_ready();
+            self.proxy.gate.count_unread(&self.place, self.to_client.len());
+            if !(has_input || has_used_redis || has_output || has_prepared) {
+                break;
+            }
+        }
+
+        let session = self.session();
+        let has_left_redis = matches!(self.redis, Link::None);
+        let is_idle = self.needs_input && !session.has_open_requests();
+        let is_committed = self.proxy.gate.is_committed();
+        // As on Redis, the requests behind a blocked command do not run after their client has left.
+        let was_unblocked = has_left_redis && session.has_begun && (session.is_blocked() || !is_committed);
+        if self.has_client_left && (is_idle || was_unblocked) {
+            return Poll::Ready(End::Close);
+        }
+        if is_committed && has_left_redis {
+            return Poll::Ready(End::Move);
+        }
+
+        let is_ready = self.is_ready(phase);
+        if !is_ready && matches!(phase, Phase::Hold | Phase::Prepare) && !self.may_read(phase) {
+            self.proxy.gate.fail(Error::SlowReader(self.proxy.gate.slowest_reader()));
+        }
+        self.place.is_ready.set(is_ready);
+        Poll::Pending
+    }
+
+    fn is_ready(&self, phase: Phase) -> bool {
+        let session = self.session();
+        let has_all_replies = !session.has_open_requests();
+        // Redis has answered the PING before the blocked command, and has begun no other reply.
+        let is_waiting = session.is_blocked()
+            && self.to_redis.is_empty()
+            && self.may_read(phase)
+            && matches!(&self.redis, Link::Open(redis) if redis.input.is_empty());
+        match phase {
+            Phase::Redis => true,
+            Phase::FinishTransactions => !session.is_in_transaction(),
+            Phase::Hold => has_all_replies || is_waiting,
+            Phase::Prepare => (has_all_replies || is_waiting) && !matches!(self.holdfast, Target::Opening(_)),
+            Phase::Stop => has_all_replies || matches!(self.redis, Link::None),
+            Phase::Move | Phase::Holdfast => false,
+        }
+    }
+
+    fn poll_client_input(&mut self, cx: &mut Context<'_>, phase: Phase) -> Poll<()> {
+        if phase != Phase::Redis && !self.input.is_empty() {
+            self.held_since.get_or_insert_with(now);
+        }
+        let limit = if self.held_since.is_some() { HELD_BYTES_MAX } else { BUFFER_BYTES };
+        if self.has_client_left || !self.needs_input && self.input.len() >= limit {
+            return Poll::Pending;
+        }
+
+        match ready!(poll_read_with(&mut self.client, cx, |bytes| self.input.push(bytes))) {
+            Ok(Some(())) => self.needs_input = false,
+            Ok(None) | Err(_) => self.note_departure(),
+        }
+        Poll::Ready(())
+    }
+
+    fn poll_client_output(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if ready!(poll_write(&mut self.client, cx, &mut self.to_client)).is_err() {
+            self.to_client.clear();
+            self.note_departure();
+        }
+        Poll::Ready(())
+    }
+
+    fn note_departure(&mut self) {
+        let is_new = !std::mem::replace(&mut self.has_client_left, true);
+        // The later requests go too, because they may depend on the first.
+        if is_new && self.held_since.is_some_and(|since| now() - since > GIVE_UP_TIME) {
+            self.input.clear();
+            self.needs_input = true;
+        }
+    }
+
+    /// Returns whether it has made progress. After an error the client must be closed, as Redis would close it.
+    fn use_redis(&mut self, cx: &mut Context<'_>, phase: Phase) -> io::Result<bool> {
+        let is_blocked = self.session().is_blocked();
+        let is_committed = self.proxy.gate.is_committed();
+        let must_unblock = self.has_client_left || is_committed || phase == Phase::Stop;
+        match std::mem::replace(&mut self.redis, Link::None) {
+            Link::None | Link::Opening(_) if phase != Phase::Redis => return Ok(false),
+            Link::None if self.input.is_empty() || self.session().has_begun => return Ok(false),
+            Link::None => {
+                let proxy = Rc::clone(&self.proxy);
+                self.redis = Link::Opening(Box::pin(async move { proxy.route.connect_to_redis().await }));
+            }
+            Link::Opening(mut opening) => match opening.as_mut().poll(cx) {
+                Poll::Ready(opened) => self.start_redis(opened)?,
+                Poll::Pending => {
+                    self.redis = Link::Opening(opening);
+                    return Ok(false);
+                }
+            },
+            Link::Open(redis) if is_blocked && must_unblock && self.to_redis.is_empty() => {
+                self.redis = Link::Ending(redis, Box::pin(sleep(CLI_SERVER_TIMEOUT)));
+            }
+            // No request of the client is open, because the switch has waited for that.
+            Link::Open(_) if is_committed => {}
+            Link::Open(mut redis) => {
+                self.forward_requests(phase)?;
+                let has_written = poll_write(&mut redis.stream, cx, &mut self.to_redis).is_ready();
+                let read = if self.may_read(phase) { self.poll_replies(&mut redis, cx) } else { Poll::Pending };
+                let has_read = read.map_err(|_| io::ErrorKind::ConnectionAborted)?.is_ready();
+                self.redis = Link::Open(redis);
+                return Ok(has_written || has_read);
+            }
+            Link::Ending(redis, timeout) => return self.end_blocked_command(redis, timeout, cx),
+        }
+        Ok(true)
+    }
+
+    fn start_redis(&mut self, opened: Result<Wire>) -> io::Result<()> {
+        let wire = opened.map_err(|why| {
+            tracing::warn!(limited = true, "Closing the client {}: {why}", self.place.client);
+            io::ErrorKind::NotConnected
+        })?;
+        self.place.upstream.set(wire.ends);
+        self.proxy.traffic.borrow_mut().note_connection(wire.ends);
+        self.redis = Link::Open(wire.connection);
+        Ok(())
+    }
+
+    fn end_blocked_command(
+        &mut self,
+        mut redis: Connection,
+        mut timeout: Pin<Box<Sleep>>,
+        cx: &mut Context<'_>,
+    ) -> io::Result<bool> {
+        // The read reports an error, too.
+        let _ = Pin::new(&mut redis.stream).poll_shutdown(cx);
+        let read = self.poll_replies(&mut redis, cx);
+        let has_ended = matches!(read, Poll::Ready(Err(_))) || timeout.as_mut().poll(cx).is_ready();
+
+        if has_ended && !redis.input.is_empty() {
+            tracing::warn!("Closing the client {}, because Redis has cut off a reply", self.place.client);
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if !has_ended && self.session().is_blocked() {
+            self.redis = Link::Ending(redis, timeout);
+        }
+        Ok(has_ended || read.is_ready())
+    }
+
+    fn forward_requests(&mut self, phase: Phase) -> io::Result<()> {
+        while !self.needs_input && !self.session().may_block() && self.to_redis.len() < BUFFER_BYTES {
+            if phase != Phase::Redis && !(phase == Phase::FinishTransactions && self.session().is_in_transaction()) {
+                break;
+            }
+            self.held_since = None;
+            match self.parser.parse(&self.input, &Limits::default()) {
+                Ok(Parsed::Request { consumed }) => self.forward_request(consumed)?,
+                Ok(Parsed::Empty { consumed }) => {
+                    self.to_redis.push(&self.input[std::mem::take(&mut self.sent_ahead)..consumed]);
+                    self.input.advance(consumed);
+                }
+                Ok(Parsed::Incomplete) => {
+                    self.needs_input = true;
+                    // Redis closes a client that sends so much without a login, so the proxy need not store it.
+                    if !self.session().is_accepted && self.input.len() > LOGIN_ARGUMENT_BYTES_MAX {
+                        self.to_redis.push(&self.input[self.sent_ahead..]);
+                        self.sent_ahead = self.input.len();
+                    }
+                }
+                Err(error) => {
+                    let text = String::from_utf8_lossy(&error.wire_text()).replace(['\r', '\n'], " ");
+                    self.farewell = format!("-{text}\r\n").into_bytes();
+                    self.input.clear();
+                    (self.has_client_left, self.needs_input) = (true, true);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn forward_request(&mut self, length: usize) -> io::Result<()> {
+        let (mut session, mut traffic) = (self.place.session.borrow_mut(), self.proxy.traffic.borrow_mut());
+        let source = self.parser.source(&self.input);
+        let argv: SmallVec<[&[u8]; 16]> = self.parser.args().iter().map(|range| &source[range.clone()]).collect();
+        let replacement = session.send(&argv, &mut traffic);
+        drop(argv);
+
+        let sent = std::mem::take(&mut self.sent_ahead);
+        if session.may_block() && sent == 0 {
+            // Redis reads both together, so the reply shows that the command cannot take an element during the copy.
+            self.to_redis.push(&session.own_ping(&mut traffic));
+        }
+        match (replacement, sent) {
+            (None, _) => self.to_redis.push(&self.input[sent..length]),
+            (Some(replacement), 0) => self.to_redis.push(&replacement),
+            (Some(_), _) => return Err(io::ErrorKind::InvalidInput.into()),
+        }
+        self.input.advance(length);
+        self.needs_input = self.input.is_empty();
+        Ok(())
+    }
+
+    /// A client that does not read should delay neither the switch, nor the requests behind its blocked one.
+    fn may_read(&self, phase: Phase) -> bool {
+        let is_urgent = || phase != Phase::Redis || self.session().may_block() && !self.input.is_empty();
+        self.to_client.len() < BUFFER_BYTES || is_urgent() && self.proxy.gate.unread_bytes() < UNREAD_BYTES_MAX
+    }
+
+    fn poll_replies(&mut self, redis: &mut Connection, cx: &mut Context<'_>) -> Poll<std::result::Result<(), Failure>> {
+        ready!(redis.poll_fill(cx))?;
+        let (mut session, mut traffic) = (self.place.session.borrow_mut(), self.proxy.traffic.borrow_mut());
+        while let Some(length) = redis.scan()? {
+            if let Some(frame) = session.receive(&redis.input[..length], &mut traffic) {
+                self.to_client.push(&frame);
+            }
+            redis.input.advance(length);
+        }
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,137 @@
+//! How a relay moves its client to holdfast: it builds the connection before the commit, and hands it over afterwards.
+
+use super::{Link, Opening, Relay};
+use crate::agent_protocol::Buffer;
+use crate::node::net::endpoint::Stream;
+use crate::tools::cli::client::is_temporary;
+use crate::tools::cli::entry::shown;
+use crate::tools::cli::frames::{self, error_of, is_message};
+use crate::tools::cli::migrate::error::{Error, Result, Server};
+use crate::tools::cli::migrate::gate::Phase;
+use crate::tools::cli::migrate::proxy::Proxy;
+use crate::tools::cli::migrate::session::Step;
+use crate::tools::cli::migrate::wire::Wire;
+use std::future::poll_fn;
+use std::io::{self, Cursor};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// The connection to holdfast.
+pub(super) enum Target {
+    None,
+    Opening(Opening),
+    Open(Box<Wire>),
+    Refused,
+}
+
+impl Relay {
+    /// Builds the connection on holdfast. It is valid only as long as the session cannot change.
+    pub(super) fn poll_holdfast(&mut self, cx: &mut Context<'_>, phase: Phase) -> Poll<()> {
+        match &mut self.holdfast {
+            _ if self.proxy.gate.is_committed() => return Poll::Pending,
+            _ if phase != Phase::Prepare => {
+                self.holdfast = Target::None;
+                return Poll::Pending;
+            }
+            Target::None => {
+                let mut session = self.place.session.borrow_mut();
+                let steps = session.steps(&self.proxy.route.target).filter(|_| session.has_begun);
+                let Some(steps) = steps else { return Poll::Pending };
+                let opening = rebuild(Rc::clone(&self.proxy), self.place.client.clone(), steps);
+                self.holdfast = Target::Opening(Box::pin(opening));
+
+                // The reply follows the last message. A blocked subscriber reads these when its command ends.
+                let can_ask = matches!(self.redis, Link::Open(_)) && self.sent_ahead == 0 && !session.may_block();
+                if session.is_subscriber() && can_ask {
+                    self.to_redis.push(&session.own_ping(&mut self.proxy.traffic.borrow_mut()));
+                }
+            }
+            Target::Opening(opening) => match ready!(opening.as_mut().poll(cx)) {
+                Ok(wire) => self.holdfast = Target::Open(Box::new(wire)),
+                Err(why) => {
+                    self.proxy.gate.fail(why);
+                    self.holdfast = Target::Refused;
+                }
+            },
+            Target::Open(_) | Target::Refused => return Poll::Pending,
+        }
+        Poll::Ready(())
+    }
+
+    /// Sends the blocked command again, and waits until other requests may follow. `None` if the client must close.
+    pub(super) async fn resume_on_holdfast(&mut self) -> Option<Wire> {
+        let mut wire = match std::mem::replace(&mut self.holdfast, Target::None) {
+            Target::Open(wire) => *wire,
+            _ if self.session().has_begun => return None,
+            _ => self.proxy.route.connect_to_holdfast().ok()?,
+        };
+
+        let reply_mode = self.session().reply_mode_request();
+        let blocked = self.session().blocked_request();
+        if let Some(blocked) = blocked {
+            // The server reads these together, so the reply to PING shows that the command waits.
+            wire.send(&[frames::request(&[b"PING"]), reply_mode, blocked].concat()).await.ok()?;
+            while let Some(message) = wire.read_with(|frame| is_message(frame).then(|| frame.to_vec())).await.ok()? {
+                self.to_client.push(&message);
+            }
+        } else {
+            wire.send(&reply_mode).await.ok()?;
+        }
+
+        poll_fn(|cx| {
+            // The client may still give up its held requests.
+            while self.held_since.is_some() && self.poll_client_input(cx, Phase::Move).is_ready() {}
+            self.place.is_ready.set(true);
+            self.place.waker.borrow_mut().clone_from(cx.waker());
+            if self.proxy.gate.phase() == Phase::Holdfast { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        Some(wire)
+    }
+
+    /// Sends the client its last replies from Redis, and then connects it to holdfast or closes it.
+    pub(super) async fn finish(mut self, holdfast: Option<Wire>) -> io::Result<()> {
+        let Some(Wire { connection: holdfast, .. }) = holdfast else {
+            self.to_client.push(&self.farewell);
+            self.client.write_all(&self.to_client).await?;
+            return self.client.shutdown().await;
+        };
+
+        self.to_client.push(&holdfast.input);
+        let with_unread = |unread: Buffer, stream: Box<dyn Stream>| {
+            let (reader, writer) = tokio::io::split(stream);
+            tokio::io::join(Cursor::new(unread.to_vec()).chain(reader), writer)
+        };
+        let mut client = with_unread(self.input, self.client);
+        let mut holdfast = with_unread(self.to_client, holdfast.stream);
+        tokio::io::copy_bidirectional(&mut client, &mut holdfast).await.map(drop)
+    }
+}
+
+/// Sends the steps of a session on a new connection to holdfast, and drops their replies.
+pub(crate) async fn rebuild(proxy: Rc<Proxy>, client: String, mut steps: Vec<Step>) -> Result<Wire> {
+    if steps.is_empty() {
+        // Shows whether holdfast accepts another client.
+        steps.push(Step { request: frames::request(&[b"PING"]), required: None });
+    }
+
+    let build = async {
+        let mut wire = proxy.route.connect_to_holdfast()?;
+        wire.send(&Vec::from_iter(steps.iter().flat_map(|step| step.request.iter().copied()))).await?;
+        for step in steps {
+            let error = loop {
+                if let Some(reply) = wire.read_with(|it| (!is_message(it)).then(|| error_of(it).map(shown))).await? {
+                    break reply;
+                }
+            };
+            match (error, step.required) {
+                (Some(reply), Some(command)) => return Err(Error::StepRefused { command, reply }),
+                (Some(reply), None) if is_temporary(&reply) => return Err(Error::Unavailable(Server::Holdfast, reply)),
+                _ => {}
+            }
+        }
+        Ok(wire)
+    };
+    build.await.map_err(|why| Error::CannotMove(client, Box::new(why)))
+}
