@@ -7,9 +7,13 @@ process in the pause does not. HOLDFAST_BIN names the binary. Exits with 1 if a 
 
 import argparse
 import contextlib
+import re
+import socket
+import socketserver
 import statistics
 import subprocess
 import sys
+import threading
 import time
 from pathlib import Path
 
@@ -18,11 +22,14 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "redis-tests"))
 from lib.downloads import Downloads
 from lib.nodes import Cluster
 from lib.processes import free_port, listens, running
+from lib.server import Server
 from lib.waiting import wait_until
 from migrate.moving import Move, Redis, fill, single
 
 # The keys, the connections, and the longest pause in seconds.
 PAUSES = [(10_000, 500, 0.3), (100_000, 500, 1.5)]
+# Locks beside keys that stay behind, on a distant Redis, must move within the default --max-pause.
+LOCKS, SKIPPED_KEYS, ROUND_TRIP_S, SKIPPED_PAUSE_S = 100, 1_000_000, 0.002, 2.0
 CPU_RATIO_MAX = 1.5
 REQUESTS = 50_000
 HAPROXY = """global
@@ -73,6 +80,39 @@ def pause_s(keys: int, connections: int) -> float:
         return longest
 
 
+def forward(source: socket.socket, destination: socket.socket, delay_s: float) -> None:
+    destination.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    with contextlib.suppress(OSError):
+        while received := source.recv(1 << 20):
+            time.sleep(delay_s)
+            destination.sendall(received)
+        destination.shutdown(socket.SHUT_WR)
+
+
+def pause_beside_cache_s() -> float:
+    """The pause that the command reports. A forwarder delays each request to Redis."""
+    class Delay(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with socket.create_connection((redis.host, redis.port)) as far:
+                threading.Thread(target=forward, args=(far, self.request, 0), daemon=True).start()
+                forward(self.request, far, ROUND_TRIP_S)
+
+    port = free_port()
+    with (Redis() as redis, Server("--appendonly", "yes") as holdfast,
+          socketserver.ThreadingTCPServer(("127.0.0.1", port), Delay) as forwarder):
+        threading.Thread(target=forwarder.serve_forever, daemon=True).start()
+        fill(redis, SKIPPED_KEYS)
+        redis.ask("EVAL", "for n = 1, ARGV[1] do redis.call('SET', 'lock:' .. n, 'a', 'PX', 600000) end", 0, LOCKS)
+        move = Move(redis, holdfast, ["--url", holdfast.address])
+        move.proxy.source = f"127.0.0.1:{port}"
+        with move.proxy:
+            output = move.start_switch("--max-pause", SKIPPED_PAUSE_S, "--match", "lock:*").communicate()[0]
+        forwarder.shutdown()
+    switched = re.search(rf"Switched {LOCKS} keys .* pause of (\d+) ms", output)
+    print(f"    {switched[0] if switched else output}")
+    return int(switched[1]) / 1000 if switched else float("inf")
+
+
 def cpu_us(pid: int, port: int) -> float:
     """The CPU time of a process for each request that 50 clients send through its port."""
     before = cpu_s(pid)
@@ -106,7 +146,10 @@ def main() -> int:
         median_s = statistics.median(pause_s(keys, connections) for _ in range(rounds))
         print(f"pause with {keys:,} keys and {connections} connections: {median_s:.2f} s (target: {target_s} s)")
         has_missed |= median_s > target_s
-    return int(has_missed)
+
+    median_s = statistics.median(pause_beside_cache_s() for _ in range(rounds))
+    print(f"pause with {LOCKS} locks beside {SKIPPED_KEYS:,} keys: {median_s:.2f} s (target: {SKIPPED_PAUSE_S} s)")
+    return int(has_missed or median_s > SKIPPED_PAUSE_S)
 
 
 if __name__ == "__main__":

@@ -177,7 +177,25 @@ class Downloads:
             self.fetch(["sh", "-c", "dpkg -x *.deb ."], cwd=folder)
 
         self._once(folder, package, make)
-        return folder / "usr" / "bin" / package
+        return next(folder.glob(f"usr/*bin/{package}"))
+
+    def debian_13(self, *packages):
+        """Returns a directory with these packages of Debian 13, unpacked. They must not contain binaries."""
+        folder = self.home / "debian-13"
+
+        def make():
+            mirror = self.fetch(["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]).split()[0]
+            keys = "/usr/share/keyrings/debian-archive-keyring.gpg"
+            (folder / "sources.list").write_text(f"deb [signed-by={keys}] {mirror} trixie main\n")
+            (folder / "lists/partial").mkdir(parents=True)
+            apt = ["apt-get", f"-oDir::Etc::SourceList={folder}/sources.list", "-oDir::Etc::SourceParts=-",
+                   f"-oDir::State::Lists={folder}/lists", f"-oDir::Cache={folder}"]
+            self.fetch([*apt, "update"])
+            self.fetch([*apt, "download", *packages], cwd=folder)
+            self.fetch(["sh", "-c", "for deb in *.deb; do dpkg -x $deb .; done"], cwd=folder)
+
+        self._once(folder, " ".join(packages), make)
+        return folder
 
     def php_with_predis(self, *packages):
         """Returns the command that runs a PHP program which uses Debian's Predis, and its other `packages`."""

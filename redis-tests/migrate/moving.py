@@ -1,8 +1,13 @@
 """The parts of a migration: a Redis as a managed service offers it, the proxy, and the command."""
 
 import contextlib
+import os
+import pty
+import re
 import subprocess
+import threading
 import urllib.request
+import weakref
 
 from lib import BINARY
 from lib.processes import bound, free_port, listens
@@ -77,14 +82,44 @@ class Move:
     def __init__(self, redis, holdfast, target):
         self.redis, self.holdfast, self.target, self.proxy = redis, holdfast, target, Proxy(redis, target)
 
-    def start(self, *words):
-        return subprocess.Popen(bound(BINARY, "migrate", *words, *self.target), stdin=subprocess.DEVNULL,
+    def start(self, *words, stdin=subprocess.DEVNULL):
+        return subprocess.Popen(bound(BINARY, "migrate", *words, *self.target), stdin=stdin,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
-    def start_switch(self, *options):
+    def start_switch(self, *options, after_checks=None):
+        """Calls `after_checks` while the command asks for its confirmation."""
         defaults = [] if "--max-pause" in options else [*PATIENT]
         defaults += [] if "--watch" in options else ["--watch", 0.2]
-        return self.start("switch", "--yes", *defaults, *options)
+        if not after_checks:
+            return self.start("switch", "--yes", *defaults, *options)
+
+        near, far = pty.openpty()
+        process = self.start("switch", *defaults, *options, stdin=far)
+        os.close(far)
+        lines = []
+        while "estimated pause" not in "".join(lines):
+            lines.append(process.stdout.readline())
+            assert lines[-1], lines
+        after_checks()
+        os.write(near, b"y\n")
+        weakref.finalize(process, os.close, near)
+        return process
+
+    def start_pause(self, slow, seconds, *options):
+        """Returns the command at the start of a pause, which a request on the connection `slow` makes so long. With 0
+        seconds, that request lasts until `end_slow_request`."""
+        def send_request():
+            slow.send("WAIT", 9, int(seconds * 1000))
+            wait_until("the request runs", lambda: b"cmd=wait" in self.redis.ask("CLIENT", "LIST"), pause_s=0.001)
+
+        offset = self.proxy.log_file.stat().st_size
+        process = self.start_switch(*options, after_checks=send_request)
+        self.proxy.wait_for_log("Pausing", offset)
+        return process
+
+    def end_slow_request(self):
+        client = re.search(rb"(?m)^id=(\d+) .* cmd=wait", self.redis.ask("CLIENT", "LIST"))
+        self.redis.ask("CLIENT", "UNBLOCK", client[1])
 
     def switch(self, *options, code=0):
         """Returns the output of the command."""
@@ -124,6 +159,29 @@ def fill(server, count):
         else redis.call('HSET', 'user:' .. n, 'name', 'name' .. n, 'visits', n) end end"""
     for first in range(0, count, 10_000):
         server.ask("EVAL", script, 0, first, min(first + 10_000, count) - 1)
+
+
+def refuse(move, text, *options):
+    """The switch must fail with this text, and leave the clients on Redis."""
+    assert text in move.switch(*options, code=1)
+    assert move.proxy.ask("INCR", "still-on-redis") == int(move.redis.ask("GET", "still-on-redis"))
+
+
+@contextlib.contextmanager
+def repeating(connection, *request):
+    """Sends the request a hundred times a second. Yields the set of the replies."""
+    def repeat():
+        while not stop.wait(0.01):
+            replies.add(connection.ask(*request))
+
+    replies, stop, thread = set(), threading.Event(), threading.Thread(target=repeat)
+    with connection:
+        thread.start()
+        try:
+            yield replies
+        finally:
+            stop.set()
+            thread.join()
 
 
 def blocked_clients(server):

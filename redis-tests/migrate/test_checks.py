@@ -1,10 +1,8 @@
 """What the switch copies, what stops it, and what it says."""
 
-import contextlib
 import os
 import pty
 import subprocess
-import threading
 import time
 
 import pytest
@@ -13,7 +11,7 @@ from lib.agent import error_of
 from lib.proxy import Proxy as Forwarder
 from lib.server import Server, StartFailed
 from lib.waiting import wait_for, wait_until
-from migrate.moving import PATIENT, RECORD, Move, Proxy, Redis, fill, finish, single
+from migrate.moving import PATIENT, RECORD, Move, Proxy, Redis, fill, finish, refuse, repeating, single
 
 JOURNAL = ("--appendonly", "yes")
 
@@ -21,28 +19,6 @@ JOURNAL = ("--appendonly", "yes")
 def conda(name):
     found = subprocess.run([ROOT / "redis-tests/conda-server", name], capture_output=True, text=True, check=True)
     return f"{found.stdout.strip()}/{name}-server"
-
-
-def refuse(move, text, *options):
-    """The switch must fail with this text, and leave the clients on Redis."""
-    assert text in move.switch(*options, code=1)
-    assert move.proxy.ask("INCR", "still-on-redis") == int(move.redis.ask("GET", "still-on-redis"))
-
-
-@contextlib.contextmanager
-def repeating(connection, *request):
-    def repeat():
-        while not stop.wait(0.01):
-            connection.ask(*request)
-
-    stop, thread = threading.Event(), threading.Thread(target=repeat)
-    with connection:
-        thread.start()
-        try:
-            yield
-        finally:
-            stop.set()
-            thread.join()
 
 
 @pytest.mark.parametrize("source", ["debian", "redis", "valkey"])
@@ -195,17 +171,20 @@ def test_foreign_write_on_holdfast_cancels_and_stays(move):
 
 def test_keys_that_expire_during_the_copy_do_not_cancel(move):
     move.redis.ask("EVAL", "for n = 1, 20000 do redis.call('SET', 'a:' .. n, 1, 'PX', n) end", 0)
-    move.switch()
+    move.switch("--max-pause", 10)
     wait_for(1, move.holdfast.ask, "DBSIZE")
 
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_full_holdfast_cancels(policy):
     with single(options=(*JOURNAL, "--maxmemory", "20mb", "--maxmemory-policy", policy)) as move:
-        for number in range(400):
-            move.redis.ask("SET", f"page:{number}", "a page " * 15_000)
-        assert "continue on Redis" in move.switch(code=1)
+        def add_pages():
+            for number in range(400):
+                move.proxy.ask("SET", f"page:{number}", "a page " * 15_000)
+
+        assert "continue on Redis" in finish(move.start_switch(after_checks=add_pages), 1)
         wait_for(1, move.holdfast.ask, "DBSIZE")
+        refuse(move, "Raise its `maxmemory`", "--dry-run")
 
 
 def test_too_much_data_is_refused_without_a_pause(move):
@@ -220,7 +199,10 @@ def test_key_that_holdfast_cannot_store_is_named():
         with move.proxy:
             move.proxy.ask("ARSET", "scores", 0, "a")
             refuse(move, "cannot store the key 'scores': the type array is not supported")
-            assert "commands that holdfast lacks: ARSET" in move.switch("--skip", "scores")
+            refuse(move, "commands that holdfast lacks: ARSET", "--skip", "scores")
+            move.proxy.terminate()
+            move.proxy.start()
+            move.switch("--skip", "scores")
 
 
 def test_source_with_several_shards_is_refused():

@@ -20,9 +20,12 @@ def switch_or_cancel(move, commits):
     if commits:
         move.switch()
         return move.holdfast
-    with move.redis.connect() as redis:
-        redis.ask_all([("SELECT", 20), ("SET", "far", 1)])
-    assert "holdfast has no database 20" in move.switch(code=1)
+
+    def add_key():
+        with move.proxy.connect() as client:
+            client.ask_all([("SELECT", 20), ("SET", "far", 1)])
+
+    assert "holdfast has no database 20" in finish(move.start_switch(after_checks=add_key), 1)
     assert move.holdfast.ask("KEYS", "*") == [b"holdfast:migrate"]
     return move.redis
 
@@ -135,7 +138,8 @@ def test_replies_are_those_of_redis(move):
 
 
 def test_requests_that_lead_around_the_proxy_are_refused(move):
-    for request in ("CLUSTER SLOTS", "SENTINEL masters", "CLIENT MAINT_NOTIFICATIONS ON", "PSYNC ? -1"):
+    for request in ("CLUSTER SLOTS", "CLUSTER REPLICAS a", "SENTINEL masters", "CLIENT MAINT_NOTIFICATIONS ON",
+                    "PSYNC ? -1"):
         assert "not available through holdfast migrate proxy" in error_of(move.proxy.ask, *request.split())
 
 

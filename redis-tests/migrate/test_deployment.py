@@ -6,7 +6,6 @@ import os
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from lib import IS_SHORT, evidence
@@ -15,9 +14,8 @@ from lib.jvm import OPTIONS, redisson_class_path
 from lib.processes import running
 from lib.secure import PASSWORD
 from lib.waiting import LIMIT_S, wait_until
+from migrate.libraries import PROGRAMS
 from migrate.moving import managed
-
-PROGRAMS = Path(__file__).resolve().parent / "programs"
 
 
 class Application(contextlib.ExitStack):

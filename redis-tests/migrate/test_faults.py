@@ -12,7 +12,7 @@ from lib.processes import free_port
 from lib.server import Server
 from lib.waiting import wait_for, wait_until
 from migrate.load import Client, Load
-from migrate.moving import RECORD, Move, Proxy, Redis, fill, finish, managed
+from migrate.moving import RECORD, Move, Proxy, Redis, fill, finish, managed, repeating
 
 FREEZE_S = 3
 
@@ -174,4 +174,30 @@ def test_commit_in_doubt_holds_the_clients(delivers):
             time.sleep(4)
             load.verify()
             assert uses_holdfast(move) == delivers == holdfast.ask("HEXISTS", RECORD, "committed")
+        trap.shutdown()
+
+
+@pytest.mark.parametrize("delivers", [True, False], ids=["reply is lost", "request is late"])
+def test_no_lease_ends_while_the_commit_is_in_doubt(delivers):
+    events = ("--notify-keyspace-events", "Ex")
+    with (Redis(*events) as redis, Server("--appendonly", "yes", *events) as holdfast,
+          CommitTrap(holdfast.port, delivers) as trap):
+        move = Move(redis, holdfast, ["--url", holdfast.address])
+        move.proxy.target = ["--url", f"127.0.0.1:{trap.server_address[1]}"]
+        with move.proxy, move.proxy.connect() as subscriber, contextlib.ExitStack() as stack:
+            subscriber.ask("SUBSCRIBE", "__keyevent@0__:expired")
+            renewals = []
+            for lease_ms in (1500, 10_000):
+                holder = move.proxy.connect()
+                holder.ask("SET", f"lock:{lease_ms}", "a", "NX", "PX", lease_ms)
+                renewals.append(stack.enter_context(repeating(holder, "PEXPIRE", f"lock:{lease_ms}", lease_ms)))
+            switch = move.start_switch("--max-pause", 2)
+            wait_until("the commit is on its way", lambda: trap.has_sprung)
+            time.sleep(14)
+            trap.is_open.set()
+
+            finish(switch, 0 if delivers else 1)
+            assert move.proxy.ask("EXISTS", "lock:1500", "lock:10000") == 2
+            move.proxy.ask("SET", "timer", 1, "PX", 200)
+            assert subscriber.reply()[2] == b"timer" and renewals == [{1}, {1}]
         trap.shutdown()

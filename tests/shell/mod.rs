@@ -11,6 +11,7 @@ mod help;
 mod list;
 mod losses;
 mod member_list;
+mod migrate;
 mod modes;
 mod nesting;
 mod runs;

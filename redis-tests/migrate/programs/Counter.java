@@ -2,16 +2,24 @@ import java.nio.file.*;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.redisson.Redisson;
 import org.redisson.api.*;
-import org.redisson.config.Config;
+import org.redisson.config.*;
 
 /**
  * Increments the number in a file under a lock, until its input ends, and prints how often. Arguments: the address, the
- * password, and the file. Without a file, it holds another lock for all that time.
+ * password, and the file. Without a file, it holds another lock for all that time. The property `mode` says whether the
+ * address is that of a Sentinel or a cluster.
  */
 class Counter {
     public static void main(String[] arguments) throws Exception {
         Config config = new Config();
-        config.setPassword(arguments[1]).useSingleServer().setAddress(arguments[0]);
+        config.setPassword(arguments[1].isEmpty() ? null : arguments[1]);
+        switch (System.getProperty("mode", "single")) {
+            case "sentinel" -> config.useSentinelServers().setMasterName("shop").setCheckSentinelsList(false)
+                    .addSentinelAddress(arguments[0]);
+            case "cluster" -> config.useClusterServers().setShardedSubscriptionMode(ShardedSubscriptionMode.OFF)
+                    .addNodeAddress(arguments[0]);
+            default -> config.useSingleServer().setAddress(arguments[0]);
+        }
         RedissonClient redisson = Redisson.create(config);
         RLock lock = redisson.getLock(arguments.length > 2 ? "stock" : "report");
         int count = 0;

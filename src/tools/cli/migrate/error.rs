@@ -161,7 +161,10 @@ pub(super) enum Error {
     TooMuchData(Duration, Tally),
     #[error("these keys are too large for a pause of {}: {}. Use --skip, or raise --max-pause", shown_time(*.0), .1)]
     HugeKeys(Duration, String),
-    #[error("the copy has not ended within {}: {}. Also check that both servers are healthy", shown_time(*.0), .1.advice())]
+    #[error(
+        "the copy has not ended within {}: {}. Also check that both servers are healthy",
+        shown_time(*.0), .1.advice()
+    )]
     SlowCopy(Duration, Tally),
     #[error(
         "after {}, Redis had not yet finished a request of the client {}. Try again, or raise --max-pause",
