@@ -77,6 +77,13 @@
 //!    (`tools/agent/probe.rs`), which answers from the receipt. Without a receipt the request has not taken effect, so
 //!    the relay sends it again.
 //!
+//! # A move from Redis
+//!
+//! `holdfast migrate proxy` (`tools/cli/migrate/`) is a process of its own, through which all clients reach Redis. For
+//! the switch it holds their requests, adds the pause to each TTL, and copies the keys with ordinary commands. It then
+//! writes a marker to holdfast, and continues each connection there through an embedded agent. The server takes no
+//! part in this protocol. `docs/internals/migration.md` explains why each step is safe.
+//!
 //! # Threads
 //!
 //! These are the names that `top -H` and a crash report show. Commands run one at a time, on the thread that holds the
@@ -200,7 +207,7 @@
 //!
 //! - `agent`: the process `holdfast agent`. **Invariant:** it moves bytes; `agent_protocol` decides.
 //! - [`cli`]: `holdfast lock`, and the subcommands for operators. **Invariant:** they are clients, and know a server
-//!   only by its replies. `holdfast audit` also reads the table of commands, to say which ones holdfast lacks.
+//!   only by its replies. `holdfast audit` and `holdfast migrate` also read the table of commands.
 //! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints results and exits.
 //!
 //! ## `testing/`: tools for tests
