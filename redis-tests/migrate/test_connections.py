@@ -104,11 +104,10 @@ def test_pause_costs_no_holder_its_short_lease(move, commits):
         while b"Pausing" not in move.proxy.log_file.read_bytes():
             assert holder.ask("PEXPIRE", "order:42", 2000) == 1
             time.sleep(0.05)
-        start = time.monotonic()
         assert holder.ask("GET", "order:42") == b"a"
         output = finish(switch, 0 if commits else 1)
         assert commits or f"a request of the client 127.0.0.1:{slow.socket.getsockname()[1]}" in output
-        assert move.redis.ask("EXISTS", "holdfast:migrate") == commits, time.monotonic() - start
+        wait_for(commits, move.redis.ask, "EXISTS", "holdfast:migrate")
 
 
 def test_large_values_and_a_client_that_does_not_read(move):
