@@ -1,5 +1,5 @@
 //! The locks of Redisson. Each is a hash that maps its owners, `<UUID>:<thread>`, to the number of times that they hold
-//! it. Its read lock is in [`readers`](super::readers), because LOCK .. SHARED has that format too.
+//! it. Its read lock is in [`readers`], because LOCK .. SHARED has that format too.
 
 pub(in crate::lock) mod group;
 mod names;
