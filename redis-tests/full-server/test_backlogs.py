@@ -11,11 +11,11 @@ from .backlogs import LIBRARIES, Backlog
 RUNS = 1 if IS_SHORT else 5
 
 
-def run_backlog(library, server, patience_s):
+def run_backlog(library, server, patience_s, other_bytes=18 * MB):
     """Returns how many jobs the library has accepted, how many of them have run, and how many are lost."""
     with Backlog(library, server) as backlog:
         # Other data take most of the memory, so that the backlog is short.
-        for number in range((18 * MB - info(server)["used_memory"]) // 16_000):
+        for number in range((other_bytes - info(server)["used_memory"]) // 16_000):
             assert server.ask("SET", f"other:{number}", "x" * 16_000) == b"OK"
         with backlog.worker_afterwards():
             backlog.fill()
@@ -38,6 +38,15 @@ def test_queue_drains_a_full_server_and_three_full_nodes_beside_redis(library):
             accepted, done, lost = run_backlog(library, redis, 3)
         print(f"{library}: Redis ran {done} of {accepted} jobs and lost {lost};",
               f"one server ran all {check_backlog(library, 1)}, and three nodes all {check_backlog(library, 3)}")
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_rq_leaves_its_jobs_in_the_queue_when_its_results_have_used_up_the_margin(nodes):
+    """It loses the job that it has just taken, as on Redis."""
+    with deployed(nodes, 20 * MB) as server:
+        accepted, done, lost = run_backlog("rq", server, LIMIT_S, other_bytes=12 * MB)
+    print(f"{done} of {accepted} jobs ran, and {lost} are lost")
+    assert 300 < done < accepted - 300 and lost <= 1
 
 
 @pytest.mark.gate

@@ -1,6 +1,8 @@
 """A producer and a worker of SAQ, RQ or Celery with the default settings. backlogs.py describes the protocol."""
 
 import asyncio
+import base64
+import hashlib
 import logging
 import os
 import sys
@@ -8,7 +10,8 @@ from pathlib import Path
 
 import redis
 
-TEXT = "x" * 4000
+# RQ compresses its jobs.
+TEXT = base64.b64encode(hashlib.shake_128().digest(3000)).decode()
 URL = f"redis://127.0.0.1:{os.environ['PORT']}"
 
 
@@ -55,9 +58,8 @@ class Rq:
         self.rq.SimpleWorker([self.queue]).work()
 
     def kept(self):
-        server = self.queue.connection
-        ids = [it.decode() for key in server.keys("rq:queue:*") for it in server.lrange(key, 0, -1)]
-        return [job.args[0] for job in self.rq.job.Job.fetch_many(ids, server) if job]
+        """RQ later files a job as failed that has left the queue without being started."""
+        return [job.args[0] for job in self.queue.get_jobs()]
 
 
 class Celery:

@@ -94,14 +94,16 @@ impl Engine {
             defragmentation.scan.get_or_insert_default();
         }
 
-        // Memory in use above `maxmemory` is left out, because the buffers of clients must not empty the cache. Only
-        // the copies count for which the sizing rule has no room.
+        // Memory in use above `maxmemory` is left out, because the buffers of clients must not empty the cache.
         let limit_bytes = config.effective_maxmemory_bytes();
         let calm_bytes = limit_bytes + limit_bytes / 8 + MEMORY_LIMIT_RESERVE_BYTES;
-        let excess_bytes = (used_bytes.min(limit_bytes) + hole_bytes).saturating_sub(calm_bytes)
-            + copied_bytes.saturating_sub(config.spare_bytes_max());
+        let for_holes = (used_bytes.min(limit_bytes) + hole_bytes).saturating_sub(calm_bytes);
+        // Copies count only just below the rule, because a key that the snapshot still needs frees nothing.
+        let rule_bytes = (limit_bytes + MEMORY_LIMIT_RESERVE_BYTES) / 3 * 4;
+        let for_copies = (used_bytes + hole_bytes + limit_bytes / 8).saturating_sub(rule_bytes).min(copied_bytes);
+
         // In a small server, most of the resident memory is not the cache's.
         let pressure_bytes_max = (limit_bytes / 3).min(limit_bytes.saturating_sub(MEMORY_LIMIT_RESERVE_BYTES));
-        defragmentation.pressure_bytes = (3 * excess_bytes).min(pressure_bytes_max) as usize;
+        defragmentation.pressure_bytes = (3 * for_holes.max(for_copies)).min(pressure_bytes_max) as usize;
     }
 }

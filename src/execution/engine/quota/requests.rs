@@ -59,11 +59,15 @@ impl Engine {
             return Ok(false);
         }
 
-        // A transaction has no more room for a replacement than a single command. Otherwise a worker that could not
-        // start a job could still file it as failed.
-        let Some(queued) = transaction.filter(|_| cost.replaced_bytes.is_none()) else {
-            return if gate.admits_replacement(cost, excess_bytes) { Ok(false) } else { Err(OUT_OF_MEMORY) };
-        };
+        if gate.admits_replacement(cost, excess_bytes) {
+            return Ok(false);
+        }
+
+        // A worker must not get further with one step of a job than with the one before, or it would work through the
+        // backlog and fail each job. It starts a job in a string with a single command, so that limit applies to its
+        // transactions too. For a job in a hash, each step is a transaction.
+        let replaces_string = cost.replaced_bytes.is_some() && row.spec.group == Group::String;
+        let Some(queued) = transaction.filter(|_| !replaces_string) else { return Err(OUT_OF_MEMORY) };
         // A worker stores the job that it has just taken with a transaction, and buffers or replacements may have taken
         // that room.
         let worker_bytes = gate.config.worker_margin_bytes();

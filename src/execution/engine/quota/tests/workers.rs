@@ -82,6 +82,15 @@ fn replacement_counts_by_what_it_adds_until_the_margin_is_used_up() {
     }
 }
 
+/// As RQ does.
+#[test]
+fn worker_that_can_register_a_job_in_a_transaction_can_also_start_it() {
+    let mut stage = full_server(&["HSET job status queued started none".to_owned()]);
+    stage.exceed_maxmemory(MARGIN_BYTES + 50_000);
+    assert!(exec(&mut stage, &["ZADD running 1 job"]));
+    assert!(exec(&mut stage, &["HSET job status started started now"]));
+}
+
 #[test]
 fn worker_that_cannot_start_a_job_cannot_file_it_as_failed() {
     let mut stage = full_server(&[format!("SET job {}", job()), "RPUSH active job".to_owned()]);
