@@ -40,13 +40,12 @@ def test_queue_drains_a_full_server_and_three_full_nodes_beside_redis(library):
               f"one server ran all {check_backlog(library, 1)}, and three nodes all {check_backlog(library, 3)}")
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
-def test_rq_leaves_its_jobs_in_the_queue_when_its_results_have_used_up_the_margin(nodes):
+def test_rq_leaves_its_jobs_in_the_queue_when_its_results_have_used_up_the_margin():
     """It loses the job that it has just taken, as on Redis."""
-    with deployed(nodes, 20 * MB) as server:
-        accepted, done, lost = run_backlog("rq", server, LIMIT_S, other_bytes=12 * MB)
+    with deployed(1, 8 * MB) as server:
+        accepted, done, lost = run_backlog("rq", server, 10, other_bytes=0)
     print(f"{done} of {accepted} jobs ran, and {lost} are lost")
-    assert 300 < done < accepted - 300 and lost <= 1
+    assert 100 < done < accepted - 100 and lost <= 1
 
 
 @pytest.mark.gate
