@@ -2,7 +2,7 @@
 
 A program in programs/ gets the name of its library and a role, and the port in `PORT`. A `worker` notes the number of
 each job that it runs in the file `done`. A `producer` repeats the verb of each input line, followed by numbers of jobs:
-for `add FIRST END` those that the library reported as added, and for `kept` those that the server still has to run.
+for `add FIRST END` those before the first refusal, and for `kept` those that the server still has to run.
 """
 
 import contextlib
@@ -50,11 +50,11 @@ class Backlog(Program):
         return set(map(int, self.ask(line).split()[1:]))
 
     def add(self, count):
-        """Returns whether the library has accepted any of the new jobs."""
+        """Returns whether the library has accepted all of the new jobs."""
         accepted = self.numbers(f"add {self.offered} {self.offered + count}")
         self.offered += count
         self.accepted |= accepted
-        return bool(accepted)
+        return len(accepted) == count
 
     def done(self):
         return set(map(int, (self.folder / "done").read_text().split()))
@@ -87,7 +87,7 @@ class Backlog(Program):
             self.start_worker()
 
     def fill(self):
-        """Adds jobs until a whole batch is refused."""
+        """Adds jobs until one is refused."""
         while self.add(self.BATCH):
             assert len(self.accepted) < 50_000, "the library reports no refusal"
 

@@ -61,6 +61,7 @@ async function add(library, first, end) {
       accepted.push(number);
     } catch (error) {
       if (!/OOM|EXECABORT/.test(error.message)) throw error;
+      break;
     }
   }
   return accepted;

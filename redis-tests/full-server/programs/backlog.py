@@ -89,8 +89,8 @@ def add(library, numbers):
         except Exception as error:
             if "maxmemory" not in str(error):
                 raise
-        else:
-            yield number
+            return
+        yield number
 
 
 if __name__ == "__main__":
