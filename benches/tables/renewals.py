@@ -13,7 +13,7 @@ from load import cpu_seconds
 from markdown import figure, table
 from setup import Setup, on_server_core, short_version
 
-ELEMENTS, EXPIRING_FIELDS, BATCH, ROUNDS = 2_200_000, 500_000, 200, 5
+ELEMENTS, EXPIRING_FIELDS, BATCH, ROUNDS = 2_200_000, 500_000, 500, 5
 
 # The commands that add and remove elements, and the words that add one.
 TYPES: dict[str, tuple[str, str, Callable[[str], tuple[str, ...]]]] = {
