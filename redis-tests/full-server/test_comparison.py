@@ -143,11 +143,12 @@ def test_popped_jobs_make_room_as_on_redis(is_transaction):
         with Server("--maxmemory", 8 * MB, **binary) as server, server.connect() as connection:
             while not is_refusal(connection.ask_all(push)):
                 pass
-            attempt = [("RPOP", "jobs"), ("SET", "result", JOB)]
-            return next(count for count in itertools.count(1) if not is_refusal(connection.ask_all(attempt)))
+            attempt = [("RPOP", "jobs"), ("SET", "result", 2 * JOB)]
+            with server.connect() as worker:
+                return next(count for count in itertools.count(1) if not is_refusal(worker.ask_all(attempt)))
 
     # The first use of a command takes the room of six jobs.
-    assert pops_until_a_write_fits() <= max(pops_until_a_write_fits(binary=redis_8()), 20)
+    assert pops_until_a_write_fits() <= max(pops_until_a_write_fits(binary=redis_8()), 30)
 
 
 def test_consumer_takes_batches_with_a_transaction(servers):
