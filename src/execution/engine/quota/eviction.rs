@@ -66,8 +66,9 @@ impl Engine {
         {
             return false;
         }
+        // Eviction that has not begun cannot be behind.
         let allowed_bytes = eviction.backlog_bytes + config.margin_bytes();
-        excess_bytes <= allowed_bytes || self.data_excess_bytes(0, u64::MAX) <= allowed_bytes
+        !eviction.is_due || excess_bytes <= allowed_bytes || self.data_excess_bytes(0, u64::MAX) <= allowed_bytes
     }
 
     /// What is to be evicted now. Other memory counts only where it would lead to the level `critical`.
@@ -108,12 +109,23 @@ impl Engine {
         }
         self.watch_resident_memory(added_bytes);
 
-        if !self.local.quota.eviction.is_stalled && self.due_bytes() > 0 {
+        if !self.local.quota.eviction.is_stalled && self.begin_eviction() {
             let eviction = &mut self.local.quota.eviction;
-            eviction.is_due = true;
             eviction.due_batches += batches_for(added_bytes);
             eviction.backlog_bytes = eviction.backlog_bytes.max(added_bytes as u64);
         }
+    }
+
+    /// Returns whether keys are to be evicted. If that is new, all of the excess is the backlog.
+    fn begin_eviction(&mut self) -> bool {
+        let due_bytes = self.due_bytes();
+        let eviction = &mut self.local.quota.eviction;
+        if !eviction.is_due {
+            eviction.is_due = due_bytes > 0;
+            eviction.backlog_bytes = due_bytes;
+        }
+        eviction.is_stalled &= due_bytes > 0;
+        due_bytes > 0
     }
 
     /// Begins or ends eviction after a change of the settings, of the role or of State. All of the excess is due then.
@@ -131,12 +143,9 @@ impl Engine {
         } else if !is_same || self.replica.state.grown_bytes().is_none() {
             self.local.quota.memory.watch_overhead(&mut self.replica.state, &*self.journal);
             self.review_resident_memory();
-            let due_bytes = self.due_bytes();
-            let eviction = &mut self.local.quota.eviction;
-            eviction.is_due = due_bytes > 0;
-            eviction.is_stalled = false;
-            eviction.backlog_bytes = due_bytes;
-            eviction.due_batches = usize::from(due_bytes > 0);
+            self.local.quota.eviction.is_due = false;
+            self.local.quota.eviction.is_stalled = false;
+            self.local.quota.eviction.due_batches = usize::from(self.begin_eviction());
         }
     }
 
@@ -164,8 +173,9 @@ impl Engine {
         if self.evicts() {
             self.review_resident_memory();
             self.local.quota.eviction.backlog_bytes += step_bytes;
-            self.local.quota.eviction.is_due = true;
-            self.local.timer.request(self.replica.now);
+            if self.begin_eviction() {
+                self.local.timer.request(self.replica.now);
+            }
         }
     }
 }

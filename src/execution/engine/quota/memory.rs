@@ -90,7 +90,10 @@ impl MemoryMeter {
 
     /// What a snapshot keeps, and the buffers of a burst.
     pub(super) fn transient_bytes(&mut self, state: &State, journal: &dyn Journal) -> u64 {
-        self.extra_overhead_bytes(state, journal).max(0) as u64 + state.flushed_bytes()
+        // The usual overhead falls at once. Otherwise data would take its room, and exceed the limit when it returns.
+        let extra_bytes = self.extra_overhead_bytes(state, journal);
+        self.usual_overhead_bytes += extra_bytes.min(0);
+        extra_bytes.max(0) as u64 + state.flushed_bytes()
     }
 
     /// The used memory that holds no data, up to `bytes_max`. Deleted data that another thread is about to free have no

@@ -352,6 +352,22 @@ fn nothing_is_evicted_for_other_memory_until_it_has_stayed() {
 }
 
 #[test]
+fn buffers_that_go_and_return_refuse_no_write() {
+    for pages in [9, 20] {
+        let mut stage = Stage::with_simulated_memory(&[]);
+        stage.engine.simulate_memory(50 << 10);
+        assert_eq!(stage.ask("CONFIG SET maxmemory 100kb maxmemory-policy allkeys-lru"), "+OK");
+        stage.engine.simulate_memory(0);
+        for nth in 0..pages + 3 {
+            if nth == pages {
+                stage.engine.simulate_memory(50 << 10);
+            }
+            assert_eq!(stage.ask(&format!("SET page:{nth} {}", "x".repeat(10_000))), "+OK");
+        }
+    }
+}
+
+#[test]
 fn burst_of_other_memory_does_not_empty_the_cache() {
     let mut stage = Stage::with_simulated_memory(&LRU);
     stage.turn_cache_over();
