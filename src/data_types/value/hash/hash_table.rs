@@ -6,7 +6,7 @@
 use std::iter::Chain;
 use std::ops::Range;
 
-use super::packed::Row;
+use super::packed::FieldRow;
 use super::{FieldDeadline, FieldTime};
 use crate::base::shrink::Shrink;
 use crate::data_types::value::byte_string::ByteString;
@@ -33,9 +33,9 @@ struct Deadlines {
 }
 
 impl HashTable {
-    pub(super) fn of<'a>(rows: impl Iterator<Item = Row<'a>>) -> HashTable {
+    pub(super) fn of<'a>(rows: impl Iterator<Item = FieldRow<'a>>) -> HashTable {
         let mut table = HashTable::default();
-        for Row { field, value, deadline } in rows {
+        for FieldRow { field, value, deadline } in rows {
             table.store(field, value);
             if let Some(deadline) = deadline {
                 table.set_deadline(field, deadline);

@@ -15,7 +15,7 @@ const NO_DEADLINE: Scalar<'_> = Scalar::Int(0);
 pub(super) struct PackedHash(pub(super) Packed);
 
 /// A field with all that belongs to it.
-pub(super) struct Row<'a> {
+pub(super) struct FieldRow<'a> {
     pub(super) field: &'a [u8],
     pub(super) value: Scalar<'a>,
     pub(super) deadline: Option<FieldDeadline>,
@@ -145,7 +145,7 @@ impl PackedHash {
         PackedHash::of(self.pairs(None))
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+    pub(super) fn rows(&self) -> impl Iterator<Item = FieldRow<'_>> {
         let mut elements = self.0.elements();
         std::iter::from_fn(move || next_row(&mut elements))
     }
@@ -168,12 +168,12 @@ fn next_name<'a>(elements: &mut Elements<'a>) -> Option<&'a [u8]> {
 }
 
 #[inline(always)]
-fn next_row<'a>(elements: &mut Elements<'a>) -> Option<Row<'a>> {
+fn next_row<'a>(elements: &mut Elements<'a>) -> Option<FieldRow<'a>> {
     let mut deadline = None;
     loop {
         match elements.next()? {
             Scalar::Int(bits) => deadline = FieldDeadline::from_bits(bits),
-            Scalar::Bytes(field) => return Some(Row { field, value: elements.next()?, deadline }),
+            Scalar::Bytes(field) => return Some(FieldRow { field, value: elements.next()?, deadline }),
         }
     }
 }

@@ -61,7 +61,8 @@ enum End {
     Move,
 }
 
-struct Relay {
+/// A client of the proxy, with its connection to the server that it uses now.
+struct ProxiedClient {
     proxy: Rc<Proxy>,
     place: Rc<Place>,
     client: Box<dyn Stream>,
@@ -85,7 +86,7 @@ struct Relay {
 }
 
 pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: String) {
-    let mut relay = Relay {
+    let mut relay = ProxiedClient {
         place: proxy.gate.add(address),
         proxy,
         client,
@@ -109,7 +110,7 @@ pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: St
     let _ = Box::pin(relay.finish(holdfast)).await;
 }
 
-impl Relay {
+impl ProxiedClient {
     fn session(&self) -> Ref<'_, Session> {
         self.place.session.borrow()
     }

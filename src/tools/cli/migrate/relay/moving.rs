@@ -1,6 +1,6 @@
 //! How a relay moves its client to holdfast: it builds the connection before the commit, and hands it over afterwards.
 
-use super::{Link, Opening, Relay};
+use super::{Link, Opening, ProxiedClient};
 use crate::agent_protocol::Buffer;
 use crate::node::net::endpoint::Stream;
 use crate::tools::cli::client::is_temporary;
@@ -25,7 +25,7 @@ pub(super) enum Target {
     Refused,
 }
 
-impl Relay {
+impl ProxiedClient {
     /// Builds the connection on holdfast. It is valid only as long as the session cannot change.
     pub(super) fn poll_holdfast(&mut self, cx: &mut Context<'_>, phase: Phase) -> Poll<()> {
         match &mut self.holdfast {
