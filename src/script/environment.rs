@@ -134,7 +134,8 @@ impl Environment {
         let Some(kept) = self.kept.as_mut().map(|lists| &mut lists[nth]) else { return };
         // SAFETY: the table keeps the strings in `kept` alive, and Lua never moves a string. The rest by contract.
         unsafe {
-            let same = kept.iter().zip(items).take_while(|(old, new)| ***old == ***new).count();
+            let common = kept.len().min(items.len());
+            let same = (0..common).take_while(|&index| *kept[index] == *items[index]).count();
             if same == kept.len() && same == items.len() {
                 return;
             }

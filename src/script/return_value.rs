@@ -21,6 +21,7 @@ enum Aggregate {
 ///
 /// # Safety
 /// The allocator is infallible: then nothing here raises.
+#[inline]
 pub(super) unsafe fn write_reply(l: *mut lua_State, resp3: bool, sink: &mut dyn Sink) -> bool {
     let mut open = Vec::new();
     let mut uncounted = false;

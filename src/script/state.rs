@@ -95,6 +95,7 @@ impl State {
 
     /// Runs `use_host` with the host and an infallible allocator. Returns `None` if no script runs or if the host
     /// panicked; then the script is killed, and the panic resumes after the script has ended.
+    #[inline]
     pub(super) fn with_host<T>(&self, use_host: impl FnOnce(&mut dyn Host) -> T) -> Option<T> {
         let mut host = self.host.get()?;
         let was_infallible = self.meter.infallible.replace(true);
@@ -121,6 +122,7 @@ impl State {
     }
 
     /// Adapts the number of steps between two calls of the host to the memory that Lua uses, and returns it.
+    #[inline]
     pub(super) fn adapt_steps_limit(&self) -> usize {
         let used_bytes = self.meter.used_bytes.get().max(SMALL_MEMORY_BYTES);
         let limit = (STEPS_MAX * SMALL_MEMORY_BYTES / used_bytes).max(1);

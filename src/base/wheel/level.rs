@@ -47,6 +47,7 @@ impl Level {
 }
 
 /// The level for a time after `now`: the highest digit in which the two differ.
+#[inline]
 pub(super) fn level_of(now: u64, deadline_ms: u64) -> usize {
     debug_assert!(deadline_ms > now);
     ((now ^ deadline_ms).ilog2() / DIGIT_BITS) as usize

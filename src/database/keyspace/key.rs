@@ -95,6 +95,7 @@ impl Key {
         })
     }
 
+    #[inline]
     pub(super) fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Repr::Inline { len, bytes, .. } => &bytes[..*len as usize],

@@ -289,7 +289,7 @@ impl State {
     }
 }
 
-/// The [`Growth`] of the data.
+/// Counts how much the data grow.
 impl State {
     /// Begins the count at 0, or ends it.
     pub(crate) fn count_growth(&mut self, is_on: bool) {

@@ -141,6 +141,7 @@ impl Pause {
     }
 
     /// During a transfer of the leadership, makes the client wait until the transfer ends, and returns true.
+    #[inline]
     pub(crate) fn delay_if_transferring(&mut self, client: &Client) -> bool {
         if self.transferring {
             self.delay(client);

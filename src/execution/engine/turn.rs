@@ -34,6 +34,7 @@ impl<'a> Turn<'a> {
     }
 
     /// See [`Engine::turn_us`].
+    #[inline]
     pub(crate) fn elapsed_us(&self) -> i64 {
         self.0.turn_us()
     }
