@@ -105,7 +105,7 @@ pub use quoting::shorten_owner;
 
 pub(crate) use format::native::{Holder, fields, is_valid_owner};
 pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
-pub(crate) use origin::Origin;
+pub(crate) use origin::StringOrigin;
 pub(crate) use quoting::quoted;
 pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;

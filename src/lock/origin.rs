@@ -1,8 +1,8 @@
-//! [`Origin`]: how a string was written. This tells a lock from a cache entry or a bitmap with the same bytes.
+//! [`StringOrigin`]: how a string was written. This tells a lock from a cache entry or a bitmap with the same bytes.
 
 /// The command that created a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum StringOrigin {
     /// Any other command, or a file of Redis.
     #[default]
     Unknown,
@@ -18,7 +18,7 @@ pub(crate) enum Origin {
     Edited,
 }
 
-impl Origin {
+impl StringOrigin {
     /// The word in images; `None` if they do not store this origin.
     pub(crate) fn word(self) -> Option<&'static [u8]> {
         match self {
@@ -30,7 +30,7 @@ impl Origin {
         }
     }
 
-    /// The opposite of [`Origin::word`].
+    /// The opposite of [`StringOrigin::word`].
     pub(crate) fn of_word(word: &[u8]) -> Self {
         let stored = [Self::Nx, Self::Plain, Self::Cache, Self::Edited];
         stored.into_iter().find(|origin| origin.word() == Some(word)).unwrap_or_default()

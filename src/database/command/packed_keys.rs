@@ -11,7 +11,7 @@
 use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{EncodingLimits, Hash, IntBuffer, StringValue, Value};
-use crate::database::keyspace::{DbHandle, NewDeadline, Origin, State, Token};
+use crate::database::keyspace::{DbHandle, NewDeadline, State, StringOrigin, Token};
 use crate::storage::journal::Effects;
 
 pub(super) const EFFECT: &[u8] = b"PACKED-KEYS";
@@ -73,7 +73,7 @@ impl PackedKeys {
     /// Adds a record, whose `value` must [fit](fits). First moves earlier records to `effects` if necessary.
     pub(super) fn add(
         &mut self,
-        (db, key, origin): (usize, &[u8], Origin),
+        (db, key, origin): (usize, &[u8], StringOrigin),
         value: Option<&Value>,
         deadline: Option<Deadline>,
         token: Option<Token>,
@@ -89,9 +89,9 @@ impl PackedKeys {
         match value {
             Some(Value::String(string)) => {
                 flags |= Flags::STRING;
-                flags.set(Flags::HASH, origin == Origin::Cache);
-                flags.set(Flags::NX, matches!(origin, Origin::Nx | Origin::Script));
-                flags.set(Flags::PLAIN, matches!(origin, Origin::Plain | Origin::Script));
+                flags.set(Flags::HASH, origin == StringOrigin::Cache);
+                flags.set(Flags::NX, matches!(origin, StringOrigin::Nx | StringOrigin::Script));
+                flags.set(Flags::PLAIN, matches!(origin, StringOrigin::Plain | StringOrigin::Script));
                 self.push_bytes(string.bytes(&mut IntBuffer::new()));
             }
             Some(Value::Hash(hash)) => {
@@ -143,7 +143,7 @@ impl PackedKeys {
 struct Record<'a> {
     key: &'a [u8],
     value: Option<Value>,
-    origin: Origin,
+    origin: StringOrigin,
     deadline: Option<Deadline>,
     token: Option<Token>,
 }
@@ -184,13 +184,13 @@ pub(super) fn reserve(state: &mut State, db: usize, count: &[u8]) -> Option<()> 
 }
 
 impl Flags {
-    fn origin(self) -> Origin {
+    fn origin(self) -> StringOrigin {
         match self {
-            _ if self.contains(Self::STRING | Self::HASH) => Origin::Cache,
-            _ if self.contains(Self::STRING | Self::NX | Self::PLAIN) => Origin::Script,
-            _ if self.contains(Self::STRING | Self::NX) => Origin::Nx,
-            _ if self.contains(Self::STRING | Self::PLAIN) => Origin::Plain,
-            _ => Origin::Unknown,
+            _ if self.contains(Self::STRING | Self::HASH) => StringOrigin::Cache,
+            _ if self.contains(Self::STRING | Self::NX | Self::PLAIN) => StringOrigin::Script,
+            _ if self.contains(Self::STRING | Self::NX) => StringOrigin::Nx,
+            _ if self.contains(Self::STRING | Self::PLAIN) => StringOrigin::Plain,
+            _ => StringOrigin::Unknown,
         }
     }
 }
@@ -276,7 +276,7 @@ mod tests {
             assert_eq!((deadline, state.token(0, key)), (Some(Deadline { at: Millis(at), wall }), token));
             packed.add((0, key, state.origin(0, key)), Some(value), deadline, token, &mut effects);
         }
-        assert_eq!((state.origin(0, b"s"), &packed.records[..]), (Origin::Nx, RECORDS));
+        assert_eq!((state.origin(0, b"s"), &packed.records[..]), (StringOrigin::Nx, RECORDS));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::data_types::value::{IntBuffer, Scalar, Value};
 use crate::database::keyspace::{
     CACHED_EFFECT, LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token,
 };
-use crate::lock::{Origin, has_default_name};
+use crate::lock::{StringOrigin, has_default_name};
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
 
@@ -148,24 +148,24 @@ impl Packer {
         token: Option<Token>,
         take: impl FnMut(Entry),
     ) {
-        self.add_of_origin((db, key, Origin::Unknown), value, deadline, token, take);
+        self.add_of_origin((db, key, StringOrigin::Unknown), value, deadline, token, take);
     }
 
     /// [`Packer::add`] for a key with its origin.
     pub(crate) fn add_of_origin(
         &mut self,
-        (db, key, origin): (usize, &[u8], Origin),
+        (db, key, origin): (usize, &[u8], StringOrigin),
         value: &Value,
         deadline: Option<Deadline>,
         token: Option<Token>,
         mut take: impl FnMut(Entry),
     ) {
         let origin = match origin {
-            Origin::Cache if self.level >= FeatureLevel::EIGHT => Origin::Cache,
-            Origin::Cache if self.level >= FeatureLevel::TWO && has_default_name(key) => Origin::Plain,
-            Origin::Cache => Origin::Unknown,
-            Origin::Plain if self.level < FeatureLevel::TWO => Origin::Unknown,
-            Origin::Script if self.level < FeatureLevel::SEVEN => Origin::Unknown,
+            StringOrigin::Cache if self.level >= FeatureLevel::EIGHT => StringOrigin::Cache,
+            StringOrigin::Cache if self.level >= FeatureLevel::TWO && has_default_name(key) => StringOrigin::Plain,
+            StringOrigin::Cache => StringOrigin::Unknown,
+            StringOrigin::Plain if self.level < FeatureLevel::TWO => StringOrigin::Unknown,
+            StringOrigin::Script if self.level < FeatureLevel::SEVEN => StringOrigin::Unknown,
             _ => origin,
         };
         let mut take_if_full = |effects: &mut Effects| {
@@ -177,14 +177,14 @@ impl Packer {
             self.effects.push(db, words);
             take_if_full(&mut self.effects);
         };
-        let is_packed = self.packed.is_some() && packed_keys::fits(value) && origin != Origin::Edited;
+        let is_packed = self.packed.is_some() && packed_keys::fits(value) && origin != StringOrigin::Edited;
         if !is_packed {
             push_value(key, value, origin, &mut push);
-            if origin == Origin::Script {
+            if origin == StringOrigin::Script {
                 push(&[SCRIPTED_EFFECT, key]);
             }
             // Pieces look like the edits of a bitmap, which is never evicted.
-            let is_evictable = matches!(origin, Origin::Cache | Origin::Nx | Origin::Script);
+            let is_evictable = matches!(origin, StringOrigin::Cache | StringOrigin::Nx | StringOrigin::Script);
             if is_evictable && value.len() >= ENTRY_BYTES && self.level >= FeatureLevel::EIGHT {
                 push(&[CACHED_EFFECT, key]);
             }
@@ -225,14 +225,14 @@ impl Packer {
 }
 
 /// Calls `push` with the effects that create the value.
-pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
+pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut push: impl FnMut(&[&[u8]])) {
     let mut push_string = |bytes: &[u8]| match origin.effect() {
         (name, Some(word)) => push(&[name, key, bytes, word]),
         (name, None) => push(&[name, key, bytes]),
     };
     match value {
-        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) || origin == Origin::Edited => {
-            if matches!(origin, Origin::Nx | Origin::Plain | Origin::Cache) {
+        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) || origin == StringOrigin::Edited => {
+            if matches!(origin, StringOrigin::Nx | StringOrigin::Plain | StringOrigin::Cache) {
                 push_string(b"");
             }
             let piece_bytes = effect_bytes(key);
@@ -293,7 +293,7 @@ mod tests {
         let value = Value::String(crate::data_types::value::StringValue::new(b"x"));
         for (level, words) in [(FeatureLevel::ZERO, 3), (FeatureLevel::TWO, 4)] {
             let mut packer = Packer::for_keys().up_to(level);
-            packer.add_of_origin((0, &b"blocklist"[..], Origin::Plain), &value, None, None, drop);
+            packer.add_of_origin((0, &b"blocklist"[..], StringOrigin::Plain), &value, None, None, drop);
             let entry = packer.finish().next().expect("an entry");
             assert!(entry.effects.borrowed().map(|(_, argv)| argv.len()).eq([words]));
         }

@@ -6,7 +6,7 @@ use super::{CLOCK_NOTE, DATE_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes,
 use crate::base::time::{ClockAnchor, Deadline};
 use crate::data_types::rdb::{Format, ImageOptions, ImageWriter};
 use crate::data_types::value::Value;
-use crate::database::keyspace::{CapturedItem, Origin, State, Token};
+use crate::database::keyspace::{CapturedItem, State, StringOrigin, Token};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -224,7 +224,7 @@ impl<W: Write> ImageFile<W> {
     }
 
     /// Notes the origin of the next key.
-    pub(crate) fn origin(&mut self, origin: Origin) -> io::Result<()> {
+    pub(crate) fn origin(&mut self, origin: StringOrigin) -> io::Result<()> {
         origin.word().map_or(Ok(()), |word| self.image.note(ORIGIN_NOTE, word))
     }
 

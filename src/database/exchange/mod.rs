@@ -29,7 +29,7 @@ use crate::base::limits::RESTORED_TOKEN_MAX;
 use crate::base::time::{ClockAnchor, Deadline, Millis};
 use crate::data_types::rdb::{ImageError, Item, read_any_image};
 use crate::data_types::value::{EncodingLimits, Value};
-use crate::database::keyspace::{LibraryChange, NewDeadline, Origin, Recorder, State, Token};
+use crate::database::keyspace::{LibraryChange, NewDeadline, Recorder, State, StringOrigin, Token};
 use progress::Progress;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -72,7 +72,7 @@ const TOKEN_NOTE: &[u8] = b"holdfast-token";
 const DATE_NOTE: &[u8] = b"holdfast-date";
 /// The name of the note before a key that LOCK .. SESSION took.
 const SESSION_LOCK_NOTE: &[u8] = b"holdfast-session-lock";
-/// The name of the note before a string that contains its [`Origin`].
+/// The name of the note before a string that contains its [`StringOrigin`].
 const ORIGIN_NOTE: &[u8] = b"holdfast-origin";
 
 fn clock_note(anchor: ClockAnchor) -> String {
@@ -108,7 +108,7 @@ pub(crate) struct Import<'a> {
     /// Which deadlines in the next hash are in server time.
     field_leases: Option<Vec<u8>>,
     /// The origin of the next key.
-    origin: Origin,
+    origin: StringOrigin,
 }
 
 /// The number of keys in an image.
@@ -159,7 +159,7 @@ impl<'a> Import<'a> {
             is_date: false,
             is_session_lock: false,
             field_leases: None,
-            origin: Origin::Unknown,
+            origin: StringOrigin::Unknown,
         }
     }
 
@@ -262,7 +262,7 @@ impl<'a> Import<'a> {
             self.field_leases = Some(value.to_vec());
         }
         if name == ORIGIN_NOTE {
-            self.origin = Origin::of_word(value);
+            self.origin = StringOrigin::of_word(value);
         }
         self.is_session_lock |= name == SESSION_LOCK_NOTE;
         self.is_date |= name == DATE_NOTE;

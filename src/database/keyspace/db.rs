@@ -9,7 +9,7 @@ use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::tokens::Tokens;
 use crate::lock::view::lease_info::LeaseInfo;
@@ -257,7 +257,7 @@ impl Db {
             "each linked timer belongs to a key with a deadline"
         );
         debug_assert!(
-            !self.items[handle].lease.has_begun() || self.items[handle].lease.origin() == Origin::Nx,
+            !self.items[handle].lease.has_begun() || self.items[handle].lease.origin() == StringOrigin::Nx,
             "other holds need a deadline"
         );
         true

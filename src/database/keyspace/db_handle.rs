@@ -10,7 +10,7 @@ use super::typed::{Typed, WrongType};
 use crate::base::event::EventClasses;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::lock::view::activity::HoldEnd;
 use crate::storage::journal::Effects;
 use rand::rngs::SmallRng;
@@ -206,12 +206,12 @@ impl DbHandle<'_> {
 
     /// Stores `value` under `key` and replaces an existing value.
     pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
-        self.put_by(key, value, deadline, Origin::Unknown);
+        self.put_by(key, value, deadline, StringOrigin::Unknown);
     }
 
     /// [`DbHandle::put`] for a command of the kind `by`. Returns the origin that its effect must name, so that
-    /// applying the effect has the same result; [`Origin::Unknown`] if it needs none.
-    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> Origin {
+    /// applying the effect has the same result; [`StringOrigin::Unknown`] if it needs none.
+    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: StringOrigin) -> StringOrigin {
         let (hash, found) = self.find(key);
         let has_field_deadlines = value.has_field_deadlines();
         let (handle, logged_origin) = match found {
@@ -237,7 +237,7 @@ impl DbHandle<'_> {
         }
         if let NewDeadline::At(deadline) = deadline {
             self.set_item_deadline(handle, deadline, Renewer::Holder);
-        } else if found.is_some() || by == Origin::Nx {
+        } else if found.is_some() || by == StringOrigin::Nx {
             self.begin_hold_without_new_deadline(handle);
         }
         logged_origin
@@ -340,7 +340,7 @@ impl DbHandle<'_> {
         let (_, found) = self.find(key);
         found.is_some_and(|handle| {
             self.capture_before_change(handle);
-            if self.db_mut().items[handle].lease.origin() != Origin::Nx {
+            if self.db_mut().items[handle].lease.origin() != StringOrigin::Nx {
                 self.end_hold(handle, HoldEnd::Released);
             }
             let had_deadline = self.db_mut().clear_deadline(handle);

@@ -15,7 +15,7 @@ use crate::base::event::EventClasses;
 use crate::base::glob;
 use crate::base::limits::{NUMBER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::{Scalar, Value};
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// The size of the sample of one round.
@@ -219,7 +219,8 @@ impl DbHandle<'_> {
         let Value::String(string) = &item.value else { return false };
         let Scalar::Bytes(bytes) = string.scalar() else { return false };
 
-        let is_known = item.key.is_cache_entry() || matches!(database.origin(handle), Origin::Nx | Origin::Script);
+        let is_known =
+            item.key.is_cache_entry() || matches!(database.origin(handle), StringOrigin::Nx | StringOrigin::Script);
         let is_counter = bytes.starts_with(b"HYLL")
             || is_decimal(bytes)
             || !is_known && bytes.len() > TOKEN_BYTES_MAX && may_be_bitmap(bytes, item.has_deadline());

@@ -28,7 +28,7 @@ mod source;
 mod state;
 mod typed;
 
-pub(crate) use crate::lock::Origin;
+pub(crate) use crate::lock::StringOrigin;
 pub use crate::lock::format::HeldLock;
 pub use crate::lock::tokens::Token;
 pub use crate::lock::view::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};

@@ -15,7 +15,7 @@ use crate::data_types::value::Value;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Token;
 use crate::lock::watchdog::Rules;
-use crate::lock::{HoldId, Origin};
+use crate::lock::{HoldId, StringOrigin};
 
 /// A key as it was when the snapshot began.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub struct SnapshotItem {
 #[derive(Debug)]
 pub(crate) struct CapturedItem {
     item: SnapshotItem,
-    pub(crate) origin: Origin,
+    pub(crate) origin: StringOrigin,
     /// The watchdog may keep the key until then.
     pub(crate) watchdog_limit: Option<Millis>,
 }

@@ -11,7 +11,7 @@ use super::scan_order::ScanOrder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::source::Source;
-use super::{Origin, Receipts, Token};
+use super::{Receipts, StringOrigin, Token};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::lock::claim::StoredPlaces;
@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 use std::hash::{BuildHasher, Hasher};
 
 /// The database, name and origin of a key; then its value, deadline and token.
-type MarkedItem<'a> = ((usize, &'a [u8], Origin), &'a Value, Option<Deadline>, Option<Token>);
+type MarkedItem<'a> = ((usize, &'a [u8], StringOrigin), &'a Value, Option<Deadline>, Option<Token>);
 
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
 /// libraries, scripts and cluster settings are equal.

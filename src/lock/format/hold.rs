@@ -8,7 +8,7 @@ use crate::lock::tokens::Token;
 use crate::lock::view::history::HoldNote;
 use crate::lock::view::lease_info::{LeaseInfo, NEVER};
 use crate::lock::view::owner::OwnerSource;
-use crate::lock::{HoldId, Origin};
+use crate::lock::{HoldId, StringOrigin};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
@@ -50,7 +50,7 @@ impl HeldLock<'_> {
 
     /// Whether `SET .. NX` or SETNX created the key.
     pub(crate) fn is_nx(&self) -> bool {
-        self.lease.origin() == Origin::Nx
+        self.lease.origin() == StringOrigin::Nx
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) use hold::{Hold, Keys, Lock};
 pub use kinds::{Holders, LockKind, holders, is_lock};
 pub(crate) use release::{Change, Release, release_command};
 
-use super::Origin;
+use super::StringOrigin;
 use crate::data_types::value::{Hash, IntBuffer, Scalar, Value};
 use native::{Holder, MODE};
 use redisson::{group, is_redisson_owner};
@@ -125,7 +125,7 @@ impl Format {
 
     /// The format of a key with this value and origin. `None` for a large collection without a known format, and for a
     /// hash whose last owner a script has just removed.
-    pub(crate) fn of(value: &Value, origin: Origin) -> Option<&'static Self> {
+    pub(crate) fn of(value: &Value, origin: StringOrigin) -> Option<&'static Self> {
         match value {
             Value::String(string) if string::is_counter(string, origin) => Some(&string::COUNTER),
             _ => Self::of_value(value),

@@ -12,17 +12,17 @@ use crate::data_types::value::Value;
 use crate::lock::libraries::key_names;
 use crate::lock::view::lease_info::{LeaseInfo, NEVER};
 use crate::lock::watchdog::Rules;
-use crate::lock::{Certainty, LockNames, Origin, Shape, belongs_to_lock, is_auxiliary_string};
+use crate::lock::{Certainty, LockNames, Shape, StringOrigin, belongs_to_lock, is_auxiliary_string};
 
 /// Whether the view shows a key that has a deadline, or that `SET .. NX` created: its format is that of a lock, or it
 /// is small and has the name of one. O(length of the key).
 #[inline]
-pub(crate) fn is_shown(key: &[u8], value: &Value, origin: Origin, names: &LockNames) -> bool {
+pub(crate) fn is_shown(key: &[u8], value: &Value, origin: StringOrigin, names: &LockNames) -> bool {
     match value {
         _ if names.excludes(key) => false,
         // A condition or a script suggests a lock, so `redlock:1` is enough then.
         Value::String(owner) => {
-            let shape = if origin == Origin::Plain { Shape::Small } else { Shape::Token };
+            let shape = if origin == StringOrigin::Plain { Shape::Small } else { Shape::Token };
             names.may_be_lock(key, shape) && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
         }
         Value::Hash(hash) if Format::of_hash(hash).is_some() => true,
@@ -86,12 +86,12 @@ impl Declarations<'_> {
     }
 
     /// Whether a key with this origin is a lock, for the reserve.
-    pub(crate) fn classify_stored(self, item: HeldLock<'_>, origin: Origin) -> Certainty {
+    pub(crate) fn classify_stored(self, item: HeldLock<'_>, origin: StringOrigin) -> Certainty {
         let shape = match item.value {
             Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Shape::Data,
             Value::String(_) if item.is_nx() => Shape::Acquisition,
             _ if item.deadline == NEVER => Shape::Data,
-            Value::String(_) if origin == Origin::Script => Shape::Acquisition,
+            Value::String(_) if origin == StringOrigin::Script => Shape::Acquisition,
             Value::String(_) => Shape::Token,
             Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
             collection if collection.len() <= NAMED_LOCK_ELEMENTS_MAX => Shape::Small,

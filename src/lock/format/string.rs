@@ -2,7 +2,7 @@
 
 use super::{Content, Format, Kind, LockKind, Owners};
 use crate::data_types::value::{IntBuffer, StringValue, Value};
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::lock::view::values::may_identify_holder;
 
 pub(super) static STRING: Format = Format {
@@ -21,7 +21,7 @@ fn owner_in_value(value: &Value) -> Owners<'_> {
 }
 
 /// A client that takes a lock with SET or SETNX often stores a constant, so only other small numbers count.
-pub(super) fn is_counter(value: &StringValue, origin: Origin) -> bool {
+pub(super) fn is_counter(value: &StringValue, origin: StringOrigin) -> bool {
     let is_small = |count: i64| !may_identify_holder(IntBuffer::new().format(count.saturating_abs()));
-    !matches!(origin, Origin::Nx | Origin::Plain) && value.as_int().is_some_and(is_small)
+    !matches!(origin, StringOrigin::Nx | StringOrigin::Plain) && value.as_int().is_some_and(is_small)
 }

@@ -1,7 +1,7 @@
 //! [`LeaseInfo`]: what LOCKS shows of a lock besides its key, value and deadline.
 
 use crate::base::time::{Deadline, Millis};
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 
 /// When the hold of a key began, which client has it, the length of its present lease, whether the key is a lock, and
 /// which command created it. Each item contains one, in eight bytes without alignment. A key has a hold if it has a
@@ -65,7 +65,7 @@ impl LeaseInfo {
 
     /// Makes a string without an origin a candidate.
     pub(crate) fn mark_scripted(&mut self) {
-        debug_assert_eq!(self.origin(), Origin::Unknown, "the mark takes the place of the origin");
+        debug_assert_eq!(self.origin(), StringOrigin::Unknown, "the mark takes the place of the origin");
         *self = Self::from_bits(self.bits() | SCRIPTED);
     }
 
@@ -87,19 +87,19 @@ impl LeaseInfo {
         self.bits() & !ORIGIN != 0
     }
 
-    pub(crate) fn origin(self) -> Origin {
+    pub(crate) fn origin(self) -> StringOrigin {
         match self.bits() & ORIGIN {
-            NX => Origin::Nx,
-            PLAIN => Origin::Plain,
-            _ => Origin::Unknown,
+            NX => StringOrigin::Nx,
+            PLAIN => StringOrigin::Plain,
+            _ => StringOrigin::Unknown,
         }
     }
 
-    pub(crate) fn set_origin(&mut self, origin: Origin) {
+    pub(crate) fn set_origin(&mut self, origin: StringOrigin) {
         let bits = match origin {
-            Origin::Unknown | Origin::Script | Origin::Cache | Origin::Edited => 0,
-            Origin::Nx => NX,
-            Origin::Plain => PLAIN,
+            StringOrigin::Unknown | StringOrigin::Script | StringOrigin::Cache | StringOrigin::Edited => 0,
+            StringOrigin::Nx => NX,
+            StringOrigin::Plain => PLAIN,
         };
         *self = Self::from_bits(self.bits() & !ORIGIN | bits);
     }
@@ -188,7 +188,7 @@ mod tests {
 
     fn begin(client: u64, now: Millis, deadline: Deadline, lock: bool) -> LeaseInfo {
         let mut info = LeaseInfo::default();
-        info.set_origin(Origin::Nx);
+        info.set_origin(StringOrigin::Nx);
         info.begin(client, now, deadline, lock);
         info
     }
@@ -223,7 +223,7 @@ mod tests {
     fn a_long_lease_changes_no_other_field() {
         let info = begin(u64::MAX, Millis(0), at(i64::MAX), false);
         assert_eq!((info.client(), info.is_lock(), info.age_ms(Millis(160))), (CLIENT, false, 160));
-        assert_eq!(info.origin(), Origin::Nx);
+        assert_eq!(info.origin(), StringOrigin::Nx);
         assert_eq!(info.age_ms(Millis(-1)), 0, "before its start");
     }
 

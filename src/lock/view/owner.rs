@@ -1,7 +1,7 @@
 //! [`OwnerSource`]: who may see the owner of a key that may be data.
 
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
-use crate::lock::{Certainty, LockNames, Origin, Shape, has_default_name};
+use crate::lock::{Certainty, LockNames, Shape, StringOrigin, has_default_name};
 
 /// Where the name of an owner comes from. The log and the metrics show only [`OwnerSource::Lock`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub(crate) enum OwnerSource {
     /// A request or a format that only locks have.
     Lock,
     /// The value of a string with this origin.
-    String(Origin),
+    String(StringOrigin),
     /// An element of a collection that may be data.
     Element,
 }
@@ -21,7 +21,7 @@ impl OwnerSource {
         match self {
             Self::Lock => true,
             Self::String(origin) => {
-                let is_named_lock = origin != Origin::Plain && has_default_name(key);
+                let is_named_lock = origin != StringOrigin::Plain && has_default_name(key);
                 let shape = if is_named_lock { Shape::Token } else { Shape::Unproven };
                 owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
                     && names.classify(key, shape) == Certainty::Certain

@@ -9,7 +9,7 @@ use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
 use crate::lock::usage::Evidence;
-use crate::lock::{Origin, quoted};
+use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;
 
 /// Whether a client held a lock or waited for it.
@@ -29,7 +29,8 @@ pub(crate) struct Owner {
 impl Owner {
     /// An owner that has failed to take a lock.
     pub(crate) fn waiting(name: &[u8], attempts: &Attempts) -> Self {
-        let source = if attempts.owner_is_value { OwnerSource::String(Origin::Unknown) } else { OwnerSource::Lock };
+        let source =
+            if attempts.owner_is_value { OwnerSource::String(StringOrigin::Unknown) } else { OwnerSource::Lock };
         Self { name: name.to_vec(), source }
     }
 

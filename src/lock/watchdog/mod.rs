@@ -22,16 +22,16 @@ pub(crate) use holds::WatchedHolds;
 pub(crate) use rules::{COSTS, Rule, Rules};
 
 use super::format::Format;
-use super::{Origin, is_auxiliary_string};
+use super::{StringOrigin, is_auxiliary_string};
 use crate::data_types::value::Value;
 
 /// The TTL that clients see past the lease. It is short, because Redisson sleeps for it, and adds it to nested leases.
 pub(crate) const VISIBLE_TTL_MS: i64 = 1000;
 
 /// Whether the watchdog extends such a key if a rule matches it.
-pub(crate) fn covers(key: &[u8], value: &Value, origin: Origin) -> bool {
+pub(crate) fn covers(key: &[u8], value: &Value, origin: StringOrigin) -> bool {
     match value {
-        Value::String(_) => matches!(origin, Origin::Nx | Origin::Script) && !is_auxiliary_string(key),
+        Value::String(_) => matches!(origin, StringOrigin::Nx | StringOrigin::Script) && !is_auxiliary_string(key),
         // A read lock has several holders, and the owner of LOCK has chosen between a lease and a session.
         _ => Format::if_hash(value).is_some_and(|format| format.is_extendable),
     }

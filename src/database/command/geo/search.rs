@@ -13,7 +13,7 @@ use crate::database::command::{
     keys_with_access,
 };
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::protocol::reply::Sink;
 use std::ops::Bound;
 
@@ -226,7 +226,7 @@ fn store(keys: &mut DbHandle<'_>, key: &[u8], result: Value, event_name: &'stati
         return;
     }
     if keys.recorder.counts_growth() {
-        push_value(key, &result, Origin::Unknown, |effect| keys.log(effect));
+        push_value(key, &result, StringOrigin::Unknown, |effect| keys.log(effect));
     }
     keys.put(key, result, NewDeadline::None);
     keys.changed(key, Event::new(EventClasses::SORTED_SET, event_name));

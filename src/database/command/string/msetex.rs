@@ -9,7 +9,7 @@ use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::database::keyspace::NewDeadline;
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::protocol::reply::Sink;
 
 pub(super) const MSETEX: DataCommand = Command::new(
@@ -44,9 +44,9 @@ fn msetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     let deadline = options.new_deadline(&cx.keys, "msetex")?;
     let (holds, by) = match options.condition {
-        Condition::Missing => (are_all_missing(&mut cx.keys, pairs), Origin::Nx),
-        Condition::Present => (pairs.iter().all(|[key, _]| cx.keys.exists(key)), Origin::Unknown),
-        _ => (true, Origin::Unknown),
+        Condition::Missing => (are_all_missing(&mut cx.keys, pairs), StringOrigin::Nx),
+        Condition::Present => (pairs.iter().all(|[key, _]| cx.keys.exists(key)), StringOrigin::Unknown),
+        _ => (true, StringOrigin::Unknown),
     };
     if !holds {
         out.int(0);

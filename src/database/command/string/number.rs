@@ -7,7 +7,7 @@ use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Pur
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Group, KeySpec, Spec, args,
 };
-use crate::database::keyspace::{Event, NewDeadline, Origin};
+use crate::database::keyspace::{Event, NewDeadline, StringOrigin};
 use crate::protocol::reply::Sink;
 
 pub(super) const COSTS: &[DeclaredCost] = &[
@@ -95,7 +95,7 @@ fn increment(cx: &mut DataContext<'_>, out: &mut dyn Sink, by: i64) -> CommandRe
             sum
         }
         None => {
-            let origin = if cx.scripted { Origin::Script } else { Origin::Unknown };
+            let origin = if cx.scripted { StringOrigin::Script } else { StringOrigin::Unknown };
             cx.keys.put_by(key, Value::String(StringValue::from(by)), NewDeadline::None, origin);
             by
         }

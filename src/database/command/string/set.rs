@@ -14,7 +14,7 @@ use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
-use crate::lock::Origin;
+use crate::lock::StringOrigin;
 use crate::lock::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
 use crate::storage::replication::FeatureLevel;
@@ -33,7 +33,7 @@ pub(super) const COSTS: &[DeclaredCost] = &[
 pub(in crate::database::command) const EFFECTS: &[DataCommand] = &[
     Command::new(Spec::new("put", -3, Group::String, WRITE).needs_level(8), put),
     Command::new(Spec::new("mput", -3, Group::String, WRITE).needs_level(8), |cx, _| {
-        store_pairs(cx, &MSET.spec, Origin::Cache)
+        store_pairs(cx, &MSET.spec, StringOrigin::Cache)
     }),
 ];
 
@@ -228,14 +228,14 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         log_session_lease(&mut cx.keys, key);
     }
     let by = match options.condition {
-        Condition::Missing => Origin::Nx,
-        Condition::Always if options.is_plain => Origin::Plain,
+        Condition::Missing => StringOrigin::Nx,
+        Condition::Always if options.is_plain => StringOrigin::Plain,
         Condition::Always => match unconditional(cx) {
             // Like GETSET, with which some libraries take over a lock.
-            Origin::Cache if options.answers_old => Origin::Plain,
+            StringOrigin::Cache if options.answers_old => StringOrigin::Plain,
             by => by,
         },
-        _ => Origin::Unknown,
+        _ => StringOrigin::Unknown,
     };
     store_by(cx, key, value, keep, by);
     if matches!(options.condition, Condition::EqualDigest(_) | Condition::DifferentDigest(_)) {
@@ -254,7 +254,7 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
 
 fn put(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
     let keep = Options::parse(&cx.args[3..], &cx.keys)?.new_deadline(&cx.keys, "set")?;
-    store_by(cx, cx.args[1], cx.args[2], keep, Origin::Cache);
+    store_by(cx, cx.args[1], cx.args[2], keep, StringOrigin::Cache);
     Ok(())
 }
 
@@ -299,21 +299,27 @@ fn store_cost(cx: &mut CostContext<'_>, purpose: Purpose, value: &[u8], sets_dea
 /// The origin of a string that a command stores without a condition. A script may have checked one itself, and WATCH
 /// is one.
 #[inline]
-fn unconditional(cx: &DataContext<'_>) -> Origin {
+fn unconditional(cx: &DataContext<'_>) -> StringOrigin {
     let recorder = &*cx.keys.recorder;
     if cx.scripted || recorder.mode == RecorderMode::Applying {
-        Origin::Unknown
+        StringOrigin::Unknown
     } else if recorder.is_watched || recorder.usable_level(cx.keys.state) < FeatureLevel::EIGHT {
-        Origin::Plain
+        StringOrigin::Plain
     } else {
-        Origin::Cache
+        StringOrigin::Cache
     }
 }
 
 /// Stores the value with the event `set`, and logs nothing. Returns the origin that its effect must name.
 #[inline(always)]
-fn store_unlogged(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) -> Origin {
-    let by = if cx.scripted && by == Origin::Unknown { Origin::Script } else { by };
+fn store_unlogged(
+    cx: &mut DataContext<'_>,
+    key: &[u8],
+    value: &[u8],
+    keep: NewDeadline,
+    by: StringOrigin,
+) -> StringOrigin {
+    let by = if cx.scripted && by == StringOrigin::Unknown { StringOrigin::Script } else { by };
     let origin = cx.keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
     cx.keys.changed(key, SET_EVENT);
     origin
@@ -321,7 +327,7 @@ fn store_unlogged(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewD
 
 /// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself,
 /// unless the effect must name an origin that the command does not show.
-pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: StringOrigin) {
     let origin = store_unlogged(cx, key, value, keep, by);
     let keys = &mut cx.keys;
     match (keep, origin) {
@@ -332,10 +338,10 @@ pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep:
                 (name, None) => args::log_until(keys, &[name, key, value, b"PXAT"], until),
             }
         }
-        (NewDeadline::None, Origin::Cache) => keys.log(&[b"PUT", key, value]),
-        (NewDeadline::None, Origin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN"]),
-        (NewDeadline::Unchanged, Origin::Cache) => keys.log(&[b"PUT", key, value, b"KEEPTTL"]),
-        (NewDeadline::Unchanged, Origin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN", b"KEEPTTL"]),
+        (NewDeadline::None, StringOrigin::Cache) => keys.log(&[b"PUT", key, value]),
+        (NewDeadline::None, StringOrigin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN"]),
+        (NewDeadline::Unchanged, StringOrigin::Cache) => keys.log(&[b"PUT", key, value, b"KEEPTTL"]),
+        (NewDeadline::Unchanged, StringOrigin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN", b"KEEPTTL"]),
         _ => {}
     }
 }
@@ -353,7 +359,7 @@ pub(super) const SETNX: DataCommand = Command::new(
 fn setnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = !cx.keys.exists(cx.args[1]);
     if free {
-        store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, Origin::Nx);
+        store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, StringOrigin::Nx);
     } else {
         cx.keys.count_refused_lock(cx.args[1], cx.args[2]);
     }
@@ -413,7 +419,7 @@ pub(super) const GETSET: DataCommand = Command::new(
 
 fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     write_string(cx.keys.read_as(cx.args[1])?, out);
-    store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, Origin::Unknown);
+    store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, StringOrigin::Unknown);
     Ok(())
 }
 
@@ -537,7 +543,7 @@ fn msetnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     };
     let are_free = are_all_missing(&mut cx.keys, pairs);
     if are_free {
-        store_pairs(cx, &MSETNX.spec, Origin::Nx)?;
+        store_pairs(cx, &MSETNX.spec, StringOrigin::Nx)?;
     }
     out.int(i64::from(are_free));
     Ok(())
@@ -552,19 +558,19 @@ pub(super) fn are_all_missing(keys: &mut DbHandle<'_>, pairs: &[[&[u8]; 2]]) -> 
     taken.is_none()
 }
 
-fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: Origin) -> CommandResult {
+fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: StringOrigin) -> CommandResult {
     let (pairs, []) = cx.args[1..].as_chunks() else {
         return Err(args::arity(spec));
     };
-    let origins: SmallVec<[Origin; 16]> =
+    let origins: SmallVec<[StringOrigin; 16]> =
         pairs.iter().map(|[key, value]| store_unlogged(cx, key, value, NewDeadline::None, by)).collect();
     if !cx.keys.recorder.counts_growth() {
         return Ok(());
     }
 
-    if origins.iter().all(|origin| *origin == Origin::Cache) {
+    if origins.iter().all(|origin| *origin == StringOrigin::Cache) {
         cx.keys.log(&[&[&b"MPUT"[..]], &cx.args[1..]].concat());
-    } else if origins.iter().any(|origin| *origin != Origin::Unknown) {
+    } else if origins.iter().any(|origin| *origin != StringOrigin::Unknown) {
         // Each effect names its origin, because nodes before 0.9.0 take MSETNX for no lock.
         for ([key, value], origin) in pairs.iter().zip(origins) {
             match origin.effect() {

@@ -14,7 +14,7 @@ use crate::lock::format::recognition::{is_shown, may_be_scripted_lock};
 use crate::lock::usage::Evidence;
 use crate::lock::view::history::HoldNote;
 use crate::lock::view::lease_info::NEVER;
-use crate::lock::{HoldId, Origin};
+use crate::lock::{HoldId, StringOrigin};
 
 impl Db {
     /// Changes whether an item whose hold has begun counts as a lock.
@@ -25,7 +25,7 @@ impl Db {
 
         // A string of `SET .. NX` is always in exactly one of the two counts.
         self.lock_count = self.lock_count + after - before;
-        if lease.origin() == Origin::Nx {
+        if lease.origin() == StringOrigin::Nx {
             self.unlisted_nx_count = self.unlisted_nx_count + before - after;
         }
         lease.set_lock(is_lock);
@@ -39,7 +39,7 @@ impl Db {
         if lease.is_lock() {
             self.lock_count -= 1;
         } else {
-            self.unlisted_nx_count -= usize::from(lease.origin() == Origin::Nx);
+            self.unlisted_nx_count -= usize::from(lease.origin() == StringOrigin::Nx);
         }
 
         // The note must go, because the next item may get the same handle.
@@ -79,7 +79,7 @@ impl DbHandle<'_> {
         match db.deadline(handle) {
             _ if lease.has_begun() => {}
             Some(deadline) => self.update_lease(handle, deadline, Renewer::Holder),
-            None if lease.origin() == Origin::Nx => self.begin_hold(handle, NEVER, Renewer::Holder),
+            None if lease.origin() == StringOrigin::Nx => self.begin_hold(handle, NEVER, Renewer::Holder),
             None => {}
         }
     }
@@ -97,7 +97,7 @@ impl DbHandle<'_> {
         if recorder.is_scripted
             && recorder.mode == RecorderMode::Executing
             && matches!(by, Renewer::Holder)
-            && lease.origin() == Origin::Unknown
+            && lease.origin() == StringOrigin::Unknown
             && may_be_scripted_lock(key, value)
         {
             lease.mark_scripted();
@@ -115,7 +115,7 @@ impl DbHandle<'_> {
         if evidence.is_some() {
             db.lock_count += 1;
         } else {
-            db.unlisted_nx_count += usize::from(lease.origin() == Origin::Nx);
+            db.unlisted_nx_count += usize::from(lease.origin() == StringOrigin::Nx);
         }
 
         if let Some(mut events) = recorder.lock_events(self.state, self.db, self.now) {

@@ -1,4 +1,4 @@
-//! The [`Origin`] of strings: how commands set it, and how images restore it.
+//! The [`StringOrigin`] of strings: how commands set it, and how images restore it.
 //!
 //! A string keeps its origin until it is deleted, or until a plain SET stores another value. So each way to renew a
 //! lock keeps it.
@@ -10,7 +10,7 @@ use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::Value;
 use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
-use crate::lock::{NAME_BYTES_MAX, Origin, has_default_name, is_auxiliary_string};
+use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
 use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
@@ -21,19 +21,19 @@ pub(crate) const CACHED_EFFECT: &[u8] = b"CACHED";
 
 impl Db {
     /// The origin for a snapshot, which also says whether eviction may take the key.
-    pub(in crate::database::keyspace) fn stored_origin(&self, handle: u32) -> Origin {
+    pub(in crate::database::keyspace) fn stored_origin(&self, handle: u32) -> StringOrigin {
         let item = &self.items[handle];
         match (self.origin(handle), &item.value) {
-            (Origin::Unknown | Origin::Plain, _) if item.key.is_cache_entry() => Origin::Cache,
+            (StringOrigin::Unknown | StringOrigin::Plain, _) if item.key.is_cache_entry() => StringOrigin::Cache,
             (origin, _) if item.key.is_cache_entry() => origin,
-            (_, Value::String(string)) if string.is_edited() && string.len() > TOKEN_BYTES_MAX => Origin::Edited,
+            (_, Value::String(string)) if string.is_edited() && string.len() > TOKEN_BYTES_MAX => StringOrigin::Edited,
             (origin, _) => origin,
         }
     }
 
-    pub(in crate::database::keyspace) fn origin(&self, handle: u32) -> Origin {
+    pub(in crate::database::keyspace) fn origin(&self, handle: u32) -> StringOrigin {
         let is_scripted = self.watched.as_ref().is_some_and(|watched| watched.is_scripted(handle));
-        if is_scripted { Origin::Script } else { self.items[handle].lease.origin() }
+        if is_scripted { StringOrigin::Script } else { self.items[handle].lease.origin() }
     }
 }
 
@@ -49,29 +49,34 @@ impl State {
         true
     }
 
-    /// The origin of a key; [`Origin::Unknown`] if it is missing.
-    pub(crate) fn origin(&self, db: usize, key: &[u8]) -> Origin {
+    /// The origin of a key; [`StringOrigin::Unknown`] if it is missing.
+    pub(crate) fn origin(&self, db: usize, key: &[u8]) -> StringOrigin {
         let handle = self.dbs[db].find(self.hash(key), key);
-        handle.map_or(Origin::Unknown, |handle| self.dbs[db].origin(handle))
+        handle.map_or(StringOrigin::Unknown, |handle| self.dbs[db].origin(handle))
     }
 }
 
 impl DbHandle<'_> {
     /// Marks an item that a command of the kind `by` has created. Returns the origin that its effect must name.
     #[inline(always)]
-    pub(in crate::database::keyspace) fn mark_created(&mut self, handle: u32, key: &[u8], by: Origin) -> Origin {
-        let origin = self.next_origin(key, Origin::Unknown, by, false);
-        if origin != Origin::Unknown {
+    pub(in crate::database::keyspace) fn mark_created(
+        &mut self,
+        handle: u32,
+        key: &[u8],
+        by: StringOrigin,
+    ) -> StringOrigin {
+        let origin = self.next_origin(key, StringOrigin::Unknown, by, false);
+        if origin != StringOrigin::Unknown {
             self.state.dbs[self.db].items[handle].lease.set_origin(origin);
         }
 
         match by {
-            Origin::Nx => self.watch_grant(handle),
-            Origin::Script => self.mark_scripted(handle, key),
-            Origin::Cache => self.state.dbs[self.db].items[handle].key.mark_cache_entry(),
+            StringOrigin::Nx => self.watch_grant(handle),
+            StringOrigin::Script => self.mark_scripted(handle, key),
+            StringOrigin::Cache => self.state.dbs[self.db].items[handle].key.mark_cache_entry(),
             _ => {}
         }
-        if by == Origin::Cache { by } else { origin }
+        if by == StringOrigin::Cache { by } else { origin }
     }
 
     /// Like [`DbHandle::mark_created`], for an item that is about to get `value`. It loses its token.
@@ -79,11 +84,11 @@ impl DbHandle<'_> {
         &mut self,
         handle: u32,
         value: &Value,
-        by: Origin,
+        by: StringOrigin,
         loses_deadline: bool,
-    ) -> Origin {
-        let is_cache_entry = by == Origin::Cache && self.stays_cache_entry(handle, value);
-        let by = if by == Origin::Cache { Origin::Plain } else { by };
+    ) -> StringOrigin {
+        let is_cache_entry = by == StringOrigin::Cache && self.stays_cache_entry(handle, value);
+        let by = if by == StringOrigin::Cache { StringOrigin::Plain } else { by };
 
         self.remove_item_token(handle);
         self.watch_replacement(handle, value);
@@ -91,9 +96,9 @@ impl DbHandle<'_> {
         self.state.dbs[self.db].items[handle].key.set_written(AccessTime::at(self.now), is_cache_entry);
 
         match has_new_origin {
-            _ if is_cache_entry => Origin::Cache,
+            _ if is_cache_entry => StringOrigin::Cache,
             true => by,
-            false => Origin::Unknown,
+            false => StringOrigin::Unknown,
         }
     }
 
@@ -115,8 +120,8 @@ impl DbHandle<'_> {
     }
 
     /// Sets the origin of a string as an image states it. Does nothing for other keys.
-    pub(crate) fn restore_origin(&mut self, key: &[u8], origin: Origin) {
-        if origin == Origin::Unknown {
+    pub(crate) fn restore_origin(&mut self, key: &[u8], origin: StringOrigin) {
+        if origin == StringOrigin::Unknown {
             return;
         }
         let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) else { return };
@@ -125,16 +130,16 @@ impl DbHandle<'_> {
         let item = &mut self.state.dbs[self.db].items[handle];
         let Value::String(string) = &mut item.value else { return };
         let origin = match origin {
-            Origin::Edited => {
+            StringOrigin::Edited => {
                 string.raw_mut();
                 return;
             }
-            Origin::Cache => {
+            StringOrigin::Cache => {
                 item.key.mark_cache_entry();
                 if !has_default_name(key) {
                     return;
                 }
-                Origin::Plain
+                StringOrigin::Plain
             }
             _ => origin,
         };
@@ -155,15 +160,17 @@ impl DbHandle<'_> {
     /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`
     /// says whether it had that value.
     #[inline]
-    fn next_origin(&self, key: &[u8], old: Origin, by: Origin, is_same: bool) -> Origin {
+    fn next_origin(&self, key: &[u8], old: StringOrigin, by: StringOrigin, is_same: bool) -> StringOrigin {
         let level = || self.recorder.usable_level(self.state);
         match by {
-            Origin::Nx => Origin::Nx,
-            Origin::Plain | Origin::Cache if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
+            StringOrigin::Nx => StringOrigin::Nx,
+            StringOrigin::Plain | StringOrigin::Cache
+                if !(old == StringOrigin::Nx && is_same) && level() >= FeatureLevel::TWO =>
+            {
                 if has_default_name(key) {
-                    Origin::Plain
+                    StringOrigin::Plain
                 } else {
-                    Origin::Unknown
+                    StringOrigin::Unknown
                 }
             }
             _ => old,
@@ -172,24 +179,24 @@ impl DbHandle<'_> {
 
     /// Prepares an item for a new value: sets its origin, and ends its hold unless the value renews it. Returns
     /// whether the origin has changed.
-    fn before_replacing(&mut self, handle: u32, value: &Value, by: Origin, loses_deadline: bool) -> bool {
+    fn before_replacing(&mut self, handle: u32, value: &Value, by: StringOrigin, loses_deadline: bool) -> bool {
         let item = &self.state.dbs[self.db].items[handle];
         let old = item.lease.origin();
-        let has_owner = item.lease.is_lock() || old == Origin::Nx;
+        let has_owner = item.lease.is_lock() || old == StringOrigin::Nx;
         let is_same = has_owner && item.value == *value;
-        let is_scripted = self.state.dbs[self.db].origin(handle) == Origin::Script;
+        let is_scripted = self.state.dbs[self.db].origin(handle) == StringOrigin::Script;
         // As for `SET .. NX`, a plain SET of the same value is a renewal.
-        let by = if is_scripted && item.value == *value { Origin::Unknown } else { by };
-        let loses_mark = is_scripted && (by == Origin::Plain || !matches!(value, Value::String(_)));
+        let by = if is_scripted && item.value == *value { StringOrigin::Unknown } else { by };
+        let loses_mark = is_scripted && (by == StringOrigin::Plain || !matches!(value, Value::String(_)));
 
         let new = match value {
             Value::String(_) => self.next_origin(item.key.as_bytes(), old, by, is_same),
-            _ => Origin::Unknown,
+            _ => StringOrigin::Unknown,
         };
-        if loses_mark || old == Origin::Nx && new != old {
+        if loses_mark || old == StringOrigin::Nx && new != old {
             self.unwatch(handle);
         }
-        if new != old || has_owner && !is_same || loses_deadline && new != Origin::Nx {
+        if new != old || has_owner && !is_same || loses_deadline && new != StringOrigin::Nx {
             self.end_hold(handle, HoldEnd::Released);
             self.state.dbs[self.db].items[handle].lease.set_origin(new);
         }

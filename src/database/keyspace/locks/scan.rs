@@ -6,7 +6,7 @@ use crate::lock::format::Keys;
 use crate::lock::format::readers::is_hold_key;
 use crate::lock::format::recognition::{Declarations, is_shown};
 use crate::lock::view::observation::Observation;
-use crate::lock::{Certainty, LockNames, Origin};
+use crate::lock::{Certainty, LockNames, StringOrigin};
 
 /// The progress of a scan. A scan begins with the default.
 ///
@@ -65,7 +65,7 @@ impl State {
         with_nx: bool,
         mut visit: impl FnMut(HeldLock<'a>),
     ) -> bool {
-        let is_wanted = |lease: LeaseInfo| lease.is_lock() || with_nx && lease.origin() == Origin::Nx;
+        let is_wanted = |lease: LeaseInfo| lease.is_lock() || with_nx && lease.origin() == StringOrigin::Nx;
         while let Some(db) = self.dbs.get(cursor.db) {
             if db.lock_count == 0 && !with_nx {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
@@ -88,7 +88,7 @@ impl State {
         let locks = items(|db| db.lock_count > 0)
             .filter(|(.., item)| item.lease.is_lock() || item.lease.has_begun() && is_hold_key(item.key.as_bytes()));
         let others = items(|db| db.unlisted_nx_count > 0)
-            .filter(|(.., item)| !item.lease.is_lock() && item.lease.origin() == Origin::Nx);
+            .filter(|(.., item)| !item.lease.is_lock() && item.lease.origin() == StringOrigin::Nx);
         locks.chain(others).map(|(db, handle, _)| self.item_as_lock(db, handle))
     }
 

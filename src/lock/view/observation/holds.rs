@@ -20,7 +20,7 @@ use crate::lock::view::history::{EndedHold, HoldNote};
 use crate::lock::view::lease_info::LeaseInfo;
 use crate::lock::view::owner::OwnerSource;
 use crate::lock::watchdog::ExpiryReason;
-use crate::lock::{HoldId, Origin, is_revoked, shorten_owner};
+use crate::lock::{HoldId, StringOrigin, is_revoked, shorten_owner};
 
 /// Grants.
 impl Events<'_> {
@@ -101,7 +101,7 @@ impl Events<'_> {
     /// script releases what a script has stored.
     #[inline]
     fn is_given_back(&self, lease: LeaseInfo) -> bool {
-        lease.is_candidate() && (lease.origin() == Origin::Nx || self.is_scripted)
+        lease.is_candidate() && (lease.origin() == StringOrigin::Nx || self.is_scripted)
     }
 }
 
@@ -273,7 +273,7 @@ fn stored_as(lock: Lock<'_>) -> Stored {
     let HeldLock { value, lease, .. } = lock.item;
     match (lock.format().map(|format| format.content), value) {
         (_, Value::String(_)) if !lease.is_lock() => Stored::UnlistedString,
-        (_, Value::String(_)) if lease.origin() != Origin::Plain => Stored::String,
+        (_, Value::String(_)) if lease.origin() != StringOrigin::Plain => Stored::String,
         (Some(Content::OnlyLocks), Value::Hash(_)) => Stored::Lock,
         // A script has removed the last owner. A larger hash has grown since its hold began, so it was data.
         (None, _) if value.len() <= 1 => Stored::Lock,
