@@ -395,6 +395,8 @@ def test_a_reader_and_a_group_of_redisson_are_released_and_a_refusal_is_not_call
     with open_page(browser) as window:
         client = window.client("shop")
         client.ask("HSET", "prices", "mode", "read", first, 1, second, 1)
+        for reader in (first, second):
+            client.ask("SET", f"{{prices}}:{reader}:rwlock_timeout:1", 1, "PX", LEASE_MS)
         client.ask("HSET", "seats", "12A", first, f"12A:{first}:lock_count", 1)
         client.ask("HSET", "lock:fields", "worker", 1)
         client.ask("HPEXPIRE", "lock:fields", LEASE_MS, "FIELDS", 1, "worker")
