@@ -92,7 +92,7 @@ fn cache_of_tiny_entries_stays_near_maxmemory_and_keeps_its_keys_while_idle() {
     let keys = number("DBSIZE", ":");
     std::thread::sleep(Duration::from_millis(2500));
     let kept = number("DBSIZE", ":");
-    assert!(kept > 40_000 && kept > keys - keys / 20, "{kept} of {keys}");
+    assert!(kept > 40_000 && kept > keys - keys / 32, "{kept} of {keys}");
 }
 
 #[test]

@@ -22,8 +22,9 @@ use crate::storage::replication::mistake::{Mistake, is_made};
 const SAMPLE_KEYS_MAX: usize = 512;
 /// A round evicts about one key in so many.
 const ROUND_DIVISOR: usize = 8;
-/// The share of an item in the hash index.
-const INDEX_BYTES: usize = 8;
+/// The share of an item in the hash index, whose cells of 8 bytes are at least 70 % full. With less, the rest would
+/// count as memory that comes and goes, and a cache that has just filled would lose keys a second later.
+const INDEX_BYTES: usize = 12;
 
 const EVICTED: Event = Event::new(EventClasses::EVICTED, "evicted");
 
