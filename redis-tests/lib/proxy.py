@@ -11,6 +11,15 @@ import time
 from lib.processes import free_port
 
 
+def readable(sockets, timeout_ms):
+    """`select` would fail for descriptors above 1023, which a test with hundreds of servers reaches."""
+    poll = select.poll()
+    for each in sockets:
+        poll.register(each, select.POLLIN)
+    ready = dict(poll.poll(timeout_ms))
+    return [each for each in sockets if each.fileno() in ready]
+
+
 class Proxy(socketserver.ThreadingTCPServer):
     """Passes each new connection on to the port `target`, and closes all of them while `is_cut`. Use it with `with`.
 
@@ -41,7 +50,7 @@ class Proxy(socketserver.ThreadingTCPServer):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             budget = self.next_budget()
             while budget and not self.is_cut:
-                for source in select.select([far, near], [], [], 0.1)[0][:1]:
+                for source in readable([far, near], 100)[:1]:
                     if number <= self.dropped:
                         time.sleep(0.1)
                         continue
