@@ -86,12 +86,12 @@ class Release:
     def execute(self, pod, *command, **options):
         return self.kubectl("exec", pod, "--container=holdfast", "--", *command, **options)
 
-    def redis_cli(self, arguments, password=None):
+    def redis_cli(self, arguments, password=None, **options):
         """Sends a command through the Service, from the pod of a node."""
         password = password or "$(cat $HOLDFAST_REQUIREPASS_FILE)"
         tls = "${SSL_CERT_FILE:+--tls --cacert $SSL_CERT_FILE}"
         script = f"REDISCLI_AUTH={password} redis-cli -h {self.name} {tls} {arguments} 2>&1"
-        return self.execute(self.ready()[0], "sh", "-c", script).strip()
+        return self.execute(self.ready()[0], "sh", "-c", script, **options).strip()
 
     def members(self):
         """{pod: role}"""

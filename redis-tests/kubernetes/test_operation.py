@@ -205,6 +205,8 @@ def test_restore(step, namespace):
         first.install(*values)
         first.wait_until_healthy()
         assert first.secret() == secret
+        # The Service has a new address, and DNS caches the old one.
+        kube.wait("the Service answers", lambda: first.redis_cli("PING", check=False) == "PONG")
         lock.check()
     with step("backups replace the oldest one"):
         assert "removed" not in back_up(first)
