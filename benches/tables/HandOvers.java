@@ -3,6 +3,7 @@ import java.util.List;
 import java.util.Scanner;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.locks.Lock;
+import java.util.function.ToDoubleFunction;
 import java.util.stream.IntStream;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
@@ -15,6 +16,8 @@ import org.redisson.config.Config;
  */
 final class HandOvers {
     private HandOvers() {}
+
+    private record Cycle(double waitMs, double wholeMs) {}
 
     public static void main(String[] arguments) throws Exception {
         // Otherwise the threads of Redisson would keep the process alive.
@@ -36,30 +39,35 @@ final class HandOvers {
 
     private static String round(List<Lock> locks, double seconds, long workMs) throws Exception {
         long start = System.nanoTime();
-        List<FutureTask<List<Double>>> tasks = locks.stream()
+        List<FutureTask<List<Cycle>>> tasks = locks.stream()
                 .map(lock -> new FutureTask<>(() -> repeat(lock, start + (long) (seconds * 1e9), workMs)))
                 .toList();
         tasks.forEach(task -> new Thread(task).start());
-        List<Double> waitsMs = new ArrayList<>();
-        for (FutureTask<List<Double>> task : tasks) {
-            waitsMs.addAll(task.get());
+        List<Cycle> cycles = new ArrayList<>();
+        for (FutureTask<List<Cycle>> task : tasks) {
+            cycles.addAll(task.get());
         }
         double took = (System.nanoTime() - start) / 1e9;
-        waitsMs.sort(null);
-        int cycles = waitsMs.size();
-        return cycles + " " + took + " " + waitsMs.get(cycles / 2) + " " + waitsMs.get(cycles * 99 / 100);
+        return cycles.size() + " " + took + " " + medianAndP99(cycles, Cycle::waitMs) + " "
+                + medianAndP99(cycles, Cycle::wholeMs);
     }
 
-    private static List<Double> repeat(Lock lock, long end, long workMs) throws InterruptedException {
-        List<Double> waitsMs = new ArrayList<>();
+    private static String medianAndP99(List<Cycle> cycles, ToDoubleFunction<Cycle> time) {
+        double[] timesMs = cycles.stream().mapToDouble(time).sorted().toArray();
+        return timesMs[timesMs.length / 2] + " " + timesMs[timesMs.length * 99 / 100];
+    }
+
+    private static List<Cycle> repeat(Lock lock, long end, long workMs) throws InterruptedException {
+        List<Cycle> cycles = new ArrayList<>();
         do {
             long start = System.nanoTime();
             lock.lock();
-            waitsMs.add((System.nanoTime() - start) / 1e6);
+            double waitMs = (System.nanoTime() - start) / 1e6;
             Thread.sleep(workMs);
             lock.unlock();
             Thread.sleep(workMs);
+            cycles.add(new Cycle(waitMs, (System.nanoTime() - start) / 1e6));
         } while (System.nanoTime() < end);
-        return waitsMs;
+        return cycles;
     }
 }
