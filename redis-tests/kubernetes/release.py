@@ -119,6 +119,10 @@ class Release:
         assert sorted(members) == names and "learner" not in members.values(), members
         assert not is_spread or len(set(self.machines().values())) == count, self.machines()
 
+    def wait_for_new_service(self):
+        """A Service that is created again has a new address, while DNS may still cache the old one."""
+        kube.wait("the Service answers", lambda: self.redis_cli("PING", check=False) == "PONG")
+
     def wait_for_log(self, source, text):
         kube.wait(f"{source} logs '{text}'", lambda: text in self.kubectl("logs", source, check=False))
 

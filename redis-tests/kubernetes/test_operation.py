@@ -205,8 +205,7 @@ def test_restore(step, namespace):
         first.install(*values)
         first.wait_until_healthy()
         assert first.secret() == secret
-        # The Service has a new address, and DNS caches the old one.
-        kube.wait("the Service answers", lambda: first.redis_cli("PING", check=False) == "PONG")
+        first.wait_for_new_service()
         lock.check()
     with step("backups replace the oldest one"):
         assert "removed" not in back_up(first)
@@ -269,6 +268,7 @@ def test_manifest(step, namespace):
         namespace.kubectl("delete", "--ignore-not-found", "-f", DEPLOY / "kubernetes.yaml")
         release.install()
         release.wait_until_healthy()
+        release.wait_for_new_service()
         lock.check()
     with step("a new cluster, with the example application"):
         release.helm("uninstall")
@@ -276,6 +276,7 @@ def test_manifest(step, namespace):
         namespace.kubectl("delete", "configmap", "holdfast-cluster")
         namespace.kubectl("apply", "-f", DEPLOY / "kubernetes.yaml", "-f", DEPLOY / "kubernetes-application.yaml")
         release.wait_until_healthy()
+        release.wait_for_new_service()
         kube.wait("the application counts", lambda: release.redis_cli("GET seconds").isdigit())
         [application] = namespace.get("pods", "--selector=app.kubernetes.io/name=application")["items"]
         assert application["status"]["containerStatuses"][0]["restartCount"] == 0
