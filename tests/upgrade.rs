@@ -102,6 +102,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.6.0/single",
         "tests/old-data/0.7.0/single",
         "tests/old-data/0.8.0/single",
+        "tests/old-data/0.9.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -136,8 +137,11 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.6.0/level-7",
         "tests/old-data/0.7.0/level-8",
         "tests/old-data/0.8.0/level-9",
+        "tests/old-data/0.9.0/level-9",
     ];
-    for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
+    for files in recordings {
+        let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
+        let files = recorded(files);
         let mut cluster = old_cluster("upgrade-levels", &files);
         for level in [recorded_level, 9] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");

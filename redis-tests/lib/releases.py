@@ -10,10 +10,12 @@ from lib import ROOT
 
 # The commit of each release that can run in a cluster with this version. 0.1.0, which cannot, is 323fdc7.
 COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad", "0.2.0": "deab6fd", "0.3.0": "d182644", "0.4.0": "136ef991",
-           "0.5.0": "719390c3", "0.6.0": "ef8bba95", "0.7.0": "deff1f8a", "0.8.0": "e4d1977c"}
-LAST = "0.8.0"
+           "0.5.0": "719390c3", "0.6.0": "ef8bba95", "0.7.0": "deff1f8a", "0.8.0": "e4d1977c",
+           "0.9.0": "a976c90c"}
+LAST = "0.9.0"
 # The feature level of each release, and that of this version.
-LEVELS = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6, "0.6.0": 7, "0.7.0": 8, "0.8.0": 9}
+LEVELS = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6, "0.6.0": 7, "0.7.0": 8, "0.8.0": 9,
+          "0.9.0": 9}
 LEVEL = 9
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
