@@ -143,7 +143,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
         let files = recorded(files);
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [recorded_level, 9] {
+        for level in [recorded_level, 10] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
@@ -183,7 +183,7 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
     wait_for_reply(port, "INFO replication", &why);
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
-        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:9");
+        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:10");
         wait_for_reply(port, NEW_SETTING, "+OK");
     }
 }

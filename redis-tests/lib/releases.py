@@ -16,7 +16,7 @@ LAST = "0.9.0"
 # The feature level of each release, and that of this version.
 LEVELS = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6, "0.6.0": 7, "0.7.0": 8, "0.8.0": 9,
           "0.9.0": 9}
-LEVEL = 9
+LEVEL = 10
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 

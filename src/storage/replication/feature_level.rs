@@ -25,8 +25,10 @@ impl FeatureLevel {
     pub(crate) const EIGHT: Self = Self(8);
     /// Adds the effects and messages of version 0.8.0.
     pub(crate) const NINE: Self = Self(9);
+    /// Adds the effects and messages of version 0.10.0.
+    pub(crate) const TEN: Self = Self(10);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::NINE;
+    pub(crate) const SUPPORTED: Self = Self::TEN;
 }
 
 impl Display for FeatureLevel {

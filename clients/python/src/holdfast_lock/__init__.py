@@ -31,7 +31,7 @@ from ._nesting import current_lock
 from ._request import LockAttempt, LockRequest
 from ._standalone import Lock
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 __all__ = [
     "AccessDenied",
