@@ -89,7 +89,7 @@ test-all:
 # With the profile of the tests, so that it reuses their build scripts and macros.
 check:
 	cargo fmt --check
-	cargo clippy --profile $(TEST_PROFILE) --all-targets -- -D warnings
+	cargo clippy --profile $(TEST_PROFILE) --all-targets --features benchmarks -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --profile $(TEST_PROFILE) --no-deps --document-private-items
 
 # The libraries, the scripts and the manual. Needs Python 3.11, Node.js, Go, a JDK and Maven.

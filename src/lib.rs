@@ -4,28 +4,28 @@
 //!
 //! # From a socket to a reply
 //!
-//! 1. An I/O thread reads the bytes of a connection (`node/net/connection.rs`) and parses the first request ([`resp`]):
-//!    a list of borrowed slices ([`request`]).
-//! 2. The thread locks the [`engine`], once for all requests that have arrived on this connection. If a slow script
-//!    holds the lock, the [busy handler](engine::BusyHandler) replies instead: it runs a few commands, and refuses all
+//! 1. An I/O thread reads the bytes of a connection (`node/net/connection.rs`) and parses the first request (`resp`):
+//!    a list of borrowed slices (`request`).
+//! 2. The thread locks the `engine`, once for all requests that have arrived on this connection. If a slow script
+//!    holds the lock, the busy handler replies instead: it runs a few commands, and refuses all
 //!    others with `BUSY`.
-//! 3. [`Engine::execute`](engine::Engine::execute) reads the clock and checks whether the request may run
+//! 3. `Engine::execute` reads the clock and checks whether the request may run
 //!    (`execution/engine/admission.rs`): whether the command exists, the arguments are valid, the user has permission,
 //!    and there is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it delays the
 //!    request.
 //! 4. `execution/engine/call.rs` runs the command. All commands run there, whether a client sent them, EXEC runs them
 //!    or a script calls them. It also measures the time.
-//! 5. A *data command* ([`command`]) reads and changes the keys of one database through a
-//!    [`DbHandle`](keyspace::DbHandle) and writes its reply to a [`Sink`](reply::Sink). A *server command*
-//!    ([`server_commands`]) can also reach clients, scripts and settings. A few of them concern only their connection,
-//!    such as AUTH and MULTI: they get a [`ConnectionContext`](engine::ConnectionContext) instead of the engine, so
+//! 5. A *data command* (`command`) reads and changes the keys of one database through a
+//!    `DbHandle` and writes its reply to a `Sink`. A *server command*
+//!    (`server_commands`) can also reach clients, scripts and settings. A few of them concern only their connection,
+//!    such as AUTH and MULTI: they get a `ConnectionContext` instead of the engine, so
 //!    that the busy handler can run them, too.
-//! 6. The database handle records each change in the [`Recorder`](keyspace::Recorder). After each command the engine
+//! 6. The database handle records each change in the `Recorder`. After each command the engine
 //!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
-//! 7. `execution/engine/finish.rs` finishes the command, script or transaction: it appends one entry to the [`journal`]
+//! 7. `execution/engine/finish.rs` finishes the command, script or transaction: it appends one entry to the `journal`
 //!    and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
 //!    (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
-//! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
+//! 8. The replies go into the outbox of the connection (`session`), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`node/net/event_loop.rs`), it starts writing the
 //!    journal and sends the replies that are safe, one write per connection. The others wait for the journal.
@@ -123,21 +123,21 @@
 //! ## `base/`: numbers, time and the operating system
 //!
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
-//! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
-//! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
+//! - `number`: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
+//! - `event`: classes of keyspace events. `glob`: pattern matching. `shrink`: frees unused capacity.
 //! - `secrets`: hides the random words in a key, for the log and for metric labels.
 //! - `allocator`: makes the allocator reuse or return memory that was freed.
 //! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.
-//! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
-//! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
+//! - `time`: points in time, and the clock. **Invariant:** no other module reads a clock.
+//! - `wheel`: the timer wheel. **Invariant:** no clock; the caller passes the time.
 //! - `hash_index`: finds the keys of a database, and the elements of a large collection. **Invariant:** it grows and
 //!   shrinks by one segment at a time.
 //!
 //! ## `protocol/`: requests and replies
 //!
-//! - [`reply`]: the parts of a reply. **Invariant:** no bytes, no protocol version, no client.
-//! - [`request`]: the arguments of a request, borrowed or owned.
-//! - [`resp`]: bytes to requests, replies to bytes. **Invariant:** no sockets; input may end after any byte.
+//! - `reply`: the parts of a reply. **Invariant:** no bytes, no protocol version, no client.
+//! - `request`: the arguments of a request, borrowed or owned.
+//! - `resp`: bytes to requests, replies to bytes. **Invariant:** no sockets; input may end after any byte.
 //!
 //! ## `config/`: settings
 //!
@@ -146,8 +146,8 @@
 //!
 //! ## `data_types/`: values and their Redis encoding
 //!
-//! - [`value`]: the data types. **Invariant:** no keys, no clock, no replies; encodings stay private.
-//! - [`rdb`]: values in the format of DUMP and dump.rdb. **Invariant:** no keyspace, no clock; invalid bytes are
+//! - `value`: the data types. **Invariant:** no keys, no clock, no replies; encodings stay private.
+//! - `rdb`: values in the format of DUMP and dump.rdb. **Invariant:** no keyspace, no clock; invalid bytes are
 //!   refused and never cost more memory than their length.
 //!
 //! ## `lock/`: the rules of locks
@@ -162,7 +162,7 @@
 //!
 //! ## `storage/`: the journal and Raft
 //!
-//! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
+//! - `journal`: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
 //!   waits for the disk.
 //! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`;
 //!   no heartbeat waits for a disk.
@@ -174,41 +174,41 @@
 //! ## `database/`: keys and the commands on them
 //!
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
-//! - [`keyspace`]: the databases, and which keys eviction may take. **Invariant:** no commands, no clients; every
+//! - `keyspace`: the databases, and which keys eviction may take. **Invariant:** no commands, no clients; every
 //!   change goes through a database handle.
-//! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
+//! - `command`: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
 //!   journal. Only `apply`, which replays entries, and `snapshot`, which makes them, know what an entry is.
-//! - [`replica`]: the data set of this server, its clock and its role. **Invariant:** only a leader runs commands and
+//! - `replica`: the data set of this server, its clock and its role. **Invariant:** only a leader runs commands and
 //!   deletes expired keys; a follower applies entries and decides nothing.
-//! - [`exchange`]: files of redis-server, read and written. **Invariant:** it never changes a file that it reads.
+//! - `exchange`: files of redis-server, read and written. **Invariant:** it never changes a file that it reads.
 //!
 //! ## `execution/`: clients and the engine
 //!
 //! - `status`: the nodes of a cluster as one of them sees them, as text and JSON. **Invariant:** it measures nothing.
-//! - [`pubsub`]: the subscriptions. [`tracking`]: which client caches which key. **Invariant:** both only
+//! - `pubsub`: the subscriptions. `tracking`: which client caches which key. **Invariant:** both only
 //!   determine which clients must get a message; they send nothing.
-//! - [`acl`]: users and their permissions. **Invariant:** no connections, no clock, no files.
-//! - [`session`]: the state of a connection. **Invariant:** no sockets, no commands.
+//! - `acl`: users and their permissions. **Invariant:** no connections, no clock, no files.
+//! - `session`: the state of a connection. **Invariant:** no sockets, no commands.
 //! - `planned_failover`: the steps and the timeline of a planned failover, and of the stop of a node.
 //!   **Invariant:** no socket, no clock, no engine.
-//! - [`engine`]: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
+//! - `engine`: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
-//! - [`server_commands`]: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
-//!   does not depend on them; it notifies them as [observers](engine).
+//! - `server_commands`: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
+//!   does not depend on them; it notifies them as observers.
 //!
 //! ## `node/`: sockets and the server process
 //!
 //! - `net`: sockets, TLS, I/O threads, and the lock of the engine. **Invariant:** it decides nothing about data.
 //! - `cluster`: one node: connections to other nodes, bootstrap, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
-//! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
+//! - `server`: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
 //!
 //! ## `tools/`: the agent and the command line
 //!
 //! - `agent`: the process `holdfast agent`. **Invariant:** it moves bytes; `agent_protocol` decides.
-//! - [`cli`]: `holdfast lock`, and the subcommands for operators. **Invariant:** they are clients, and know a server
+//! - `cli`: `holdfast lock`, and the subcommands for operators. **Invariant:** they are clients, and know a server
 //!   only by its replies. `holdfast audit` and `holdfast migrate` also read the table of commands.
-//! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints results and exits.
+//! - `dispatch`: from the command line to a server or a subcommand. **Invariant:** only it prints results.
 //!
 //! ## `testing/`: tools for tests
 //!
@@ -241,7 +241,7 @@
 //!
 //! *Server time* starts from the wall clock when a log is created, and advances with the monotonic clock. After a
 //! restart it continues from the log, as if the server had never stopped. It does not advance while the machine is off
-//! ([`time::Clock::resume`]). Deadlines, journal entries and the timer wheel use it, so neither a step of the wall
+//! (`time::Clock::resume`). Deadlines, journal entries and the timer wheel use it, so neither a step of the wall
 //! clock nor a restart shortens a lease. EXPIREAT, PXAT and similar options use Unix time: State stores the offset
 //! between the two, and such deadlines follow a wall clock that was stepped by more than 100 ms. `now` does not change
 //! during a command, a script or a transaction. A key expires when the millisecond of its deadline has passed. Readers
@@ -260,16 +260,16 @@
 //! the command wrote, or the newest entry that changed a key which the command read. (The recorder keeps the positions
 //! for 65,536 classes of keys.) An outbox sends its bytes in order, up to the newest *committed* position.
 //!
-//! [`journal::Memory`] commits at once and keeps nothing. [`journal::Wal`] commits when an entry is on disk; its thread
+//! `journal::Memory` commits at once and keeps nothing. `journal::Wal` commits when an entry is on disk; its thread
 //! then wakes the server, which sends the delayed replies. If a journal reports `Lost`, the engine discards delayed
-//! replies, closes every connection and rebuilds [`State`](keyspace::State) from the committed entries. It never undoes
-//! changes. [`command::apply`] reads no clock, uses no randomness and expires nothing, so the same entries always make
+//! replies, closes every connection and rebuilds `State` from the committed entries. It never undoes
+//! changes. `command::apply` reads no clock, uses no randomness and expires nothing, so the same entries always make
 //! the same State.
 //!
 //! The log can also be that of a Raft node (`storage/replication/`): an entry is then committed once a majority of the
 //! nodes has it on disk. Replies that depend on no new entry wait until the other nodes have confirmed that the leader
 //! still leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
-//! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
+//! (`replica`); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned failover, the old leader sends all replies and ends its leadership itself, so that nothing is
 //! lost (`execution/planned_failover/`). It hands its sessions to the successor, where their connections continue.
 //! Entries of the log also add and remove nodes (`storage/replication/members.rs`).
@@ -293,14 +293,14 @@
 //!
 //! # Decisions that may surprise
 //!
-//! - [`reply::Sink`] is a trait object, not an enum, because the encoder and the Lua stack live in modules that `reply`
+//! - `reply::Sink` is a trait object, not an enum, because the encoder and the Lua stack live in modules that `reply`
 //!   cannot name.
 //! - The engine holds a handle to the clock instead of getting the time with each request, because TIME advances inside
 //!   a script, as in Redis 7.0. Tests pass a manual clock.
 //! - Keys of up to 17 bytes are stored inline, not up to 24: the time of the last access (OBJECT IDLETIME) shares the
 //!   space, and an item takes 56 bytes instead of 64.
-//! - A connection owns its [`session::Client`] and lends it to the engine with each request. Only the state that other
-//!   threads need is shared ([`session::Session`]). So the common path needs no lookup and no second lock.
+//! - A connection owns its `session::Client` and lends it to the engine with each request. Only the state that other
+//!   threads need is shared (`session::Session`). So the common path needs no lookup and no second lock.
 //! - LOCK stores exclusive and shared locks in Redisson's formats, so both can use one key. The queue for a lock
 //!   consists of the places of owners, and the engine keeps it. State has only the places that are a second old: a
 //!   short wait costs no entry.
@@ -336,28 +336,27 @@
 
 mod agent_protocol;
 mod base;
-pub mod config;
+mod config;
 mod data_types;
 mod database;
 mod execution;
-pub mod lock;
+mod lock;
 mod node;
 mod protocol;
-pub mod script;
+mod script;
 mod storage;
 #[cfg(test)]
 mod testing;
 mod tools;
 
-// The folders are private, so that each public module has one public path.
-pub use base::{event, glob, number, shrink, time, wheel};
-pub use data_types::{rdb, value};
-pub use database::{command, exchange, keyspace, replica};
-pub use execution::{acl, engine, pubsub, server_commands, session, tracking};
-pub use node::server;
-pub use protocol::{reply, request, resp};
-pub use storage::journal;
-pub use tools::cli;
+#[cfg(feature = "benchmarks")]
+#[path = "../benches/micro/mod.rs"]
+mod benchmarks;
+
+// The crate has no other public items, so the compiler reports all code that the binary does not use.
+#[cfg(feature = "benchmarks")]
+pub use benchmarks::run_benchmarks;
+pub use tools::dispatch::main;
 
 /// The Redis version that holdfast announces everywhere, error texts included. Behaviour is that of 7.0.15.
-pub const REDIS_VERSION: &str = "7.4.0";
+const REDIS_VERSION: &str = "7.4.0";

@@ -1,8 +1,8 @@
 //! Encodes replies.
 
+use crate::protocol::reply::Sink;
+use crate::protocol::resp::Encoder;
 use criterion::{Criterion, Throughput};
-use holdfast::reply::Sink;
-use holdfast::resp::Encoder;
 use std::hint::black_box;
 
 pub(crate) fn benches(criterion: &mut Criterion) {
@@ -15,7 +15,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
             let mut encoder = Encoder::new(&mut out, black_box(false));
             encoder.nil();
             encoder.int(black_box(29_987));
-            encoder.bulk(black_box(crate::OWNER));
+            encoder.bulk(black_box(super::OWNER));
             encoder.status("OK");
             black_box(&out);
         });

@@ -1,13 +1,13 @@
 //! Runs parsed requests on a bare engine, without sockets.
 
+use crate::base::time::Clock;
+use crate::config::Config;
+use crate::execution::engine::{Engine, NoEnvironment};
+use crate::execution::server_commands::FAMILIES;
+use crate::execution::session::{Client, ClientInfo, Registry, Session};
+use crate::script::Sha;
+use crate::storage::journal::Memory;
 use criterion::Criterion;
-use holdfast::config::Config;
-use holdfast::engine::{Engine, NoEnvironment};
-use holdfast::journal::Memory;
-use holdfast::script::Sha;
-use holdfast::server_commands::FAMILIES;
-use holdfast::session::{Client, ClientInfo, Registry, Session};
-use holdfast::time::Clock;
 use std::hint::black_box;
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ fn lock_name(turn: &mut u32) -> [u8; 17] {
 }
 
 pub(crate) fn benches(criterion: &mut Criterion) {
-    let sha = Sha::of(crate::ACQUIRE.as_bytes());
+    let sha = Sha::of(super::ACQUIRE.as_bytes());
     let mut group = criterion.benchmark_group("engine");
     group.bench_function("PING", |bencher| {
         let mut fixture = Fixture::new();
@@ -66,28 +66,28 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     });
     group.bench_function("EVALSHA acquire, re-entrant", |bencher| {
         let (mut fixture, mut turn) = (Fixture::new(), 0);
-        fixture.execute(&[b"SCRIPT", b"LOAD", crate::ACQUIRE.as_bytes()]);
+        fixture.execute(&[b"SCRIPT", b"LOAD", super::ACQUIRE.as_bytes()]);
         bencher.iter(|| {
             assert_eq!(
-                fixture.execute(&[b"EVALSHA", &sha.0, b"1", &lock_name(&mut turn), b"30000", crate::OWNER]),
+                fixture.execute(&[b"EVALSHA", &sha.0, b"1", &lock_name(&mut turn), b"30000", super::OWNER]),
                 b'$'
             );
         });
     });
     group.bench_function("EVALSHA acquire, refused", |bencher| {
         let mut fixture = Fixture::new();
-        fixture.execute(&[b"SCRIPT", b"LOAD", crate::ACQUIRE.as_bytes()]);
+        fixture.execute(&[b"SCRIPT", b"LOAD", super::ACQUIRE.as_bytes()]);
         fixture.execute(&[b"EVALSHA", &sha.0, b"1", b"lock", b"3000000", b"another owner"]);
         bencher.iter(|| {
-            assert_eq!(fixture.execute(&[b"EVALSHA", &sha.0, b"1", b"lock", b"30000", crate::OWNER]), b':');
+            assert_eq!(fixture.execute(&[b"EVALSHA", &sha.0, b"1", b"lock", b"30000", super::OWNER]), b':');
         });
     });
     group.bench_function("EVALSHA acquire and DEL", |bencher| {
         let (mut fixture, mut turn) = (Fixture::new(), 0);
-        fixture.execute(&[b"SCRIPT", b"LOAD", crate::ACQUIRE.as_bytes()]);
+        fixture.execute(&[b"SCRIPT", b"LOAD", super::ACQUIRE.as_bytes()]);
         bencher.iter(|| {
             let name = lock_name(&mut turn);
-            assert_eq!(fixture.execute(&[b"EVALSHA", &sha.0, b"1", &name, b"30000", crate::OWNER]), b'$');
+            assert_eq!(fixture.execute(&[b"EVALSHA", &sha.0, b"1", &name, b"30000", super::OWNER]), b'$');
             assert_eq!(fixture.execute(&[b"DEL", &name]), b':');
         });
     });

@@ -1,9 +1,9 @@
 //! A database with a hundred thousand keys, through the `DbHandle` that commands use.
 
+use crate::base::time::Millis;
+use crate::data_types::value::{StringValue, Value};
+use crate::database::keyspace::{NewDeadline, Recorder, State};
 use criterion::{BatchSize, Criterion, Throughput};
-use holdfast::keyspace::{NewDeadline, Recorder, State};
-use holdfast::time::Millis;
-use holdfast::value::{StringValue, Value};
 use std::hint::black_box;
 
 const KEYS: usize = 100_000;

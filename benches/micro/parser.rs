@@ -1,20 +1,20 @@
 //! Parses a pipeline of 32 lock attempts that arrive in one read.
 
+use crate::protocol::resp::{Limits, Parsed, Parser};
 use criterion::{Criterion, Throughput};
-use holdfast::resp::{Limits, Parsed, Parser};
 use redis_protocol::resp2::decode::decode_bytes;
 use std::hint::black_box;
 
 const DEPTH: usize = 32;
 
 pub(crate) fn benches(criterion: &mut Criterion) {
-    let attempt = crate::wire(&[
+    let attempt = super::wire(&[
         b"EVALSHA",
         b"a3f2c1d0e9b8a7968574635241302f1e0d9c8b7a",
         b"1",
         b"lock:order:123456",
         b"30000",
-        crate::OWNER,
+        super::OWNER,
     ]);
     let pipeline = attempt.repeat(DEPTH);
     let mut group = criterion.benchmark_group("parser/32 EVALSHA");

@@ -1,8 +1,8 @@
 //! The acquire script in a bare VM: the cost of Lua without the commands.
 
+use crate::protocol::reply::{Sink, Tree};
+use crate::script::{Host, Interrupt, Limits, LogLevel, Vm};
 use criterion::Criterion;
-use holdfast::reply::{Sink, Tree};
-use holdfast::script::{Host, Interrupt, Limits, LogLevel, Vm};
 use std::hint::black_box;
 
 /// A host that replies as if the lock were free.
@@ -25,14 +25,14 @@ impl Host for Stub {
 
 pub(crate) fn benches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("script");
-    for (name, source) in [("acquire", crate::ACQUIRE), ("return 1", "return 1")] {
+    for (name, source) in [("acquire", super::ACQUIRE), ("return 1", "return 1")] {
         group.bench_function(name, |bencher| {
             let mut vm = Vm::new(Limits::default());
             let script = vm.load(source.as_bytes(), true).expect("it compiles");
             let mut reply = Tree::new(false);
             bencher.iter(|| {
                 let keys: [&[u8]; 1] = [black_box(b"lock:order:123456")];
-                let ran = vm.run(&script, &keys, &[b"30000", crate::OWNER], &mut Stub, &mut reply);
+                let ran = vm.run(&script, &keys, &[b"30000", super::OWNER], &mut Stub, &mut reply);
                 assert!(!ran.failed);
                 black_box(reply.take());
             });

@@ -1,7 +1,7 @@
 //! The timer wheel with a hundred thousand timers, as many locks would have, and deadlines within 30 seconds.
 
+use crate::base::wheel::{Timer, Timers, Wheel};
 use criterion::{BatchSize, Criterion, Throughput};
-use holdfast::wheel::{Timer, Timers, Wheel};
 use std::hint::black_box;
 
 const START_MS: u64 = 1_700_000_000_000;

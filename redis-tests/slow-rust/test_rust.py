@@ -1,11 +1,11 @@
-"""Runs the Rust tests that `make test-all` skips, and compares the public interface with that of the last release."""
+"""Runs the Rust tests that `make test-all` skips."""
 
 import os
 import re
 import time
 
 import pytest
-from lib import IS_LONG, ROOT, SEED, releases
+from lib import IS_LONG, ROOT, SEED
 from lib.downloads import install
 
 
@@ -44,13 +44,4 @@ def test_simulation(client):
 
 
 def test_benchmarks_run(client):
-    cargo_test(client, "--bench *")
-
-
-def test_public_interface(client):
-    """Programs that use the crate must still compile, as after a minor release. Without `--release-type`, the step from
-    0.2 to 0.3 would permit any change."""
-    run(client, "cargo install --quiet --locked --debug --root target/semver-tool cargo-semver-checks@0.51.0",
-        CARGO_PROFILE_DEV_DEBUG="false")
-    run(client, "target/semver-tool/bin/cargo-semver-checks semver-checks --package holdfast --default-features "
-                f"--release-type minor --baseline-rev {releases.commit_of(releases.LAST)}")
+    cargo_test(client, "--features benchmarks --bench micro")

@@ -5,7 +5,7 @@ use bitflags::bitflags;
 bitflags! {
     /// The enabled event classes, and the two channels for them. Letters and meaning are those of Redis 7.0.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-    pub struct EventClasses: u16 {
+    pub(crate) struct EventClasses: u16 {
         /// `K`: messages on `__keyspace@<db>__:<key>`.
         const KEYSPACE = 1 << 0;
         /// `E`: messages on `__keyevent@<db>__:<event>`.
@@ -61,7 +61,7 @@ const CHANNEL_LETTERS: [(char, EventClasses); 3] =
 
 impl EventClasses {
     /// Parses letters in any order, with repetition. `None` if a letter is not one of `Ag$lshzxeKEtmdn`.
-    pub fn parse(letters: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(letters: &[u8]) -> Option<Self> {
         letters.iter().try_fold(Self::empty(), |classes, &byte| {
             let letter = char::from(byte);
             let class = if letter == 'A' {
@@ -75,7 +75,7 @@ impl EventClasses {
 
     /// The letters in the order of CONFIG GET. As in Redis 7.0, `A` replaces a full set of classes, and then `n` is
     /// missing.
-    pub fn letters(self) -> String {
+    pub(crate) fn letters(self) -> String {
         let mut letters = String::new();
         if self.contains(Self::ALL) {
             letters.push('A');

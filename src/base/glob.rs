@@ -14,13 +14,13 @@ use crate::base::limits::PATTERN_PARTS_MAX;
 /// The cost in Redis is the product of both lengths: minutes for a megabyte each. So this function does not find some
 /// matches that Redis finds: with a thousand stars some of which are adjacent, with a class of more than a thousand
 /// bytes, or if more than `repeated_max` bytes of the pattern would be compared again after a star.
-pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     match_pattern(pattern, text, |byte| byte)
 }
 
 /// Like [`matches()`], ignoring the case of ASCII letters. As in Redis, an escaped member of a class (`[\a]`) keeps its
 /// case, and the ends of a range are ordered before they are converted to lower case.
-pub fn matches_nocase(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn matches_nocase(pattern: &[u8], text: &[u8]) -> bool {
     match_pattern(pattern, text, |byte| byte.to_ascii_lowercase())
 }
 

@@ -2,13 +2,13 @@
 //! index, and the calls that differ between operating systems.
 
 pub(crate) mod allocator;
-pub mod event;
-pub mod glob;
+pub(crate) mod event;
+pub(crate) mod glob;
 pub(crate) mod hash_index;
 pub(crate) mod limits;
-pub mod number;
+pub(crate) mod number;
 pub(crate) mod platform;
 pub(crate) mod secrets;
-pub mod shrink;
-pub mod time;
-pub mod wheel;
+pub(crate) mod shrink;
+pub(crate) mod time;
+pub(crate) mod wheel;

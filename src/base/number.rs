@@ -4,13 +4,13 @@ mod double;
 mod long_double;
 mod rounding;
 
-pub use double::{Bound, DoubleText, format_double, parse_bound, parse_double};
-pub use long_double::LongDouble;
+pub(crate) use double::{Bound, DoubleText, format_double, parse_bound, parse_double};
+pub(crate) use long_double::LongDouble;
 
 /// Parses an integer as Redis does for arguments and stored values: decimal, no sign but `-`, no leading zero, no `-0`,
 /// no space, within 64 bits. So there is exactly one text for each integer.
 #[inline]
-pub fn parse_int(text: &[u8]) -> Option<i64> {
+pub(crate) fn parse_int(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [digit @ b'0'..=b'9'] => return Some(i64::from(digit - b'0')),
         [b'-', digits @ ..] => (true, digits),
@@ -33,7 +33,7 @@ pub fn parse_int(text: &[u8]) -> Option<i64> {
 
 /// Parses an unsigned integer as Redis does for stream IDs, with C's `strtoull`: `+5`, ` 5` and `05` are 5, but a
 /// negative number is only accepted if [`parse_int`] refuses its text (`-05` is 2^64 - 5).
-pub fn parse_unsigned(text: &[u8]) -> Option<u64> {
+pub(crate) fn parse_unsigned(text: &[u8]) -> Option<u64> {
     match parse_int(text) {
         Some(value) => u64::try_from(value).ok(),
         None => wrapping_unsigned(text),
@@ -42,7 +42,7 @@ pub fn parse_unsigned(text: &[u8]) -> Option<u64> {
 
 /// Parses the cursor of SCAN and similar commands: C's `strtoul` without leading space, up to a NUL byte. As in Redis,
 /// `-1` is 2^64 - 1 and the empty text is 0.
-pub fn parse_cursor(text: &[u8]) -> Option<u64> {
+pub(crate) fn parse_cursor(text: &[u8]) -> Option<u64> {
     let text = until_nul(text);
     match text.first() {
         None => Some(0),
@@ -53,7 +53,7 @@ pub fn parse_cursor(text: &[u8]) -> Option<u64> {
 
 /// Why a timeout is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TimeoutError {
+pub(crate) enum TimeoutError {
     /// Redis: `timeout is not a float or out of range`.
     NotFloat,
     /// Redis: `timeout is negative`. Redis 7.0.15 also returns this for `inf` and for more than 2^63 - 1 milliseconds.
@@ -62,7 +62,7 @@ pub enum TimeoutError {
 
 /// Parses the timeout of a blocking command, given in seconds, and rounds it up to milliseconds. 0 means no timeout,
 /// also for `-0.0001`. The result is at most 2^63 - 1, so adding it to a time must saturate.
-pub fn parse_timeout_ms(text: &[u8]) -> Result<u64, TimeoutError> {
+pub(crate) fn parse_timeout_ms(text: &[u8]) -> Result<u64, TimeoutError> {
     let seconds = LongDouble::parse(text).ok_or(TimeoutError::NotFloat)?;
     seconds.milliseconds().and_then(|ms| u64::try_from(ms).ok()).ok_or(TimeoutError::Negative)
 }

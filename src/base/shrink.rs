@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, Hash};
 const KEPT_CAPACITY: usize = 64;
 
 /// A collection whose capacity can be much larger than its length.
-pub trait Shrink {
+pub(crate) trait Shrink {
     /// Reduces the capacity to twice the length if less than an eighth is used. Keeps the indexes of the items.
     /// Amortised O(1) for each removed item.
     fn shrink_if_sparse(&mut self);

@@ -15,49 +15,49 @@ use std::sync::{Arc, OnceLock};
 
 /// A point in server time, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Millis(pub i64);
+pub(crate) struct Millis(pub(crate) i64);
 
 impl Millis {
     /// The point `ttl_ms` later; `None` on overflow.
-    pub fn checked_add(self, ttl_ms: i64) -> Option<Self> {
+    pub(crate) fn checked_add(self, ttl_ms: i64) -> Option<Self> {
         self.0.checked_add(ttl_ms).map(Self)
     }
 
     /// Milliseconds from `earlier` to this point; negative when `earlier` is later.
-    pub fn since(self, earlier: Self) -> i64 {
+    pub(crate) fn since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }
 
     /// Whole seconds since the epoch, the resolution of OBJECT IDLETIME. Wraps after the year 2106.
-    pub fn seconds(self) -> u32 {
+    pub(crate) fn seconds(self) -> u32 {
         (self.0 / 1000) as u32
     }
 }
 
 /// When a key expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Deadline {
+pub(crate) struct Deadline {
     /// The last millisecond in which the key exists, in server time.
-    pub at: Millis,
+    pub(crate) at: Millis,
     /// The client gave it as wall time (EXPIREAT, PXAT). It follows steps of the wall clock.
-    pub wall: bool,
+    pub(crate) wall: bool,
 }
 
 impl Deadline {
     /// A deadline `ttl_ms` after `now`; `None` on overflow.
-    pub fn after(now: Millis, ttl_ms: i64) -> Option<Self> {
+    pub(crate) fn after(now: Millis, ttl_ms: i64) -> Option<Self> {
         now.checked_add(ttl_ms).map(|at| Self { at, wall: false })
     }
 
     /// Whether the key has expired at `now`. As in Redis, the key exists until its last millisecond has passed. `now`
     /// is rounded down, so otherwise a lease could end up to one millisecond early.
-    pub fn passed(self, now: Millis) -> bool {
+    pub(crate) fn passed(self, now: Millis) -> bool {
         now > self.at
     }
 
     /// Whether a command that sets this deadline at `now` deletes the key instead (Redis 7.0). Unlike
     /// [`passed`](Self::passed), this includes the last millisecond.
-    pub fn is_too_late(self, now: Millis) -> bool {
+    pub(crate) fn is_too_late(self, now: Millis) -> bool {
         now >= self.at
     }
 }
@@ -65,25 +65,25 @@ impl Deadline {
 /// Relates server time to the monotonic clock during one boot of a machine. The log stores it, so that server time
 /// continues after a restart as if the server had never stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClockAnchor {
+pub(crate) struct ClockAnchor {
     /// Identifies the boot; `None` if it is unknown.
-    pub boot: Option<u128>,
+    pub(crate) boot: Option<u128>,
     /// Server time minus the machine's monotonic clock, in microseconds.
-    pub ahead_us: i64,
+    pub(crate) ahead_us: i64,
 }
 
 /// The server time of the process that wrote a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LoggedTime {
+pub(crate) struct LoggedTime {
     /// The time of the newest entry.
-    pub last: Option<Millis>,
+    pub(crate) last: Option<Millis>,
     /// The anchor of the process.
-    pub anchor: Option<ClockAnchor>,
+    pub(crate) anchor: Option<ClockAnchor>,
 }
 
 /// The clocks of a machine.
 #[derive(Debug, Clone)]
-pub enum Machine {
+pub(crate) enum Machine {
     /// The machine that this process runs on.
     Real,
     /// Clocks that a test or simulator moves. Clones share them.
@@ -92,7 +92,7 @@ pub enum Machine {
 
 /// The state of a [`Machine::Manual`].
 #[derive(Debug, Default)]
-pub struct ManualClocks {
+pub(crate) struct ManualClocks {
     boots: AtomicU64,
     monotonic_us: AtomicI64,
     wall_us: AtomicI64,
@@ -100,7 +100,7 @@ pub struct ManualClocks {
 
 impl Machine {
     /// A manual machine. All its clocks start at `now`.
-    pub fn manual(now: Millis) -> Self {
+    pub(crate) fn manual(now: Millis) -> Self {
         let (monotonic_us, wall_us) = (AtomicI64::new(now.0 * 1000), AtomicI64::new(now.0 * 1000));
         Self::Manual(Arc::new(ManualClocks { boots: AtomicU64::new(1), monotonic_us, wall_us }))
     }
@@ -127,7 +127,7 @@ impl Machine {
     }
 
     /// Moves the clocks of a manual machine forward. Does nothing on a real machine.
-    pub fn advance_us(&self, by_us: i64) {
+    pub(crate) fn advance_us(&self, by_us: i64) {
         if let Self::Manual(clocks) = self {
             clocks.monotonic_us.fetch_add(by_us, Ordering::Relaxed);
             clocks.wall_us.fetch_add(by_us, Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl Machine {
     }
 
     /// Reboots a manual machine, which is off for `off_us`. Does nothing on a real machine.
-    pub fn reboot(&self, off_us: i64) {
+    pub(crate) fn reboot(&self, off_us: i64) {
         if let Self::Manual(clocks) = self {
             clocks.boots.fetch_add(1, Ordering::Relaxed);
             clocks.monotonic_us.store(0, Ordering::Relaxed);
@@ -146,7 +146,7 @@ impl Machine {
 
 /// Server time and wall time.
 #[derive(Debug)]
-pub struct Clock {
+pub(crate) struct Clock {
     machine: Machine,
     boot: Option<u128>,
     /// [`ClockAnchor::ahead_us`].
@@ -155,12 +155,12 @@ pub struct Clock {
 
 impl Clock {
     /// The clock of this machine, with a server time that starts as wall time.
-    pub fn system() -> Self {
+    pub(crate) fn system() -> Self {
         Self::resume(Machine::Real, LoggedTime::default())
     }
 
     /// A clock that starts at `now` and that only [`Clock::advance_us`] moves.
-    pub fn manual(now: Millis) -> Self {
+    pub(crate) fn manual(now: Millis) -> Self {
         Self::resume(Machine::manual(now), LoggedTime::default())
     }
 
@@ -170,7 +170,7 @@ impl Clock {
     /// had never stopped. After a reboot the time that the machine was off is unknown, because the wall clock may be
     /// wrong. Then server time continues from the newest entry, so that no lease is shortened. Without entries it
     /// starts as wall time.
-    pub fn resume(machine: Machine, logged: LoggedTime) -> Self {
+    pub(crate) fn resume(machine: Machine, logged: LoggedTime) -> Self {
         let (boot, monotonic_us) = (machine.boot(), machine.monotonic_us());
         let last_us = logged.last.map(|last| last.0.saturating_mul(1000));
         let same_boot = logged.anchor.filter(|anchor| anchor.boot.is_some() && anchor.boot == boot);
@@ -181,39 +181,39 @@ impl Clock {
     }
 
     /// The anchor that a log must store.
-    pub fn anchor(&self) -> ClockAnchor {
+    pub(crate) fn anchor(&self) -> ClockAnchor {
         ClockAnchor { boot: self.boot, ahead_us: self.ahead_us.load(Ordering::Relaxed) }
     }
 
     /// Server time in microseconds. Goes back only in [`Clock::continue_from`].
     #[inline]
-    pub fn now_us(&self) -> i64 {
+    pub(crate) fn now_us(&self) -> i64 {
         self.ahead_us.load(Ordering::Relaxed) + self.machine.monotonic_us()
     }
 
     /// Server time continues from `now`, which may be earlier than the present. For example, it is the time of another
     /// server, which this one replaces.
-    pub fn continue_from(&self, now: Millis) {
+    pub(crate) fn continue_from(&self, now: Millis) {
         self.ahead_us.store(now.0.saturating_mul(1000) - self.machine.monotonic_us(), Ordering::Relaxed);
     }
 
     /// Server time.
-    pub fn now(&self) -> Millis {
+    pub(crate) fn now(&self) -> Millis {
         Millis(self.now_us().div_euclid(1000))
     }
 
     /// Wall time in microseconds, as TIME returns it.
-    pub fn wall_us(&self) -> i64 {
+    pub(crate) fn wall_us(&self) -> i64 {
         self.machine.wall_us()
     }
 
     /// Moves the clocks of a manual machine forward. Does nothing on a real machine.
-    pub fn advance_us(&self, by_us: i64) {
+    pub(crate) fn advance_us(&self, by_us: i64) {
         self.machine.advance_us(by_us);
     }
 
     /// Blocks the thread. On a manual machine it moves the clocks forward instead.
-    pub fn sleep_us(&self, for_us: i64) {
+    pub(crate) fn sleep_us(&self, for_us: i64) {
         match self.machine {
             Machine::Real => std::thread::sleep(std::time::Duration::from_micros(for_us.max(0) as u64)),
             Machine::Manual(_) => self.advance_us(for_us.max(0)),
@@ -221,7 +221,7 @@ impl Clock {
     }
 
     /// Steps the wall clock of a manual machine, as NTP or an operator would. Does nothing on a real machine.
-    pub fn step_wall_us(&self, by_us: i64) {
+    pub(crate) fn step_wall_us(&self, by_us: i64) {
         if let Machine::Manual(clocks) = &self.machine {
             clocks.wall_us.fetch_add(by_us, Ordering::Relaxed);
         }
@@ -230,7 +230,7 @@ impl Clock {
 
 /// The local time in the format of redis-server's log: `01 Dec 2026 10:20:30.123`. The first call reads the time zone;
 /// redis-server reads it at its start.
-pub fn log_stamp() -> String {
+pub(crate) fn log_stamp() -> String {
     static ZONE: OnceLock<jiff::tz::TimeZone> = OnceLock::new();
     let zone = ZONE.get_or_init(jiff::tz::TimeZone::system);
     jiff::Timestamp::now().to_zoned_datetime(zone.clone()).strftime("%d %b %Y %H:%M:%S%.3f").to_string()

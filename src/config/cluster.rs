@@ -29,41 +29,41 @@ pub(super) const FIXED: [&str; 10] = [
 
 /// The settings `cluster-..`, `masterauth` and `tls-cluster`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The addresses of all nodes; empty on a single server. holdfast's own.
-    pub nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
     /// The port for other nodes; 0 means [`Settings::main_port`] plus 10000.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The port for clients that look for the leader; 0 means none, and `None` [`Settings::main_port`] plus 20000.
-    pub sentinel_port: Option<u16>,
+    pub(crate) sentinel_port: Option<u16>,
     /// The host by which other nodes reach this one; empty if they know it.
-    pub announce_ip: String,
+    pub(crate) announce_ip: String,
     /// The port that clients of this node use; 0 if other nodes know it.
-    pub announce_port: u16,
+    pub(crate) announce_port: u16,
     /// The cluster port by which other nodes reach this one; 0 if they know it.
-    pub announce_bus_port: u16,
+    pub(crate) announce_bus_port: u16,
     /// Name of the file in `dir` that contains the membership.
-    pub config_file: PathBuf,
+    pub(crate) config_file: PathBuf,
     /// The secret that the nodes share; empty means none.
-    pub secret: Vec<u8>,
+    pub(crate) secret: Vec<u8>,
     /// Whether the nodes encrypt their connections. They use the settings `tls-..`.
-    pub tls: bool,
+    pub(crate) tls: bool,
 }
 
 /// Where a node can be reached. The host may be a name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct NodeAddress {
+pub(crate) struct NodeAddress {
     /// A name or an IP address, without brackets.
-    pub host: String,
+    pub(crate) host: String,
     /// The port for clients.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The port for other nodes.
-    pub cluster_port: u16,
+    pub(crate) cluster_port: u16,
 }
 
 impl NodeAddress {
     /// Reads `host[:port][@cluster-port]`. An IPv6 address before a port needs brackets. `None` if it is invalid.
-    pub fn parse(text: &str, default_port: u16, default_cluster_port: Option<u16>) -> Option<Self> {
+    pub(crate) fn parse(text: &str, default_port: u16, default_cluster_port: Option<u16>) -> Option<Self> {
         let (text, cluster_port) = match text.rsplit_once('@') {
             Some((text, port)) => (text, Some(port.parse().ok()?)),
             None => (text, default_cluster_port),
@@ -96,17 +96,17 @@ impl Display for NodeAddress {
 
 impl Settings {
     /// Whether this server is a node of a cluster.
-    pub fn is_clustered(&self) -> bool {
+    pub(crate) fn is_clustered(&self) -> bool {
         !self.cluster.nodes.is_empty()
     }
 
     /// How many other nodes have each change on disk before its client gets the reply.
-    pub fn safe_replicas(&self) -> i64 {
+    pub(crate) fn safe_replicas(&self) -> i64 {
         (self.cluster.nodes.len() / 2) as i64
     }
 
     /// The port for other nodes; 0 on a single server.
-    pub fn cluster_port(&self) -> u16 {
+    pub(crate) fn cluster_port(&self) -> u16 {
         match self.cluster.port {
             _ if !self.is_clustered() => 0,
             0 => self.main_port().saturating_add(CLUSTER_PORT_OFFSET),
@@ -115,7 +115,7 @@ impl Settings {
     }
 
     /// The port for clients that look for the leader; 0 if there is none, and on a single server.
-    pub fn sentinel_port(&self) -> u16 {
+    pub(crate) fn sentinel_port(&self) -> u16 {
         if !self.is_clustered() {
             return 0;
         }
@@ -124,7 +124,7 @@ impl Settings {
     }
 
     /// The addresses in `cluster-nodes`.
-    pub fn cluster_nodes(&self) -> Vec<NodeAddress> {
+    pub(crate) fn cluster_nodes(&self) -> Vec<NodeAddress> {
         let cluster_port = Some(self.cluster.port).filter(|port| *port > 0);
         let parse = |text: &String| NodeAddress::parse(text, self.main_port(), cluster_port);
         self.cluster.nodes.iter().filter_map(parse).collect()
@@ -187,7 +187,7 @@ impl Config {
     }
 
     /// Sets the number of databases, which a cluster fixes when it is bootstrapped.
-    pub fn set_databases(&mut self, databases: usize) {
+    pub(crate) fn set_databases(&mut self, databases: usize) {
         self.replace("databases", databases.to_string().as_bytes());
     }
 

@@ -15,7 +15,7 @@ pub(crate) type Check = fn(&Config) -> Vec<String>;
 
 /// The action that a command line requests.
 #[derive(Debug)]
-pub enum Invocation {
+pub(crate) enum Invocation {
     /// `--help` or `-h` as first argument.
     Help,
     /// `--version` or `-v` as first argument.
@@ -30,7 +30,7 @@ pub enum Invocation {
 impl Invocation {
     /// Parses the arguments after the program's name, and reads the config files. Reads standard input only if `-` is
     /// the first or the last argument. Reads no environment variables.
-    pub fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
+    pub(crate) fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
         Self::parse_with(args, stdin, &[], |_| Vec::new())
     }
 

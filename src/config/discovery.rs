@@ -30,7 +30,7 @@ impl Config {
     }
 
     /// The mode in INFO and in the log: `cluster` with `cluster-enabled yes`, otherwise `standalone`.
-    pub fn mode(&self) -> &'static str {
+    pub(crate) fn mode(&self) -> &'static str {
         if self.is_cluster_enabled() { "cluster" } else { "standalone" }
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// An invalid setting. `Display` gives the complete text: the line on standard error at the start, or the reply to
 /// CONFIG SET with its error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
+pub(crate) enum ConfigError {
     /// A line of a file or of standard input, or an option of the command line.
     #[error("{}: '{}': {why}", line.place, line.text)]
     Line {
@@ -40,7 +40,7 @@ pub enum ConfigError {
 
 /// A line of settings and its source. An option of the command line has the form of a line in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SourceLine {
+pub(crate) struct SourceLine {
     /// File and line number, or the name of another source.
     pub(super) place: String,
     /// The line, trimmed.
@@ -49,7 +49,7 @@ pub struct SourceLine {
 
 impl SourceLine {
     /// The error for this line.
-    pub fn refused(&self, why: &str) -> ConfigError {
+    pub(crate) fn refused(&self, why: &str) -> ConfigError {
         ConfigError::Line { line: self.clone(), why: why.to_owned() }
     }
 }
@@ -57,12 +57,12 @@ impl SourceLine {
 impl ConfigError {
     /// The reply to CONFIG SET if a valid value could not be applied, for example a port in use. The caller must
     /// restore the old [`Config`](super::Config).
-    pub fn not_applied(name: &str, why: &str) -> Self {
+    pub(crate) fn not_applied(name: &str, why: &str) -> Self {
         Self::Set { name: name.to_owned(), why: why.to_owned() }
     }
 
     /// The text of a system error, without the error number that Rust appends.
-    pub fn reason(error: &std::io::Error) -> String {
+    pub(crate) fn reason(error: &std::io::Error) -> String {
         reason(error)
     }
 

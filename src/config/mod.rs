@@ -49,17 +49,17 @@ use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-pub use cluster::{Cluster, NodeAddress};
-pub use command_line::Invocation;
-pub use error::{ConfigError, SourceLine};
+pub(crate) use cluster::{Cluster, NodeAddress};
+pub(crate) use command_line::Invocation;
+pub(crate) use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
 use implicit_save::SaveOrigin;
 pub(crate) use leadership::{MoveLeader, PlacementSettings};
 use private::PrivateSettings;
-pub use rewrite::replace_file;
+pub(crate) use rewrite::replace_file;
 pub(crate) use secrets::read_secret;
 pub(crate) use sentinel_port::SentinelPort;
-pub use settings::{
+pub(crate) use settings::{
     ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
     ShutdownOptions, Tls, UserLine,
 };
@@ -71,7 +71,7 @@ use variables::VariableReport;
 /// All settings. Dereferences to the typed fields. **Invariant:** the fields agree with the values of CONFIG GET; only
 /// `assign` changes either.
 #[derive(Debug, Clone)]
-pub struct Config {
+pub(crate) struct Config {
     settings: Settings,
     private: PrivateSettings,
     /// The value of each setting, in the order of `table::rows`.
@@ -150,28 +150,28 @@ impl Config {
     }
 
     /// The `rename-command` lines, in order. The commands may not exist.
-    pub fn renames(&self) -> &[Rename] {
+    pub(crate) fn renames(&self) -> &[Rename] {
         &self.renames
     }
 
     /// The `user` lines, in order. Their rules may be invalid.
-    pub fn user_lines(&self) -> &[UserLine] {
+    pub(crate) fn user_lines(&self) -> &[UserLine] {
         &self.users
     }
 
     /// The config file given on the command line, absolute.
-    pub fn file(&self) -> Option<&Path> {
+    pub(crate) fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
 
     /// The directory of the log. It may not exist.
-    pub fn log_dir(&self) -> PathBuf {
+    pub(crate) fn log_dir(&self) -> PathBuf {
         self.dir.join(&self.appenddirname)
     }
 
     /// CONFIG GET: names and values of all settings that match a pattern, each name once. A pattern without `*`, `?`
     /// and `[` is a name in any case, and is returned as the client wrote it. Hidden settings match only such a name.
-    pub fn query(&self, patterns: &[&[u8]]) -> Vec<(Vec<u8>, Vec<u8>)> {
+    pub(crate) fn query(&self, patterns: &[&[u8]]) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         let mut add = |name: &[u8], index: usize, row: &SettingSpec| {
             if !found.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
@@ -196,7 +196,11 @@ impl Config {
     /// the value has changed, or it names a file whose content may have changed. If applying fails, the caller restores
     /// a clone and replies with [`ConfigError::not_applied`]. `client_is_local` allows protected settings if
     /// `enable-protected-configs` is `local`.
-    pub fn set(&mut self, pairs: &[(&[u8], &[u8])], client_is_local: bool) -> Result<Vec<&'static str>, ConfigError> {
+    pub(crate) fn set(
+        &mut self,
+        pairs: &[(&[u8], &[u8])],
+        client_is_local: bool,
+    ) -> Result<Vec<&'static str>, ConfigError> {
         let rows = self.settable(pairs, client_is_local)?;
         let mut next = self.clone();
         for ((index, row, name), (_, text)) in rows.iter().zip(pairs) {
@@ -253,7 +257,7 @@ impl Config {
 
     /// Names of the settings that have no effect although they differ from their default, and of those that only other
     /// versions of Redis have. The server logs them.
-    pub fn ineffective(&self) -> Vec<&'static str> {
+    pub(crate) fn ineffective(&self) -> Vec<&'static str> {
         table::rows()
             .filter(|(index, row)| {
                 row.effect.is_none() && row.kind.format(&self.values[*index]) != row.default.as_bytes()
@@ -264,7 +268,7 @@ impl Config {
     }
 
     /// Whether the value is secret, so that logs, MONITOR and the slow log must not show it. False for unknown names.
-    pub fn is_sensitive(name: &[u8]) -> bool {
+    pub(crate) fn is_sensitive(name: &[u8]) -> bool {
         table::find(name).is_some_and(|(_, row, _)| row.sensitive)
     }
 

@@ -25,7 +25,7 @@ impl Config {
     ///
     /// # Errors
     /// The file cannot be read, or `aclfile` is not set. The text is complete.
-    pub fn read_acl_file(&self) -> Result<(String, Vec<u8>), String> {
+    pub(crate) fn read_acl_file(&self) -> Result<(String, Vec<u8>), String> {
         let path = self.aclfile.as_deref().ok_or("there is no ACL file")?;
         let shown = path.display().to_string();
         let text = fs::read(self.dir.join(path)).map_err(|error| reason(&error));
@@ -39,7 +39,7 @@ impl Config {
     ///
     /// # Errors
     /// The error of the system, or `aclfile` is not set.
-    pub fn write_acl_file(&self, lines: &[Vec<u8>]) -> Result<(), String> {
+    pub(crate) fn write_acl_file(&self, lines: &[Vec<u8>]) -> Result<(), String> {
         let path = self.aclfile.as_deref().ok_or("there is no ACL file")?;
         let mut text = Vec::new();
         lines.iter().for_each(|line| push_line(&mut text, line));
@@ -53,7 +53,7 @@ impl Config {
     ///
     /// # Errors
     /// The error of the system, or the server has no config file.
-    pub fn rewrite_file(&self, all: bool, users: &[Vec<u8>]) -> Result<(), String> {
+    pub(crate) fn rewrite_file(&self, all: bool, users: &[Vec<u8>]) -> Result<(), String> {
         let path = self.file().ok_or("there is no config file")?;
         let old = match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -210,7 +210,7 @@ fn push_line(into: &mut Vec<u8>, line: &[u8]) {
 ///
 /// # Errors
 /// The error of the system; the old file is unchanged.
-pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);

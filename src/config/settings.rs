@@ -10,181 +10,181 @@ use crate::base::limits::HTTP_CONNECTIONS_MAX;
 /// All settings that have an effect. [`Config`](super::Config) dereferences to them. Names are those of redis.conf,
 /// plus the unit.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// TCP port; 0 means none.
-    pub port: u16,
+    pub(crate) port: u16,
     /// Addresses to listen on. `*` means all IPv4 addresses and `::*` all IPv6 addresses. An address with a leading `-`
     /// may be missing on this machine. If the list is empty, the server opens no TCP port.
-    pub bind: Vec<String>,
+    pub(crate) bind: Vec<String>,
     /// Port for HTTP; 0 means none. holdfast's own.
-    pub http_port: u16,
+    pub(crate) http_port: u16,
     /// Addresses to listen on for HTTP, as for `bind`. holdfast's own.
-    pub http_bind: Vec<String>,
+    pub(crate) http_bind: Vec<String>,
     /// Path of the unix socket.
-    pub unixsocket: Option<PathBuf>,
+    pub(crate) unixsocket: Option<PathBuf>,
     /// File mode of the unix socket; 0 means that the umask determines it.
-    pub unixsocketperm: u32,
+    pub(crate) unixsocketperm: u32,
     /// Whether clients on other machines are refused while the default user has no password.
-    pub protected_mode: bool,
+    pub(crate) protected_mode: bool,
     /// Length of the queue of connections not yet accepted.
-    pub tcp_backlog: i32,
+    pub(crate) tcp_backlog: i32,
     /// Idle seconds after which a client is closed; 0 means never.
-    pub timeout_s: u32,
+    pub(crate) timeout_s: u32,
     /// Seconds between TCP keep-alive probes; 0 means none.
-    pub tcp_keepalive_s: u32,
+    pub(crate) tcp_keepalive_s: u32,
     /// Greatest number of clients.
-    pub maxclients: u32,
+    pub(crate) maxclients: u32,
     /// Number of I/O threads.
-    pub io_threads: usize,
+    pub(crate) io_threads: usize,
     /// Greatest size of a client's unparsed requests.
-    pub client_query_buffer_limit_bytes: u64,
+    pub(crate) client_query_buffer_limit_bytes: u64,
     /// Limits on output not yet sent.
-    pub client_output_buffer_limit: OutputLimits,
+    pub(crate) client_output_buffer_limit: OutputLimits,
     /// Greatest size of one argument.
-    pub proto_max_bulk_len_bytes: u64,
+    pub(crate) proto_max_bulk_len_bytes: u64,
     /// The settings `tls-..`.
-    pub tls: Tls,
+    pub(crate) tls: Tls,
     /// Whether to run in the background. Ignored under a service manager.
-    pub daemonize: bool,
+    pub(crate) daemonize: bool,
     /// The socket on which the service manager receives notifications. `None` without a service manager, and if
     /// `supervised` disables notifications.
-    pub notify_socket: Option<PathBuf>,
+    pub(crate) notify_socket: Option<PathBuf>,
     /// Path of the pid file. Redis writes `/var/run/redis.pid` if this is unset and `daemonize` is on.
-    pub pidfile: Option<PathBuf>,
+    pub(crate) pidfile: Option<PathBuf>,
     /// Least severe message that is logged.
-    pub loglevel: LogLevel,
+    pub(crate) loglevel: LogLevel,
     /// Path of the log, relative to `dir`; unset means standard output.
-    pub logfile: Option<PathBuf>,
+    pub(crate) logfile: Option<PathBuf>,
     /// Working directory, absolute. It existed when it was set.
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Whether the server sets its process title at the start.
-    pub set_proc_title: bool,
+    pub(crate) set_proc_title: bool,
     /// The title, with variables in braces.
-    pub proc_title_template: String,
+    pub(crate) proc_title_template: String,
     /// Options of the shutdown after SIGINT.
-    pub shutdown_on_sigint: ShutdownOptions,
+    pub(crate) shutdown_on_sigint: ShutdownOptions,
     /// Options of the shutdown after SIGTERM.
-    pub shutdown_on_sigterm: ShutdownOptions,
+    pub(crate) shutdown_on_sigterm: ShutdownOptions,
     /// When the server saves its data by itself.
-    pub save: Vec<SavePoint>,
+    pub(crate) save: Vec<SavePoint>,
     /// Name of the file in `dir` that the data is saved to.
-    pub dbfilename: PathBuf,
+    pub(crate) dbfilename: PathBuf,
     /// Whether strings are compressed in it.
-    pub rdbcompression: bool,
+    pub(crate) rdbcompression: bool,
     /// Whether that file ends with a checksum.
-    pub rdbchecksum: bool,
+    pub(crate) rdbchecksum: bool,
     /// For tests: the pause after each saved key. A negative value is the number of keys between pauses of 1 us.
-    pub rdb_key_save_delay_us: i64,
+    pub(crate) rdb_key_save_delay_us: i64,
     /// Whether writes are refused after a failed save in the background. Applies only if `save` is not empty.
-    pub stop_writes_on_bgsave_error: bool,
+    pub(crate) stop_writes_on_bgsave_error: bool,
     /// Writes are refused with fewer replicas.
-    pub min_replicas_to_write: u32,
+    pub(crate) min_replicas_to_write: u32,
     /// A replica that was silent for longer does not count; 0 disables `min_replicas_to_write`.
-    pub min_replicas_max_lag_s: u32,
+    pub(crate) min_replicas_max_lag_s: u32,
     /// Number of databases.
-    pub databases: usize,
+    pub(crate) databases: usize,
     /// Password of the default user; empty means none.
-    pub requirepass: Vec<u8>,
+    pub(crate) requirepass: Vec<u8>,
     /// Limit on the memory of all data; 0 means none.
-    pub maxmemory_bytes: u64,
+    pub(crate) maxmemory_bytes: u64,
     /// Limit on the memory of all connections; `Bytes(0)` means none.
-    pub maxmemory_clients: ClientShare,
+    pub(crate) maxmemory_clients: ClientShare,
     /// While a script has run for longer than this, other clients get BUSY errors; 0 means never.
-    pub busy_reply_threshold_ms: u64,
+    pub(crate) busy_reply_threshold_ms: u64,
     /// Limit on the memory of the Lua VM; 0 means none. Does not exist in Redis.
-    pub lua_memory_limit_bytes: u64,
+    pub(crate) lua_memory_limit_bytes: u64,
     /// Whether scripts have `getfenv`, `setfenv` and `newproxy`.
-    pub lua_enable_deprecated_api: bool,
+    pub(crate) lua_enable_deprecated_api: bool,
     /// Which keyspace events are published.
-    pub notify_keyspace_events: EventClasses,
+    pub(crate) notify_keyspace_events: EventClasses,
     /// Greatest number of fields of a hash with the encoding listpack.
-    pub hash_max_listpack_entries: u64,
+    pub(crate) hash_max_listpack_entries: u64,
     /// Greatest field or value of a hash with the encoding listpack, in bytes.
-    pub hash_max_listpack_value: u64,
+    pub(crate) hash_max_listpack_value: u64,
     /// Greatest number of members of a set with the encoding intset.
-    pub set_max_intset_entries: u64,
+    pub(crate) set_max_intset_entries: u64,
     /// Greatest number of members of a sorted set with the encoding listpack.
-    pub zset_max_listpack_entries: u64,
+    pub(crate) zset_max_listpack_entries: u64,
     /// Greatest member of a sorted set with the encoding listpack, in bytes.
-    pub zset_max_listpack_value: u64,
+    pub(crate) zset_max_listpack_value: u64,
     /// Size of a list node: entries if positive, -1 to -5 for 4 to 64 KiB.
-    pub list_max_listpack_size: i32,
+    pub(crate) list_max_listpack_size: i32,
     /// Least duration of a command in the slow log; -1 turns it off, 0 logs all.
-    pub slowlog_log_slower_than_us: i64,
+    pub(crate) slowlog_log_slower_than_us: i64,
     /// Greatest length of the slow log.
-    pub slowlog_max_len: usize,
+    pub(crate) slowlog_max_len: usize,
     /// Least latency that the latency monitor records; 0 turns it off.
-    pub latency_monitor_threshold_ms: u64,
+    pub(crate) latency_monitor_threshold_ms: u64,
     /// Whether durations are counted per command.
-    pub latency_tracking: bool,
+    pub(crate) latency_tracking: bool,
     /// The percentiles in INFO latencystats.
-    pub latency_tracking_info_percentiles: Vec<f64>,
+    pub(crate) latency_tracking_info_percentiles: Vec<f64>,
     /// Patterns for the names of strings that are locks, with spaces between them. holdfast's own.
-    pub lock_names: Vec<u8>,
+    pub(crate) lock_names: Vec<u8>,
     /// Least duration of a hold or a wait that is logged; `None` turns the log off. holdfast's own.
-    pub lock_log_slower_than_ms: Option<i64>,
+    pub(crate) lock_log_slower_than_ms: Option<i64>,
     /// Greatest number of keys tracked for client-side caching; 0 means no limit.
-    pub tracking_table_max_keys: usize,
+    pub(crate) tracking_table_max_keys: usize,
     /// Whether expired values are freed in the background.
-    pub lazyfree_lazy_expire: bool,
+    pub(crate) lazyfree_lazy_expire: bool,
     /// Whether overwritten values are freed in the background.
-    pub lazyfree_lazy_server_del: bool,
+    pub(crate) lazyfree_lazy_server_del: bool,
     /// Whether DEL acts as UNLINK.
-    pub lazyfree_lazy_user_del: bool,
+    pub(crate) lazyfree_lazy_user_del: bool,
     /// Whether FLUSHDB, FLUSHALL and SCRIPT FLUSH are asynchronous without the option SYNC or ASYNC.
-    pub lazyfree_lazy_user_flush: bool,
+    pub(crate) lazyfree_lazy_user_flush: bool,
     /// Path of the ACL file, relative to `dir`.
-    pub aclfile: Option<PathBuf>,
+    pub(crate) aclfile: Option<PathBuf>,
     /// Greatest length of the ACL log.
-    pub acllog_max_len: usize,
+    pub(crate) acllog_max_len: usize,
     /// Whether new ACL users may use every channel.
-    pub acl_pubsub_default_all_channels: bool,
+    pub(crate) acl_pubsub_default_all_channels: bool,
     /// Whether the server logs changes on disk.
-    pub appendonly: bool,
+    pub(crate) appendonly: bool,
     /// The directory of the log, relative to `dir`.
-    pub appenddirname: PathBuf,
+    pub(crate) appenddirname: PathBuf,
     /// When the log is synced. The default is `always`; Redis's default is `everysec`.
-    pub appendfsync: Fsync,
+    pub(crate) appendfsync: Fsync,
     /// The log is not compacted while it is smaller than this.
-    pub auto_aof_rewrite_min_bytes: u64,
+    pub(crate) auto_aof_rewrite_min_bytes: u64,
     /// The log is compacted when it has grown by this percentage since the last compaction; 0 means never.
-    pub auto_aof_rewrite_percentage: u64,
+    pub(crate) auto_aof_rewrite_percentage: u64,
     /// Minimum time between two automatic compactions. Does not exist in Redis.
-    pub auto_aof_rewrite_min_interval_s: i64,
+    pub(crate) auto_aof_rewrite_min_interval_s: i64,
     /// After a restart keys live at least this long, so that clients can renew their locks. Does not exist in Redis.
-    pub restart_lease_grace_ms: i64,
+    pub(crate) restart_lease_grace_ms: i64,
     /// `--repair`: the server removes the damaged part of the log at the start. Otherwise it does not start.
-    pub repair: bool,
+    pub(crate) repair: bool,
     /// `--restore-users`: at the start, all nodes of the cluster get the users in the files of this one.
-    pub restore_users: bool,
+    pub(crate) restore_users: bool,
     /// The lease of a lock that lasts as long as a connection; the server extends it. holdfast's own.
-    pub lock_session_timeout_ms: i64,
+    pub(crate) lock_session_timeout_ms: i64,
     /// The settings `cluster-..` and `masterauth`.
-    pub cluster: Cluster,
+    pub(crate) cluster: Cluster,
     /// Who may use DEBUG.
-    pub enable_debug_command: Permission,
+    pub(crate) enable_debug_command: Permission,
     /// Which clients can change protected settings.
-    pub enable_protected_configs: Permission,
+    pub(crate) enable_protected_configs: Permission,
 }
 
 impl Settings {
     /// Whether writes need replicas.
-    pub fn requires_replicas(&self) -> bool {
+    pub(crate) fn requires_replicas(&self) -> bool {
         self.min_replicas_to_write > 0 && self.min_replicas_max_lag_s > 0
     }
 
     /// Files for the connections to `http-port`. Each has a socket for HTTP and two for its commands.
-    pub const HTTP_FILES: usize = 3 * HTTP_CONNECTIONS_MAX;
+    pub(crate) const HTTP_FILES: usize = 3 * HTTP_CONNECTIONS_MAX;
     /// Files for the connections between the nodes of a cluster.
-    pub const CLUSTER_FILES: usize = 200;
+    pub(crate) const CLUSTER_FILES: usize = 200;
 
     /// How many files the server may open. With a lower limit, connections could take the files that the log needs.
-    pub fn files_needed(&self) -> u64 {
+    pub(crate) fn files_needed(&self) -> u64 {
         u64::from(self.maxclients) * self.files_per_client() + self.reserved_files()
     }
 
     /// The greatest `maxclients` that needs no more than `files`.
-    pub fn clients_for(&self, files: u64) -> u32 {
+    pub(crate) fn clients_for(&self, files: u64) -> u32 {
         u32::try_from(files.saturating_sub(self.reserved_files()) / self.files_per_client()).unwrap_or(u32::MAX)
     }
 
@@ -207,40 +207,40 @@ impl Settings {
 
     /// Whether the server runs in the background. Never under a service manager, which would take the exit of the first
     /// process for the end of the server (Redis 7.0).
-    pub fn runs_in_background(&self) -> bool {
+    pub(crate) fn runs_in_background(&self) -> bool {
         self.daemonize && self.notify_socket.is_none()
     }
 
     /// The port that INFO and the process title show: the TLS port only if there is no other.
-    pub fn main_port(&self) -> u16 {
+    pub(crate) fn main_port(&self) -> u16 {
         if self.port == 0 { self.tls.port } else { self.port }
     }
 }
 
 /// The settings `tls-..`. The files may be missing or invalid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tls {
+pub(crate) struct Tls {
     /// TCP port for clients with TLS; 0 means none.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The certificate of the server, and intermediate certificates.
-    pub cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// The private key of the server.
-    pub key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
     /// The password of the private key; empty if the key is not encrypted.
-    pub key_file_pass: Vec<u8>,
+    pub(crate) key_file_pass: Vec<u8>,
     /// Root certificates for checking the certificates of clients.
-    pub ca_cert_file: Option<PathBuf>,
+    pub(crate) ca_cert_file: Option<PathBuf>,
     /// A directory with more root certificates.
-    pub ca_cert_dir: Option<PathBuf>,
+    pub(crate) ca_cert_dir: Option<PathBuf>,
     /// Whether clients must send a certificate.
-    pub auth_clients: ClientCerts,
+    pub(crate) auth_clients: ClientCerts,
     /// Versions of the protocol, as `TLSv1.2 TLSv1.3`; empty means both.
-    pub protocols: String,
+    pub(crate) protocols: String,
 }
 
 /// Whether clients must send a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ClientCerts {
+pub(crate) enum ClientCerts {
     /// The server requests no certificate.
     NotRequested,
     /// A client without a certificate is accepted. One with an invalid certificate is refused.
@@ -253,7 +253,7 @@ pub enum ClientCerts {
 /// Severity of a log message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[allow(missing_docs, reason = "the variants are the words of redis.conf")]
-pub enum LogLevel {
+pub(crate) enum LogLevel {
     Debug,
     Verbose,
     #[default]
@@ -264,17 +264,17 @@ pub enum LogLevel {
 
 /// The server saves its data when both conditions are met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SavePoint {
+pub(crate) struct SavePoint {
     /// Minimum number of seconds since the last save.
-    pub seconds: i64,
+    pub(crate) seconds: i64,
     /// Minimum number of changes since the last save.
-    pub changes: u64,
+    pub(crate) changes: u64,
 }
 
 bitflags::bitflags! {
     /// The options of SHUTDOWN and of `shutdown-on-sigterm`.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-    pub struct ShutdownOptions: u8 {
+    pub(crate) struct ShutdownOptions: u8 {
         /// Do not save, even if there are save points.
         const NOSAVE = 1;
         /// Save, even if there are no save points.
@@ -290,12 +290,12 @@ bitflags::bitflags! {
 
 impl ShutdownOptions {
     /// The flag with this name, in any case.
-    pub fn from_word(word: &str) -> Option<Self> {
+    pub(crate) fn from_word(word: &str) -> Option<Self> {
         Self::from_name(&word.to_ascii_uppercase())
     }
 
     /// Parses the arguments of SHUTDOWN; `None` if an option is unknown, or two options exclude each other.
-    pub fn from_words(words: &[&[u8]]) -> Option<Self> {
+    pub(crate) fn from_words(words: &[&[u8]]) -> Option<Self> {
         let named = |word: &&[u8]| Self::from_word(&String::from_utf8_lossy(word));
         let all = words.iter().map(named).try_fold(Self::empty(), |all, one| Some(all | one?))?;
         let alone = !all.contains(Self::ABORT) || all == Self::ABORT;
@@ -305,7 +305,7 @@ impl ShutdownOptions {
 
 /// When the log is synced to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Fsync {
+pub(crate) enum Fsync {
     /// Before the replies are sent.
     #[default]
     Always,
@@ -317,7 +317,7 @@ pub enum Fsync {
 
 /// Which clients can use a protected command or setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Permission {
+pub(crate) enum Permission {
     /// No client.
     #[default]
     No,
@@ -329,66 +329,66 @@ pub enum Permission {
 
 impl Permission {
     /// Whether a client has the permission.
-    pub fn allows(self, client_is_local: bool) -> bool {
+    pub(crate) fn allows(self, client_is_local: bool) -> bool {
         self == Self::Yes || (self == Self::Local && client_is_local)
     }
 }
 
 /// Limits on output not yet sent, per class of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct OutputLimits {
+pub(crate) struct OutputLimits {
     /// All other clients.
-    pub normal: OutputLimit,
+    pub(crate) normal: OutputLimit,
     /// Replicas.
-    pub replica: OutputLimit,
+    pub(crate) replica: OutputLimit,
     /// Clients with a subscription.
-    pub pubsub: OutputLimit,
+    pub(crate) pubsub: OutputLimit,
 }
 
 /// When the server closes a client with too much unsent output. Zero means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct OutputLimit {
+pub(crate) struct OutputLimit {
     /// With this much output the client is closed at once.
-    pub hard_bytes: u64,
+    pub(crate) hard_bytes: u64,
     /// With this much output for more than `soft_s` seconds the client is closed.
-    pub soft_bytes: u64,
+    pub(crate) soft_bytes: u64,
     /// See `soft_bytes`.
-    pub soft_s: u64,
+    pub(crate) soft_s: u64,
 }
 
 /// A line `rename-command`. The engine applies these lines in order and reports an invalid one with
 /// [`SourceLine::refused`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rename {
+pub(crate) struct Rename {
     /// The current name of the command.
-    pub from: Vec<u8>,
+    pub(crate) from: Vec<u8>,
     /// The new name; empty removes the command.
-    pub to: Vec<u8>,
+    pub(crate) to: Vec<u8>,
     /// The line, for errors.
-    pub line: SourceLine,
+    pub(crate) line: SourceLine,
 }
 
 /// A line `user`. The engine applies these lines in order and reports an invalid one with [`SourceLine::refused`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UserLine {
+pub(crate) struct UserLine {
     /// The user's name.
-    pub name: Vec<u8>,
+    pub(crate) name: Vec<u8>,
     /// The words after the name.
-    pub rules: Vec<Vec<u8>>,
+    pub(crate) rules: Vec<Vec<u8>>,
     /// The line, for errors.
-    pub line: SourceLine,
+    pub(crate) line: SourceLine,
 }
 
 impl Rename {
     /// Redis's error for an unknown command.
-    pub const NO_SUCH_COMMAND: &'static str = "No such command in rename-command";
+    pub(crate) const NO_SUCH_COMMAND: &'static str = "No such command in rename-command";
     /// Redis's error for a new name that exists already.
-    pub const NAME_TAKEN: &'static str = "Target command name already exists";
+    pub(crate) const NAME_TAKEN: &'static str = "Target command name already exists";
 }
 
 /// The value of `maxmemory-clients`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientShare {
+pub(crate) enum ClientShare {
     /// A number of bytes.
     Bytes(u64),
     /// A percentage of `maxmemory`.

@@ -34,7 +34,7 @@ pub(super) fn check(template: &[u8]) -> Result<(), &'static str> {
 
 impl Config {
     /// The title of the process. `program` is the value of `{title}`.
-    pub fn title(&self, program: &str) -> String {
+    pub(crate) fn title(&self, program: &str) -> String {
         let socket = self.unixsocket.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
         let value = |variable: &str| {
             Some(match variable {

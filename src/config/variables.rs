@@ -33,7 +33,7 @@ pub(super) struct VariableReport {
 
 impl Config {
     /// A line with the names of the variables from which settings have come. `None` if there is no such variable.
-    pub fn variables_line(&self) -> Option<String> {
+    pub(crate) fn variables_line(&self) -> Option<String> {
         let used = &self.variables.used;
         (!used.is_empty()).then(|| format!("Settings from variables: {}", used.join(", ")))
     }

@@ -98,10 +98,10 @@ pub(crate) mod usage;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
-pub use format::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
-pub use format::{Holders, LockKind, holders, is_lock};
-pub use names::LockNames;
-pub use quoting::shorten_owner;
+pub(crate) use format::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
+pub(crate) use format::{Holders, LockKind, holders, is_lock};
+pub(crate) use names::LockNames;
+pub(crate) use quoting::shorten_owner;
 
 pub(crate) use format::native::{Holder, fields, is_valid_owner};
 pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
@@ -112,7 +112,7 @@ pub(crate) use sessions::HoldId;
 pub(crate) use spelling::{has_default_name, has_word_lock};
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
-pub const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;
+pub(crate) const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;
 
 /// The database and the key of a lock.
 pub(crate) type LockName = (usize, Box<[u8]>);

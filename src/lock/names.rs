@@ -52,7 +52,7 @@ pub(crate) enum Shape {
 
 /// The setting `lock-names`: patterns for the keys of locks. They ignore the case of ASCII letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LockNames {
+pub(crate) struct LockNames {
     patterns: Vec<NamePattern>,
     /// The setting `lock-names-exclude`.
     excluded: Vec<Vec<u8>>,
@@ -70,7 +70,7 @@ impl LockNames {
     pub(crate) const DEFAULT: &str = "*lock*";
 
     /// Parses patterns with spaces between them.
-    pub fn new(patterns: &[u8]) -> Self {
+    pub(crate) fn new(patterns: &[u8]) -> Self {
         let parse = |word: &[u8]| {
             if word.eq_ignore_ascii_case(Self::DEFAULT.as_bytes()) {
                 NamePattern::Default

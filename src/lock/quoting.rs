@@ -5,7 +5,7 @@ use super::view::stats::naming::readable;
 use crate::base::limits::SHOWN_NAME_BYTES_MAX;
 
 /// The part of an owner that reports show.
-pub fn shorten_owner(owner: &[u8]) -> Vec<u8> {
+pub(crate) fn shorten_owner(owner: &[u8]) -> Vec<u8> {
     owner[..owner.len().min(NAME_BYTES_MAX)].to_vec()
 }
 

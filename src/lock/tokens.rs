@@ -4,17 +4,17 @@
 
 /// The fencing token of a held lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Token {
+pub(crate) struct Token {
     /// The number. It is the Unix time in microseconds at which the lock was taken, or a little more if the wall clock
     /// was set back or several locks were taken in the same millisecond.
-    pub number: u64,
+    pub(crate) number: u64,
     /// Whether the lock lasts as long as the connection that took it (LOCK .. SESSION).
-    pub session: bool,
+    pub(crate) session: bool,
 }
 
 impl Token {
     /// Calls `log` with the effect that gives `key` this token.
-    pub fn log(self, key: &[u8], log: impl FnOnce(&[&[u8]])) {
+    pub(crate) fn log(self, key: &[u8], log: impl FnOnce(&[&[u8]])) {
         let mut number = itoa::Buffer::new();
         let words: &[&[u8]] = &[b"TOKEN", key, number.format(self.number).as_bytes(), b"SESSION"];
         log(&words[..words.len() - usize::from(!self.session)]);

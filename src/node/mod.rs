@@ -3,4 +3,4 @@
 
 pub(crate) mod cluster;
 pub(crate) mod net;
-pub mod server;
+pub(crate) mod server;

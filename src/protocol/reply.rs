@@ -10,7 +10,7 @@
 
 /// The parts of a reply. An aggregate starts with its length. Then exactly this number of items must follow; for a map,
 /// this number of keys, each with its value.
-pub trait Sink {
+pub(crate) trait Sink {
     /// No value: RESP2 `$-1`, RESP3 `_`, Lua `false`.
     fn nil(&mut self);
     /// No array: RESP2 `*-1`, RESP3 `_`, Lua `false`. The reply of EXEC after a broken WATCH, and of a blocking pop
@@ -81,18 +81,18 @@ pub trait Sink {
 }
 
 /// The text up to the first NUL byte: the part that Redis uses of a C string.
-pub fn before_nul(text: &[u8]) -> &[u8] {
+pub(crate) fn before_nul(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
 /// The text with every CR and LF as a space.
-pub fn one_line(text: &[u8]) -> Vec<u8> {
+pub(crate) fn one_line(text: &[u8]) -> Vec<u8> {
     text.iter().map(|byte| if is_line_end(byte) { b' ' } else { *byte }).collect()
 }
 
 /// An error text that repeats bytes of the request, which may not be UTF-8: joins the parts, each cut by
 /// [`before_nul`], on one line.
-pub fn quoting(parts: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn quoting(parts: &[&[u8]]) -> Vec<u8> {
     let text = parts.iter().copied().map(before_nul).collect::<Vec<_>>().concat();
     let end = text.iter().rposition(|byte| !is_line_end(byte)).map_or(0, |last| last + 1);
     one_line(&text[..end])
@@ -105,7 +105,7 @@ fn is_line_end(byte: &u8) -> bool {
 /// A reply as a tree, for tests and for code that inspects a reply before passing it on.
 #[derive(Debug, Clone, PartialEq)]
 #[allow(missing_docs, reason = "the variants are the methods of Sink")]
-pub enum Reply {
+pub(crate) enum Reply {
     Nil,
     NilArray,
     Int(i64),
@@ -124,7 +124,7 @@ pub enum Reply {
 
 impl Reply {
     /// Writes this reply to another sink.
-    pub fn replay(&self, sink: &mut dyn Sink) {
+    pub(crate) fn replay(&self, sink: &mut dyn Sink) {
         match self {
             Self::Nil => sink.nil(),
             Self::NilArray => sink.nil_array(),
@@ -161,7 +161,7 @@ impl Reply {
 
 /// A sink that builds [`Reply`] trees.
 #[derive(Debug, Default)]
-pub struct Tree {
+pub(crate) struct Tree {
     open: Vec<OpenAggregate>,
     done: Vec<Reply>,
     resp3: bool,
@@ -184,18 +184,18 @@ enum Kind {
 
 impl Tree {
     /// An empty tree; [`Sink::resp3`] returns `resp3`.
-    pub fn new(resp3: bool) -> Self {
+    pub(crate) fn new(resp3: bool) -> Self {
         Self { resp3, ..Self::default() }
     }
 
     /// The replies written so far, in order. Invariant: all aggregates are complete.
-    pub fn take(&mut self) -> Vec<Reply> {
+    pub(crate) fn take(&mut self) -> Vec<Reply> {
         assert!(self.open.is_empty(), "an aggregate lacks items");
         std::mem::take(&mut self.done)
     }
 
     /// Drops the complete replies, and keeps their buffer.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.done.clear();
     }
 

@@ -22,19 +22,19 @@ use crate::protocol::reply::Sink;
 
 /// A registered function. Valid for [`Functions::run`] until its library is replaced or deleted.
 #[derive(Debug)]
-pub struct Function {
+pub(crate) struct Function {
     /// The registered name.
-    pub name: Vec<u8>,
+    pub(crate) name: Vec<u8>,
     /// The registered description.
-    pub description: Option<Vec<u8>>,
+    pub(crate) description: Option<Vec<u8>>,
     /// The registered flags.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
     reference: c_int,
 }
 
 /// What FUNCTION RESTORE does with existing libraries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RestorePolicy {
+pub(crate) enum RestorePolicy {
     /// Deletes them first.
     Flush,
     /// Keeps them, and fails if a restored library has the same name as an existing one.
@@ -44,7 +44,7 @@ pub enum RestorePolicy {
 }
 
 /// All libraries, in a VM of their own.
-pub struct Functions {
+pub(crate) struct Functions {
     vm: Vm,
     libraries: BTreeMap<Vec<u8>, Vec<Arc<Function>>>,
     /// By name in lower case.
@@ -80,7 +80,7 @@ fn library_bytes(name: &[u8], functions: &[Arc<Function>]) -> usize {
 
 impl Functions {
     /// A VM without libraries.
-    pub fn new(limits: Limits) -> Self {
+    pub(crate) fn new(limits: Limits) -> Self {
         Self {
             vm: Vm::with_sandbox(limits, SandboxKind::Functions),
             libraries: BTreeMap::new(),
@@ -92,7 +92,7 @@ impl Functions {
 
     /// Loads one library and returns its name. `host` handles the `redis.log` calls of its code. With `replace` it
     /// replaces a library of the same name. An error is the text of an error reply; then nothing has changed.
-    pub fn load(&mut self, code: &[u8], replace: bool, host: &mut dyn Host) -> Result<Vec<u8>, Vec<u8>> {
+    pub(crate) fn load(&mut self, code: &[u8], replace: bool, host: &mut dyn Host) -> Result<Vec<u8>, Vec<u8>> {
         let (name, _) = shebang::parse_library(code)?;
         if !replace && self.libraries.contains_key(&name) {
             return Err([b"ERR Library '", name.as_slice(), b"' already exists"].concat());
@@ -117,7 +117,7 @@ impl Functions {
     }
 
     /// Loads all libraries and returns their names, or changes nothing and returns an error.
-    pub fn restore(
+    pub(crate) fn restore(
         &mut self,
         codes: &[impl AsRef<[u8]>],
         policy: RestorePolicy,
@@ -282,7 +282,7 @@ impl Functions {
     }
 
     /// The function with this name; the case does not matter.
-    pub fn find(&self, name: &[u8]) -> Option<&Arc<Function>> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Arc<Function>> {
         let mut lower: SmallVec<[u8; 64]> = name.into();
         lower.make_ascii_lowercase();
         self.functions.get(lower.as_slice())
@@ -290,7 +290,7 @@ impl Functions {
 
     /// Calls a function with two lists and writes its reply to `sink`. If the host panics, the panic resumes here after
     /// Lua has unwound.
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         function: &Function,
         keys: &[&[u8]],
@@ -312,17 +312,17 @@ impl Functions {
     }
 
     /// The libraries with their functions, ordered by name.
-    pub fn libraries(&self) -> impl ExactSizeIterator<Item = (&[u8], &[Arc<Function>])> {
+    pub(crate) fn libraries(&self) -> impl ExactSizeIterator<Item = (&[u8], &[Arc<Function>])> {
         self.libraries.iter().map(|(name, functions)| (name.as_slice(), functions.as_slice()))
     }
 
     /// The number of functions in all libraries.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.functions.len()
     }
 
     /// Deletes a library. Returns false if it does not exist.
-    pub fn delete(&mut self, library: &[u8]) -> bool {
+    pub(crate) fn delete(&mut self, library: &[u8]) -> bool {
         let Some(functions) = self.libraries.remove(library) else { return false };
         for function in &functions {
             self.functions.remove(&function.name.to_ascii_lowercase());
@@ -334,7 +334,7 @@ impl Functions {
     }
 
     /// Deletes all libraries.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         self.functions.clear();
         self.overhead_bytes = 0;
         for functions in std::mem::take(&mut self.libraries).values() {
@@ -348,24 +348,24 @@ impl Functions {
     }
 
     /// Frees garbage if it may take much memory.
-    pub fn free_garbage(&mut self) {
+    pub(crate) fn free_garbage(&mut self) {
         if std::mem::take(&mut self.has_deleted) || self.vm.has_grown() {
             self.vm.collect();
         }
     }
 
     /// Changes the memory limit of the VM.
-    pub fn set_memory_limit(&mut self, bytes: usize) {
+    pub(crate) fn set_memory_limit(&mut self, bytes: usize) {
         self.vm.set_memory_limit(bytes);
     }
 
     /// `used_memory_vm_functions`: bytes that Lua has allocated.
-    pub fn vm_bytes(&self) -> usize {
+    pub(crate) fn vm_bytes(&self) -> usize {
         self.vm.memory().vm_bytes
     }
 
     /// `used_memory_functions` without the source code of the libraries, which this module does not store.
-    pub fn overhead_bytes(&self) -> usize {
+    pub(crate) fn overhead_bytes(&self) -> usize {
         self.overhead_bytes
     }
 }

@@ -50,12 +50,12 @@ mod tests;
 use crate::base::limits::EVAL_SCRIPTS_MAX;
 use crate::protocol::reply::Sink;
 
-pub use functions::{Function, Functions, RestorePolicy};
-pub use shebang::{Flags, library_name};
-pub use vm::{Memory, RunStatus, Script, Sha, Vm};
+pub(crate) use functions::{Function, Functions, RestorePolicy};
+pub(crate) use shebang::{Flags, library_name};
+pub(crate) use vm::{Memory, RunStatus, Script, Sha, Vm};
 
 /// The server, as a running script sees it.
-pub trait Host {
+pub(crate) trait Host {
     /// Runs one command and writes exactly one reply to `sink`. The text of an error starts with its code.
     fn call(&mut self, argv: &[&[u8]], sink: &mut dyn Sink);
     /// The reply to the last command has contained strings of this total length. Not called if it had none.
@@ -76,7 +76,7 @@ pub trait Host {
 
 /// The host's decision about a script that still runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Interrupt {
+pub(crate) enum Interrupt {
     /// The script continues.
     Continue,
     /// The script ends with this error text, which lacks the code `ERR`.
@@ -86,7 +86,7 @@ pub enum Interrupt {
 /// Severity of a line that a script logs; the numbers are those of `redis.LOG_DEBUG` to `redis.LOG_WARNING`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are those of the configuration")]
-pub enum LogLevel {
+pub(crate) enum LogLevel {
     Debug = 0,
     Verbose = 1,
     Notice = 2,
@@ -95,15 +95,15 @@ pub enum LogLevel {
 
 /// Bounds of one [`Vm`].
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Bytes that Lua may allocate. An allocation beyond this limit fails the script, not the server.
-    pub memory_bytes: usize,
+    pub(crate) memory_bytes: usize,
     /// Maximum number of cached scripts that came with EVAL; scripts of SCRIPT LOAD are not counted.
-    pub cached_scripts: usize,
+    pub(crate) cached_scripts: usize,
     /// Whether scripts have `getfenv`, `setfenv` and `newproxy`.
-    pub deprecated_api: bool,
+    pub(crate) deprecated_api: bool,
     /// `redis.REDIS_VERSION`, three numbers.
-    pub version: (u8, u8, u8),
+    pub(crate) version: (u8, u8, u8),
 }
 
 impl Default for Limits {

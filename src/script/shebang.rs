@@ -13,7 +13,7 @@ pub(super) const INVALID_NAME: &str = "Library names can only contain letters, n
 bitflags! {
     /// Flags that a script declares in its shebang.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Flags: u8 {
+    pub(crate) struct Flags: u8 {
         /// The script must not write.
         const NO_WRITES = 1;
         /// The script may run when memory is short.
@@ -45,7 +45,7 @@ impl Flags {
     }
 
     /// The names of the flags that are set.
-    pub fn names(self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
         NAMES.iter().filter(move |(_, flag)| self.contains(*flag)).map(|(name, _)| *name)
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn parse_library(source: &[u8]) -> Result<(Vec<u8>, &[u8]), Vec<u8>> 
 }
 
 /// The name that a library's shebang declares. The error is the text of an error reply.
-pub fn library_name(code: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
+pub(crate) fn library_name(code: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     parse_library(code).map(|(name, _)| name)
 }
 

@@ -20,11 +20,11 @@ use crate::protocol::reply::Sink;
 
 /// The name of a script: the SHA-1 of its text in 40 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Sha(pub [u8; 40]);
+pub(crate) struct Sha(pub(crate) [u8; 40]);
 
 impl Sha {
     /// The name of this text.
-    pub fn of(source: &[u8]) -> Self {
+    pub(crate) fn of(source: &[u8]) -> Self {
         let mut digits = [0; 40];
         for (pair, byte) in digits.chunks_exact_mut(2).zip(sha1_smol::Sha1::from(source).digest().bytes()) {
             pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
@@ -34,7 +34,7 @@ impl Sha {
     }
 
     /// A name as a client gives it, in either case; `None` unless it has 40 characters.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let mut digits: [u8; 40] = text.try_into().ok()?;
         digits.make_ascii_lowercase();
         Some(Self(digits))
@@ -55,37 +55,37 @@ impl fmt::Debug for Sha {
 
 /// A compiled script. Valid for the next [`Vm::run`]; a later load or flush may evict it.
 #[derive(Debug, Clone, Copy)]
-pub struct Script {
+pub(crate) struct Script {
     /// Its SHA-1.
-    pub sha: Sha,
+    pub(crate) sha: Sha,
     /// The flags of its shebang; [`Flags::COMPAT`] if it has none.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
     reference: c_int,
 }
 
 /// How a run ended. The reply has been written to the sink in both cases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RunStatus {
+pub(crate) struct RunStatus {
     /// The script raised an error that nothing caught.
-    pub failed: bool,
+    pub(crate) failed: bool,
     /// The reply is or contains an error that did not come from a failed command, so error statistics must still count
     /// it.
-    pub uncounted_error: bool,
+    pub(crate) uncounted_error: bool,
 }
 
 /// Figures for INFO.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Memory {
+pub(crate) struct Memory {
     /// `used_memory_vm_eval`: bytes that Lua has allocated.
-    pub vm_bytes: usize,
+    pub(crate) vm_bytes: usize,
     /// `used_memory_scripts_eval`: bytes of cached sources.
-    pub scripts_bytes: usize,
+    pub(crate) scripts_bytes: usize,
     /// `number_of_cached_scripts`.
-    pub cached_scripts: usize,
+    pub(crate) cached_scripts: usize,
 }
 
 /// One Lua state with its sandbox and its scripts.
-pub struct Vm {
+pub(crate) struct Vm {
     pub(super) l: *mut lua_State,
     state: NonNull<State>,
     cache: Cache,
@@ -119,7 +119,7 @@ const COMPILE_ERROR: &[u8] = b"ERR Error compiling script (new function): ";
 
 impl Vm {
     /// A VM without scripts. Aborts the process if the system has no memory for it.
-    pub fn new(limits: Limits) -> Self {
+    pub(crate) fn new(limits: Limits) -> Self {
         Self::with_sandbox(limits, SandboxKind::Scripts)
     }
 
@@ -159,7 +159,7 @@ impl Vm {
     /// With `keep`, later scripts of EVAL do not evict it, as SCRIPT LOAD promises. But all cached scripts together
     /// take at most half of the memory limit, so that each client can always compile and run its own. Beyond that the
     /// scripts of EVAL are evicted, then the least recently used ones. Their clients get NOSCRIPT, as after a restart.
-    pub fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
+    pub(crate) fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
         let script = match self.cache.find_source(source) {
             Some(script) => script,
             None => {
@@ -205,7 +205,7 @@ impl Vm {
 
     /// Like [`Vm::load`], but `host` can end a long compilation with [`Host::interrupt`]. Lua 5.1 takes minutes to
     /// compile some texts of a megabyte.
-    pub fn load_with_host(&mut self, source: &[u8], keep: bool, host: &mut dyn Host) -> Result<Script, Vec<u8>> {
+    pub(crate) fn load_with_host(&mut self, source: &[u8], keep: bool, host: &mut dyn Host) -> Result<Script, Vec<u8>> {
         self.begin_run(host);
         let loaded = self.load(source, keep);
         self.state().host.set(None);
@@ -214,17 +214,17 @@ impl Vm {
     }
 
     /// The script with this SHA-1.
-    pub fn find(&mut self, sha: &Sha) -> Option<Script> {
+    pub(crate) fn find(&mut self, sha: &Sha) -> Option<Script> {
         self.cache.find(sha)
     }
 
     /// Whether a script with this SHA-1 is cached. Does not count as a use.
-    pub fn contains(&self, sha: &Sha) -> bool {
+    pub(crate) fn contains(&self, sha: &Sha) -> bool {
         self.cache.contains(sha)
     }
 
     /// Drops all scripts, and what they changed, such as the settings of `cjson`.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         let new = Self::new(self.limits);
         new.state().random.set(self.state().random.get());
         *self = new;
@@ -256,7 +256,7 @@ impl Vm {
     }
 
     /// Frees garbage and the arguments of the last script, if they may take much memory.
-    pub fn free_garbage(&self) {
+    pub(crate) fn free_garbage(&self) {
         if self.has_grown() {
             self.drop_arguments();
             self.collect();
@@ -270,7 +270,7 @@ impl Vm {
     }
 
     /// Changes the memory limit. Evicts scripts if they take too much of it.
-    pub fn set_memory_limit(&mut self, bytes: usize) {
+    pub(crate) fn set_memory_limit(&mut self, bytes: usize) {
         self.state().meter.limit_bytes.set(bytes);
         if bytes < std::mem::replace(&mut self.limits.memory_bytes, bytes) && self.cache.len() > 0 {
             self.limit_cache_memory();
@@ -278,7 +278,7 @@ impl Vm {
     }
 
     /// Figures for INFO.
-    pub fn memory(&self) -> Memory {
+    pub(crate) fn memory(&self) -> Memory {
         Memory {
             vm_bytes: self.state().meter.used_bytes.get(),
             scripts_bytes: self.cache.overhead_bytes(),
@@ -346,7 +346,7 @@ impl Vm {
     }
 
     /// Runs a script and writes its reply to `sink`. If the host panics, the panic resumes here after Lua has unwound.
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         script: &Script,
         keys: &[&[u8]],

@@ -2,4 +2,5 @@
 //! operators.
 
 pub(crate) mod agent;
-pub mod cli;
+pub(crate) mod cli;
+pub(crate) mod dispatch;

@@ -33,7 +33,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("database", &["quota", "keyspace", "command", "replica", "exchange"]),
     ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_failover", "engine", "server_commands"]),
     ("node", &["net", "cluster", "server"]),
-    ("tools", &["agent", "cli"]),
+    ("tools", &["agent", "cli", "dispatch"]),
 ];
 
 /// The modules in reading order, bottom to top, each with the modules that it may use. The table is exact: it must not
@@ -247,7 +247,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "agent",
         ],
     ),
-    ("main", &["config", "server", "cli"]),
+    ("dispatch", &["config", "server", "cli"]),
 ];
 
 /// Constants that all modules may use.
@@ -296,10 +296,10 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
         why: "other modules get the time from `Clock`",
     },
     RestrictedWord { word: "jiff", allowed_in: &["src/base/time.rs"], why: "other modules get the time from `Clock`" },
-    RestrictedWord { word: "println", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
-    RestrictedWord { word: "eprintln", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
-    RestrictedWord { word: "print", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
-    RestrictedWord { word: "eprint", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
+    RestrictedWord { word: "println", allowed_in: &["src/tools/dispatch.rs"], why: "other modules use `tracing`" },
+    RestrictedWord { word: "eprintln", allowed_in: &["src/tools/dispatch.rs"], why: "other modules use `tracing`" },
+    RestrictedWord { word: "print", allowed_in: &["src/tools/dispatch.rs"], why: "other modules use `tracing`" },
+    RestrictedWord { word: "eprint", allowed_in: &["src/tools/dispatch.rs"], why: "other modules use `tracing`" },
 ];
 
 /// The crates and types through which code reaches a socket.
@@ -334,10 +334,9 @@ pub(crate) const RULES: &[Rule] = &[
             &[("src/base/wheel/level.rs", "use crate::{base::{wheel::Timer, time::Millis}};")],
             &[("src/base/wheel/level.rs", "use crate::base;")],
             &[("src/data_types/value/list.rs", "fn f() { crate::database::keyspace::State::new() }")],
-            &[("src/main.rs", "use holdfast::engine::Engine;")],
+            &[("src/tools/dispatch.rs", "use crate::execution::engine::Engine;")],
             &[("src/attic/mod.rs", "")],
             &[("src/storage/journal/mod.rs", "pub use crate::storage::replication::Members;")],
-            &[("src/storage/journal/compat.rs", "pub use crate::storage::replication::Members;\npub fn f() {}")],
         ],
         good: &[
             &[(
@@ -345,10 +344,6 @@ pub(crate) const RULES: &[Rule] = &[
                 "use crate::protocol::reply::Sink; // not crate::node::server\nuse crate::protocol::resp::Parser;",
             )],
             &[("src/base/glob.rs", "#[cfg(test)]\nmod tests {\n use crate::testing::transcript::check;\n}")],
-            &[(
-                "src/storage/journal/compat.rs",
-                "//! Old paths.\npub use crate::storage::replication::{\n    Leader, Members,\n};",
-            )],
         ],
     },
     Rule {
@@ -362,7 +357,7 @@ pub(crate) const RULES: &[Rule] = &[
             &[("src/base/mod.rs", "pub mod glob;\npub(crate) use crate::execution::engine::Engine;")],
         ],
         good: &[
-            &[("src/config/mod.rs", "use crate::base::glob;"), ("src/main.rs", "use holdfast::{cli, server};")],
+            &[("src/config/mod.rs", "use crate::base::glob;")],
             &[("src/base/mod.rs", "//! Base.\npub mod glob;\npub(crate) mod limits;"), ("src/base/glob.rs", "")],
         ],
     },
@@ -491,11 +486,11 @@ fn module_path(module: &str) -> String {
     group_of(module).map_or(format!("src/{module}"), |folder| format!("src/{folder}/{module}"))
 }
 
-/// The module of a file in `src/`; `None` for `lib.rs` and the `mod.rs` of a group, which only declare modules.
+/// The module of a file in `src/`; `None` for `lib.rs`, `main.rs` and the `mod.rs` of a group, which have no logic.
 fn module(path: &str) -> Option<&str> {
     let mut names = path.strip_prefix("src/")?.trim_end_matches(".rs").split('/');
     match names.next()? {
-        "lib" => None,
+        "lib" | "main" => None,
         folder if is_group(folder) => names.next().filter(|name| *name != "mod"),
         module => Some(module),
     }
@@ -533,9 +528,9 @@ fn first_names(code: &str) -> Vec<(&str, &str)> {
     found
 }
 
-/// The [`first_names`] after each `crate::` (in `main.rs`, `holdfast::`), each with the position of that word.
+/// The [`first_names`] after each `crate::`, each with the position of that word.
 fn root_names(code: &str) -> impl Iterator<Item = (usize, &str, &str)> {
-    let roots = words(code).filter(|(_, word)| *word == "crate" || *word == "holdfast");
+    let roots = words(code).filter(|(_, word)| *word == "crate");
     let paths = roots.filter_map(|(at, word)| Some((at, code[at + word.len()..].strip_prefix("::")?)));
     paths.flat_map(|(at, path)| first_names(path).into_iter().map(move |(name, rest)| (at, name, rest)))
 }
@@ -552,16 +547,9 @@ fn imported(code: &str) -> Vec<(usize, &str)> {
     found
 }
 
-/// Whether the file is a `compat.rs` with nothing but re-exports. These keep old paths valid, and may name any module.
-fn only_keeps_old_paths(file: &File) -> bool {
-    let is_re_export =
-        |item: &str| item.is_empty() || item.starts_with("pub use ") || item.starts_with("pub(crate) use ");
-    file.path.ends_with("/compat.rs") && file.shipped.split(';').map(str::trim).all(is_re_export)
-}
-
 fn imports(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for (module, file) in module_files(tree).filter(|(_, file)| !only_keeps_old_paths(file)) {
+    for (module, file) in module_files(tree) {
         let Some((_, allowed)) = MODULES.iter().find(|(name, _)| *name == module) else {
             violations.push(format!("{}: the module `{module}` is not in the table", file.path));
             continue;
@@ -585,8 +573,7 @@ fn folders(tree: &Tree) -> Vec<String> {
         if !file.path.starts_with(&module_path(module)) {
             violations.push(format!("{}: must be in {}", file.path, module_path(module)));
         }
-        // `main.rs` is another crate, and sees only the public paths.
-        for (at, name, _) in root_names(&file.shipped).filter(|_| module != "main") {
+        for (at, name, _) in root_names(&file.shipped) {
             if let Some(folder) = group_of(name) {
                 violations.push(format!("{}:{}: write `{folder}::{name}`", file.path, line_of(&file.shipped, at)));
             }
@@ -766,7 +753,6 @@ fn modules_are_in_the_order_of_their_folders() {
     for (folder, modules) in FOLDERS {
         in_folders.extend(if modules.is_empty() { std::slice::from_ref(folder) } else { modules });
     }
-    in_folders.push("main");
     assert_eq!(MODULES.iter().map(|(module, _)| *module).collect::<Vec<_>>(), in_folders);
 }
 

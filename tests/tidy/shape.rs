@@ -105,13 +105,6 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[&[("Makefile", ""), ("src/lib.rs", "")]],
     },
     Rule {
-        name: "Every public function is called somewhere",
-        why: "the compiler does not report unused public functions",
-        check: dead_functions,
-        bad: &[&[("src/a.rs", "//! old\npub(crate) fn old() {} // as old()")]],
-        good: &[&[("src/a.rs", "pub const fn new() {}\nfn private() {}"), ("tests/b.rs", "fn f() { new() }")]],
-    },
-    Rule {
         name: "Every declared command is in the slice of its family",
         why: "clients cannot use a command that is in no slice",
         check: unlisted_commands,
@@ -226,30 +219,6 @@ fn dead_files(tree: &Tree) -> Vec<String> {
     };
     let dead = |file: &&File| if file.path.ends_with(".rs") { !file.reached } else { !named(&file.path) };
     tree.files.iter().filter(inside).filter(dead).map(|file| file.path.clone()).collect()
-}
-
-fn dead_functions(tree: &Tree) -> Vec<String> {
-    let mut counts: HashMap<&str, usize> = HashMap::new();
-    for (_, word) in tree.rust().flat_map(|file| words(&file.code)) {
-        *counts.entry(word).or_default() += 1;
-    }
-    let mut violations = Vec::new();
-    // The build script of a dependency calls the crate in `.cargo`.
-    for file in tree.rust().filter(|file| !file.path.starts_with(".cargo/")) {
-        let mut before = "";
-        for (at, line) in file.code.lines().enumerate() {
-            // The compiler calls procedural macros.
-            let is_macro = std::mem::replace(&mut before, line).starts_with("#[proc_macro");
-            if is_macro || !line.trim_start().starts_with("pub") {
-                continue;
-            }
-            let mut after_fn = words(line).map(|(_, word)| word).skip_while(|word| *word != "fn").skip(1);
-            if let Some(name) = after_fn.next().filter(|name| counts[name] == 1) {
-                violations.push(format!("{}:{}: {name}", file.path, at + 1));
-            }
-        }
-    }
-    violations
 }
 
 fn top_level(tree: &Tree) -> Vec<String> {

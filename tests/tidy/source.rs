@@ -123,7 +123,7 @@ fn modules(file: &File) -> Vec<(String, bool)> {
     let mut found = Vec::new();
     for (code, text) in file.code.lines().zip(file.text.lines()) {
         let code = code.trim();
-        if code.starts_with("#[cfg(test)]") {
+        if code.starts_with("#[cfg(test)]") || text.trim() == r#"#[cfg(feature = "benchmarks")]"# {
             attributes.0 = true;
         } else if let Some(path) = text.trim().strip_prefix("#[path = \"").and_then(|rest| rest.strip_suffix("\"]")) {
             attributes.1 = Some(path);

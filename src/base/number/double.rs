@@ -8,22 +8,22 @@ use super::{is_space, split_sign, until_nul};
 /// Parses a floating point argument as Redis 7.0.15 does: everything that C's `strtod` accepts completely, without
 /// leading space, including hexadecimal numbers and `[+-]inf[inity]`, but no NaN, no overflow, and no underflow to
 /// zero.
-pub fn parse_double(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_double(text: &[u8]) -> Option<f64> {
     read_double(text).filter(|read| !read.out_of_range).map(|read| read.value)
 }
 
 /// One end of a range of scores.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Bound {
+pub(crate) struct Bound {
     /// The score; never NaN.
-    pub value: f64,
+    pub(crate) value: f64,
     /// Whether the range excludes the score (written with a leading parenthesis).
-    pub exclusive: bool,
+    pub(crate) exclusive: bool,
 }
 
 /// Parses a range bound of ZRANGEBYSCORE. Accepts more than [`parse_double`], as in Redis: leading space is skipped,
 /// the empty text is 0, overflow is infinity, underflow is 0, and a NUL byte ends the text.
-pub fn parse_bound(text: &[u8]) -> Option<Bound> {
+pub(crate) fn parse_bound(text: &[u8]) -> Option<Bound> {
     let (exclusive, text) = match text {
         [b'(', rest @ ..] => (true, rest),
         _ => (false, text),
@@ -139,7 +139,7 @@ pub(super) fn read_exponent(text: &[u8]) -> Option<i64> {
 
 /// A formatted `double`, stored on the stack.
 #[derive(Clone, Copy)]
-pub struct DoubleText {
+pub(crate) struct DoubleText {
     bytes: [u8; 32],
     len: usize,
 }
@@ -178,7 +178,7 @@ impl std::io::Write for DoubleText {
 
 /// Formats a number like C's `%.17g`, as Redis 7.0 does for scores: 0.1 is `0.10000000000000001`. Zero and NaN keep
 /// their sign (`-0`, `-nan`).
-pub fn format_double(value: f64) -> DoubleText {
+pub(crate) fn format_double(value: f64) -> DoubleText {
     let mut text = DoubleText { bytes: [0; 32], len: 0 };
     if value.is_sign_negative() {
         text.push(b"-");

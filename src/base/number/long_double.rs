@@ -18,7 +18,7 @@ const DECIMAL_PLACES: u32 = 17;
 
 /// An 80-bit floating point number. Never NaN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LongDouble {
+pub(crate) struct LongDouble {
     negative: bool,
     magnitude: Magnitude,
 }
@@ -37,11 +37,11 @@ use Magnitude::{Finite, Infinite};
 
 impl LongDouble {
     /// Zero, the value of a missing key or field.
-    pub const ZERO: Self = Self { negative: false, magnitude: Finite { mantissa: 0, exponent: 0 } };
+    pub(crate) const ZERO: Self = Self { negative: false, magnitude: Finite { mantissa: 0, exponent: 0 } };
 
     /// Parses a number like [`parse_double`](super::parse_double), but with the range and precision of 80 bits, and
     /// only from fewer than 5,120 bytes.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         if text.len() >= MAX_LEN {
             return None;
         }
@@ -58,12 +58,12 @@ impl LongDouble {
     }
 
     /// Whether this is one of the infinities, which HINCRBYFLOAT refuses as an increment.
-    pub fn is_infinite(self) -> bool {
+    pub(crate) fn is_infinite(self) -> bool {
         self.magnitude == Infinite
     }
 
     /// The sum, or `None` if Redis returns `increment would produce NaN or Infinity`.
-    pub fn checked_add(self, other: Self) -> Option<Self> {
+    pub(crate) fn checked_add(self, other: Self) -> Option<Self> {
         let (Finite { mantissa: a, exponent: p }, Finite { mantissa: b, exponent: q }) =
             (self.magnitude, other.magnitude)
         else {
@@ -93,7 +93,7 @@ impl LongDouble {
 
     /// Formats the number as Redis does: `%.17Lf` without trailing zeros, and never `-0`. An infinity is `inf` or
     /// `-inf`.
-    pub fn to_text(self) -> Vec<u8> {
+    pub(crate) fn to_text(self) -> Vec<u8> {
         let mut text = if self.negative { b"-".to_vec() } else { Vec::new() };
         match self.magnitude {
             Infinite => text.extend_from_slice(b"inf"),

@@ -25,10 +25,10 @@ use level::{BUCKETS, LEVELS, Level, NIL, bucket_of, level_of, start_of};
 use ring::{RING_MS, Ring, slot_of};
 use timer::{CASCADING, DUE, ListId, MAX_HANDLES, Previous, RING};
 
-pub use timer::Timer;
+pub(crate) use timer::Timer;
 
 /// The greatest deadline in milliseconds, which is the greatest that a Redis client can send.
-pub const MAX_DEADLINE: u64 = i64::MAX as u64;
+pub(crate) const MAX_DEADLINE: u64 = i64::MAX as u64;
 
 /// The number of timers that one call of [`Wheel::pop_due`] cascades before it returns, so that the caller can do other
 /// work.
@@ -40,7 +40,7 @@ const LOOKAHEAD_MS: u64 = 2048;
 const _: () = assert!(LOOKAHEAD_MS < RING_MS as u64);
 
 /// The caller's items, each with a timer. The handle of an item must not change while its timer is linked.
-pub trait Timers {
+pub(crate) trait Timers {
     /// The timer of the item `handle`.
     fn timer(&self, handle: u32) -> &Timer;
     /// The timer of the item `handle`, to modify it.
@@ -49,7 +49,7 @@ pub trait Timers {
 
 /// A hierarchical timer wheel with a resolution of 1 ms. An empty wheel allocates nothing.
 #[derive(Debug)]
-pub struct Wheel {
+pub(crate) struct Wheel {
     /// The sum of all steps of [`Wheel::rewind`]. Times in the other fields are later than the caller's by this much,
     /// so they never decrease. Timers store the caller's time.
     rewound_ms: u64,
@@ -67,7 +67,7 @@ pub struct Wheel {
 
 impl Wheel {
     /// An empty wheel whose current time is `now_ms`.
-    pub fn new(now_ms: u64) -> Wheel {
+    pub(crate) fn new(now_ms: u64) -> Wheel {
         Wheel {
             rewound_ms: 0,
             now: now_ms,
@@ -82,12 +82,12 @@ impl Wheel {
 
     /// The current time of the wheel: the last `now_ms` of [`pop_due`](Wheel::pop_due) if that call finished its work,
     /// else an earlier time.
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.caller_time(self.now)
     }
 
     /// Sets the current time back by `step_ms`. O(1): for the wheel, all deadlines are extended by that much.
-    pub fn rewind(&mut self, step_ms: u64) {
+    pub(crate) fn rewind(&mut self, step_ms: u64) {
         self.rewound_ms = self.rewound_ms.saturating_add(step_ms);
     }
 
@@ -100,12 +100,12 @@ impl Wheel {
     }
 
     /// The number of linked timers.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Whether no timer is linked.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
@@ -114,7 +114,7 @@ impl Wheel {
     ///
     /// # Panics
     /// If the deadline exceeds [`MAX_DEADLINE`] or the handle is one of the few greatest values of a u32.
-    pub fn insert(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
+    pub(crate) fn insert(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
         assert!(deadline_ms <= MAX_DEADLINE, "deadline out of range");
         assert!(handle < MAX_HANDLES, "handle out of range");
         let timer = timers.timer_mut(handle);
@@ -124,7 +124,7 @@ impl Wheel {
     }
 
     /// Unlinks `handle` and clears its deadline; does nothing if it has none. O(1).
-    pub fn remove(&mut self, timers: &mut impl Timers, handle: u32) {
+    pub(crate) fn remove(&mut self, timers: &mut impl Timers, handle: u32) {
         self.unlink(timers, handle);
         timers.timer_mut(handle).clear();
     }
@@ -133,7 +133,7 @@ impl Wheel {
     ///
     /// # Panics
     /// As [`insert`](Wheel::insert).
-    pub fn reschedule(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
+    pub(crate) fn reschedule(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
         assert!(deadline_ms <= MAX_DEADLINE, "deadline out of range");
         let timer = timers.timer_mut(handle);
         if timer.is_linked() && timer.deadline_ms() <= deadline_ms {
@@ -149,7 +149,7 @@ impl Wheel {
     /// This is never later than the earliest deadline. It may be earlier, when only buckets must cascade; it is exact
     /// if the timer is less than two seconds ahead and was not extended. A time not after [`now`](Wheel::now) means
     /// that `pop_due` has not finished its work.
-    pub fn next_deadline(&self) -> Option<u64> {
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
         if self.is_empty() {
             return None;
         }
@@ -166,7 +166,7 @@ impl Wheel {
     /// The time at which [`pop_due`](Wheel::pop_due) must be called for a timer with this deadline: the deadline itself
     /// if it is near, else the time at which its bucket cascades. A caller that sleeps until
     /// [`next_deadline`](Wheel::next_deadline) and then inserts a timer must wake up at the earlier of the two.
-    pub fn wake_for(&self, deadline_ms: u64) -> u64 {
+    pub(crate) fn wake_for(&self, deadline_ms: u64) -> u64 {
         let at = self.own_time(deadline_ms);
         if at <= self.cascaded_until {
             return deadline_ms;
@@ -185,7 +185,7 @@ impl Wheel {
     /// `None` means that no timer is due, or that the call has cascaded a thousand timers and must be repeated; then
     /// [`next_deadline`](Wheel::next_deadline) is not after `now_ms`. A caller that pops until `None` and then sleeps
     /// until `next_deadline` handles both cases.
-    pub fn pop_due(&mut self, timers: &mut impl Timers, now_ms: u64) -> Option<u32> {
+    pub(crate) fn pop_due(&mut self, timers: &mut impl Timers, now_ms: u64) -> Option<u32> {
         let now_ms = self.own_time(now_ms);
         if now_ms < self.now {
             return None;

@@ -36,7 +36,7 @@ const WALL_BIT: u64 = 1 << 63;
 /// Only the first timer of a list stores the id of the list, instead of its backward link. This is enough to unlink any
 /// timer, lets a whole bucket move in one step, and leaves 63 bits for the deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Timer {
+pub(crate) struct Timer {
     prev: u32,
     next: u32,
     deadline_ms: u64,
@@ -54,29 +54,29 @@ pub(super) enum Previous {
 
 impl Timer {
     /// A timer without a deadline, with the wall bit cleared.
-    pub const fn new() -> Timer {
+    pub(crate) const fn new() -> Timer {
         Timer { prev: NO_DEADLINE, next: NIL, deadline_ms: 0 }
     }
 
     /// The deadline in milliseconds, or `None` if there is none.
     ///
     /// After [`pop_due`](super::Wheel::pop_due) has returned the handle, this is still the deadline that was reached.
-    pub fn deadline(&self) -> Option<u64> {
+    pub(crate) fn deadline(&self) -> Option<u64> {
         (self.prev != NO_DEADLINE).then_some(self.deadline_ms & !WALL_BIT)
     }
 
     /// Whether the timer is linked in a wheel.
-    pub fn is_linked(&self) -> bool {
+    pub(crate) fn is_linked(&self) -> bool {
         self.prev < POPPED
     }
 
     /// The caller's bit; the wheel neither reads nor changes it.
-    pub fn wall(&self) -> bool {
+    pub(crate) fn wall(&self) -> bool {
         self.deadline_ms & WALL_BIT != 0
     }
 
     /// Sets the caller's bit.
-    pub fn set_wall(&mut self, wall: bool) {
+    pub(crate) fn set_wall(&mut self, wall: bool) {
         self.deadline_ms = self.deadline_ms & !WALL_BIT | if wall { WALL_BIT } else { 0 };
     }
 

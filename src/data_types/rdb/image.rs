@@ -28,7 +28,7 @@ const END: u8 = 255;
 
 /// A part of an image.
 #[derive(Debug, PartialEq)]
-pub enum Item {
+pub(crate) enum Item {
     /// A key, which may be expired.
     Key {
         /// The index of its database.
@@ -59,20 +59,20 @@ const NOTE_PREFIX: &[u8] = b"holdfast-";
 /// An error in an image, and its approximate position.
 #[derive(Debug, thiserror::Error)]
 #[error("{error} (near byte {at})")]
-pub struct ImageError {
+pub(crate) struct ImageError {
     /// The number of bytes read before the error.
-    pub at: u64,
+    pub(crate) at: u64,
     /// The error.
-    pub error: Error,
+    pub(crate) error: Error,
 }
 
 /// Optional features of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ImageOptions {
+pub(crate) struct ImageOptions {
     /// How strings are written.
-    pub strings: Strings,
+    pub(crate) strings: Strings,
     /// Whether there is a checksum at the end; if not, it is 0.
-    pub has_checksum: bool,
+    pub(crate) has_checksum: bool,
 }
 
 impl Default for ImageOptions {
@@ -82,7 +82,7 @@ impl Default for ImageOptions {
 }
 
 /// Writes an image key by key. The caller writes all keys of a database together.
-pub struct ImageWriter<W> {
+pub(crate) struct ImageWriter<W> {
     out: ChecksumWriter<W>,
     db: Option<usize>,
     strings: Strings,
@@ -94,7 +94,7 @@ impl<W: Write> ImageWriter<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
+    pub(crate) fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
         Self::with_format(Format::REDIS_7_0, out, version, form)
     }
 
@@ -110,7 +110,7 @@ impl<W: Write> ImageWriter<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn note(&mut self, name: &[u8], value: &[u8]) -> io::Result<()> {
+    pub(crate) fn note(&mut self, name: &[u8], value: &[u8]) -> io::Result<()> {
         debug_assert!(name.starts_with(NOTE_PREFIX), "the reader skips all other notes");
         self.write_part(AUX, &[name, value])
     }
@@ -119,7 +119,7 @@ impl<W: Write> ImageWriter<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn library(&mut self, code: &[u8]) -> io::Result<()> {
+    pub(crate) fn library(&mut self, code: &[u8]) -> io::Result<()> {
         self.write_part(FUNCTION, &[code])
     }
 
@@ -127,7 +127,7 @@ impl<W: Write> ImageWriter<W> {
     ///
     /// # Errors
     /// Those of `out`, and one if the value needs a later format than the image has.
-    pub fn key(&mut self, db: usize, name: &[u8], value: &Value, expires_ms: Option<i64>) -> io::Result<()> {
+    pub(crate) fn key(&mut self, db: usize, name: &[u8], value: &Value, expires_ms: Option<i64>) -> io::Result<()> {
         self.key_at_offset((db, name), value, expires_ms, 0)
     }
 
@@ -161,7 +161,7 @@ impl<W: Write> ImageWriter<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn finish(mut self) -> io::Result<W> {
+    pub(crate) fn finish(mut self) -> io::Result<W> {
         self.out.write_all(&[END])?;
         let ChecksumWriter { mut out, checksum } = self.out;
         out.write_all(&checksum.map_or(0, |checksum| checksum.finalize()).to_le_bytes())?;
@@ -215,7 +215,11 @@ impl<R: Read> Read for ChecksumReader<R> {
 ///
 /// # Errors
 /// [`ImageError`]. The parts passed to `take` before must be discarded, because the checksum comes last.
-pub fn read_image(source: impl Read, limits: &EncodingLimits, mut take: impl FnMut(Item)) -> Result<(), ImageError> {
+pub(crate) fn read_image(
+    source: impl Read,
+    limits: &EncodingLimits,
+    mut take: impl FnMut(Item),
+) -> Result<(), ImageError> {
     read_any_image(source, limits, |item| match item {
         Ok(item) => {
             take(item);

@@ -21,18 +21,18 @@ mod ziplist;
 pub(crate) use foreign::Foreign;
 pub(crate) use format::{Format, is_image};
 pub(crate) use image::read_any_image;
-pub use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
+pub(crate) use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
 pub(crate) use object::is_basic_type;
-pub use object::{push_value, read_value, value_type};
+pub(crate) use object::{push_value, read_value, value_type};
 #[cfg(test)]
 pub(crate) use payload::seal_as;
 pub(crate) use payload::{Payload, foreign_type};
-pub use payload::{dump, read_libraries, seal, unseal};
-pub use read::{Error, Reader};
-pub use write::{Strings, push_length, push_string};
+pub(crate) use payload::{dump, read_libraries, seal, unseal};
+pub(crate) use read::{Error, Reader};
+pub(crate) use write::{Strings, push_length, push_string};
 
 /// The first byte of a function library, in an image and in the reply of FUNCTION DUMP; its code follows as a string.
-pub const FUNCTION: u8 = 245;
+pub(crate) const FUNCTION: u8 = 245;
 
 /// The two upper bits of a length's first byte determine the format. With these bits, a string in a special encoding
 /// follows.

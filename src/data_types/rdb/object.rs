@@ -48,7 +48,7 @@ pub(crate) fn is_basic_type(kind: u8) -> bool {
 }
 
 /// The type byte of a value. In the payload of DUMP the value follows immediately, in an image after the key.
-pub fn value_type(value: &Value) -> u8 {
+pub(crate) fn value_type(value: &Value) -> u8 {
     let compact = fits_listpack(value);
     match value {
         Value::String(_) => STRING,
@@ -65,7 +65,7 @@ pub fn value_type(value: &Value) -> u8 {
 }
 
 /// Appends the data that follow the type byte of [`value_type`].
-pub fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
+pub(crate) fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
     write_value(out, value, strings, 0).expect(IN_MEMORY);
 }
 
@@ -189,7 +189,7 @@ fn intset(set: &Set) -> Vec<u8> {
 ///
 /// # Errors
 /// [`Error`]
-pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimits) -> Result<Value, Error> {
+pub(crate) fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimits) -> Result<Value, Error> {
     if let Some(format) = StreamFormat::of(kind) {
         return read_stream(format, from).map(Value::Stream);
     }

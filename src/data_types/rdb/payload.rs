@@ -8,14 +8,14 @@ use crate::data_types::value::{EncodingLimits, Value};
 const FOOTER: usize = size_of::<u16>() + size_of::<u64>();
 
 /// The payload that DUMP returns for a value and RESTORE accepts. Deadlines of fields must be in Unix time.
-pub fn dump(value: &Value) -> Vec<u8> {
+pub(crate) fn dump(value: &Value) -> Vec<u8> {
     let mut payload = vec![value_type(value)];
     push_value(&mut payload, value, Strings::Compressed);
     seal_as(Format::for_value(value), payload)
 }
 
 /// Appends version and checksum to `payload`.
-pub fn seal(payload: Vec<u8>) -> Vec<u8> {
+pub(crate) fn seal(payload: Vec<u8>) -> Vec<u8> {
     seal_as(Format::REDIS_7_0, payload)
 }
 
@@ -27,7 +27,7 @@ pub(crate) fn seal_as(format: Format, mut payload: Vec<u8>) -> Vec<u8> {
 }
 
 /// The data without version and checksum; `None` if the version is too new or the checksum is wrong.
-pub fn unseal(sealed: &[u8]) -> Option<&[u8]> {
+pub(crate) fn unseal(sealed: &[u8]) -> Option<&[u8]> {
     Payload::open(sealed).map(|payload| payload.data)
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn foreign_type(sealed: &[u8]) -> Option<String> {
 ///
 /// # Errors
 /// [`Error::Foreign`] if the payload contains anything but libraries, and those of [`Reader::string`].
-pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+pub(crate) fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let mut reader = Reader::for_client(payload);
     let mut codes = Vec::new();
     while reader.remaining() > 0 {

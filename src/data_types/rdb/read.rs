@@ -6,7 +6,7 @@ use std::io::{self, Read};
 
 /// Why data could not be read.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The data end too early.
     #[error("cut short")]
     CutShort,
@@ -32,7 +32,7 @@ impl From<io::Error> for Error {
 
 /// Reads lengths, strings and bytes in order.
 #[derive(Debug)]
-pub struct Reader<R> {
+pub(crate) struct Reader<R> {
     source: R,
     /// Bytes of memory that decompressed strings and the elements of lists may still take.
     memory_left_bytes: u64,
@@ -48,7 +48,7 @@ enum Prefix {
 
 impl<R: Read> Reader<R> {
     /// Reads from `source`, which should be a slice or buffered.
-    pub fn new(source: R) -> Self {
+    pub(crate) fn new(source: R) -> Self {
         Self { source, memory_left_bytes: u64::MAX, format: Format::REDIS_8_8 }
     }
 
@@ -59,7 +59,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// The source, from the next byte on.
-    pub fn into_inner(self) -> R {
+    pub(crate) fn into_inner(self) -> R {
         self.source
     }
 
@@ -72,7 +72,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`Error`]
-    pub fn byte(&mut self) -> Result<u8, Error> {
+    pub(crate) fn byte(&mut self) -> Result<u8, Error> {
         self.array().map(|[byte]| byte)
     }
 
@@ -80,7 +80,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`Error`]
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut bytes = [0; N];
         self.source.read_exact(&mut bytes)?;
         Ok(bytes)
@@ -116,7 +116,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`Error`]
-    pub fn length(&mut self) -> Result<u64, Error> {
+    pub(crate) fn length(&mut self) -> Result<u64, Error> {
         match self.prefix()? {
             Prefix::Length(length) => Ok(length),
             Prefix::Encoded(_) => Err(Error::Corrupt("expected a length, found a string")),
@@ -127,7 +127,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`Error`]
-    pub fn string(&mut self) -> Result<Vec<u8>, Error> {
+    pub(crate) fn string(&mut self) -> Result<Vec<u8>, Error> {
         let int = match self.prefix()? {
             Prefix::Length(length) => return self.bytes(length),
             Prefix::Encoded(INT8) => i32::from(i8::from_le_bytes(self.array()?)),
@@ -152,7 +152,7 @@ impl<R: Read> Reader<R> {
 /// Methods that require a slice.
 impl<'a> Reader<&'a [u8]> {
     /// Reads the payload of a client, with a limit on memory: a compressed list can take 400 times its length.
-    pub fn for_client(payload: &'a [u8]) -> Self {
+    pub(crate) fn for_client(payload: &'a [u8]) -> Self {
         Self { memory_left_bytes: RESTORE_BYTES_MAX + 16 * payload.len() as u64, ..Self::new(payload) }
     }
 

@@ -15,7 +15,7 @@ const PIECE_BYTES: usize = 1 << 20;
 pub(super) const IN_MEMORY: &str = "writing to memory succeeds";
 
 /// Appends a length: 6, 14, 32 or 64 bits, big-endian.
-pub fn push_length(out: &mut Vec<u8>, length: u64) {
+pub(crate) fn push_length(out: &mut Vec<u8>, length: u64) {
     write_length(out, length).expect(IN_MEMORY);
 }
 
@@ -32,7 +32,7 @@ pub(super) fn write_length(out: &mut impl Write, length: u64) -> io::Result<()> 
 
 /// How strings are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Strings {
+pub(crate) enum Strings {
     /// Compressed if that saves more than four bytes.
     Compressed,
     /// Not compressed (`rdbcompression no`).
@@ -40,7 +40,7 @@ pub enum Strings {
 }
 
 /// Appends a string: as an integer if it is the text of a 32-bit integer, else as `strings` determines.
-pub fn push_string(out: &mut Vec<u8>, bytes: &[u8], strings: Strings) {
+pub(crate) fn push_string(out: &mut Vec<u8>, bytes: &[u8], strings: Strings) {
     write_string(out, bytes, strings).expect(IN_MEMORY);
 }
 

@@ -22,7 +22,7 @@ use packed::{PackedHash, PackedPairs};
 ///
 /// Equality ignores the order.
 #[derive(Clone)]
-pub struct Hash(Encoding);
+pub(crate) struct Hash(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
@@ -34,7 +34,7 @@ enum Encoding {
 
 /// Why an increment failed. The hash has not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IncrementError {
+pub(crate) enum IncrementError {
     /// [`parse_int`](crate::base::number::parse_int) does not accept the value.
     NotInteger,
     /// The sum exceeds 64 bits.
@@ -43,12 +43,12 @@ pub enum IncrementError {
 
 impl Hash {
     /// An empty hash. Allocates nothing.
-    pub fn new() -> Hash {
+    pub(crate) fn new() -> Hash {
         Hash(Encoding::Packed(PackedHash::new()))
     }
 
     /// The number of fields.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Encoding::Packed(packed) => packed.len(),
             Encoding::Table(table) => table.len(),
@@ -58,7 +58,7 @@ impl Hash {
 
     /// Whether the hash is empty.
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match &self.0 {
             Encoding::Packed(packed) => packed.is_empty(),
             _ => self.len() == 0,
@@ -67,7 +67,7 @@ impl Hash {
 
     /// The value of `field`.
     #[inline]
-    pub fn get(&self, field: &[u8]) -> Option<Scalar<'_>> {
+    pub(crate) fn get(&self, field: &[u8]) -> Option<Scalar<'_>> {
         match &self.0 {
             Encoding::Packed(packed) => packed.get(field),
             Encoding::Table(table) => table.get(field),
@@ -77,12 +77,12 @@ impl Hash {
 
     /// Whether the hash contains `field`.
     #[inline]
-    pub fn contains(&self, field: &[u8]) -> bool {
+    pub(crate) fn contains(&self, field: &[u8]) -> bool {
         self.get(field).is_some()
     }
 
     /// Sets a field; returns true if it is new. Replacing a value does not change the order, but removes the deadline.
-    pub fn insert(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
+    pub(crate) fn insert(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
         if self.has_deadlines() {
             self.remove_deadline(field);
         }
@@ -130,7 +130,7 @@ impl Hash {
     }
 
     /// Removes a field; returns true if it existed.
-    pub fn remove(&mut self, field: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
             Encoding::Packed(packed) => packed.remove(field),
             Encoding::Table(table) => table.remove(field),
@@ -141,7 +141,7 @@ impl Hash {
     /// Adds `by` to the integer in `field`, 0 if it is missing, and returns the sum. For a small hash this allocates
     /// nothing while the sum is within 0..=127.
     #[inline]
-    pub fn increment(&mut self, field: &[u8], by: i64, limits: &EncodingLimits) -> Result<i64, IncrementError> {
+    pub(crate) fn increment(&mut self, field: &[u8], by: i64, limits: &EncodingLimits) -> Result<i64, IncrementError> {
         if let Encoding::Packed(packed) = &mut self.stored_mut(field).0 {
             match packed.find(field) {
                 Ok(found) => {
@@ -167,7 +167,7 @@ impl Hash {
 
     /// All pairs: in insertion order with encoding `listpack`, else in no defined order.
     #[inline]
-    pub fn iter(&self) -> HashIter<'_> {
+    pub(crate) fn iter(&self) -> HashIter<'_> {
         let (stored, hidden_at) = self.parts();
         HashIter(match stored {
             Stored::Packed(packed) => Iter::Packed(packed.pairs(hidden_at)),
@@ -177,7 +177,7 @@ impl Hash {
 
     /// The pair at `index` in the order of [`Hash::iter`]. O(1) for a large hash.
     #[inline]
-    pub fn nth(&self, index: usize) -> Option<(&[u8], Scalar<'_>)> {
+    pub(crate) fn nth(&self, index: usize) -> Option<(&[u8], Scalar<'_>)> {
         match self.parts() {
             (Stored::Packed(packed), hidden_at) => packed.pairs(hidden_at).nth(index),
             (Stored::Table(table), hidden_at) => table.nth(index, hidden_at),
@@ -185,7 +185,7 @@ impl Hash {
     }
 
     /// A random pair, each equally likely; `None` if the hash is empty. O(1) for a large hash.
-    pub fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], Scalar<'_>)> {
+    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], Scalar<'_>)> {
         match self.len() {
             0 => None,
             len => self.nth(rng.random_range(0..len)),
@@ -195,7 +195,7 @@ impl Hash {
     /// Visits about `count` pairs from `cursor` on and returns the next cursor; 0 begins and ends a scan. A pair that
     /// exists during the whole scan is visited at least once. With encoding `listpack`, one call visits all pairs, as
     /// in Redis.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], Scalar<'_>)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], Scalar<'_>)) -> u64 {
         match self.parts() {
             (Stored::Packed(packed), hidden_at) => {
                 packed.pairs(hidden_at).for_each(|(field, value)| visit(field, value));
@@ -207,7 +207,7 @@ impl Hash {
 
     /// The reply of OBJECT ENCODING in Redis 7.0: `listpack`, or `hashtable` after a limit was exceeded. With
     /// deadlines, the first one is `listpackex` (Redis 7.4).
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self.stored() {
             Stored::Packed(packed) if packed.has_deadlines() => "listpackex",
             Stored::Packed(_) => "listpack",
@@ -216,7 +216,7 @@ impl Hash {
     }
 
     /// Heap bytes.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match self.stored() {
             Stored::Packed(packed) => packed.0.memory_usage(),
             Stored::Table(table) => size_of::<HashTable>() + table.memory_usage(),
@@ -292,7 +292,7 @@ fn add(value: Scalar<'_>, by: i64) -> Result<i64, IncrementError> {
 }
 
 /// The pairs of a [`Hash`](struct@Hash).
-pub struct HashIter<'a>(Iter<'a>);
+pub(crate) struct HashIter<'a>(Iter<'a>);
 
 enum Iter<'a> {
     Packed(PackedPairs<'a>),

@@ -19,7 +19,7 @@ const PACKED_BYTES_MAX: usize = 8 << 10;
 /// A sequence of strings. A short list is packed into one heap block. In a long one, access to both ends is O(1), and
 /// by index O(log n).
 #[derive(Clone)]
-pub struct List(Encoding);
+pub(crate) struct List(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
@@ -45,15 +45,15 @@ impl End {
 
 impl List {
     /// The memory that an element can take besides its text: its allocation, and its place in a half empty list.
-    pub const ELEMENT_BYTES: usize = 32;
+    pub(crate) const ELEMENT_BYTES: usize = 32;
 
     /// An empty list.
-    pub fn new() -> List {
+    pub(crate) fn new() -> List {
         List(Encoding::Packed(Packed::new()))
     }
 
     /// The number of elements.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Encoding::Packed(packed) => packed.elements().count(),
             Encoding::Pages(pages) => pages.len(),
@@ -61,7 +61,7 @@ impl List {
     }
 
     /// Whether the list is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match &self.0 {
             Encoding::Packed(packed) => packed.is_empty(),
             Encoding::Pages(pages) => pages.len() == 0,
@@ -69,17 +69,17 @@ impl List {
     }
 
     /// Adds at the head.
-    pub fn push_front(&mut self, element: &[u8]) {
+    pub(crate) fn push_front(&mut self, element: &[u8]) {
         self.insert(0, element);
     }
 
     /// Adds at the tail.
-    pub fn push_back(&mut self, element: &[u8]) {
+    pub(crate) fn push_back(&mut self, element: &[u8]) {
         self.insert(self.len(), element);
     }
 
     /// Removes and returns the first element.
-    pub fn pop_front(&mut self) -> Option<StringValue> {
+    pub(crate) fn pop_front(&mut self) -> Option<StringValue> {
         match &mut self.0 {
             Encoding::Packed(packed) => packed.take(0),
             Encoding::Pages(pages) => pages.pop(End::Front),
@@ -87,7 +87,7 @@ impl List {
     }
 
     /// Removes and returns the last element.
-    pub fn pop_back(&mut self) -> Option<StringValue> {
+    pub(crate) fn pop_back(&mut self) -> Option<StringValue> {
         match &mut self.0 {
             Encoding::Packed(packed) => packed.take(packed.elements().count().checked_sub(1)?),
             Encoding::Pages(pages) => pages.pop(End::Back),
@@ -95,7 +95,7 @@ impl List {
     }
 
     /// The element at `index` from the head.
-    pub fn get(&self, index: usize) -> Option<Scalar<'_>> {
+    pub(crate) fn get(&self, index: usize) -> Option<Scalar<'_>> {
         match &self.0 {
             Encoding::Packed(packed) => packed.elements().nth(index),
             Encoding::Pages(pages) => pages.get(index).map(StringValue::scalar),
@@ -103,7 +103,7 @@ impl List {
     }
 
     /// Replaces the element at `index`; returns false if it does not exist.
-    pub fn set(&mut self, index: usize, element: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, index: usize, element: &[u8]) -> bool {
         let len = self.len();
         if index >= len {
             return false;
@@ -116,7 +116,7 @@ impl List {
     }
 
     /// Inserts `element` at `index`. O(len). Panics if `index > len`.
-    pub fn insert(&mut self, index: usize, element: &[u8]) {
+    pub(crate) fn insert(&mut self, index: usize, element: &[u8]) {
         let len = self.len();
         assert!(index <= len, "an element is inserted next to another one");
         match self.with_room(len + 1, element) {
@@ -128,29 +128,29 @@ impl List {
     }
 
     /// Inserts before the first element that equals `pivot`; returns false if there is none.
-    pub fn insert_before(&mut self, pivot: &[u8], element: &[u8]) -> bool {
+    pub(crate) fn insert_before(&mut self, pivot: &[u8], element: &[u8]) -> bool {
         self.position(pivot).inspect(|&index| self.insert(index, element)).is_some()
     }
 
     /// Inserts after the first element that equals `pivot`; returns false if there is none.
-    pub fn insert_after(&mut self, pivot: &[u8], element: &[u8]) -> bool {
+    pub(crate) fn insert_after(&mut self, pivot: &[u8], element: &[u8]) -> bool {
         self.position(pivot).inspect(|&index| self.insert(index + 1, element)).is_some()
     }
 
     /// The index of the first element that equals `element`.
-    pub fn position(&self, element: &[u8]) -> Option<usize> {
+    pub(crate) fn position(&self, element: &[u8]) -> Option<usize> {
         let target = Scalar::of(element);
         self.iter().position(|stored| stored == target)
     }
 
     /// Removes the first `count` elements that equal `element`, and returns how many there were. A long list stops
     /// searching after the last of them.
-    pub fn remove_from_front(&mut self, element: &[u8], count: usize) -> usize {
+    pub(crate) fn remove_from_front(&mut self, element: &[u8], count: usize) -> usize {
         self.remove_equal(End::Front, Scalar::of(element), count)
     }
 
     /// Like [`List::remove_from_front`], but searches from the tail.
-    pub fn remove_from_back(&mut self, element: &[u8], count: usize) -> usize {
+    pub(crate) fn remove_from_back(&mut self, element: &[u8], count: usize) -> usize {
         self.remove_equal(End::Back, Scalar::of(element), count)
     }
 
@@ -171,7 +171,7 @@ impl List {
     }
 
     /// Removes all elements whose index is not in `kept`, which may extend beyond the end.
-    pub fn trim(&mut self, kept: Range<usize>) {
+    pub(crate) fn trim(&mut self, kept: Range<usize>) {
         match &mut self.0 {
             Encoding::Packed(packed) => {
                 packed.remove_at(kept.end..usize::MAX);
@@ -186,12 +186,12 @@ impl List {
     }
 
     /// All elements, from either end.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
         self.range(0..usize::MAX)
     }
 
     /// The elements with the indexes in `range`, which may extend beyond the end. O(log n) for the first.
-    pub fn range(&self, range: Range<usize>) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
+    pub(crate) fn range(&self, range: Range<usize>) -> impl DoubleEndedIterator<Item = Scalar<'_>> + ExactSizeIterator {
         let end = range.end.min(self.len());
         let range = range.start.min(end)..end;
         match &self.0 {
@@ -201,12 +201,12 @@ impl List {
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0: always `quicklist`.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         "quicklist"
     }
 
     /// Heap bytes.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match &self.0 {
             Encoding::Packed(packed) => packed.memory_usage(),
             Encoding::Pages(pages) => size_of::<ListPages>() + pages.memory_usage(),

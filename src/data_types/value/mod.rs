@@ -27,18 +27,18 @@ mod string;
 mod table;
 
 pub(crate) use hash::{FieldDeadline, FieldTime};
-pub use hash::{Hash, HashIter, IncrementError};
-pub use list::List;
-pub use scalar::{IntBuffer, Scalar};
-pub use set::Set;
-pub use sorted_set::{Inserted, LexBound, NotANumber, SortedSet, SortedSetIter};
-pub use stream::Stream;
-pub use string::StringValue;
+pub(crate) use hash::{Hash, HashIter, IncrementError};
+pub(crate) use list::List;
+pub(crate) use scalar::{IntBuffer, Scalar};
+pub(crate) use set::Set;
+pub(crate) use sorted_set::{Inserted, LexBound, NotANumber, SortedSet, SortedSetIter};
+pub(crate) use stream::Stream;
+pub(crate) use string::StringValue;
 use table::TableValue;
 
 /// A value of one of the six types.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub(crate) enum Value {
     /// Bytes or an integer.
     String(StringValue),
     /// A sequence.
@@ -57,7 +57,7 @@ const _: () = assert!(size_of::<Value>() == 10 && align_of::<Value>() == 1 && si
 
 impl Value {
     /// The reply of TYPE: `string`, `list`, `hash`, `set`, `zset` or `stream`.
-    pub fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Value::String(_) => "string",
             Value::List(_) => "list",
@@ -70,7 +70,7 @@ impl Value {
 
     /// A copy that takes its memory at once. A clone of a large collection does so at the first change, which may be a
     /// command that `maxmemory` does not refuse.
-    pub fn deep_copy(&self) -> Value {
+    pub(crate) fn deep_copy(&self) -> Value {
         let mut copy = self.clone();
         match &mut copy {
             Value::String(string) => string.unshare(),
@@ -116,7 +116,7 @@ impl Value {
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self {
             Value::String(string) => string.encoding(),
             Value::List(list) => list.encoding(),
@@ -128,7 +128,7 @@ impl Value {
     }
 
     /// The number of bytes of a string, or the number of elements, fields, members or entries of the other types.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Value::String(string) => string.len(),
             Value::List(list) => list.len(),
@@ -140,7 +140,7 @@ impl Value {
     }
 
     /// Whether [`Value::len`] is 0.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match self {
             Value::String(string) => string.is_empty(),
             Value::List(list) => list.is_empty(),
@@ -158,7 +158,7 @@ impl Value {
     }
 
     /// Heap bytes, without the 10 bytes of the `Value` itself. O(1), or O(number of groups) for a stream.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match self {
             Value::String(string) => string.memory_usage(),
             Value::List(list) => list.memory_usage(),
@@ -185,7 +185,7 @@ impl Value {
 
 /// The indexes from `start` to `end`, both inclusive and counted from the end if negative, as LRANGE, LTRIM, ZRANGE and
 /// ZREMRANGEBYRANK of Redis 7.0 read them for `len` elements: empty if in the wrong order or outside.
-pub fn index_range(start: i64, end: i64, len: usize) -> Range<usize> {
+pub(crate) fn index_range(start: i64, end: i64, len: usize) -> Range<usize> {
     let len = len as i64;
     let absolute = |index: i64| if index < 0 { index + len } else { index };
     let (start, end) = (absolute(start).max(0), absolute(end).min(len - 1));
@@ -195,19 +195,19 @@ pub fn index_range(start: i64, end: i64, len: usize) -> Range<usize> {
 /// Size limits of the compact encodings, from the settings with the same names. A value that exceeds a limit changes
 /// its encoding permanently; raising a limit does not change existing values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncodingLimits {
+pub(crate) struct EncodingLimits {
     /// Fields of a `listpack` hash.
-    pub hash_max_listpack_entries: usize,
+    pub(crate) hash_max_listpack_entries: usize,
     /// Bytes of a field or value of a `listpack` hash.
-    pub hash_max_listpack_value: usize,
+    pub(crate) hash_max_listpack_value: usize,
     /// Members of an `intset`.
-    pub set_max_intset_entries: usize,
+    pub(crate) set_max_intset_entries: usize,
     /// Members of a `listpack` sorted set.
-    pub zset_max_listpack_entries: usize,
+    pub(crate) zset_max_listpack_entries: usize,
     /// Bytes of a member of a `listpack` sorted set.
-    pub zset_max_listpack_value: usize,
+    pub(crate) zset_max_listpack_value: usize,
     /// Size of one node of a list in Redis. Without effect here: a list is always a `quicklist`.
-    pub list_max_listpack_size: i64,
+    pub(crate) list_max_listpack_size: i64,
 }
 
 impl Default for EncodingLimits {

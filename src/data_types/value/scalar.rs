@@ -6,16 +6,16 @@ use std::fmt;
 /// A buffer on the caller's stack for the decimal text of an integer, so that reading an integer as bytes allocates
 /// nothing.
 #[derive(Clone, Default)]
-pub struct IntBuffer(itoa::Buffer);
+pub(crate) struct IntBuffer(itoa::Buffer);
 
 impl IntBuffer {
     /// A new buffer. Costs nothing: it is not zeroed.
-    pub fn new() -> IntBuffer {
+    pub(crate) fn new() -> IntBuffer {
         IntBuffer(itoa::Buffer::new())
     }
 
     /// `value` in decimal.
-    pub fn format(&mut self, value: i64) -> &[u8] {
+    pub(crate) fn format(&mut self, value: i64) -> &[u8] {
         self.0.format(value).as_bytes()
     }
 }
@@ -28,7 +28,7 @@ impl fmt::Debug for IntBuffer {
 
 /// A borrowed string in its stored form. Two scalars are equal if their bytes are equal, whatever their form.
 #[derive(Clone, Copy)]
-pub enum Scalar<'a> {
+pub(crate) enum Scalar<'a> {
     /// The decimal text of this integer.
     Int(i64),
     /// These bytes, which may also be the text of an integer.
@@ -38,7 +38,7 @@ pub enum Scalar<'a> {
 impl<'a> Scalar<'a> {
     /// Converts `bytes` to the stored form: an integer if [`parse_int`] accepts them.
     #[inline]
-    pub fn of(bytes: &'a [u8]) -> Scalar<'a> {
+    pub(crate) fn of(bytes: &'a [u8]) -> Scalar<'a> {
         match parse_int(bytes) {
             Some(int) => Scalar::Int(int),
             None => Scalar::Bytes(bytes),
@@ -47,7 +47,7 @@ impl<'a> Scalar<'a> {
 
     /// The bytes. The text of an integer is written to `buffer`.
     #[inline]
-    pub fn bytes<'b>(self, buffer: &'b mut IntBuffer) -> &'b [u8]
+    pub(crate) fn bytes<'b>(self, buffer: &'b mut IntBuffer) -> &'b [u8]
     where
         'a: 'b,
     {
@@ -58,13 +58,13 @@ impl<'a> Scalar<'a> {
     }
 
     /// The bytes as a new vector.
-    pub fn to_vec(self) -> Vec<u8> {
+    pub(crate) fn to_vec(self) -> Vec<u8> {
         self.bytes(&mut IntBuffer::new()).to_vec()
     }
 
     /// The integer, if [`parse_int`] accepts the bytes.
     #[inline]
-    pub fn as_int(self) -> Option<i64> {
+    pub(crate) fn as_int(self) -> Option<i64> {
         match self {
             Scalar::Int(int) => Some(int),
             Scalar::Bytes(bytes) => parse_int(bytes),
@@ -72,12 +72,12 @@ impl<'a> Scalar<'a> {
     }
 
     /// The number of bytes.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         self.bytes(&mut IntBuffer::new()).len()
     }
 
     /// Whether the string is empty.
-    pub fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         matches!(self, Scalar::Bytes([]))
     }
 }

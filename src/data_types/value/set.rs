@@ -23,7 +23,7 @@ const PACKED_MEMBER_BYTES_MAX: usize = 64;
 ///
 /// Equality is by content.
 #[derive(Clone)]
-pub struct Set(Encoding);
+pub(crate) struct Set(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
@@ -36,12 +36,12 @@ enum Encoding {
 
 impl Set {
     /// An empty set with encoding `intset`.
-    pub fn new() -> Set {
+    pub(crate) fn new() -> Set {
         Set(Encoding::Ints(UnalignedBox::new(Vec::new())))
     }
 
     /// The number of members.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => ints.len(),
             Encoding::Packed(packed) => packed.elements().count(),
@@ -50,12 +50,12 @@ impl Set {
     }
 
     /// Whether the set is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         if let Encoding::Packed(packed) = &self.0 { packed.is_empty() } else { self.len() == 0 }
     }
 
     /// Whether the set contains `member`. O(1) for a large set.
-    pub fn contains(&self, member: &[u8]) -> bool {
+    pub(crate) fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Encoding::Ints(ints) => parse_int(member).is_some_and(|int| ints.binary_search(&int).is_ok()),
             Encoding::Packed(packed) => find(packed, member).is_ok(),
@@ -65,7 +65,7 @@ impl Set {
 
     /// Adds a member; returns true if it is new. A member that is not an integer, or too many integers, change the
     /// encoding permanently.
-    pub fn insert(&mut self, member: &[u8], limits: &EncodingLimits) -> bool {
+    pub(crate) fn insert(&mut self, member: &[u8], limits: &EncodingLimits) -> bool {
         if let Encoding::Ints(ints) = &mut self.0
             && let Some(int) = parse_int(member)
         {
@@ -95,7 +95,7 @@ impl Set {
     }
 
     /// Removes a member; returns true if the set contained it.
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Encoding::Ints(ints) => {
                 let index = parse_int(member).and_then(|int| ints.binary_search(&int).ok());
@@ -107,7 +107,7 @@ impl Set {
     }
 
     /// All members: in ascending order with encoding `intset`, else in no defined order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Scalar<'_>> {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = Scalar<'_>> {
         let len = self.len();
         let mut packed = if let Encoding::Packed(packed) = &self.0 { Some(packed.elements()) } else { None };
         (0..len).map(move |index| {
@@ -117,7 +117,7 @@ impl Set {
     }
 
     /// The member at `index` in the order of [`Set::iter`]. O(1) for a large set.
-    pub fn nth(&self, index: usize) -> Option<Scalar<'_>> {
+    pub(crate) fn nth(&self, index: usize) -> Option<Scalar<'_>> {
         match &self.0 {
             Encoding::Ints(ints) => ints.get(index).copied().map(Scalar::Int),
             Encoding::Packed(packed) => packed.elements().nth(index),
@@ -126,7 +126,7 @@ impl Set {
     }
 
     /// A random member, each equally likely; `None` if the set is empty. O(1) for a large set.
-    pub fn random(&self, rng: &mut impl Rng) -> Option<Scalar<'_>> {
+    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<Scalar<'_>> {
         match self.len() {
             0 => None,
             len => self.nth(rng.random_range(0..len)),
@@ -134,7 +134,7 @@ impl Set {
     }
 
     /// Removes and returns a random member, each equally likely.
-    pub fn pop_random(&mut self, rng: &mut impl Rng) -> Option<StringValue> {
+    pub(crate) fn pop_random(&mut self, rng: &mut impl Rng) -> Option<StringValue> {
         if self.is_empty() {
             return None;
         }
@@ -149,7 +149,7 @@ impl Set {
     /// Visits about `count` members from `cursor` on and returns the next cursor; 0 begins and ends a scan. A member
     /// that exists during the whole scan is visited at least once. In a small set, one call visits all members, as in
     /// Redis 7.2.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Scalar<'_>)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Scalar<'_>)) -> u64 {
         match &self.0 {
             Encoding::Ints(_) | Encoding::Packed(_) => {
                 self.iter().for_each(visit);
@@ -164,7 +164,7 @@ impl Set {
 
     /// Returns to encoding `intset` if the members allow it. SPOP of Redis 7.0 does this when at most a fifth of its
     /// count remains.
-    pub fn compact(&mut self, limits: &EncodingLimits) {
+    pub(crate) fn compact(&mut self, limits: &EncodingLimits) {
         let may_fit = !matches!(self.0, Encoding::Ints(_)) && self.len() <= limits.set_max_intset_entries;
         let ints = may_fit.then(|| self.iter().map(Scalar::as_int).collect::<Option<Vec<_>>>());
         if let Some(mut ints) = ints.flatten() {
@@ -174,7 +174,7 @@ impl Set {
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0: `intset` or `hashtable`.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
             Encoding::Ints(_) => "intset",
             Encoding::Packed(_) | Encoding::Table(_) => "hashtable",
@@ -182,7 +182,7 @@ impl Set {
     }
 
     /// Heap bytes.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => size_of::<Vec<i64>>() + ints.capacity() * size_of::<i64>(),
             Encoding::Packed(packed) => packed.memory_usage(),

@@ -25,7 +25,7 @@ use packed::{PackedSortedSet, next_entry};
 /// Within the limits of the encoding `listpack`, a set is packed into one heap block, and searched linearly. The costs
 /// below are those of a larger one, which finds a score in O(1) and a rank in O(log n). Equality is by content.
 #[derive(Clone)]
-pub struct SortedSet(Encoding);
+pub(crate) struct SortedSet(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
@@ -35,7 +35,7 @@ enum Encoding {
 
 /// The result of [`SortedSet::insert`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inserted {
+pub(crate) enum Inserted {
     /// The member is new.
     Added,
     /// The score of the member changed.
@@ -47,11 +47,11 @@ pub enum Inserted {
 
 /// The sum of the scores is not a number: infinity plus negative infinity. The set has not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotANumber;
+pub(crate) struct NotANumber;
 
 /// One end of a lexicographic range, in the syntax of ZRANGEBYLEX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LexBound<'a> {
+pub(crate) enum LexBound<'a> {
     /// `-`: before every string.
     Lowest,
     /// `[member`
@@ -64,12 +64,12 @@ pub enum LexBound<'a> {
 
 impl SortedSet {
     /// An empty sorted set with encoding `listpack`.
-    pub fn new() -> SortedSet {
+    pub(crate) fn new() -> SortedSet {
         SortedSet(Encoding::Packed(PackedSortedSet(Packed::new())))
     }
 
     /// The number of members.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Encoding::Packed(packed) => packed.len(),
             Encoding::Tree(tree) => tree.len(),
@@ -77,7 +77,7 @@ impl SortedSet {
     }
 
     /// Whether the set is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match &self.0 {
             Encoding::Packed(packed) => packed.0.is_empty(),
             Encoding::Tree(tree) => tree.len() == 0,
@@ -85,7 +85,7 @@ impl SortedSet {
     }
 
     /// The score of `member`.
-    pub fn score(&self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.0 {
             Encoding::Packed(packed) => packed.find(member).ok().map(|found| found.score),
             Encoding::Tree(tree) => tree.score(member),
@@ -93,13 +93,13 @@ impl SortedSet {
     }
 
     /// Whether the set contains `member`.
-    pub fn contains(&self, member: &[u8]) -> bool {
+    pub(crate) fn contains(&self, member: &[u8]) -> bool {
         self.score(member).is_some()
     }
 
     /// Adds a member or sets its score, which must not be NaN. Too many members, or a member that is too long, change
     /// the encoding permanently.
-    pub fn insert(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) -> Inserted {
+    pub(crate) fn insert(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) -> Inserted {
         debug_assert!(!score.is_nan(), "the caller refuses NaN");
         if let Encoding::Packed(packed) = &mut self.0 {
             match packed.find(member) {
@@ -131,7 +131,7 @@ impl SortedSet {
     }
 
     /// Adds `by` to the score of `member`, 0 if it is missing, and returns the sum.
-    pub fn increment(&mut self, member: &[u8], by: f64, limits: &EncodingLimits) -> Result<f64, NotANumber> {
+    pub(crate) fn increment(&mut self, member: &[u8], by: f64, limits: &EncodingLimits) -> Result<f64, NotANumber> {
         let sum = self.score(member).map_or(by, |score| score + by);
         if sum.is_nan() {
             return Err(NotANumber);
@@ -141,7 +141,7 @@ impl SortedSet {
     }
 
     /// Removes a member; returns true if the set contained it.
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Encoding::Packed(packed) => packed.find(member).map(|found| packed.0.remove(found.offsets)).is_ok(),
             Encoding::Tree(tree) => tree.remove(member),
@@ -149,7 +149,7 @@ impl SortedSet {
     }
 
     /// The number of members before this one. O(log n).
-    pub fn rank(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn rank(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
             Encoding::Packed(packed) => packed.find(member).ok().map(|found| found.rank),
             Encoding::Tree(tree) => tree.rank(member),
@@ -157,23 +157,23 @@ impl SortedSet {
     }
 
     /// The number of members after this one. O(log n).
-    pub fn reverse_rank(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn reverse_rank(&self, member: &[u8]) -> Option<usize> {
         self.rank(member).map(|rank| self.len() - 1 - rank)
     }
 
     /// Removes and returns the member with the lowest score.
-    pub fn pop_min(&mut self) -> Option<(StringValue, f64)> {
+    pub(crate) fn pop_min(&mut self) -> Option<(StringValue, f64)> {
         self.pop(0)
     }
 
     /// Removes and returns the member with the highest score.
-    pub fn pop_max(&mut self) -> Option<(StringValue, f64)> {
+    pub(crate) fn pop_max(&mut self) -> Option<(StringValue, f64)> {
         self.pop(self.len().checked_sub(1)?)
     }
 
     /// The ranks of the members whose scores are within the bounds; empty if the bounds are in the wrong order. O(log
     /// n).
-    pub fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
+    pub(crate) fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
         let start = self.partition_point(|_, score| match min {
             Bound::Included(min) => score < min,
             Bound::Excluded(min) => score <= min,
@@ -189,7 +189,7 @@ impl SortedSet {
 
     /// The ranks of the members that are lexicographically within the bounds; empty if the bounds are in the wrong
     /// order. O(log n). If the scores differ, the result is an arbitrary range, as in Redis, and takes O(log² n).
-    pub fn ranks_by_lex(&self, min: LexBound<'_>, max: LexBound<'_>) -> Range<usize> {
+    pub(crate) fn ranks_by_lex(&self, min: LexBound<'_>, max: LexBound<'_>) -> Range<usize> {
         let start = self.lex_partition_point(|member| match min {
             LexBound::Lowest => false,
             LexBound::Including(min) => member < min,
@@ -207,7 +207,7 @@ impl SortedSet {
 
     /// The members at `ranks` in ascending order; use `rev()` for descending order. `ranks` may extend beyond the end.
     /// O(log n) for the first.
-    pub fn range(&self, ranks: Range<usize>) -> SortedSetIter<'_> {
+    pub(crate) fn range(&self, ranks: Range<usize>) -> SortedSetIter<'_> {
         let ranks = self.clamp(ranks);
         SortedSetIter(match &self.0 {
             Encoding::Packed(packed) => Iter::Packed(packed.rows(ranks)),
@@ -216,12 +216,12 @@ impl SortedSet {
     }
 
     /// All members, ascending.
-    pub fn iter(&self) -> SortedSetIter<'_> {
+    pub(crate) fn iter(&self) -> SortedSetIter<'_> {
         self.range(0..usize::MAX)
     }
 
     /// Removes the members at `ranks`, which may extend beyond the end, and returns how many there were.
-    pub fn remove_range(&mut self, ranks: Range<usize>) -> usize {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) -> usize {
         let ranks = self.clamp(ranks);
         let count = ranks.len();
         match &mut self.0 {
@@ -232,7 +232,7 @@ impl SortedSet {
     }
 
     /// The member at `index` in an order that stays the same until the next write; for random choices. O(1).
-    pub fn nth_unordered(&self, index: usize) -> Option<(&[u8], f64)> {
+    pub(crate) fn nth_unordered(&self, index: usize) -> Option<(&[u8], f64)> {
         match &self.0 {
             Encoding::Packed(packed) => packed.entry(index),
             Encoding::Tree(tree) => tree.entry(index),
@@ -240,7 +240,7 @@ impl SortedSet {
     }
 
     /// A random member, each equally likely; `None` if the set is empty. O(1).
-    pub fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], f64)> {
+    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], f64)> {
         match self.len() {
             0 => None,
             len => self.nth_unordered(rng.random_range(0..len)),
@@ -250,7 +250,7 @@ impl SortedSet {
     /// Visits about `count` members from `cursor` on and returns the next cursor; 0 begins and ends a scan. A member
     /// that exists during the whole scan is visited at least once. With encoding `listpack`, one call visits all
     /// members, as in Redis.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         match &self.0 {
             Encoding::Packed(_) => {
                 self.iter().for_each(|(member, score)| visit(member, score));
@@ -265,7 +265,7 @@ impl SortedSet {
 
     /// Chooses the encoding by the current content, as ZUNIONSTORE, ZINTERSTORE and ZDIFFSTORE of Redis 7.0 do for
     /// their result.
-    pub fn choose_encoding(&mut self, limits: &EncodingLimits) {
+    pub(crate) fn choose_encoding(&mut self, limits: &EncodingLimits) {
         let fits = self.len() <= limits.zset_max_listpack_entries
             && self.iter().all(|(member, _)| member.len() <= limits.zset_max_listpack_value);
         match &self.0 {
@@ -282,7 +282,7 @@ impl SortedSet {
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0: `listpack` or `skiplist`.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
             Encoding::Packed(_) => "listpack",
             Encoding::Tree(_) => "skiplist",
@@ -290,7 +290,7 @@ impl SortedSet {
     }
 
     /// Heap bytes.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match &self.0 {
             Encoding::Packed(packed) => packed.0.memory_usage(),
             Encoding::Tree(tree) => size_of::<RankTree>() + tree.memory_usage(),
@@ -379,7 +379,7 @@ impl SortedSet {
 
 /// Members of a [`SortedSet`] with their scores, from either end.
 #[derive(Clone)]
-pub struct SortedSetIter<'a>(Iter<'a>);
+pub(crate) struct SortedSetIter<'a>(Iter<'a>);
 
 #[derive(Clone)]
 enum Iter<'a> {

@@ -12,7 +12,7 @@ use crate::base::number::parse_int;
 ///
 /// Equality is by bytes.
 #[derive(Clone)]
-pub struct StringValue(Encoding);
+pub(crate) struct StringValue(Encoding);
 
 #[derive(Clone)]
 enum Encoding {
@@ -31,7 +31,7 @@ const EMBSTR_MAX: usize = 44;
 impl StringValue {
     /// Stores `bytes` as SET does: as an integer if [`parse_int`] accepts them.
     #[inline]
-    pub fn new(bytes: &[u8]) -> StringValue {
+    pub(crate) fn new(bytes: &[u8]) -> StringValue {
         match parse_int(bytes) {
             Some(int) => StringValue::from(int),
             None => StringValue::plain(bytes),
@@ -39,12 +39,12 @@ impl StringValue {
     }
 
     /// Stores `bytes`, never as an integer. INCRBYFLOAT stores its result this way, which OBJECT ENCODING shows.
-    pub fn plain(bytes: &[u8]) -> StringValue {
+    pub(crate) fn plain(bytes: &[u8]) -> StringValue {
         StringValue(Encoding::ByteString(ByteString::from(bytes)))
     }
 
     /// An empty string with encoding `raw`, which SETRANGE, SETBIT and BITFIELD create for a missing key.
-    pub fn raw() -> StringValue {
+    pub(crate) fn raw() -> StringValue {
         StringValue::from_raw(Vec::new())
     }
 
@@ -59,7 +59,7 @@ impl StringValue {
 
     /// The string in its stored form.
     #[inline]
-    pub fn scalar(&self) -> Scalar<'_> {
+    pub(crate) fn scalar(&self) -> Scalar<'_> {
         match &self.0 {
             Encoding::Int(int) => Scalar::Int(i64::from_ne_bytes(*int)),
             Encoding::ByteString(byte_string) => Scalar::Bytes(byte_string.as_slice()),
@@ -69,41 +69,41 @@ impl StringValue {
 
     /// The bytes. The text of an integer is written to `buffer`.
     #[inline]
-    pub fn bytes<'a>(&'a self, buffer: &'a mut IntBuffer) -> &'a [u8] {
+    pub(crate) fn bytes<'a>(&'a self, buffer: &'a mut IntBuffer) -> &'a [u8] {
         self.scalar().bytes(buffer)
     }
 
     /// The bytes as a new vector.
-    pub fn to_vec(&self) -> Vec<u8> {
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
         self.scalar().to_vec()
     }
 
     /// The integer, if [`parse_int`] accepts the bytes.
     #[inline]
-    pub fn as_int(&self) -> Option<i64> {
+    pub(crate) fn as_int(&self) -> Option<i64> {
         self.scalar().as_int()
     }
 
     /// Replaces the content by an integer, with encoding `int`.
     #[inline]
-    pub fn set_int(&mut self, value: i64) {
+    pub(crate) fn set_int(&mut self, value: i64) {
         *self = StringValue::from(value);
     }
 
     /// The number of bytes.
     #[inline(always)]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.scalar().len()
     }
 
     /// Whether the string is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.scalar().is_empty()
     }
 
     /// The bytes from index `start` to `end`, both inclusive, by the rules of GETRANGE in Redis 7.0: negative indexes
     /// count from the end; those before the first byte become 0, unless both are negative and in the wrong order.
-    pub fn range<'a>(&'a self, start: i64, end: i64, buffer: &'a mut IntBuffer) -> &'a [u8] {
+    pub(crate) fn range<'a>(&'a self, start: i64, end: i64, buffer: &'a mut IntBuffer) -> &'a [u8] {
         let bytes = self.bytes(buffer);
         if bytes.is_empty() || (start < 0 && end < 0 && start > end) {
             return &[];
@@ -120,7 +120,7 @@ impl StringValue {
     }
 
     /// The bytes, to be modified. Changes the encoding to `raw`, even if nothing is written afterwards.
-    pub fn raw_mut(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn raw_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Encoding::Raw(_)) {
             self.0 = Encoding::Raw(CowBox::new(self.to_vec()));
         }
@@ -131,14 +131,14 @@ impl StringValue {
     }
 
     /// Appends `tail`. Changes the encoding to `raw`, as APPEND does even for an empty tail. Amortised O(tail).
-    pub fn append(&mut self, tail: &[u8]) {
+    pub(crate) fn append(&mut self, tail: &[u8]) {
         self.raw_mut().extend_from_slice(tail);
     }
 
     /// Overwrites the bytes from `offset` on, and fills a gap before them with zero bytes. An empty patch changes
     /// nothing (SETRANGE). Changes the encoding to `raw`. The caller has checked the resulting length against
     /// proto-max-bulk-len.
-    pub fn set_range(&mut self, offset: usize, patch: &[u8]) {
+    pub(crate) fn set_range(&mut self, offset: usize, patch: &[u8]) {
         if patch.is_empty() {
             return;
         }
@@ -151,7 +151,7 @@ impl StringValue {
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0: `int`, `embstr` (up to 44 bytes, never modified) or `raw`.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
             Encoding::Int(_) => "int",
             Encoding::ByteString(byte_string) if byte_string.as_slice().len() <= EMBSTR_MAX => "embstr",
@@ -160,7 +160,7 @@ impl StringValue {
     }
 
     /// Heap bytes.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         match &self.0 {
             Encoding::Int(_) => 0,
             Encoding::ByteString(byte_string) => byte_string.memory_usage(),

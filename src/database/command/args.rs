@@ -10,12 +10,12 @@ use crate::database::keyspace::{DbHandle, RecorderMode};
 use smallvec::SmallVec;
 
 /// Whether `arg` is the keyword `word`, ignoring case.
-pub fn is(arg: &[u8], word: &str) -> bool {
+pub(crate) fn is(arg: &[u8], word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }
 
 /// Whether one of `words` is one of the keywords `names`, ignoring case.
-pub fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
+pub(crate) fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
     words.iter().any(|word| names.iter().any(|name| is(word, name)))
 }
 
@@ -23,7 +23,7 @@ pub fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
 ///
 /// # Errors
 /// `ERR value is not an integer or out of range`.
-pub fn int(arg: &[u8]) -> Result<i64, CommandError> {
+pub(crate) fn int(arg: &[u8]) -> Result<i64, CommandError> {
     number::parse_int(arg).ok_or(CommandError::NotInteger)
 }
 
@@ -31,7 +31,7 @@ pub fn int(arg: &[u8]) -> Result<i64, CommandError> {
 ///
 /// # Errors
 /// That of [`int`], or a different text if the number is out of range (Redis 7.0).
-pub fn int32(arg: &[u8]) -> Result<i32, CommandError> {
+pub(crate) fn int32(arg: &[u8]) -> Result<i32, CommandError> {
     const RANGE: CommandError =
         CommandError::Text("ERR value is out of range, value must between -2147483648 and 2147483647");
     i32::try_from(int(arg)?).map_err(|_| RANGE)
@@ -41,7 +41,7 @@ pub fn int32(arg: &[u8]) -> Result<i32, CommandError> {
 ///
 /// # Errors
 /// `ERR value is not a valid float`.
-pub fn float(arg: &[u8]) -> Result<f64, CommandError> {
+pub(crate) fn float(arg: &[u8]) -> Result<f64, CommandError> {
     number::parse_double(arg).ok_or(CommandError::NotFloat)
 }
 
@@ -50,7 +50,7 @@ pub fn float(arg: &[u8]) -> Result<f64, CommandError> {
 /// # Errors
 /// `ERR value is out of range, must be positive`, also if the argument is not a number (Redis 7.0,
 /// getPositiveLongFromObject).
-pub fn count(arg: &[u8]) -> Result<usize, CommandError> {
+pub(crate) fn count(arg: &[u8]) -> Result<usize, CommandError> {
     let value = number::parse_int(arg).ok_or(CommandError::NotPositive)?;
     usize::try_from(value).map_err(|_| CommandError::NotPositive)
 }
@@ -59,7 +59,7 @@ pub fn count(arg: &[u8]) -> Result<usize, CommandError> {
 ///
 /// # Errors
 /// `ERR value is not an integer or out of range`, or a different text for a count below -1,000,000.
-pub fn signed_count(arg: &[u8]) -> Result<i64, CommandError> {
+pub(crate) fn signed_count(arg: &[u8]) -> Result<i64, CommandError> {
     const TOO_LOW: CommandError =
         CommandError::Text("ERR value is out of range, value must between -1000000 and 9223372036854775807");
     int(arg).and_then(|count| if count < RANDOM_COUNT_MIN { Err(TOO_LOW) } else { Ok(count) })
@@ -70,7 +70,7 @@ pub fn signed_count(arg: &[u8]) -> Result<i64, CommandError> {
 ///
 /// # Errors
 /// Those of [`signed_count`], `ERR syntax error`, `ERR value is out of range`.
-pub fn random_count(count: &[u8], options: &[&[u8]], word: &str) -> Result<(i64, bool), CommandError> {
+pub(crate) fn random_count(count: &[u8], options: &[&[u8]], word: &str) -> Result<(i64, bool), CommandError> {
     let count = signed_count(count)?;
     match options {
         [] => Ok((count, false)),
@@ -83,13 +83,13 @@ pub fn random_count(count: &[u8], options: &[&[u8]], word: &str) -> Result<(i64,
 }
 
 /// The error for a wrong number of arguments.
-pub fn arity(spec: &Spec) -> CommandError {
+pub(crate) fn arity(spec: &Spec) -> CommandError {
     CommandError::Arity(spec.name)
 }
 
 /// Unit and base of a time argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TimeUnit {
+pub(crate) enum TimeUnit {
     /// Relative seconds (EX, EXPIRE).
     Seconds,
     /// Relative milliseconds (PX, PEXPIRE).
@@ -107,7 +107,12 @@ impl TimeUnit {
     ///
     /// # Errors
     /// `ERR invalid expire time in '..' command` when it does not fit 64 bits.
-    pub fn deadline(self, value: i64, keys: &DbHandle<'_>, command: &'static str) -> Result<Deadline, CommandError> {
+    pub(crate) fn deadline(
+        self,
+        value: i64,
+        keys: &DbHandle<'_>,
+        command: &'static str,
+    ) -> Result<Deadline, CommandError> {
         let invalid = CommandError::InvalidExpire(command);
         let value_ms = match self {
             Self::Seconds | Self::UnixSeconds => value.checked_mul(1000).ok_or(invalid.clone())?,
@@ -124,14 +129,14 @@ impl TimeUnit {
 /// Logs `command` instead of the running command, followed by `deadline`: server time in milliseconds, and the word
 /// `WALL` if the deadline was given as Unix time. While an entry is applied, such commands ([`TimeUnit::UnixMillis`]:
 /// `SET .. PXAT`, `PEXPIREAT`) accept this word as an option ([`is_wall`]).
-pub fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline) {
+pub(crate) fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline) {
     if keys.recorder.is_recording() && keys.recorder.mode != RecorderMode::Applying {
         log_words(command, deadline, |words| keys.log(words));
     }
 }
 
 /// Calls `log` with the words that [`log_until`] logs.
-pub fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(&[&[u8]])) {
+pub(crate) fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(&[&[u8]])) {
     let mut at = IntBuffer::new();
     let mut words: SmallVec<[&[u8]; 7]> = SmallVec::from_slice(command);
     words.push(at.format(deadline.at.0));
@@ -142,6 +147,6 @@ pub fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(&[&[u8]
 }
 
 /// Whether `arg` is the option `WALL` of a journal entry. Always false for the request of a client.
-pub fn is_wall(arg: &[u8], keys: &DbHandle<'_>) -> bool {
+pub(crate) fn is_wall(arg: &[u8], keys: &DbHandle<'_>) -> bool {
     arg == b"WALL" && keys.recorder.mode == RecorderMode::Applying
 }

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// An error of a command. Texts are those of Redis 7.0.15.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the texts explain them")]
-pub enum CommandError {
+pub(crate) enum CommandError {
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
     #[error("ERR syntax error")]
@@ -46,18 +46,18 @@ pub enum CommandError {
 
 impl CommandError {
     /// A text that repeats bytes of the request, joined by [`reply::quoting`].
-    pub fn quoting(parts: &[&[u8]]) -> Self {
+    pub(crate) fn quoting(parts: &[&[u8]]) -> Self {
         reply::quoting(parts).into()
     }
 
     /// The error for an unknown subcommand of `container`.
-    pub fn unknown_subcommand(word: &[u8], container: &[u8]) -> Self {
+    pub(crate) fn unknown_subcommand(word: &[u8], container: &[u8]) -> Self {
         let container = container.to_ascii_uppercase();
         Self::quoting(&[b"ERR unknown subcommand '", clip_word(word), b"'. Try ", &container, b" HELP."])
     }
 
     /// The bytes to send.
-    pub fn wire_text(&self) -> Cow<'_, [u8]> {
+    pub(crate) fn wire_text(&self) -> Cow<'_, [u8]> {
         match self {
             Self::Text(text) => Cow::Borrowed(text.as_bytes()),
             Self::Owned(text) => Cow::Borrowed(text.as_bytes()),
@@ -68,12 +68,12 @@ impl CommandError {
 }
 
 /// The part of a word that Redis 7.0 repeats in texts of limited length.
-pub fn clip_word(word: &[u8]) -> &[u8] {
+pub(crate) fn clip_word(word: &[u8]) -> &[u8] {
     &word[..word.len().min(CLIPPED_MAX)]
 }
 
 /// See [`clip_word`].
-pub const CLIPPED_MAX: usize = crate::base::limits::QUOTED_WORD_BYTES_MAX;
+pub(crate) const CLIPPED_MAX: usize = crate::base::limits::QUOTED_WORD_BYTES_MAX;
 
 impl From<Vec<u8>> for CommandError {
     fn from(text: Vec<u8>) -> Self {

@@ -38,7 +38,7 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
 }
 
 /// The approximate size of all keys and receipts in a [`snapshot`](fn@super::snapshot). O(number of keys and elements).
-pub fn data_bytes(state: &State) -> usize {
+pub(crate) fn data_bytes(state: &State) -> usize {
     data_bytes_in(KeyFormat::Commands, state)
 }
 

@@ -45,7 +45,7 @@ impl Spec {
     /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(2)`. A cluster with a lower
     /// level refuses the command, also in scripts and transactions, and ACL rules that name it.
     #[must_use]
-    pub const fn needs_level(mut self, level: u16) -> Self {
+    pub(crate) const fn needs_level(mut self, level: u16) -> Self {
         assert!(level <= FeatureLevel::SUPPORTED.0, "no such level");
         self.flags = self.flags.union(Flags::from_bits_retain((level as u32) << LEVEL_SHIFT));
         self

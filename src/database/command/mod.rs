@@ -6,11 +6,11 @@
 //! more (MULTI, EVAL, SUBSCRIBE, BLPOP, CLIENT) are in `execution/engine/` and `execution/server_commands/`. `cost.rs`
 //! says when a write must also declare its cost.
 
-pub mod args;
+pub(crate) mod args;
 mod bitmap;
 mod compare;
 pub(crate) mod cost;
-pub mod error;
+pub(crate) mod error;
 mod expire;
 mod generic;
 mod geo;
@@ -26,20 +26,20 @@ pub(crate) mod set;
 pub(crate) mod slot;
 mod snapshot;
 pub(crate) mod sorted_set;
-pub mod spec;
+pub(crate) mod spec;
 pub(crate) mod stream;
 mod string;
-pub mod syntax;
+pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
 
-pub use error::{CLIPPED_MAX, CommandError, clip_word};
-pub use growth::data_bytes;
+pub(crate) use error::{CLIPPED_MAX, CommandError, clip_word};
+pub(crate) use growth::data_bytes;
 pub(crate) use growth::data_bytes_in;
 pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level, payload_level};
 pub(crate) use snapshot::KeyFormat;
-pub use snapshot::{Packer, snapshot};
-pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
+pub(crate) use snapshot::{Packer, snapshot};
+pub(crate) use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
@@ -53,32 +53,32 @@ use smallvec::SmallVec;
 use std::sync::LazyLock;
 
 /// The input of a data command.
-pub struct DataContext<'a> {
+pub(crate) struct DataContext<'a> {
     /// The selected database.
-    pub keys: DbHandle<'a>,
+    pub(crate) keys: DbHandle<'a>,
     /// The request, name first. Arity has been checked.
-    pub args: Argv<'a>,
+    pub(crate) args: Argv<'a>,
     /// The random number generator. A command must log its random choices.
-    pub random: &'a mut SmallRng,
+    pub(crate) random: &'a mut SmallRng,
     /// The limits of compact encodings.
-    pub limits: &'a EncodingLimits,
+    pub(crate) limits: &'a EncodingLimits,
     /// Whether the user may read every key. If not, only the permissions for the keys in the request have been checked.
-    pub reads_all: bool,
+    pub(crate) reads_all: bool,
     /// Whether a script calls the command. If so, replies without a defined order are sorted.
-    pub scripted: bool,
+    pub(crate) scripted: bool,
 }
 
 /// The result of a command. On `Err` the command has written no reply and changed nothing.
-pub type CommandResult = Result<(), CommandError>;
+pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// The function of a data command.
-pub type Run = fn(&mut DataContext<'_>, &mut dyn Sink) -> CommandResult;
+pub(crate) type Run = fn(&mut DataContext<'_>, &mut dyn Sink) -> CommandResult;
 
 /// A declared data command.
-pub type DataCommand = Command<Run>;
+pub(crate) type DataCommand = Command<Run>;
 
 /// The command lists of all groups.
-pub const FAMILIES: &[&[DataCommand]] = &[
+pub(crate) const FAMILIES: &[&[DataCommand]] = &[
     string::COMMANDS,
     generic::COMMANDS,
     expire::COMMANDS,
@@ -109,7 +109,7 @@ pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] = &[
 
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
 /// 7.0.
-pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, out: &mut dyn Sink) {
+pub(crate) fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, out: &mut dyn Sink) {
     let container = container.to_ascii_uppercase();
     let mut lines = vec![format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")];
     for sub in subcommands {
@@ -129,7 +129,7 @@ pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, ou
 /// discarded.
 // `benches/instructions.py` finds this function by its name.
 #[inline(never)]
-pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
+pub(crate) fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
     apply_with(state, &mut Recorder::applying(), entry, limits)
 }
 

@@ -23,7 +23,7 @@ const ENTRY_BYTES: usize = 1 << 20;
 
 /// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
 /// the data set); it copies the data of one entry at a time.
-pub fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
+pub(crate) fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
     Packer::begin(state, at).add_all(state, take);
 }
 
@@ -44,7 +44,7 @@ impl KeyFormat {
 }
 
 /// Converts a data set to entries, one key at a time.
-pub struct Packer {
+pub(crate) struct Packer {
     at: Millis,
     effects: Effects,
     /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
@@ -61,7 +61,7 @@ pub struct Packer {
 
 impl Packer {
     /// Adds the parts of `state` that are not keys.
-    pub fn begin(state: &State, at: Millis) -> Self {
+    pub(crate) fn begin(state: &State, at: Millis) -> Self {
         let mut effects = Effects::default();
         if state.feature_level > FeatureLevel::ZERO {
             effects.push(0, &[LEVEL_EFFECT, state.feature_level.to_string().as_bytes()]);
@@ -139,7 +139,7 @@ impl Packer {
     }
 
     /// Adds a key, in any order. Calls `take` with each entry that is full; a large value fills several.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         db: usize,
         key: &[u8],
@@ -200,7 +200,7 @@ impl Packer {
     }
 
     /// Returns the last entries. The only one may be empty.
-    pub fn finish(self) -> impl Iterator<Item = Entry> {
+    pub(crate) fn finish(self) -> impl Iterator<Item = Entry> {
         let Self { at, mut effects, scripts, receipts, level, packed, .. } = self;
         packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
         let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);

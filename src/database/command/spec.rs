@@ -6,14 +6,14 @@
 
 mod keys;
 
-pub use keys::{key_positions, keys_with_access, migrate_options};
+pub(crate) use keys::{key_positions, keys_with_access, migrate_options};
 
 use bitflags::bitflags;
 
 bitflags! {
     /// The command flags of Redis 7.0; COMMAND INFO prints their names.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Flags: u32 {
+    pub(crate) struct Flags: u32 {
         /// May change the data set.
         const WRITE = 1;
         /// Never changes the data set.
@@ -74,7 +74,7 @@ bitflags! {
 bitflags! {
     /// ACL categories, beyond what flags and group imply.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Categories: u32 {
+    pub(crate) struct Categories: u32 {
         /// @keyspace
         const KEYSPACE = 1;
         /// @read
@@ -122,7 +122,7 @@ bitflags! {
 
 impl Categories {
     /// All of them with their names, in the order in which Redis 7.0 lists them.
-    pub const NAMES: &'static [(Self, &'static str)] = &[
+    pub(crate) const NAMES: &'static [(Self, &'static str)] = &[
         (Self::KEYSPACE, "keyspace"),
         (Self::READ, "read"),
         (Self::WRITE, "write"),
@@ -147,7 +147,7 @@ impl Categories {
     ];
 
     /// The category with this name, ignoring case.
-    pub fn parse_name(name: &[u8]) -> Option<Self> {
+    pub(crate) fn parse_name(name: &[u8]) -> Option<Self> {
         Self::NAMES.iter().find(|(_, known)| name.eq_ignore_ascii_case(known.as_bytes())).map(|(one, _)| *one)
     }
 }
@@ -155,7 +155,7 @@ impl Categories {
 /// The group a command is documented in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names explain them")]
-pub enum Group {
+pub(crate) enum Group {
     Generic,
     String,
     Hash,
@@ -176,7 +176,7 @@ pub enum Group {
 
 impl Group {
     /// As COMMAND DOCS names it.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Generic => "generic",
             Self::String => "string",
@@ -221,7 +221,7 @@ impl Group {
 bitflags! {
     /// What a command does with the keys of one key specification (Redis 7.0 key spec flags).
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Access: u16 {
+    pub(crate) struct Access: u16 {
         /// Reads only.
         const RO = 1;
         /// Reads and writes.
@@ -249,7 +249,7 @@ bitflags! {
 
 /// How the first key is found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Begin {
+pub(crate) enum Begin {
     /// At this argument (the command's name is 0).
     Index(i32),
     /// After this keyword, searched from this argument on (negative: backwards from the end).
@@ -262,7 +262,7 @@ pub enum Begin {
 
 /// How the other keys are found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Find {
+pub(crate) enum Find {
     /// Every `step`-th argument up to `last`, relative to the first key; -1 is the last argument. `limit` divides the
     /// remaining arguments.
     Range {
@@ -288,82 +288,82 @@ pub enum Find {
 
 /// Which arguments are keys, and how the command uses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeySpec {
+pub(crate) struct KeySpec {
     /// How the command uses them.
-    pub access: Access,
+    pub(crate) access: Access,
     /// Where the keys begin.
-    pub begin: Begin,
+    pub(crate) begin: Begin,
     /// Where the keys end.
-    pub find: Find,
+    pub(crate) find: Find,
 }
 
 impl KeySpec {
     /// One key at argument `index`.
-    pub const fn one(index: i32, access: Access) -> Self {
+    pub(crate) const fn one(index: i32, access: Access) -> Self {
         Self { access, begin: Begin::Index(index), find: Find::Range { last: 0, step: 1, limit: 0 } }
     }
 
     /// Keys from argument `index` to `last` (negative: counted from the end), each `step`-th.
-    pub const fn range(index: i32, last: i32, step: i32, access: Access) -> Self {
+    pub(crate) const fn range(index: i32, last: i32, step: i32, access: Access) -> Self {
         Self { access, begin: Begin::Index(index), find: Find::Range { last, step, limit: 0 } }
     }
 
     /// All arguments after the keyword `word`, which is searched as in [`Begin::Keyword`].
-    pub const fn after(word: &'static str, from: i32, access: Access) -> Self {
+    pub(crate) const fn after(word: &'static str, from: i32, access: Access) -> Self {
         let find = Find::Range { last: -1, step: 1, limit: 0 };
         Self { access, begin: Begin::Keyword(word, from), find }
     }
 
     /// The number of keys at argument `index`, followed by the keys.
-    pub const fn counted(index: i32, access: Access) -> Self {
+    pub(crate) const fn counted(index: i32, access: Access) -> Self {
         Self { access, begin: Begin::Index(index), find: Find::Count { at: 0, first: 1, step: 1 } }
     }
 }
 
 /// The declaration of a command, without its function.
 #[derive(Debug, Clone, Copy)]
-pub struct Spec {
+pub(crate) struct Spec {
     /// The name in lower case; for a subcommand only its own word (`get` of CONFIG GET).
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The number of arguments including the name (for subcommands both words); negative: the minimum.
-    pub arity: i32,
+    pub(crate) arity: i32,
     /// Command flags.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
     /// Options with which the command only replaces existing values, so that it adds no data (`XX` of SET).
-    pub replaces_with: &'static [&'static str],
+    pub(crate) replaces_with: &'static [&'static str],
     /// Has no effect, and exists only for compatibility. The cost of a command says whether it changes a lock.
-    pub counts_holds: bool,
+    pub(crate) counts_holds: bool,
     /// The request is short, but its effect can contain much stored data, such as the value of its key.
-    pub logs_data: bool,
+    pub(crate) logs_data: bool,
     /// The arguments stay in memory after the reply, although the command does not have [`Flags::DENYOOM`].
-    pub keeps_arguments: bool,
+    pub(crate) keeps_arguments: bool,
     /// Key positions.
-    pub keys: &'static [KeySpec],
+    pub(crate) keys: &'static [KeySpec],
     /// Documentation group.
-    pub group: Group,
+    pub(crate) group: Group,
     /// ACL categories that do not follow from flags and group.
-    pub categories: Categories,
+    pub(crate) categories: Categories,
     /// The Redis version that introduced the command.
-    pub since: &'static str,
+    pub(crate) since: &'static str,
     /// A description in one line.
-    pub summary: &'static str,
+    pub(crate) summary: &'static str,
     /// Cost.
-    pub complexity: &'static str,
+    pub(crate) complexity: &'static str,
     /// Arguments in the notation of the Redis manual: `key [NX | XX] [EX seconds] value [value ...]`. A word in
     /// capitals is a literal token; COMMAND DOCS derives its argument tree from this. [`super::syntax`] has the rest.
-    pub syntax: &'static str,
+    pub(crate) syntax: &'static str,
     /// Changes in later versions, each with the version. A word in backquotes is an argument, given by its token or its
     /// name, that this version added.
-    pub history: &'static [(&'static str, &'static str)],
+    pub(crate) history: &'static [(&'static str, &'static str)],
     /// The version that deprecated the command, and its replacement.
-    pub replaced_by: Option<(&'static str, &'static str)>,
+    pub(crate) replaced_by: Option<(&'static str, &'static str)>,
     /// Hints for clients and proxies (Redis 7.0 command tips).
-    pub tips: &'static [&'static str],
+    pub(crate) tips: &'static [&'static str],
 }
 
 impl Spec {
     /// A declaration with default values, to be completed with struct update syntax.
-    pub const fn new(name: &'static str, arity: i32, group: Group, flags: Flags) -> Self {
+    pub(crate) const fn new(name: &'static str, arity: i32, group: Group, flags: Flags) -> Self {
         Self {
             name,
             arity,
@@ -386,13 +386,13 @@ impl Spec {
     }
 
     /// Whether `argc` arguments, including the name, match the arity.
-    pub const fn accepts(&self, argc: usize) -> bool {
+    pub(crate) const fn accepts(&self, argc: usize) -> bool {
         matches_arity(self.arity, argc)
     }
 
     /// Whether the request may add data, judged by its flags and options. Other writes only delete, move, or change
     /// deadlines. This is the cost of a command that declares none.
-    pub fn may_grow(&self, argv: &[&[u8]]) -> bool {
+    pub(crate) fn may_grow(&self, argv: &[&[u8]]) -> bool {
         const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE", "IFDEQ", "IFDNE"];
         let mut words = argv.iter().skip(self.arity.unsigned_abs() as usize);
         while let Some(option) = words.next().filter(|_| !self.replaces_with.is_empty()) {
@@ -409,7 +409,7 @@ impl Spec {
     /// All ACL categories, the implied ones included: Redis 7.0 derives @write, @read, @admin and @dangerous, @pubsub,
     /// @fast or @slow, @blocking from the flags and the data type's from the group. A generic command that names its
     /// types (SORT), or that is about the connection (WAIT), is not in @keyspace.
-    pub fn all_categories(&self) -> Categories {
+    pub(crate) fn all_categories(&self) -> Categories {
         let others = Categories::SET | Categories::SORTED_SET | Categories::LIST | Categories::CONNECTION;
         let mut all = self.categories;
         if self.group != Group::Generic || !all.intersects(others) {
@@ -438,18 +438,18 @@ impl Spec {
 }
 
 /// A declared command with its function and its subcommands.
-pub struct Command<F: 'static> {
+pub(crate) struct Command<F: 'static> {
     /// The declaration.
-    pub spec: Spec,
+    pub(crate) spec: Spec,
     /// The function.
-    pub run: F,
+    pub(crate) run: F,
     /// Subcommands, selected by the second word. The function of the container handles unknown ones.
-    pub subcommands: &'static [Command<F>],
+    pub(crate) subcommands: &'static [Command<F>],
 }
 
 impl<F> Command<F> {
     /// A command without subcommands.
-    pub const fn new(spec: Spec, run: F) -> Self {
+    pub(crate) const fn new(spec: Spec, run: F) -> Self {
         Self { spec, run, subcommands: &[] }
     }
 }

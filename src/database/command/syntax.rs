@@ -14,7 +14,7 @@ const EMPTY: &str = "\"\"";
 /// The type of an argument, as COMMAND DOCS names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names explain them")]
-pub enum Kind {
+pub(crate) enum Kind {
     Key,
     String,
     Integer,
@@ -28,7 +28,7 @@ pub enum Kind {
 
 impl Kind {
     /// As COMMAND DOCS names it.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
             Self::String => "string",
@@ -97,21 +97,21 @@ impl Kind {
 
 /// One node of the tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Argument {
+pub(crate) struct Argument {
     /// Lower case.
-    pub name: String,
+    pub(crate) name: String,
     /// Its type.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The literal word before the argument, or the word that it consists of.
-    pub token: Option<String>,
+    pub(crate) token: Option<String>,
     /// Whether the request can omit it.
-    pub optional: bool,
+    pub(crate) optional: bool,
     /// Whether the request can repeat it.
-    pub multiple: bool,
+    pub(crate) multiple: bool,
     /// Whether the request must repeat the token too.
-    pub multiple_token: bool,
+    pub(crate) multiple_token: bool,
     /// The parts of a block, the choices of a oneof.
-    pub parts: Vec<Argument>,
+    pub(crate) parts: Vec<Argument>,
 }
 
 impl Argument {
@@ -161,7 +161,7 @@ impl Argument {
 }
 
 /// The notation for HELP, without names and types that only COMMAND DOCS shows.
-pub fn strip_names(syntax: &str) -> String {
+pub(crate) fn strip_names(syntax: &str) -> String {
     let word = |word: &str| match word.split_once('=') {
         Some((_, rest)) if rest.starts_with(['<', '[']) => rest.to_owned(),
         Some((name, rest)) => name.to_owned() + rest.trim_start_matches(|c: char| c.is_ascii_lowercase()),
@@ -174,7 +174,7 @@ pub fn strip_names(syntax: &str) -> String {
 ///
 /// # Errors
 /// An explanation of the syntax error.
-pub fn parse(syntax: &str) -> Result<Vec<Argument>, String> {
+pub(crate) fn parse(syntax: &str) -> Result<Vec<Argument>, String> {
     let spaced =
         ["[", "]", "<", ">", "|"].iter().fold(syntax.to_owned(), |text, mark| text.replace(mark, &format!(" {mark} ")));
     let mut parser = Parser { words: spaced.split_whitespace().collect(), at: 0 };

@@ -17,13 +17,13 @@ use std::path::{Path, PathBuf};
 
 /// The result of reading an append-only directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Loaded {
+pub(crate) struct Loaded {
     /// The number of files.
-    pub files: usize,
+    pub(crate) files: usize,
     /// The number of commands, without images.
-    pub commands: u64,
+    pub(crate) commands: u64,
     /// The last file ended within a command or transaction, which was skipped.
-    pub torn: bool,
+    pub(crate) torn: bool,
 }
 
 /// A line of the manifest.
@@ -40,7 +40,7 @@ struct Part {
 ///
 /// # Errors
 /// [`ImportError`]
-pub fn load_aof(
+pub(crate) fn load_aof(
     state: &mut State,
     dir: &Path,
     name: &str,
@@ -179,5 +179,7 @@ impl Import<'_> {
     }
 }
 
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod tests;

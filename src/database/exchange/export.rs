@@ -20,7 +20,7 @@ const SYNC_INTERVAL_BYTES: usize = 4 << 20;
 const UNFINISHED_SUFFIX: &str = ".part";
 
 /// A file that is written under a temporary name and renamed when it is synced. If it is dropped before, it is deleted.
-pub struct TemporaryFile {
+pub(crate) struct TemporaryFile {
     out: Option<BufWriter<File>>,
     unsynced: usize,
     temporary: PathBuf,
@@ -106,7 +106,7 @@ pub(crate) fn image_format(state: &State) -> Format {
 }
 
 /// A file `dump.rdb` with the notes of holdfast. It is being written under a temporary name, or in memory.
-pub struct ImageFile<W = TemporaryFile> {
+pub(crate) struct ImageFile<W = TemporaryFile> {
     image: ImageWriter<W>,
     wall_offset_ms: i64,
 }
@@ -117,7 +117,7 @@ impl ImageFile {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn create(path: &Path, temporary: PathBuf, form: ImageOptions, wall_offset_ms: i64) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path, temporary: PathBuf, form: ImageOptions, wall_offset_ms: i64) -> io::Result<Self> {
         Self::create_as(Format::REDIS_7_0, path, temporary, form, wall_offset_ms)
     }
 
@@ -137,19 +137,19 @@ impl ImageFile {
     ///
     /// # Errors
     /// Those of the operating system; the old file is then unchanged.
-    pub fn finish(self) -> io::Result<()> {
+    pub(crate) fn finish(self) -> io::Result<()> {
         self.image.finish()?.sync_and_rename()
     }
 }
 
 impl ImageFile<Vec<u8>> {
     /// Like [`ImageFile::create`], for an image in memory.
-    pub fn in_memory(wall_offset_ms: i64) -> Self {
+    pub(crate) fn in_memory(wall_offset_ms: i64) -> Self {
         Self::with_writer(Format::REDIS_7_0, Vec::new(), wall_offset_ms).expect("writing to memory succeeds")
     }
 
     /// Completes the image.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.into_writer().expect("writing to memory succeeds")
     }
 }
@@ -171,7 +171,7 @@ impl<W: Write> ImageFile<W> {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn clock(&mut self, anchor: ClockAnchor) -> io::Result<()> {
+    pub(crate) fn clock(&mut self, anchor: ClockAnchor) -> io::Result<()> {
         let anchor = ClockAnchor { ahead_us: anchor.ahead_us + self.wall_offset_ms * 1000, ..anchor };
         self.image.note(CLOCK_NOTE, clock_note(anchor).as_bytes())
     }
@@ -180,7 +180,7 @@ impl<W: Write> ImageFile<W> {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn last_token(&mut self, number: u64) -> io::Result<()> {
+    pub(crate) fn last_token(&mut self, number: u64) -> io::Result<()> {
         self.image.note(TOKEN_NOTE, number.to_string().as_bytes())
     }
 
@@ -193,7 +193,7 @@ impl<W: Write> ImageFile<W> {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn library(&mut self, code: &[u8]) -> io::Result<()> {
+    pub(crate) fn library(&mut self, code: &[u8]) -> io::Result<()> {
         self.image.library(code)
     }
 
@@ -202,7 +202,7 @@ impl<W: Write> ImageFile<W> {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn key(
+    pub(crate) fn key(
         &mut self,
         db: usize,
         name: &[u8],
@@ -238,7 +238,7 @@ impl<W: Write> ImageFile<W> {
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn state(&mut self, state: &State) -> io::Result<()> {
+    pub(crate) fn state(&mut self, state: &State) -> io::Result<()> {
         self.last_token(state.last_token())?;
         self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
@@ -260,7 +260,7 @@ impl<W: Write> ImageFile<W> {
 /// # Errors
 /// Those of the operating system, and [`io::ErrorKind::AlreadyExists`] if the directory already contains a file with
 /// that name.
-pub fn export_aof(state: &State, dir: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn export_aof(state: &State, dir: &Path, name: &str) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     for entry in fs::read_dir(dir)? {
         let file = entry?.file_name().to_string_lossy().into_owned();

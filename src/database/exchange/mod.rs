@@ -16,8 +16,8 @@ mod source_stream;
 mod translate;
 mod unsupported;
 
-pub use aof::{Loaded, load_aof};
-pub use export::{ImageFile, export_aof};
+pub(crate) use aof::{Loaded, load_aof};
+pub(crate) use export::{ImageFile, export_aof};
 pub(crate) use export::{image_format, keep_foreign_image};
 pub(crate) use settings::SettingNotes;
 pub(crate) use source_batch::{SourceBatch, SourceChanges, SourceMessage};
@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 
 /// Why a file could not be imported. The State must then be discarded.
 #[derive(Debug, thiserror::Error)]
-pub enum ImportError {
+pub(crate) enum ImportError {
     /// The file could not be read.
     #[error("{}: {error}", file.display())]
     Io {
@@ -113,11 +113,11 @@ pub(crate) struct Import<'a> {
 
 /// The number of keys in an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct KeyCount {
+pub(crate) struct KeyCount {
     /// Imported keys.
-    pub loaded: usize,
+    pub(crate) loaded: usize,
     /// Keys skipped because they had expired.
-    pub expired: usize,
+    pub(crate) expired: usize,
 }
 
 /// Adds the content of the RDB image `file` to `state`, except expired keys (Redis 7.0). An existing key is an error
@@ -125,7 +125,7 @@ pub struct KeyCount {
 ///
 /// # Errors
 /// [`ImportError`]
-pub fn load_rdb(
+pub(crate) fn load_rdb(
     state: &mut State,
     file: &Path,
     replaces: bool,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// A change of what all nodes share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SettingChange<'a> {
+pub(crate) enum SettingChange<'a> {
     /// Changes a setting.
     Set {
         /// Its name.
@@ -30,7 +30,7 @@ const ACL: &[u8] = b"ACL";
 
 impl<'a> SettingChange<'a> {
     /// The journal effect for this change. No data command has this name.
-    pub fn to_effect(self) -> Vec<&'a [u8]> {
+    pub(crate) fn to_effect(self) -> Vec<&'a [u8]> {
         match self {
             Self::Set { name, value } => vec![CONFIG, &b"SET"[..], name, value],
             Self::SetUser { name, rules } => vec![ACL, &b"SETUSER"[..], name, rules],
@@ -39,7 +39,7 @@ impl<'a> SettingChange<'a> {
     }
 
     /// The change that an effect describes; `None` if it is not about settings or users.
-    pub fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
+    pub(crate) fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
         match *argv {
             [CONFIG, b"SET", name, value] => Some(Self::Set { name, value }),
             [ACL, b"SETUSER", name, rules] => Some(Self::SetUser { name, rules }),
@@ -50,17 +50,17 @@ impl<'a> SettingChange<'a> {
 }
 
 /// Texts by name.
-pub type Texts = BTreeMap<Box<[u8]>, Box<[u8]>>;
+pub(crate) type Texts = BTreeMap<Box<[u8]>, Box<[u8]>>;
 
 /// What CONFIG SET and ACL have changed for all nodes.
 #[derive(Debug, Default)]
-pub struct ClusterSettings {
+pub(crate) struct ClusterSettings {
     /// The values of changed settings.
-    pub values: Texts,
+    pub(crate) values: Texts,
     /// The rules of all users; empty if the users of each node's own files apply.
-    pub users: Texts,
+    pub(crate) users: Texts,
     /// Rises with each change.
-    pub revision: u64,
+    pub(crate) revision: u64,
 }
 
 impl PartialEq for ClusterSettings {
@@ -71,7 +71,7 @@ impl PartialEq for ClusterSettings {
 
 impl ClusterSettings {
     /// Makes a change and logs it.
-    pub fn change(&mut self, recorder: &mut Recorder, change: SettingChange<'_>) {
+    pub(crate) fn change(&mut self, recorder: &mut Recorder, change: SettingChange<'_>) {
         self.revision += 1;
         match change {
             SettingChange::Set { name, value } => drop(self.values.insert(name.into(), value.into())),
@@ -82,7 +82,7 @@ impl ClusterSettings {
     }
 
     /// The changes that make these settings from none.
-    pub fn changes(&self) -> impl Iterator<Item = SettingChange<'_>> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = SettingChange<'_>> {
         let values = self.values.iter().map(|(name, value)| SettingChange::Set { name, value });
         values.chain(self.users.iter().map(|(name, rules)| SettingChange::SetUser { name, rules }))
     }

@@ -57,7 +57,7 @@ impl Timers for Slab<Item> {
 }
 
 /// A database. The handle of an item does not change. Hashes depend on the `State` that contains the database.
-pub struct Db {
+pub(crate) struct Db {
     pub(super) table: HashIndex,
     pub(super) items: Slab<Item>,
     wheel: Wheel,
@@ -107,22 +107,22 @@ impl Db {
     }
 
     /// The number of keys, including expired keys that are not deleted yet (as DBSIZE of Redis).
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.items.len()
     }
 
     /// Whether there are no keys.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The number of keys with a deadline.
-    pub fn volatile(&self) -> usize {
+    pub(crate) fn volatile(&self) -> usize {
         self.volatile
     }
 
     /// The bytes of table and items, without those that the values own.
-    pub fn overhead(&self) -> usize {
+    pub(crate) fn overhead(&self) -> usize {
         self.table.memory_usage() + self.items.memory_usage()
     }
 
@@ -135,7 +135,7 @@ impl Db {
 
     /// The mean TTL of the first thousand keys that have a deadline, as an estimate for all; 0 if there are none.
     /// Sessions may give their locks more.
-    pub fn mean_ttl_ms(&self, now: Millis) -> i64 {
+    pub(crate) fn mean_ttl_ms(&self, now: Millis) -> i64 {
         self.mean_ttl_ms_by(now, |handle| self.deadline(handle))
     }
 

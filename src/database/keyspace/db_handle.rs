@@ -17,7 +17,7 @@ use rand::rngs::SmallRng;
 
 /// The deadline of a key after its value is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NewDeadline {
+pub(crate) enum NewDeadline {
     /// The old deadline (KEEPTTL, INCR, SORT .. STORE onto itself).
     Unchanged,
     /// The key becomes persistent.
@@ -31,15 +31,15 @@ pub(super) const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
 const CREATED: Event = Event::new(EventClasses::NEW_KEY, "new");
 
 /// Access to one database. `now` does not change while a command, script or transaction runs.
-pub struct DbHandle<'a> {
+pub(crate) struct DbHandle<'a> {
     /// The data set.
-    pub state: &'a mut State,
+    pub(crate) state: &'a mut State,
     /// Collects the effects of the command.
-    pub recorder: &'a mut Recorder,
+    pub(crate) recorder: &'a mut Recorder,
     /// The index of the database. Commands that use another one (COPY, MOVE) change it temporarily.
-    pub db: usize,
+    pub(crate) db: usize,
     /// Server time.
-    pub now: Millis,
+    pub(crate) now: Millis,
 }
 
 impl DbHandle<'_> {
@@ -128,7 +128,7 @@ impl DbHandle<'_> {
     }
 
     /// The value of `key`. Counts a hit or a miss and updates the access time; an expired key is a miss.
-    pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
+    pub(crate) fn read(&mut self, key: &[u8]) -> Option<&Value> {
         let handle = self.find_and_count(key)?;
         let now = AccessTime::at(self.now);
         let stamp = !self.recorder.no_touch;
@@ -141,7 +141,7 @@ impl DbHandle<'_> {
 
     /// Like [`DbHandle::read`], but returns the deadline too and does not update the access time: for commands about
     /// the key rather than its value (TTL, TYPE, EXISTS).
-    pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
+    pub(crate) fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
         Some((&self.state.dbs[self.db].items[handle].value, self.visible_deadline(handle)))
     }
@@ -150,12 +150,12 @@ impl DbHandle<'_> {
     ///
     /// # Errors
     /// [`WrongType`] when the key holds another.
-    pub fn read_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&T>, WrongType> {
+    pub(crate) fn read_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&T>, WrongType> {
         self.read(key).map(|value| T::of(value).ok_or(WrongType)).transpose()
     }
 
     /// The value of `key` for a write command: counts no hit or miss. A string is no cache entry afterwards.
-    pub fn write(&mut self, key: &[u8]) -> Option<&mut Value> {
+    pub(crate) fn write(&mut self, key: &[u8]) -> Option<&mut Value> {
         let (_, found) = self.find(key);
         let handle = found?;
         self.capture_before_change(handle);
@@ -169,7 +169,7 @@ impl DbHandle<'_> {
     ///
     /// # Errors
     /// [`WrongType`] when the key holds another.
-    pub fn write_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&mut T>, WrongType> {
+    pub(crate) fn write_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&mut T>, WrongType> {
         self.write(key).map(|value| T::of_mut(value).ok_or(WrongType)).transpose()
     }
 
@@ -177,7 +177,7 @@ impl DbHandle<'_> {
     ///
     /// # Errors
     /// [`WrongType`] when the key holds another type.
-    pub fn write_or_create<T: Typed>(&mut self, key: &[u8]) -> Result<&mut T, WrongType> {
+    pub(crate) fn write_or_create<T: Typed>(&mut self, key: &[u8]) -> Result<&mut T, WrongType> {
         let (hash, found) = self.find(key);
         let handle = found.unwrap_or_else(|| self.create(hash, key, T::empty()));
         self.capture_before_change(handle);
@@ -200,12 +200,12 @@ impl DbHandle<'_> {
 
     /// The deadline for a TTL; `None` after an overflow. Even in a slow script, a lease begins with its command (Redis
     /// 7.0).
-    pub fn deadline_after(&self, ttl_ms: i64) -> Option<Deadline> {
+    pub(crate) fn deadline_after(&self, ttl_ms: i64) -> Option<Deadline> {
         Deadline::after(self.now, if ttl_ms > 0 { ttl_ms.checked_add(self.recorder.elapsed_ms)? } else { ttl_ms })
     }
 
     /// Stores `value` under `key` and replaces an existing value.
-    pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
+    pub(crate) fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
         self.put_by(key, value, deadline, StringOrigin::Unknown);
     }
 
@@ -254,7 +254,7 @@ impl DbHandle<'_> {
     }
 
     /// Removes and returns the value, without an event. The caller calls [`DbHandle::changed`].
-    pub fn take(&mut self, key: &[u8]) -> Option<(Value, Option<Deadline>)> {
+    pub(crate) fn take(&mut self, key: &[u8]) -> Option<(Value, Option<Deadline>)> {
         let (hash, found) = self.find(key);
         let handle = found?;
         let deadline = self.state.deadline(self.db, handle);
@@ -262,7 +262,7 @@ impl DbHandle<'_> {
     }
 
     /// Deletes the key with event `del`; returns false if it does not exist.
-    pub fn delete(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn delete(&mut self, key: &[u8]) -> bool {
         let Some((value, _)) = self.take(key) else {
             return false;
         };
@@ -272,7 +272,7 @@ impl DbHandle<'_> {
     }
 
     /// Deletes the key with event `del` if its value has become empty, without counting another change.
-    pub fn remove_if_empty(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn remove_if_empty(&mut self, key: &[u8]) -> bool {
         let (hash, found) = self.find(key);
         let Some(handle) = found.filter(|&handle| self.state.dbs[self.db].items[handle].value.is_empty()) else {
             return false;
@@ -284,7 +284,7 @@ impl DbHandle<'_> {
     }
 
     /// Whether the key exists. Counts no hit or miss and does not update the access time.
-    pub fn exists(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn exists(&mut self, key: &[u8]) -> bool {
         self.find(key).1.is_some()
     }
 
@@ -303,7 +303,7 @@ impl DbHandle<'_> {
 
     /// The value without any side effect; `None` if the key is expired. For commands that need several values at once:
     /// they first call [`DbHandle::read`] for each.
-    pub fn peek(&self, key: &[u8]) -> Option<&Value> {
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<&Value> {
         let db = &self.state.dbs[self.db];
         let handle = db.find(self.state.hash(key), key)?;
         let expired = self.recorder.mode == RecorderMode::Executing && self.is_gone(handle);
@@ -314,19 +314,19 @@ impl DbHandle<'_> {
     ///
     /// # Errors
     /// [`WrongType`] when the key holds another.
-    pub fn peek_as<T: Typed>(&self, key: &[u8]) -> Result<Option<&T>, WrongType> {
+    pub(crate) fn peek_as<T: Typed>(&self, key: &[u8]) -> Result<Option<&T>, WrongType> {
         self.peek(key).map(|value| T::of(value).ok_or(WrongType)).transpose()
     }
 
     /// The deadline: `None` if the key does not exist, `Some(None)` if it is persistent.
-    pub fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
+    pub(crate) fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
         let (_, found) = self.find(key);
         found.map(|handle| self.visible_deadline(handle))
     }
 
     /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
     /// caller must delete the key instead. Records no event and no change.
-    pub fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
+    pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
         let (_, found) = self.find(key);
         if let Some(handle) = found {
             self.watch_deadline(handle);
@@ -336,7 +336,7 @@ impl DbHandle<'_> {
     }
 
     /// Makes the key persistent; returns false if it does not exist or has no deadline. Records no event and no change.
-    pub fn clear_deadline(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn clear_deadline(&mut self, key: &[u8]) -> bool {
         let (_, found) = self.find(key);
         found.is_some_and(|handle| {
             self.capture_before_change(handle);
@@ -351,13 +351,13 @@ impl DbHandle<'_> {
     }
 
     /// Seconds since the last access; `None` if the key does not exist.
-    pub fn idle_seconds(&mut self, key: &[u8], now: Millis) -> Option<u32> {
+    pub(crate) fn idle_seconds(&mut self, key: &[u8], now: Millis) -> Option<u32> {
         let (_, found) = self.find(key);
         found.map(|handle| AccessTime::at(now).seconds_since(self.db_mut().items[handle].key.accessed()))
     }
 
     /// Sets the time since the last access (RESTORE .. IDLETIME). Does nothing if the key does not exist.
-    pub fn set_idle(&mut self, key: &[u8], idle_s: u64) {
+    pub(crate) fn set_idle(&mut self, key: &[u8], idle_s: u64) {
         let (_, found) = self.find(key);
         let accessed = AccessTime::at(self.now).earlier_by(idle_s);
         if let Some(handle) = found {
@@ -367,19 +367,19 @@ impl DbHandle<'_> {
 
     /// The memory of the key with its value, its timer and its share of the table; `None` if the key does not exist.
     /// O(size of the value).
-    pub fn memory_usage(&mut self, key: &[u8]) -> Option<usize> {
+    pub(crate) fn memory_usage(&mut self, key: &[u8]) -> Option<usize> {
         let (_, found) = self.find(key);
         found.map(|handle| self.db_mut().item_bytes(handle))
     }
 
     /// Records that the command changed `key`, and the event. Every write command calls this.
-    pub fn changed(&mut self, key: &[u8], event: Event) {
+    pub(crate) fn changed(&mut self, key: &[u8], event: Event) {
         self.changed_by(key, Some(event), 1);
     }
 
     /// Like [`DbHandle::changed`], for commands that count several changes or none, or have no event.
     #[inline(always)]
-    pub fn changed_by(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
+    pub(crate) fn changed_by(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
         self.recorder.dirty += dirty;
         if self.recorder.is_recording() {
             let hash = self.state.hash(key);
@@ -400,18 +400,18 @@ impl DbHandle<'_> {
     }
 
     /// Publishes an event without a change (`expire` after `set`).
-    pub fn notify(&mut self, key: &[u8], event: Event) {
+    pub(crate) fn notify(&mut self, key: &[u8], event: Event) {
         self.recorder.record(self.db, key, Some(event), ChangeKind::EventOnly);
     }
 
     /// Logs `argv` instead of the running command.
     #[inline]
-    pub fn log(&mut self, argv: &[&[u8]]) {
+    pub(crate) fn log(&mut self, argv: &[&[u8]]) {
         self.recorder.log(self.db, argv);
     }
 
     /// Drops a value; a large one is freed by another thread.
-    pub fn discard(&mut self, value: Value) {
+    pub(crate) fn discard(&mut self, value: Value) {
         // Smaller values are cheaper to free than to pass to another thread. A string is a single allocation.
         let large_len = if matches!(value, Value::String(_)) { 64 << 10 } else { 64 };
         if value.len() > large_len {
@@ -420,22 +420,22 @@ impl DbHandle<'_> {
     }
 
     /// The number of keys in this database.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.state.db(self.db).len()
     }
 
     /// Whether this database has no keys.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Makes the reply wait for the newest change of any key, because it depends on the whole database.
-    pub fn touch_all(&mut self) {
+    pub(crate) fn touch_all(&mut self) {
         self.recorder.touch_all();
     }
 
     /// Visits all keys that are not expired, in no defined order (KEYS).
-    pub fn for_each(&mut self, mut visit: impl FnMut(&[u8], &Value)) {
+    pub(crate) fn for_each(&mut self, mut visit: impl FnMut(&[u8], &Value)) {
         self.recorder.touch_all();
         let db = &self.state.dbs[self.db];
         for handle in db.handles() {
@@ -449,7 +449,7 @@ impl DbHandle<'_> {
     /// One step of SCAN: visits keys from `cursor` on, at least `count` unless fewer are left. Returns the next
     /// cursor; 0 at the end. A key that exists during the whole scan is visited at least once. Expired keys are
     /// deleted if [`Recorder::expired_keys`] allows it.
-    pub fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &Value)) -> u64 {
+    pub(crate) fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &Value)) -> u64 {
         self.recorder.touch_all();
         let db = &self.state.dbs[self.db];
         let mut expired = Vec::new();
@@ -471,7 +471,7 @@ impl DbHandle<'_> {
 
     /// A random key, each equally likely. Deletes the expired keys that it finds. If they must stay, it returns the
     /// hundredth one, as a replica of Redis does: a search for another key would be O(number of keys).
-    pub fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
+    pub(crate) fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
         self.recorder.touch_all();
         let mut tries_left = 100;
         loop {
@@ -491,7 +491,7 @@ impl DbHandle<'_> {
     /// Empties database `db`. Returns the number of deleted keys, each of which counts as a change. Watches of existing
     /// keys break, those of missing keys do not (Redis 7.0); all client-side caches become stale, even if the database
     /// was empty. Records no event.
-    pub fn flush(&mut self, db: usize) -> usize {
+    pub(crate) fn flush(&mut self, db: usize) -> usize {
         let now = self.now;
         self.recorder.touch_all();
         self.record_replaced(&[db]);
@@ -515,7 +515,7 @@ impl DbHandle<'_> {
     ///
     /// An expired key counts as missing: it breaks only the watch in its old database, and is deleted in its new one
     /// (Redis 7.0).
-    pub fn swap(&mut self, a: usize, b: usize) {
+    pub(crate) fn swap(&mut self, a: usize, b: usize) {
         self.recorder.touch_all();
         if a == b || (self.state.db(a).is_empty() && self.state.db(b).is_empty()) {
             return;

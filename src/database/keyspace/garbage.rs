@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static PENDING_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Dropped data that would take too long to free while clients wait.
-pub enum Garbage {
+pub(crate) enum Garbage {
     /// A value (UNLINK, and overwriting a large one).
     Value(Value),
     /// A whole database (FLUSHDB ASYNC).

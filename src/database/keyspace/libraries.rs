@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// A change of the libraries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LibraryChange<'a> {
+pub(crate) enum LibraryChange<'a> {
     /// Adds a library, or replaces the one with the same name.
     Load {
         /// Its name.
@@ -24,7 +24,7 @@ const LIBRARY: &[u8] = b"LIBRARY";
 
 impl<'a> LibraryChange<'a> {
     /// The journal effect for this change. No command has this name.
-    pub fn to_effect(self) -> Vec<&'a [u8]> {
+    pub(crate) fn to_effect(self) -> Vec<&'a [u8]> {
         match self {
             Self::Load { name, code } => vec![LIBRARY, &b"LOAD"[..], name, code],
             Self::Delete(name) => vec![LIBRARY, &b"DELETE"[..], name],
@@ -33,7 +33,7 @@ impl<'a> LibraryChange<'a> {
     }
 
     /// The change that an effect describes; `None` if it is not about libraries.
-    pub fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
+    pub(crate) fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
         match *argv {
             [LIBRARY, b"LOAD", name, code] => Some(Self::Load { name, code }),
             [LIBRARY, b"DELETE", name] => Some(Self::Delete(name)),
@@ -44,22 +44,22 @@ impl<'a> LibraryChange<'a> {
 }
 
 /// The code of all libraries by name.
-pub type Libraries = BTreeMap<Box<[u8]>, Box<[u8]>>;
+pub(crate) type Libraries = BTreeMap<Box<[u8]>, Box<[u8]>>;
 
 impl State {
     /// All libraries, by name.
-    pub fn libraries(&self) -> &Libraries {
+    pub(crate) fn libraries(&self) -> &Libraries {
         &self.libraries
     }
 
     /// The size of the code of all libraries.
-    pub fn library_bytes(&self) -> usize {
+    pub(crate) fn library_bytes(&self) -> usize {
         self.library_bytes
     }
 
     /// Changes the libraries and logs the change. Replies of functions and of commands that list libraries must wait
     /// for it ([`Recorder::touch_libraries`]).
-    pub fn change_libraries(&mut self, recorder: &mut Recorder, change: LibraryChange<'_>) {
+    pub(crate) fn change_libraries(&mut self, recorder: &mut Recorder, change: LibraryChange<'_>) {
         match change {
             LibraryChange::Load { name, code } => {
                 self.library_bytes += code.len();

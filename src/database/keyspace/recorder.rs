@@ -20,36 +20,36 @@ use smallvec::SmallVec;
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Event {
+pub(crate) struct Event {
     /// The class, one bit.
-    pub class: EventClasses,
+    pub(crate) class: EventClasses,
     /// The name, such as `expire`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
 }
 
 impl Event {
     /// An event of `class` named `name`.
-    pub const fn new(class: EventClasses, name: &'static str) -> Self {
+    pub(crate) const fn new(class: EventClasses, name: &'static str) -> Self {
         Self { class, name }
     }
 }
 
 /// A change of a key, or an event without a change, such as a miss.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub(crate) struct Change {
     /// Its database.
-    pub db: usize,
+    pub(crate) db: usize,
     /// The key.
-    pub key: Box<[u8]>,
+    pub(crate) key: Box<[u8]>,
     /// The event to publish, if there is one.
-    pub event: Option<Event>,
+    pub(crate) event: Option<Event>,
     /// The kind of change.
-    pub kind: ChangeKind,
+    pub(crate) kind: ChangeKind,
 }
 
 /// How a key's value changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChangeKind {
+pub(crate) enum ChangeKind {
     /// The value did not change; there is only an event to publish.
     EventOnly,
     /// A client changed or deleted it.
@@ -64,14 +64,14 @@ pub enum ChangeKind {
 
 impl ChangeKind {
     /// Whether watches of the key break and clients blocked on it try again.
-    pub fn changes_value(self) -> bool {
+    pub(crate) fn changes_value(self) -> bool {
         matches!(self, Self::Modified | Self::Expired | Self::Replaced)
     }
 }
 
 /// What a command does with the expired keys that it finds. They always count as missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExpiredKeys {
+pub(crate) enum ExpiredKeys {
     /// It deletes them.
     Delete,
     /// It deletes them while its entry is small, so that the entry fits into the reserve of a full disk.
@@ -82,7 +82,7 @@ pub enum ExpiredKeys {
 
 /// Whether a command runs or a journal entry is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecorderMode {
+pub(crate) enum RecorderMode {
     /// A command runs: expired keys are deleted when it reads them, and the deletion is logged.
     Executing,
     /// An entry is applied: nothing expires, nothing is logged.
@@ -92,12 +92,12 @@ pub enum RecorderMode {
 /// Counters for INFO.
 #[derive(Debug, Clone, Copy, Default)]
 #[allow(missing_docs, reason = "named as INFO names them")]
-pub struct KeyspaceStats {
-    pub hits: u64,
-    pub misses: u64,
-    pub expired: u64,
+pub(crate) struct KeyspaceStats {
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    pub(crate) expired: u64,
     /// From the deadline of a key to its deletion.
-    pub expiry_lag: Histogram,
+    pub(crate) expiry_lag: Histogram,
 }
 
 const POSITIONS: usize = 65_536;
@@ -159,63 +159,63 @@ pub(crate) struct LockRecords {
 }
 
 /// Collects the effects of the running command.
-pub struct Recorder {
+pub(crate) struct Recorder {
     /// Whether changes must be recorded, because clients watch, wait for or cache keys, or because events are enabled.
     /// If not, [`Recorder::changes`] stays empty and no key is copied.
-    pub has_listeners: bool,
+    pub(crate) has_listeners: bool,
     /// The keys that clients watch or wait for, with their databases. A command that replaces whole databases records
     /// changes of these only.
-    pub listened_keys: Vec<(usize, Box<[u8]>)>,
+    pub(crate) listened_keys: Vec<(usize, Box<[u8]>)>,
     /// The event classes that `notify-keyspace-events` enables.
-    pub events: EventClasses,
+    pub(crate) events: EventClasses,
     /// Whether reads do not update the access time (CLIENT NO-TOUCH).
-    pub no_touch: bool,
+    pub(crate) no_touch: bool,
     /// What the running command does with the expired keys that it finds. Must be [`ExpiredKeys::Delete`] for writes.
-    pub expired_keys: ExpiredKeys,
+    pub(crate) expired_keys: ExpiredKeys,
     /// Changes in order.
-    pub changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// The memory that the `keymiss` events among them need.
-    pub miss_bytes: usize,
+    pub(crate) miss_bytes: usize,
     /// Effects in order, for the next journal entry.
-    pub effects: Effects,
+    pub(crate) effects: Effects,
     /// The number of these effects that delete expired keys.
-    pub expiries: usize,
+    pub(crate) expiries: usize,
     /// The bytes by which these effects can enlarge a snapshot, in addition to their own size.
-    pub unlogged_bytes: usize,
+    pub(crate) unlogged_bytes: usize,
     /// The limit for `unlogged_bytes`. The engine sets it before each command that can add data.
-    pub unlogged_bytes_max: usize,
+    pub(crate) unlogged_bytes_max: usize,
     /// What `unlogged_bytes` would have become, if the last command has failed because of that limit.
-    pub refused_bytes: Option<usize>,
+    pub(crate) refused_bytes: Option<usize>,
     /// Whether one of these effects has made a key persistent.
-    pub has_removed_deadline: bool,
+    pub(crate) has_removed_deadline: bool,
     /// The number of changes, counted like `server.dirty` of Redis.
-    pub dirty: u64,
+    pub(crate) dirty: u64,
     /// Set by [`Recorder::log`]: the command has logged other effects instead of itself.
     pub(super) is_logged: bool,
     /// Whether a command runs or an entry is applied.
-    pub mode: RecorderMode,
+    pub(crate) mode: RecorderMode,
     /// The earliest time at which a timer wheel needs a call, for the deadlines that were set since the engine last
     /// read this.
-    pub next_wakeup: Option<Millis>,
+    pub(crate) next_wakeup: Option<Millis>,
     /// Whether FLUSHALL ran.
-    pub flushed_all: bool,
+    pub(crate) flushed_all: bool,
     /// The locks that SWAPDB has moved and that last as long as a connection: the new database, the key, and the token
     /// that the lock had before.
-    pub moved_session_locks: Vec<(usize, Box<[u8]>, u64)>,
+    pub(crate) moved_session_locks: Vec<(usize, Box<[u8]>, u64)>,
     /// Dropped values that are too large to be freed immediately.
-    pub garbage: Vec<Garbage>,
+    pub(crate) garbage: Vec<Garbage>,
     /// INFO counters.
-    pub stats: KeyspaceStats,
+    pub(crate) stats: KeyspaceStats,
     /// The client whose command runs; 0 for none.
-    pub author: u64,
+    pub(crate) author: u64,
     /// How long a slow script or transaction had run before its present command. Server time is frozen meanwhile.
-    pub elapsed_ms: i64,
+    pub(crate) elapsed_ms: i64,
     /// Whether a script has called the last data command.
     pub(crate) is_scripted: bool,
     /// Whether a transaction after WATCH runs. Its plain writes have a condition, so they may take a lock.
     pub(crate) is_watched: bool,
     /// What happened to locks.
-    pub locks: LockActivity,
+    pub(crate) locks: LockActivity,
     pub(crate) lock_records: LockRecords,
     /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
     pub(crate) observation: Option<Box<Observation>>,
@@ -247,7 +247,7 @@ impl Positions {
 
 impl Recorder {
     /// A recorder, which collects effects and positions if `recording`.
-    pub fn new(recording: bool) -> Self {
+    pub(crate) fn new(recording: bool) -> Self {
         Self {
             mode: RecorderMode::Executing,
             observation: Some(Box::default()),
@@ -314,24 +314,24 @@ impl Recorder {
     }
 
     /// Whether effects and positions are recorded.
-    pub fn is_recording(&self) -> bool {
+    pub(crate) fn is_recording(&self) -> bool {
         self.positions.is_some()
     }
 
     /// Whether the journal must learn by how much the running command enlarges the data.
-    pub fn counts_growth(&self) -> bool {
+    pub(crate) fn counts_growth(&self) -> bool {
         self.is_recording() && self.mode == RecorderMode::Executing
     }
 
     /// Adds to [`Recorder::unlogged_bytes`].
-    pub fn count_unlogged(&mut self, bytes: usize) {
+    pub(crate) fn count_unlogged(&mut self, bytes: usize) {
         if self.counts_growth() {
             self.unlogged_bytes += bytes;
         }
     }
 
     /// Starts or stops recording effects and positions. Those of a running transaction are then dropped.
-    pub fn set_recording(&mut self, recording: bool) {
+    pub(crate) fn set_recording(&mut self, recording: bool) {
         if recording != self.is_recording() {
             self.positions = recording.then(Positions::new);
             self.effects.clear();
@@ -340,13 +340,13 @@ impl Recorder {
     }
 
     /// Logs `argv` instead of the running command. Several calls add several effects.
-    pub fn log(&mut self, db: usize, argv: &[&[u8]]) {
+    pub(crate) fn log(&mut self, db: usize, argv: &[&[u8]]) {
         self.is_logged = true;
         self.log_before_command(db, argv);
     }
 
     /// Like [`Recorder::log`], but the running command is logged, too.
-    pub fn log_before_command(&mut self, db: usize, argv: &[&[u8]]) {
+    pub(crate) fn log_before_command(&mut self, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.mode == RecorderMode::Executing {
             self.effects.push(db, argv);
         }
@@ -371,7 +371,7 @@ impl Recorder {
     }
 
     /// Must be called before each command, also for scripts. Pass the result to [`Recorder::end_command`].
-    pub fn begin_command(&mut self) -> u64 {
+    pub(crate) fn begin_command(&mut self) -> u64 {
         debug_assert!(self.is_recording() || self.effects.is_empty(), "effects without positions");
         self.is_logged = false;
         self.dirty
@@ -380,7 +380,7 @@ impl Recorder {
     /// Must be called after each command. Logs the command itself if it changed something and did not call
     /// [`Recorder::log`].
     #[inline]
-    pub fn end_command(&mut self, dirty_before: u64, db: usize, argv: &[&[u8]]) {
+    pub(crate) fn end_command(&mut self, dirty_before: u64, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.dirty != dirty_before && !self.is_logged && self.mode == RecorderMode::Executing
         {
             self.effects.push(db, argv);
@@ -392,7 +392,7 @@ impl Recorder {
     }
 
     /// Stores the position of the new entry for all keys that were changed since the last call.
-    pub fn mark_written(&mut self, at: Position) {
+    pub(crate) fn mark_written(&mut self, at: Position) {
         if let Some(positions) = &mut self.positions {
             debug_assert!(positions.last <= at, "a later entry has a greater position");
             for &class in &self.written {
@@ -414,12 +414,12 @@ impl Recorder {
     }
 
     /// The journal position that the reply must wait for; resets it.
-    pub fn take_ticket(&mut self) -> Position {
+    pub(crate) fn take_ticket(&mut self) -> Position {
         std::mem::take(&mut self.seen)
     }
 
     /// Like [`Recorder::take_ticket`], without resetting it.
-    pub fn ticket(&self) -> Position {
+    pub(crate) fn ticket(&self) -> Position {
         self.seen
     }
 
@@ -438,7 +438,7 @@ impl Recorder {
     }
 
     /// Makes the next ticket wait for the last change of the libraries and scripts.
-    pub fn touch_libraries(&mut self) {
+    pub(crate) fn touch_libraries(&mut self) {
         if let Some(positions) = &self.positions {
             self.seen = self.seen.max(positions.libraries);
         }
@@ -501,12 +501,12 @@ impl Recorder {
     }
 
     /// Whether the command has logged its changes with [`Recorder::log`], or changed nothing.
-    pub fn is_recorded(&self, dirty_before: u64) -> bool {
+    pub(crate) fn is_recorded(&self, dirty_before: u64) -> bool {
         self.is_logged || self.dirty == dirty_before
     }
 
     /// Takes the collected effects as a journal entry with this time; `None` if there are none.
-    pub fn take_entry(&mut self, at: Millis) -> Option<crate::storage::journal::Entry> {
+    pub(crate) fn take_entry(&mut self, at: Millis) -> Option<crate::storage::journal::Entry> {
         self.has_removed_deadline = false;
         (!self.effects.is_empty())
             .then(|| crate::storage::journal::Entry { at, effects: std::mem::take(&mut self.effects) })
@@ -524,7 +524,7 @@ impl Recorder {
     }
 
     /// Reuses the buffer of an entry that is no longer needed.
-    pub fn reuse(&mut self, entry: crate::storage::journal::Entry) {
+    pub(crate) fn reuse(&mut self, entry: crate::storage::journal::Entry) {
         const MAX_REUSED_BYTES: usize = 16 * 1024;
         debug_assert!(self.effects.is_empty(), "the next entry begins when this one has ended");
         if entry.effects.as_bytes().len() <= MAX_REUSED_BYTES {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The command that made a script known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScriptSource {
+pub(crate) enum ScriptSource {
     /// SCRIPT LOAD.
     Load,
     /// EVAL.
@@ -21,7 +21,7 @@ pub enum ScriptSource {
 
 /// A change of the stored scripts. Scripts are named by their SHA-1 in hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScriptChange<'a> {
+pub(crate) enum ScriptChange<'a> {
     /// Adds a script. One of SCRIPT LOAD replaces the same one of EVAL.
     Add {
         /// Its name.
@@ -41,7 +41,7 @@ const SCRIPT: &[u8] = b"SCRIPT";
 
 impl<'a> ScriptChange<'a> {
     /// The journal effect for this change. No data command has this name.
-    pub fn to_effect(self) -> Vec<&'a [u8]> {
+    pub(crate) fn to_effect(self) -> Vec<&'a [u8]> {
         match self {
             Self::Add { sha, text, source: ScriptSource::Load } => vec![SCRIPT, &b"LOAD"[..], sha, text],
             Self::Add { sha, text, source: ScriptSource::Eval } => vec![SCRIPT, &b"EVAL"[..], sha, text],
@@ -51,7 +51,7 @@ impl<'a> ScriptChange<'a> {
     }
 
     /// The change that an effect describes; `None` if it is not about scripts.
-    pub fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
+    pub(crate) fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
         match *argv {
             [SCRIPT, b"LOAD", sha, text] => Some(Self::Add { sha, text, source: ScriptSource::Load }),
             [SCRIPT, b"EVAL", sha, text] => Some(Self::Add { sha, text, source: ScriptSource::Eval }),
@@ -64,13 +64,13 @@ impl<'a> ScriptChange<'a> {
 
 /// A stored script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredScript {
+pub(crate) struct StoredScript {
     /// Its name.
-    pub sha: Box<[u8]>,
+    pub(crate) sha: Box<[u8]>,
     /// Its text.
-    pub text: Arc<[u8]>,
+    pub(crate) text: Arc<[u8]>,
     /// The command that made it known.
-    pub source: ScriptSource,
+    pub(crate) source: ScriptSource,
 }
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ struct ScriptSet {
 
 /// The stored scripts. Two values are equal if they contain the same texts, whenever those were used.
 #[derive(Debug, Default)]
-pub struct Scripts {
+pub(crate) struct Scripts {
     loaded: ScriptSet,
     evaluated: ScriptSet,
     uses: u64,
@@ -101,17 +101,17 @@ pub struct Scripts {
 
 impl Scripts {
     /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.loaded.by_sha.is_empty() && self.evaluated.by_sha.is_empty()
     }
 
     /// Whether a script has this name. Does not count as a use.
-    pub fn contains(&self, sha: &[u8]) -> bool {
+    pub(crate) fn contains(&self, sha: &[u8]) -> bool {
         self.loaded.by_sha.contains_key(sha) || self.evaluated.by_sha.contains_key(sha)
     }
 
     /// The text of a script, and the command that made it known. Counts as a use.
-    pub fn find(&mut self, sha: &[u8]) -> Option<(&Arc<[u8]>, ScriptSource)> {
+    pub(crate) fn find(&mut self, sha: &[u8]) -> Option<(&Arc<[u8]>, ScriptSource)> {
         let (script, source) = match self.loaded.by_sha.get_mut(sha) {
             Some(script) => (script, ScriptSource::Load),
             None => (self.evaluated.by_sha.get_mut(sha)?, ScriptSource::Eval),
@@ -122,7 +122,7 @@ impl Scripts {
     }
 
     /// All scripts, in the order of their last use.
-    pub fn all(&self) -> Vec<StoredScript> {
+    pub(crate) fn all(&self) -> Vec<StoredScript> {
         let loaded = self.loaded.by_sha.iter().map(|(sha, script)| (sha, script, ScriptSource::Load));
         let evaluated = self.evaluated.by_sha.iter().map(|(sha, script)| (sha, script, ScriptSource::Eval));
         let mut all: Vec<_> = loaded.chain(evaluated).collect();
@@ -134,7 +134,14 @@ impl Scripts {
     /// Adds a script and logs that, unless it is stored already or longer than `bytes_max`. Removes scripts of the same
     /// source while they are too many, or longer than `bytes_max` together. Replies to requests that name scripts must
     /// wait for the change ([`Recorder::touch_libraries`]).
-    pub fn add(&mut self, recorder: &mut Recorder, sha: &[u8], text: &[u8], source: ScriptSource, bytes_max: usize) {
+    pub(crate) fn add(
+        &mut self,
+        recorder: &mut Recorder,
+        sha: &[u8],
+        text: &[u8],
+        source: ScriptSource,
+        bytes_max: usize,
+    ) {
         let is_stored = self.find(sha).is_some_and(|(_, known)| known == source || known == ScriptSource::Load);
         if is_stored || text.len() > bytes_max {
             return;
@@ -147,7 +154,7 @@ impl Scripts {
     }
 
     /// Makes a change and logs it.
-    pub fn change(&mut self, recorder: &mut Recorder, change: ScriptChange<'_>) {
+    pub(crate) fn change(&mut self, recorder: &mut Recorder, change: ScriptChange<'_>) {
         recorder.log(0, &change.to_effect());
         recorder.write_scripts();
         match change {

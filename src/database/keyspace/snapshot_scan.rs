@@ -19,17 +19,17 @@ use crate::lock::{HoldId, StringOrigin};
 
 /// A key as it was when the snapshot began.
 #[derive(Debug)]
-pub struct SnapshotItem {
+pub(crate) struct SnapshotItem {
     /// The index that its database had then.
-    pub db: usize,
+    pub(crate) db: usize,
     /// The key.
-    pub key: Box<[u8]>,
+    pub(crate) key: Box<[u8]>,
     /// Its value.
-    pub value: Value,
+    pub(crate) value: Value,
     /// Its deadline; it may have passed.
-    pub deadline: Option<Deadline>,
+    pub(crate) deadline: Option<Deadline>,
     /// Its fencing token.
-    pub token: Option<Token>,
+    pub(crate) token: Option<Token>,
 }
 
 /// A [`SnapshotItem`] with the origin of its key.
@@ -120,7 +120,7 @@ impl Db {
 
 impl State {
     /// Begins a scan over all keys. A scan that runs ends.
-    pub fn begin_snapshot_scan(&mut self) {
+    pub(crate) fn begin_snapshot_scan(&mut self) {
         let wall_offset_ms = self.wall_offset_ms();
         for (index, db) in self.dbs.iter_mut().enumerate() {
             db.snapshot = (!db.is_empty()).then(|| SnapshotProgress::begin(index, &db.items, wall_offset_ms));
@@ -130,7 +130,12 @@ impl State {
 
     /// Visits about `count` more keys, fewer if their values are large, and adds those of the snapshot to `out`, in no
     /// order. False when the scan is complete. Emptied databases that it has finished go to `garbage`.
-    pub fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>, garbage: &mut Vec<Garbage>) -> bool {
+    pub(crate) fn scan_snapshot(
+        &mut self,
+        count: usize,
+        out: &mut Vec<SnapshotItem>,
+        garbage: &mut Vec<Garbage>,
+    ) -> bool {
         let mut captured = Vec::new();
         let has_more = self.capture_next(count, &mut captured, garbage);
         out.extend(captured.into_iter().map(|captured| captured.item));
@@ -163,7 +168,7 @@ impl State {
     }
 
     /// Ends the scan before it is complete.
-    pub fn end_snapshot_scan(&mut self, garbage: &mut Vec<Garbage>) {
+    pub(crate) fn end_snapshot_scan(&mut self, garbage: &mut Vec<Garbage>) {
         self.dbs.iter_mut().for_each(|db| db.snapshot = None);
         let flushed_dbs = self.snapshot_scan.take().map(|scan| scan.flushed_dbs).unwrap_or_default();
         garbage.extend(flushed_dbs.into_iter().map(|(db, _)| Garbage::Db(Box::new(db))));

@@ -29,7 +29,7 @@ type MarkedItem<'a> = ((usize, &'a [u8], StringOrigin), &'a Value, Option<Deadli
 
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
 /// libraries, scripts and cluster settings are equal.
-pub struct State {
+pub(crate) struct State {
     pub(super) dbs: Vec<Db>,
     /// The time and the database of the last key that [`State::expire_one`] has deleted.
     last_expiry: (Millis, usize),
@@ -53,9 +53,9 @@ pub struct State {
     /// The places of owners that have waited for a lock for some time.
     pub(crate) places: StoredPlaces,
     /// The scripts that the next leader of the cluster must know.
-    pub scripts: Scripts,
+    pub(crate) scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
-    pub cluster_settings: ClusterSettings,
+    pub(crate) cluster_settings: ClusterSettings,
     /// What all members of the cluster can apply. It never falls.
     pub(crate) feature_level: FeatureLevel,
     /// The Redis server that this one follows.
@@ -67,7 +67,7 @@ pub struct State {
 impl State {
     /// Creates `databases` empty databases. The hash of keys gets a new random seed, so that clients cannot choose keys
     /// with the same hash.
-    pub fn new(databases: usize, now: Millis) -> Self {
+    pub(crate) fn new(databases: usize, now: Millis) -> Self {
         Self {
             dbs: (0..databases).map(|_| Db::new(now, 0)).collect(),
             last_expiry: (now, 0),
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// The number of databases.
-    pub fn databases(&self) -> usize {
+    pub(crate) fn databases(&self) -> usize {
         self.dbs.len()
     }
 
@@ -110,12 +110,12 @@ impl State {
     ///
     /// # Panics
     /// When `index` is not below [`State::databases`].
-    pub fn db(&self, index: usize) -> &Db {
+    pub(crate) fn db(&self, index: usize) -> &Db {
         &self.dbs[index]
     }
 
     /// The number of keys in all databases, including expired keys that are not deleted yet.
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.dbs.iter().map(Db::len).sum()
     }
 
@@ -131,7 +131,7 @@ impl State {
     }
 
     /// The value under a key, without any side effect. Its deadline may have passed.
-    pub fn value(&self, db: usize, key: &[u8]) -> Option<&Value> {
+    pub(crate) fn value(&self, db: usize, key: &[u8]) -> Option<&Value> {
         let database = &self.dbs[db];
         Some(&database.items[database.find(self.hash(key), key)?].value)
     }
@@ -160,18 +160,18 @@ impl State {
     }
 
     /// A handle to database `db`.
-    pub fn db_handle<'a>(&'a mut self, recorder: &'a mut Recorder, db: usize, now: Millis) -> DbHandle<'a> {
+    pub(crate) fn db_handle<'a>(&'a mut self, recorder: &'a mut Recorder, db: usize, now: Millis) -> DbHandle<'a> {
         DbHandle { state: self, recorder, db, now }
     }
 
     /// The next server time at which [`State::expire_one`] may have work, over all databases.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.dbs.iter().filter_map(Db::next_deadline).min()
     }
 
     /// Deletes one expired key, the earliest of its timer wheel first, or else some expired fields of one hash. Returns
     /// false if no timer is due. The timer of a lock that a session or the watchdog keeps only leaves the wheel.
-    pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
+    pub(crate) fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
         // Not each key of a mass expiry may visit all databases. But the others must not wait for its end, so
         // each millisecond begins with the next one.
         let first = self.last_expiry.1 + usize::from(self.last_expiry.0 != now);
@@ -199,33 +199,33 @@ impl State {
 
     /// Calls `map` for each deadline, even a past one. Returns the results that are `Some`, each with its database and
     /// key. Changes nothing.
-    pub fn map_deadlines(&self, map: impl Fn(Deadline) -> Option<Deadline>) -> Vec<(usize, Vec<u8>, Deadline)> {
+    pub(crate) fn map_deadlines(&self, map: impl Fn(Deadline) -> Option<Deadline>) -> Vec<(usize, Vec<u8>, Deadline)> {
         self.all().filter_map(|(db, key, _, deadline)| map(deadline?).map(|new| (db, key.to_vec(), new))).collect()
     }
 
     /// The bytes of all very long keys that have a deadline. The journal needs that much space when they expire.
-    pub fn long_expiring_key_bytes(&self) -> usize {
+    pub(crate) fn long_expiring_key_bytes(&self) -> usize {
         if self.had_long_expiring_key { self.dbs.iter().map(|db| db.long_expiring_key_bytes).sum() } else { 0 }
     }
 
     /// Wall time minus server time.
-    pub fn wall_offset_ms(&self) -> i64 {
+    pub(crate) fn wall_offset_ms(&self) -> i64 {
         self.wall_offset_ms
     }
 
     /// Converts a wall time to a deadline.
-    pub fn wall_deadline(&self, wall_ms: i64) -> Deadline {
+    pub(crate) fn wall_deadline(&self, wall_ms: i64) -> Deadline {
         Deadline { at: Millis(wall_ms.saturating_sub(self.wall_offset_ms)), wall: true }
     }
 
     /// Converts a deadline to wall time.
-    pub fn wall_ms(&self, deadline: Deadline) -> i64 {
+    pub(crate) fn wall_ms(&self, deadline: Deadline) -> i64 {
         deadline.at.0.saturating_add(self.wall_offset_ms)
     }
 
     /// Stores a new offset after a step of the wall clock. Deadlines that were given as wall time move with it, all
     /// others stay. O(number of databases).
-    pub fn set_wall_offset(&mut self, offset_ms: i64) {
+    pub(crate) fn set_wall_offset(&mut self, offset_ms: i64) {
         if std::mem::replace(&mut self.wall_offset_ms, offset_ms) != offset_ms {
             self.dbs.iter_mut().for_each(|db| db.set_wall_offset(offset_ms));
         }
@@ -248,7 +248,7 @@ impl State {
 
     /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens and the sessions of
     /// unchanged locks, the places, the receipts, and the scripts and settings of a cluster.
-    pub fn keep_unsaved_data(&mut self, mut before: Self) {
+    pub(crate) fn keep_unsaved_data(&mut self, mut before: Self) {
         self.raise_last_token(before.last_token);
         for (db, key, value, _) in before.all() {
             if let Some(token) = before.token(db, key)
@@ -264,7 +264,7 @@ impl State {
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
-    pub fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
         self.all_with_marks().map(|((db, key, _), value, deadline, _)| (db, key, value, deadline))
     }
 
@@ -280,7 +280,7 @@ impl State {
 
     /// The sum of `measure` over all keys. Its arguments are the key, the value, and how many of deadline and token the
     /// key has.
-    pub fn sum_over_keys(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
+    pub(crate) fn sum_over_keys(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
         let items = self.dbs.iter().flat_map(|db| db.items.iter().map(|(handle, item)| (item, db.tokens.get(handle))));
         let sizes = items.map(|(item, token)| {
             measure(item.key.as_bytes(), &item.value, usize::from(item.has_deadline()) + usize::from(token.is_some()))

@@ -4,10 +4,10 @@ use crate::data_types::value::{Hash, List, Set, SortedSet, Stream, StringValue, 
 
 /// The value has another type than the command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WrongType;
+pub(crate) struct WrongType;
 
 /// One of the types of a [`Value`].
-pub trait Typed: Sized {
+pub(crate) trait Typed: Sized {
     /// The value, if it has this type.
     fn of(value: &Value) -> Option<&Self>;
     /// The value, if it has this type, to modify it.

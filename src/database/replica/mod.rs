@@ -21,7 +21,7 @@ use crate::storage::replication::mistake::{Mistake, is_made};
 use std::sync::Arc;
 
 /// Receives the entries that make a State, in order.
-pub type TakeEntry<'a> = dyn FnMut(Entry) -> Result<(), String> + 'a;
+pub(crate) type TakeEntry<'a> = dyn FnMut(Entry) -> Result<(), String> + 'a;
 
 /// A server ignores a smaller change of the difference between wall time and server time.
 pub(crate) const CLOCK_STEP_MS: i64 = 100;
@@ -34,20 +34,20 @@ enum Role {
 }
 
 /// State, what the running command records about its changes, and server time.
-pub struct Replica {
+pub(crate) struct Replica {
     /// The data set.
-    pub state: State,
+    pub(crate) state: State,
     /// What the running command changed and read.
-    pub recorder: Recorder,
+    pub(crate) recorder: Recorder,
     /// When values change their encoding.
-    pub limits: EncodingLimits,
+    pub(crate) limits: EncodingLimits,
     /// Server time and wall time.
-    pub clock: Arc<Clock>,
+    pub(crate) clock: Arc<Clock>,
     /// Server time, frozen while a command, a script or a transaction runs. On a follower: the time of the newest
     /// entry.
-    pub now: Millis,
+    pub(crate) now: Millis,
     /// Time of the newest entry that this server has written as the leader of a cluster.
-    pub newest_entry: Millis,
+    pub(crate) newest_entry: Millis,
     /// The setting `lock-session-timeout`.
     session_timeout_ms: i64,
     /// The setting `lock-watchdog`.
@@ -60,7 +60,7 @@ pub struct Replica {
 
 impl Replica {
     /// Empty databases of a leader.
-    pub fn new(databases: usize, limits: EncodingLimits, recording: bool, clock: Arc<Clock>) -> Self {
+    pub(crate) fn new(databases: usize, limits: EncodingLimits, recording: bool, clock: Arc<Clock>) -> Self {
         let now = clock.now();
         let (state, recorder) = (State::new(databases, now), Recorder::new(recording));
         Self {
@@ -80,23 +80,23 @@ impl Replica {
 
     /// Whether this server runs commands and deletes keys whose deadline has passed.
     #[inline]
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.role == Role::Leader
     }
 
     /// The newest term in which this server has led; 0 on a single server.
-    pub fn term(&self) -> u64 {
+    pub(crate) fn term(&self) -> u64 {
         self.term
     }
 
     /// Whether this server leads a cluster, and began to do so less than `ms` ago.
-    pub fn has_led_for_less_than(&self, ms: i64) -> bool {
+    pub(crate) fn has_led_for_less_than(&self, ms: i64) -> bool {
         self.term > 0 && self.now.since(self.promoted) < ms
     }
 
     /// Begins to lead in `term`, after all entries of earlier terms were applied. State does not know which keys are
     /// locks, until the caller has called [`State::recheck_locks`] for all keys.
-    pub fn promote(&mut self, term: u64) {
+    pub(crate) fn promote(&mut self, term: u64) {
         assert!(!self.leads() && term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
         self.recorder.settings.is_replicated = true;
@@ -111,12 +111,12 @@ impl Replica {
 
     /// Begins to follow. State may contain changes that other nodes do not know: the caller must replace it with
     /// [`Replica::install`].
-    pub fn step_down(&mut self) {
+    pub(crate) fn step_down(&mut self) {
         self.role = Role::Follower;
     }
 
     /// Ends the leadership of this server. State stays, because all of its changes are committed.
-    pub fn resign(&mut self) {
+    pub(crate) fn resign(&mut self) {
         self.role = Role::Follower;
         // Later entries may have any time after this.
         self.now = self.newest_entry;
@@ -124,7 +124,7 @@ impl Replica {
     }
 
     /// Leads again after [`Replica::resign`], in the same term.
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         assert!(!self.leads(), "this server has resigned");
         self.role = Role::Leader;
         self.read_clock();
@@ -134,7 +134,7 @@ impl Replica {
     ///
     /// # Errors
     /// The text of an effect that cannot be applied. State is invalid then.
-    pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), String> {
         assert!(!self.leads(), "a leader has made its changes itself");
         debug_assert!(entry.at >= self.now, "server time never goes back");
         apply(&mut self.state, entry, &self.limits)?;
@@ -147,12 +147,12 @@ impl Replica {
 
     /// The time of a snapshot. In a cluster that is the time of the newest entry: if this server fails, the next leader
     /// continues from there, and time must not go back.
-    pub fn snapshot_time(&self) -> Millis {
+    pub(crate) fn snapshot_time(&self) -> Millis {
         if self.leads() && self.term > 0 { self.newest_entry } else { self.now }
     }
 
     /// How server time runs. A follower does not know the clock of the leader, and continues from the newest entry.
-    pub fn clock_anchor(&self) -> ClockAnchor {
+    pub(crate) fn clock_anchor(&self) -> ClockAnchor {
         let mut anchor = self.clock.anchor();
         if !self.leads() {
             anchor.ahead_us += self.now.0 * 1000 - self.clock.now_us();
@@ -161,14 +161,14 @@ impl Replica {
     }
 
     /// Reads the clock. `now` does not change until the next call.
-    pub fn read_clock(&mut self) {
+    pub(crate) fn read_clock(&mut self) {
         self.advance_to(self.clock.now_us());
     }
 
     /// Sets `now` to a time that was read from the clock. No effect on a follower: its time is that of the leader, and
     /// it continues from there when it leads.
     #[inline]
-    pub fn advance_to(&mut self, now_us: i64) {
+    pub(crate) fn advance_to(&mut self, now_us: i64) {
         if self.leads() {
             self.now = Millis(now_us.div_euclid(1000));
             self.state.sessions.extend(self.now, self.session_timeout_ms);
@@ -200,7 +200,7 @@ impl Replica {
     }
 
     /// Database `db` at this moment.
-    pub fn db_handle(&mut self, db: usize) -> DbHandle<'_> {
+    pub(crate) fn db_handle(&mut self, db: usize) -> DbHandle<'_> {
         self.state.db_handle(&mut self.recorder, db, self.now)
     }
 
@@ -229,7 +229,7 @@ impl Replica {
     }
 
     /// Deletes one key whose deadline has passed. False if there is none, or if a source decides that.
-    pub fn expire_one(&mut self) -> bool {
+    pub(crate) fn expire_one(&mut self) -> bool {
         !self.state.has_source() && self.state.expire_one(&mut self.recorder, self.now)
     }
 
@@ -238,7 +238,10 @@ impl Replica {
     ///
     /// # Errors
     /// The text of an entry that cannot be applied, or the error of `source`. State then stays as it was.
-    pub fn install(&mut self, source: impl FnOnce(&mut TakeEntry<'_>) -> Result<(), String>) -> Result<(), String> {
+    pub(crate) fn install(
+        &mut self,
+        source: impl FnOnce(&mut TakeEntry<'_>) -> Result<(), String>,
+    ) -> Result<(), String> {
         let databases = self.state.databases();
         // A follower does not know the time of the leader before the first entry.
         let mut fresh = self.leads().then(|| self.empty_state());
@@ -267,7 +270,7 @@ impl Replica {
     ///
     /// # Errors
     /// The text of an entry that cannot be applied.
-    pub fn copy_state(&self) -> Result<State, String> {
+    pub(crate) fn copy_state(&self) -> Result<State, String> {
         let mut copy = self.empty_state();
         let mut outcome = Ok(());
         Packer::begin(&self.state, self.now).with_format(KeyFormat::Packed).add_all(&self.state, |entry| {
@@ -280,7 +283,7 @@ impl Replica {
     }
 
     /// As many databases as State has, all empty.
-    pub fn empty_state(&self) -> State {
+    pub(crate) fn empty_state(&self) -> State {
         State::new(self.state.databases(), self.now)
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct Entry {
 
 /// All commands by their original names: `rename-command` does not change the meaning of a rule (Redis 7.0).
 #[derive(Default)]
-pub struct Catalog {
+pub(crate) struct Catalog {
     entries: Vec<Entry>,
     by_name: AHashMap<String, usize>,
 }
@@ -25,7 +25,7 @@ pub struct Catalog {
 impl Catalog {
     /// Creates a catalog of `commands`: full names with their categories, in the order of their numbers, which start at
     /// 0. A container must precede its subcommands. The commands that only Redis has follow after them.
-    pub fn new<'a>(commands: impl Iterator<Item = (&'a str, Categories)>) -> Self {
+    pub(crate) fn new<'a>(commands: impl Iterator<Item = (&'a str, Categories)>) -> Self {
         let mut catalog = Self::default();
         for (name, categories) in commands {
             catalog.add(name, categories, false);
@@ -85,7 +85,7 @@ impl Catalog {
     }
 
     /// ACL CAT: full names of the commands in a category that this server has.
-    pub fn names_in(&self, category: Categories) -> Vec<&str> {
+    pub(crate) fn names_in(&self, category: Categories) -> Vec<&str> {
         let entries = self.members(category).map(|number| &self.entries[number]);
         entries.filter(|entry| !entry.is_foreign).map(|entry| &*entry.name).collect()
     }

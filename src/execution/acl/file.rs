@@ -17,7 +17,7 @@ impl Users {
     ///
     /// # Errors
     /// All errors of the file, with the texts of redis-server 7.0.15.
-    pub fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
+    pub(crate) fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
         let mut loader = Loader { users: self.initial(), all_channels, names: BTreeSet::new(), errors: Vec::new() };
         for (line, number) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..) {
             if !line.is_empty() && !line.starts_with(b"#") {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 /// The missing right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names explain them")]
-pub enum Reason {
+pub(crate) enum Reason {
     Command,
     Key,
     Channel,
@@ -16,7 +16,7 @@ pub enum Reason {
 
 impl Reason {
     /// The name in ACL LOG.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Command => "command",
             Self::Key => "key",
@@ -29,7 +29,7 @@ impl Reason {
 /// Where a request came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names explain them")]
-pub enum Origin {
+pub(crate) enum Origin {
     TopLevel,
     Multi,
     Lua,
@@ -37,7 +37,7 @@ pub enum Origin {
 
 impl Origin {
     /// The name in ACL LOG.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::TopLevel => "toplevel",
             Self::Multi => "multi",
@@ -49,16 +49,16 @@ impl Origin {
 /// A refusal, or several equal ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "named as ACL LOG names them")]
-pub struct Record {
-    pub count: u64,
-    pub reason: Reason,
-    pub origin: Origin,
+pub(crate) struct Record {
+    pub(crate) count: u64,
+    pub(crate) reason: Reason,
+    pub(crate) origin: Origin,
     /// The command, key or channel.
-    pub object: Vec<u8>,
-    pub username: Vec<u8>,
+    pub(crate) object: Vec<u8>,
+    pub(crate) username: Vec<u8>,
     /// The time of the last refusal.
-    pub at: Millis,
-    pub client_info: Vec<u8>,
+    pub(crate) at: Millis,
+    pub(crate) client_info: Vec<u8>,
 }
 
 /// A record, and what its later refusals do not change.
@@ -73,7 +73,7 @@ pub(crate) struct LogEntry {
 
 /// The entries of ACL LOG.
 #[derive(Debug, Default)]
-pub struct Log {
+pub(crate) struct Log {
     entries: VecDeque<LogEntry>,
     next_id: u64,
 }
@@ -81,7 +81,7 @@ pub struct Log {
 impl Log {
     /// Adds a refusal. If one of the newest entries is equal, adds to its count instead and makes it the newest.
     /// Removes entries beyond `max_len`.
-    pub fn add(&mut self, mut record: Record, max_len: usize) {
+    pub(crate) fn add(&mut self, mut record: Record, max_len: usize) {
         /// The entries, and the time, within which Redis 7.0 searches for an equal entry.
         const SEARCHED_ENTRIES: usize = 10;
         const SEARCHED_MS: i64 = 60_000;
@@ -107,7 +107,7 @@ impl Log {
     }
 
     /// The records of the newest entries.
-    pub fn newest(&self, max_len: usize) -> impl ExactSizeIterator<Item = &Record> {
+    pub(crate) fn newest(&self, max_len: usize) -> impl ExactSizeIterator<Item = &Record> {
         self.newest_entries(max_len).map(|entry| &entry.record)
     }
 
@@ -116,7 +116,7 @@ impl Log {
     }
 
     /// Removes all entries.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
 }

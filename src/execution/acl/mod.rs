@@ -22,10 +22,10 @@ mod user;
 mod users;
 mod wrong_word;
 
-pub use catalog::Catalog;
+pub(crate) use catalog::Catalog;
 pub(crate) use foreign::is_foreign_command;
-pub use log::{Log, Origin, Reason, Record};
-pub use request::AclRequest;
-pub use selector::Denied;
-pub use user::User;
-pub use users::{DEFAULT, UserChange, Users};
+pub(crate) use log::{Log, Origin, Reason, Record};
+pub(crate) use request::AclRequest;
+pub(crate) use selector::Denied;
+pub(crate) use user::User;
+pub(crate) use users::{DEFAULT, UserChange, Users};

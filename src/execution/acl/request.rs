@@ -6,7 +6,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 
 /// A request to check. It can have too few arguments, because `redis.acl_check_cmd` accepts any number.
-pub struct AclRequest<'a> {
+pub(crate) struct AclRequest<'a> {
     /// The number of the command in the catalog.
     pub(super) command: usize,
     spec: &'a Spec,
@@ -17,7 +17,7 @@ pub struct AclRequest<'a> {
 
 impl<'a> AclRequest<'a> {
     /// `argv` is a request for the command with `spec`, which has the number `command` in the catalog.
-    pub fn new(command: usize, spec: &'a Spec, argv: Argv<'a>) -> Self {
+    pub(crate) fn new(command: usize, spec: &'a Spec, argv: Argv<'a>) -> Self {
         Self { command, spec, argv, keys: OnceCell::new() }
     }
 

@@ -36,7 +36,7 @@ pub(super) struct Selector {
 /// Why a selector refuses a request. A greater value is closer to being allowed; Redis 7.0 reports the greatest of all
 /// selectors. The numbers are positions of arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Denied {
+pub(crate) enum Denied {
     /// The command.
     Command,
     /// A key.

@@ -8,7 +8,7 @@ use super::selector::{Denied, Selector};
 
 /// A user. It is immutable once it is in use: a change creates a new value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct User {
+pub(crate) struct User {
     enabled: bool,
     /// Every password is accepted.
     nopass: bool,
@@ -20,13 +20,13 @@ pub struct User {
 }
 
 /// The rules of one selector, for ACL GETUSER.
-pub struct SelectorRules {
+pub(crate) struct SelectorRules {
     /// Rules about commands.
-    pub commands: Vec<u8>,
+    pub(crate) commands: Vec<u8>,
     /// Rules about keys.
-    pub keys: Vec<u8>,
+    pub(crate) keys: Vec<u8>,
     /// Rules about channels.
-    pub channels: Vec<u8>,
+    pub(crate) channels: Vec<u8>,
 }
 
 impl User {
@@ -91,12 +91,12 @@ impl User {
     }
 
     /// Whether no password is needed.
-    pub fn has_no_password(&self) -> bool {
+    pub(crate) fn has_no_password(&self) -> bool {
         self.nopass
     }
 
     /// Whether the user may log in.
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.enabled
     }
 
@@ -106,7 +106,7 @@ impl User {
     }
 
     /// Whether a selector allows the request. If not, returns the most specific reason.
-    pub fn check(&self, request: &AclRequest<'_>) -> Result<(), Denied> {
+    pub(crate) fn check(&self, request: &AclRequest<'_>) -> Result<(), Denied> {
         let mut worst = Denied::Command;
         for selector in &self.selectors {
             match selector.check(request) {
@@ -118,7 +118,7 @@ impl User {
     }
 
     /// Whether a selector allows the request and reading every key.
-    pub fn reads_all_keys(&self, request: &AclRequest<'_>) -> bool {
+    pub(crate) fn reads_all_keys(&self, request: &AclRequest<'_>) -> bool {
         self.selectors.iter().any(|selector| selector.reads_all_keys() && selector.check(request).is_ok())
     }
 
@@ -134,12 +134,12 @@ impl User {
     }
 
     /// Whether the user may subscribe to this channel (or pattern).
-    pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))
     }
 
     /// Whether this user may use all channels that `earlier` could use, judging by the patterns.
-    pub fn keeps_channels_of(&self, earlier: &Self) -> bool {
+    pub(crate) fn keeps_channels_of(&self, earlier: &Self) -> bool {
         let own_channels: Vec<_> = self.selectors.iter().map(Selector::channels).collect();
         let is_allowed =
             |pattern: &[u8]| own_channels.iter().flatten().any(|channels| channels.iter().any(|one| **one == *pattern));
@@ -149,7 +149,7 @@ impl User {
     }
 
     /// The flags for ACL GETUSER: `on`, `nopass` and so on.
-    pub fn flags(&self) -> Vec<&'static str> {
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.nopass {
             flags.push("nopass");
@@ -163,12 +163,12 @@ impl User {
     }
 
     /// The hashes of the passwords in hexadecimal digits.
-    pub fn passwords(&self) -> impl ExactSizeIterator<Item = String> + '_ {
+    pub(crate) fn passwords(&self) -> impl ExactSizeIterator<Item = String> + '_ {
         self.passwords.iter().map(Hash::hex)
     }
 
     /// The rules of the root selector and of the others, for ACL GETUSER.
-    pub fn rights(&self, catalog: &Catalog) -> Vec<SelectorRules> {
+    pub(crate) fn rights(&self, catalog: &Catalog) -> Vec<SelectorRules> {
         let permissions = |selector: &Selector| SelectorRules {
             commands: selector.commands.describe(catalog),
             keys: selector.describe_keys(),

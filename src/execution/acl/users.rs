@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The user of connections that have not logged in. It cannot be removed.
-pub const DEFAULT: &[u8] = b"default";
+pub(crate) const DEFAULT: &[u8] = b"default";
 
 /// The name of a changed user, and the rules that create it; `None` for a removed one.
-pub type UserChange = (Arc<[u8]>, Option<Vec<u8>>);
+pub(crate) type UserChange = (Arc<[u8]>, Option<Vec<u8>>);
 
 /// All users. A copy shares the names and the rules.
 #[derive(Clone)]
-pub struct Users {
+pub(crate) struct Users {
     catalog: Arc<Catalog>,
     by_name: BTreeMap<Arc<[u8]>, Arc<User>>,
     default: Arc<User>,
@@ -31,7 +31,7 @@ impl PartialEq for Users {
 
 impl Users {
     /// Only the default user, which has all permissions and needs no password.
-    pub fn new(catalog: Catalog) -> Self {
+    pub(crate) fn new(catalog: Catalog) -> Self {
         Self::with_default_user(Arc::new(catalog))
     }
 
@@ -61,52 +61,52 @@ impl Users {
     }
 
     /// The names that rules can use.
-    pub fn catalog(&self) -> &Catalog {
+    pub(crate) fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// The user with this name.
-    pub fn find(&self, name: &[u8]) -> Option<&Arc<User>> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
     }
 
     /// The user of a connection; `name` is `None` for the default user.
-    pub fn of(&self, name: Option<&[u8]>) -> Option<&User> {
+    pub(crate) fn of(&self, name: Option<&[u8]>) -> Option<&User> {
         name.map_or(Some(&*self.default), |name| self.by_name.get(name).map(|user| &**user))
     }
 
     /// The default user.
-    pub fn default_user(&self) -> &User {
+    pub(crate) fn default_user(&self) -> &User {
         &self.default
     }
 
     /// Whether the default user has all permissions, so that its requests need no check.
-    pub fn default_is_unrestricted(&self) -> bool {
+    pub(crate) fn default_is_unrestricted(&self) -> bool {
         self.default_allows_all
     }
 
     /// Whether connections must log in first.
-    pub fn asks_for_password(&self) -> bool {
+    pub(crate) fn asks_for_password(&self) -> bool {
         !self.default.has_no_password() || !self.default.is_enabled()
     }
 
     /// The names in alphabetical order.
-    pub fn names(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+    pub(crate) fn names(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.by_name.keys().map(|name| &**name)
     }
 
     /// Whether this password is valid for this user.
-    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> bool {
+    pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> bool {
         self.find(name).is_some_and(|user| user.accepts_password(password))
     }
 
     /// Each user as a line of ACL LIST: `user NAME RULE...`.
-    pub fn lines(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn lines(&self) -> Vec<Vec<u8>> {
         self.lines_with(User::describe)
     }
 
     /// Like [`Users::lines`], but a server can load each line.
-    pub fn lines_for_file(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn lines_for_file(&self) -> Vec<Vec<u8>> {
         self.lines_with(User::rules)
     }
 
@@ -116,7 +116,7 @@ impl Users {
     }
 
     /// The users that `before` lacks or has with other rules, and the removed ones. Without `before`, all users.
-    pub fn changes_since(&self, before: Option<&Self>) -> Vec<UserChange> {
+    pub(crate) fn changes_since(&self, before: Option<&Self>) -> Vec<UserChange> {
         let is_new =
             |name: &[u8], user: &User| before.and_then(|before| before.find(name)).is_none_or(|old| **old != *user);
         let changed = self.by_name.iter().filter(|(name, user)| is_new(name, user));
@@ -128,7 +128,7 @@ impl Users {
 
     /// Creates users from the rules that [`Users::changes_since`] has returned, maybe on a server of another version.
     /// A user with an invalid rule gets no permissions and cannot log in. Also returns a text for each such user.
-    pub fn adopted<'a>(&self, rules: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> (Self, Vec<String>) {
+    pub(crate) fn adopted<'a>(&self, rules: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> (Self, Vec<String>) {
         let mut users = self.initial();
         let mut errors = Vec::new();
         for (name, rules) in rules {
@@ -145,7 +145,7 @@ impl Users {
     ///
     /// # Errors
     /// The text of the error reply.
-    pub fn change(&mut self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<(), Vec<u8>> {
+    pub(crate) fn change(&mut self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<(), Vec<u8>> {
         if name.is_empty() {
             // Redis accepts it, but then a file with users has a line that it cannot read.
             return Err(b"ERR Usernames can't be empty".to_vec());
@@ -166,7 +166,7 @@ impl Users {
     }
 
     /// `requirepass`: the only password of the default user; empty means that it needs none.
-    pub fn set_default_password(&mut self, password: &[u8]) {
+    pub(crate) fn set_default_password(&mut self, password: &[u8]) {
         self.set_default_passwords(&[password]);
     }
 
@@ -181,7 +181,7 @@ impl Users {
     }
 
     /// ACL DELUSER. Returns whether the user existed; the default user stays.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         name != DEFAULT && self.by_name.remove(name).is_some()
     }
 
@@ -189,7 +189,7 @@ impl Users {
     ///
     /// # Errors
     /// The invalid word and the reason.
-    pub fn declare(
+    pub(crate) fn declare(
         &mut self,
         name: &[u8],
         rules: &[&[u8]],

@@ -36,7 +36,7 @@ const WROTE: u8 = 1;
 const KILLED: u8 = 2;
 
 /// Replies to requests while a slow script holds the engine.
-pub struct BusyHandler {
+pub(crate) struct BusyHandler {
     pub(crate) commands: &'static Commands,
     pub(crate) env: Arc<dyn Environment>,
     pub(crate) atomics: Arc<SharedAtomics>,
@@ -93,7 +93,7 @@ impl BusyHandler {
     }
 
     /// Whether a slow script holds the engine.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Acquire)
     }
 
@@ -139,7 +139,7 @@ impl BusyHandler {
 
     /// Defers [`Engine::disconnect`](super::Engine::disconnect) for a closed connection. False if the script has ended:
     /// then the caller must call the engine.
-    pub fn disconnect(&self, client: &mut Client) -> bool {
+    pub(crate) fn disconnect(&self, client: &mut Client) -> bool {
         let mut running = self.running.lock();
         let Some(running) = running.as_mut() else { return false };
         let watched = std::mem::take(&mut client.watched);
@@ -157,7 +157,7 @@ impl BusyHandler {
 
     /// Kills the slow script, if one still runs. Returns false if it has written, or if it is a part of a transaction,
     /// whose other commands would be committed without it.
-    pub fn kill_for_shutdown(&self) -> bool {
+    pub(crate) fn kill_for_shutdown(&self) -> bool {
         // While this is locked, no other script begins.
         let running = self.running.lock();
         running.is_none() || !self.is_in_transaction.load(Ordering::Relaxed) && self.try_kill()

@@ -29,7 +29,7 @@ impl RunningScript {
 impl BusyHandler {
     /// Runs or refuses one request while the slow script runs, and appends the reply to `reply`. `None` if the script
     /// has ended: then the request has not run, and the caller must pass it to the engine.
-    pub fn execute(&self, client: &mut Client, argv: Argv<'_>, reply: &mut Vec<u8>) -> Option<Flow> {
+    pub(crate) fn execute(&self, client: &mut Client, argv: Argv<'_>, reply: &mut Vec<u8>) -> Option<Flow> {
         // Stays locked until the request has run, so that `end_script` waits for it and returns all deferred changes.
         let mut running = self.running.lock();
         let running = running.as_mut()?;

@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// The users of this node's own files, in the format of an ACL file.
-    pub fn file_users(&self) -> Vec<u8> {
+    pub(crate) fn file_users(&self) -> Vec<u8> {
         self.local.node_settings.users.lines_for_file().join(&b'\n')
     }
 
@@ -126,7 +126,7 @@ impl Engine {
     ///
     /// # Errors
     /// This server does not lead now, its disk is full, or `text` is invalid.
-    pub fn restore_users(&mut self, text: &[u8]) -> Result<Position, CommandError> {
+    pub(crate) fn restore_users(&mut self, text: &[u8]) -> Result<Position, CommandError> {
         if !self.runs_requests() {
             return Err(CommandError::Text("ERR No node leads the cluster"));
         }

@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 
 /// What the connection must do after a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flow {
+pub(crate) enum Flow {
     /// Execute its next request.
     Next,
     /// Execute no request until the engine wakes the connection. The engine puts the reply into the outbox.
@@ -27,7 +27,7 @@ pub enum Flow {
 
 /// Where a command runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Context {
+pub(crate) enum Context {
     /// Sent by the client itself.
     Direct,
     /// Inside EXEC.
@@ -37,26 +37,26 @@ pub enum Context {
 }
 
 /// The context in which a server command runs.
-pub struct ServerContext<'a> {
+pub(crate) struct ServerContext<'a> {
     /// The whole server.
-    pub engine: &'a mut Engine,
+    pub(crate) engine: &'a mut Engine,
     /// The client that sent the request.
-    pub client: &'a mut Client,
+    pub(crate) client: &'a mut Client,
     /// The request, name first.
-    pub args: Argv<'a>,
+    pub(crate) args: Argv<'a>,
     /// Where the command runs. It may block the client only in [`Context::Direct`].
-    pub context: Context,
+    pub(crate) context: Context,
 }
 
 /// The result of a server command. The caller writes an error as the reply.
-pub type ServerResult = Result<Flow, CommandError>;
+pub(crate) type ServerResult = Result<Flow, CommandError>;
 
 /// The function of a command that needs the engine.
 pub(crate) type EngineFunction = fn(&mut ServerContext<'_>, &mut dyn Sink) -> ServerResult;
 
 /// The function of a server command.
 #[derive(Clone, Copy)]
-pub enum ServerFunction {
+pub(crate) enum ServerFunction {
     /// Needs the engine.
     Engine(EngineFunction),
     /// Also runs while a slow script holds the engine.
@@ -64,7 +64,7 @@ pub enum ServerFunction {
 }
 
 /// A declared server command.
-pub type ServerCommand = Command<ServerFunction>;
+pub(crate) type ServerCommand = Command<ServerFunction>;
 
 impl ServerCommand {
     /// The function of a command that only has subcommands.

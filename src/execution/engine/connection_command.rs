@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 pub(crate) type ConnectionFunction = fn(&mut ConnectionContext<'_>, &mut dyn Sink) -> ServerResult;
 
 /// What such a command works with.
-pub struct ConnectionContext<'a> {
+pub(crate) struct ConnectionContext<'a> {
     /// The client that sent the request.
     pub(crate) client: &'a mut Client,
     /// The request, name first.

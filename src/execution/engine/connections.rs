@@ -30,7 +30,7 @@ impl Engine {
     }
 
     /// Removes all state of a closed connection.
-    pub fn disconnect(&mut self, client: &mut Client) {
+    pub(crate) fn disconnect(&mut self, client: &mut Client) {
         client.watched.extend(client.session.take_kept_watches());
         self.local.clients.unwatch(client);
         if client.session.is_link() {
@@ -89,7 +89,7 @@ impl Engine {
 
     /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
     /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
-    pub fn evict_clients(&mut self, own: Option<ClientId>) {
+    pub(crate) fn evict_clients(&mut self, own: Option<ClientId>) {
         if self.local.atomics.clients_overrun() {
             let has_password = self.local.permissions.users.asks_for_password();
             let evicted = self.local.clients.choose_evicted(own, has_password, &self.replica.state.sessions);

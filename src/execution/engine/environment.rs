@@ -6,7 +6,7 @@ use std::io;
 
 /// What the engine needs from the process: sockets, logging and threads. The default methods are for tests: they free
 /// memory at once, never end the process and use no network.
-pub trait Environment: Send + Sync {
+pub(crate) trait Environment: Send + Sync {
     /// Frees large values on another thread.
     fn discard(&self, _garbage: Garbage) {}
 
@@ -60,7 +60,7 @@ pub trait Environment: Send + Sync {
 
 /// Which settings the server cannot listen with. The log has the reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ListenError {
+pub(crate) enum ListenError {
     /// Certificates, keys or other TLS settings.
     Tls,
     /// A port or an address.
@@ -69,37 +69,37 @@ pub enum ListenError {
 
 /// Requests that MIGRATE sends to another server.
 #[derive(Debug)]
-pub struct MigrateBatch {
+pub(crate) struct MigrateBatch {
     /// Name or address of the other server.
-    pub host: String,
+    pub(crate) host: String,
     /// Port of the other server.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The time limit for connecting, for sending the requests, and for each reply.
-    pub timeout_ms: u64,
+    pub(crate) timeout_ms: u64,
     /// The requests, encoded.
-    pub requests: Vec<u8>,
+    pub(crate) requests: Vec<u8>,
     /// The number of expected replies; each is one line.
-    pub replies: usize,
+    pub(crate) replies: usize,
 }
 
 impl MigrateBatch {
     /// The longest time that clients wait for MIGRATE, whatever its timeout is. They cannot renew their locks
     /// meanwhile, and some leases last only a few seconds.
-    pub const DURATION_MS_MAX: u64 = crate::base::limits::MIGRATE_MS_MAX;
+    pub(crate) const DURATION_MS_MAX: u64 = crate::base::limits::MIGRATE_MS_MAX;
 }
 
 /// The replies to a [`MigrateBatch`].
 #[derive(Debug, Default)]
-pub struct MigrateReply {
+pub(crate) struct MigrateReply {
     /// The received lines, without line ends.
-    pub replies: Vec<Vec<u8>>,
+    pub(crate) replies: Vec<Vec<u8>>,
     /// Why there are fewer replies than expected.
-    pub error: Option<MigrateError>,
+    pub(crate) error: Option<MigrateError>,
 }
 
 /// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MigrateError {
+pub(crate) enum MigrateError {
     /// Connecting to the other server.
     Connecting,
     /// Sending the requests.
@@ -109,6 +109,6 @@ pub enum MigrateError {
 }
 
 /// The environment of an engine without a server, for tests.
-pub struct NoEnvironment;
+pub(crate) struct NoEnvironment;
 
 impl Environment for NoEnvironment {}

@@ -86,14 +86,16 @@ mod waiters;
 #[cfg(test)]
 mod tests;
 
-pub use busy_handler::BusyHandler;
-pub use commands::{Context, Flow, ServerCommand, ServerContext, ServerFunction, ServerResult};
-pub use connection_command::ConnectionContext;
+pub(crate) use busy_handler::BusyHandler;
+pub(crate) use commands::{Context, Flow, ServerCommand, ServerContext, ServerFunction, ServerResult};
+pub(crate) use connection_command::ConnectionContext;
 pub(crate) use connection_command::Runner;
-pub use environment::{Environment, ListenError, MigrateBatch, MigrateError, MigrateReply, NoEnvironment};
-pub use persistence::{DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_log, unfinished_image};
-pub use shared_atomics::SharedAtomics;
-pub use shutdown::ShutdownResult;
+pub(crate) use environment::{Environment, ListenError, MigrateBatch, MigrateError, MigrateReply, NoEnvironment};
+pub(crate) use persistence::{
+    DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_log, unfinished_image,
+};
+pub(crate) use shared_atomics::SharedAtomics;
+pub(crate) use shutdown::ShutdownResult;
 
 pub(crate) use admission::refuse_http;
 pub(crate) use clients::redirection;
@@ -102,7 +104,7 @@ pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use local::random_hex_id;
-pub use observer::Family;
+pub(crate) use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
 #[cfg(test)]
@@ -129,7 +131,7 @@ use persistence::Storage;
 use std::sync::Arc;
 
 /// The data set and the state of the server. The server keeps it in a mutex.
-pub struct Engine {
+pub(crate) struct Engine {
     /// The data set and the clock.
     pub(crate) replica: Replica,
     /// The state of this process.
@@ -154,7 +156,7 @@ impl Engine {
     ///
     /// # Errors
     /// If an entry of the journal cannot be applied, or a setting is invalid.
-    pub fn new(
+    pub(crate) fn new(
         config: Config,
         clock: Arc<Clock>,
         journal: Box<dyn Journal>,
@@ -216,7 +218,7 @@ impl Engine {
 
     /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_turn`]
     /// after the last request of the turn.
-    pub fn execute(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
+    pub(crate) fn execute(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
         if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
         }
@@ -304,7 +306,7 @@ impl Engine {
     /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first
     /// request, so that no message of a later turn precedes them. Returns the length of the outbox, which the caller
     /// must flush.
-    pub fn finish_turn(&mut self, client: &mut Client) -> usize {
+    pub(crate) fn finish_turn(&mut self, client: &mut Client) -> usize {
         self.turn_start_us = None;
         if self.local.pause.is_transferring() && !self.journal.is_lost() {
             // No request has run.
@@ -338,24 +340,24 @@ impl Engine {
     }
 
     /// The commit position. Replies and messages with a greater ticket must wait.
-    pub fn committed(&self) -> Position {
+    pub(crate) fn committed(&self) -> Position {
         self.journal.progress().committed()
     }
 
     /// Whether replies can wait for the journal.
-    pub fn delays_replies(&self) -> bool {
+    pub(crate) fn delays_replies(&self) -> bool {
         self.journal.records()
     }
 
     /// Sessions that got a message or were woken since the last call. The caller must flush them once the engine is
     /// unlocked, and clear [`Outbox::flush_scheduled`](crate::execution::session::Outbox::flush_scheduled) before.
-    pub fn take_ready(&mut self) -> Vec<Arc<Session>> {
+    pub(crate) fn take_ready(&mut self) -> Vec<Arc<Session>> {
         self.local.clients.take_ready()
     }
 
     /// The number of times that the journal was replaced. After a change, the caller must call
     /// [`Engine::read_committed`] and [`Engine::journal_flush`] again.
-    pub fn journals_changed(&self) -> u64 {
+    pub(crate) fn journals_changed(&self) -> u64 {
         self.local.persistence.journals_changed()
     }
 
@@ -371,13 +373,13 @@ impl Engine {
     }
 
     /// The settings.
-    pub fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.local.config
     }
 
     /// The duration of the running turn up to the end of the last command.
     #[inline]
-    pub fn turn_us(&self) -> i64 {
+    pub(crate) fn turn_us(&self) -> i64 {
         self.turn_start_us.map_or(0, |began_us| self.read_us - began_us)
     }
 
@@ -394,7 +396,7 @@ impl Engine {
 
     /// Writes the error for a request that cannot be parsed. Returns [`Flow::Close`], or like
     /// [`Engine::execute`] [`Flow::Paused`] during a transfer of the leadership.
-    pub fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) -> Flow {
+    pub(crate) fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) -> Flow {
         if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
         }
@@ -404,22 +406,22 @@ impl Engine {
     }
 
     /// Makes the server exit with this status.
-    pub fn shut_down(&mut self, status: i32) {
+    pub(crate) fn shut_down(&mut self, status: i32) {
         self.local.env.shut_down(status);
     }
 
     /// The handler that replies to requests while a slow script holds the engine.
-    pub fn busy_handler(&self) -> Arc<BusyHandler> {
+    pub(crate) fn busy_handler(&self) -> Arc<BusyHandler> {
         Arc::clone(&self.local.busy_handler)
     }
 
     /// Settings that are read without the engine's lock.
-    pub fn atomics(&self) -> Arc<SharedAtomics> {
+    pub(crate) fn atomics(&self) -> Arc<SharedAtomics> {
         Arc::clone(&self.local.atomics)
     }
 
     /// The registry of sessions.
-    pub fn sessions(&self) -> Arc<Registry> {
+    pub(crate) fn sessions(&self) -> Arc<Registry> {
         Arc::clone(self.local.clients.sessions())
     }
 
@@ -436,7 +438,7 @@ impl Engine {
     }
 
     /// The clock of the engine.
-    pub fn clock(&self) -> Arc<Clock> {
+    pub(crate) fn clock(&self) -> Arc<Clock> {
         Arc::clone(&self.replica.clock)
     }
 }

@@ -102,9 +102,9 @@ pub(crate) trait Observer: Any + Send {
 }
 
 /// A family of server commands. The caller of [`Engine::new`] passes all of them.
-pub struct Family {
+pub(crate) struct Family {
     /// Its commands.
-    pub commands: &'static [ServerCommand],
+    pub(crate) commands: &'static [ServerCommand],
     /// Creates the state of the family, if the engine must notify it of events.
     pub(crate) observer: Option<fn() -> Box<dyn Observer>>,
 }

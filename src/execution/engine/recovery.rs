@@ -30,7 +30,7 @@ impl Engine {
     }
 
     /// Whether this server runs commands. In a cluster only the leader does.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         !self.is_stale()
     }
 
@@ -39,7 +39,7 @@ impl Engine {
     /// If State cannot be rebuilt, this returns true too; the server ends, and no command runs before that.
     ///
     /// A follower applies the entries of the leader, and begins to lead if it was elected. This returns true then, too.
-    pub fn recover_if_lost(&mut self) -> bool {
+    pub(crate) fn recover_if_lost(&mut self) -> bool {
         if !self.is_stale() {
             return false;
         }

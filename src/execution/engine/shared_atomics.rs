@@ -9,40 +9,40 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 /// Settings and counters that I/O threads use without the engine's lock.
 #[derive(Debug, Default)]
 #[allow(missing_docs, reason = "named as redis.conf and INFO name them")]
-pub struct SharedAtomics {
-    pub proto_max_bulk_len: AtomicU64,
-    pub query_buffer_limit: AtomicU64,
-    pub query_buffer_kills: AtomicU64,
-    pub maxclients: AtomicU64,
-    pub timeout_s: AtomicU64,
-    pub tcp_keepalive_s: AtomicU64,
-    pub lock_session_timeout_ms: AtomicU64,
-    pub rejected_connections: AtomicU64,
-    pub connections_received: AtomicU64,
-    pub reads: AtomicU64,
-    pub writes: AtomicU64,
-    pub input_bytes: AtomicU64,
-    pub output_bytes: AtomicU64,
+pub(crate) struct SharedAtomics {
+    pub(crate) proto_max_bulk_len: AtomicU64,
+    pub(crate) query_buffer_limit: AtomicU64,
+    pub(crate) query_buffer_kills: AtomicU64,
+    pub(crate) maxclients: AtomicU64,
+    pub(crate) timeout_s: AtomicU64,
+    pub(crate) tcp_keepalive_s: AtomicU64,
+    pub(crate) lock_session_timeout_ms: AtomicU64,
+    pub(crate) rejected_connections: AtomicU64,
+    pub(crate) connections_received: AtomicU64,
+    pub(crate) reads: AtomicU64,
+    pub(crate) writes: AtomicU64,
+    pub(crate) input_bytes: AtomicU64,
+    pub(crate) output_bytes: AtomicU64,
     /// The rounds of all event loops, and their total duration.
     pub(crate) rounds: AtomicU64,
     pub(crate) round_us: AtomicU64,
     /// `maxmemory-clients` in bytes; 0 for none.
-    pub client_limit_bytes: AtomicU64,
+    pub(crate) client_limit_bytes: AtomicU64,
     /// Memory usage of all connections; updated only while there is such a limit.
-    pub client_bytes: AtomicI64,
+    pub(crate) client_bytes: AtomicI64,
     /// The engine measures all connections again only when `client_bytes` has reached both this value and the limit.
     pub(super) measurement_threshold_bytes: AtomicI64,
-    pub protected_mode: AtomicBool,
+    pub(crate) protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.
-    pub shutting_down: AtomicBool,
+    pub(crate) shutting_down: AtomicBool,
     /// Whether the server saves all data after SIGINT and after SIGTERM.
-    pub saves_on_shutdown: [AtomicBool; 2],
+    pub(crate) saves_on_shutdown: [AtomicBool; 2],
     /// Whether a leader ends after SIGINT and after SIGTERM without a transfer of its leadership.
-    pub ends_at_once: [AtomicBool; 2],
+    pub(crate) ends_at_once: [AtomicBool; 2],
     /// Whether the default user has a password.
-    pub has_password: AtomicBool,
+    pub(crate) has_password: AtomicBool,
     /// Whether a new connection must log in first.
-    pub auth_required: AtomicBool,
+    pub(crate) auth_required: AtomicBool,
     /// `cluster-always-master`.
     always_says_master: AtomicBool,
     cluster_enabled: AtomicBool,
@@ -101,12 +101,12 @@ impl SharedAtomics {
 
     /// Whether `maxmemory-clients` limits the memory usage of connections.
     #[inline]
-    pub fn limits_clients(&self) -> bool {
+    pub(crate) fn limits_clients(&self) -> bool {
         self.client_limit_bytes.load(Ordering::Relaxed) > 0
     }
 
     /// Whether [`SharedAtomics::client_bytes`] has reached this limit, and has grown since the last measurement.
-    pub fn clients_overrun(&self) -> bool {
+    pub(crate) fn clients_overrun(&self) -> bool {
         let limit = self.client_limit_bytes.load(Ordering::Relaxed);
         let next_measurement = self.measurement_threshold_bytes.load(Ordering::Relaxed);
         let threshold = i64::try_from(limit).unwrap_or(i64::MAX).max(next_measurement);

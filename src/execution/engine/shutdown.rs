@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 /// The result of [`Engine::run_scheduled_shutdown`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ShutdownResult {
+pub(crate) enum ShutdownResult {
     /// The engine has called [`Environment::shut_down`](super::Environment::shut_down), and runs no more commands.
     Done,
     /// The server cannot shut down now. The caller must try again soon.
@@ -26,7 +26,7 @@ impl Engine {
     /// Schedules a shutdown after SIGTERM, or after SIGINT if `is_term` is false, with the options of the settings or
     /// of SHUTDOWN. The caller must then call [`Engine::run_scheduled_shutdown`]. Returns whether a leader must
     /// transfer its leadership to another node first: the option NOW prevents that.
-    pub fn schedule_shutdown(&mut self, is_term: bool) -> bool {
+    pub(crate) fn schedule_shutdown(&mut self, is_term: bool) -> bool {
         let config = &self.local.config;
         let options = if is_term { config.shutdown_on_sigterm } else { config.shutdown_on_sigint };
         !self.local.scheduled_shutdown.get_or_insert(options).contains(ShutdownOptions::NOW)
@@ -44,7 +44,7 @@ impl Engine {
     }
 
     /// Shuts down after a signal, with the options of `shutdown-on-sigterm` or `shutdown-on-sigint`.
-    pub fn run_scheduled_shutdown(&mut self) -> ShutdownResult {
+    pub(crate) fn run_scheduled_shutdown(&mut self) -> ShutdownResult {
         if self.recover_if_lost() && self.halted {
             return ShutdownResult::Done;
         }

@@ -24,7 +24,7 @@ impl Engine {
     /// Does everything that is due: deletes expired keys, ends waits and pauses that have timed out, and continues a
     /// snapshot. Stops after `budget_us`. Returns the server time at which the caller must call it again; a time that
     /// is not after now means at once.
-    pub fn run_timers(&mut self, budget_us: i64) -> Option<Millis> {
+    pub(crate) fn run_timers(&mut self, budget_us: i64) -> Option<Millis> {
         // A slow follower would apply entries much longer than it scans, and never complete its snapshot.
         let only_scans = !self.replica.leads() && self.local.persistence.scanned_keys().is_some();
         if only_scans || self.recover_if_lost() && self.is_stale() {
@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// The next server time at which [`Engine::run_timers`] has work.
-    pub fn next_timer(&self) -> Option<Millis> {
+    pub(crate) fn next_timer(&self) -> Option<Millis> {
         let expiry = if self.expires_keys() { self.replica.state.next_deadline() } else { None };
         let observers = self.local.observers.iter().filter_map(|observer| observer.next_timer()).min();
         [
@@ -129,13 +129,13 @@ impl Engine {
     }
 
     /// The earliest time since the last call for which a command has requested [`Engine::run_timers`].
-    pub fn take_next_wakeup(&mut self) -> Option<Millis> {
+    pub(crate) fn take_next_wakeup(&mut self) -> Option<Millis> {
         let next_wakeup = [self.local.timer.take_request(), self.replica.recorder.next_wakeup.take()];
         next_wakeup.into_iter().flatten().min()
     }
 
     /// Does the periodic work: statistics, memory limits, and saves and compactions that are due.
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.local.atomics.reset_measurement_threshold();
         if self.recover_if_lost() {
             if !self.halted {

@@ -19,7 +19,7 @@ use subscribers::{Subscribers, SubscriptionId};
 
 /// The three kinds of subscription. They are separate: a shard channel `x` is not the channel `x`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// SUBSCRIBE, PUBLISH.
     Channel,
     /// PSUBSCRIBE: all channels, but no shard channels, that match a glob pattern.
@@ -30,11 +30,11 @@ pub enum Kind {
 
 /// One message to one client. A client that subscribed to a channel and to two patterns that match it gets three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Delivery<'a, S> {
+pub(crate) struct Delivery<'a, S> {
     /// The subscriber that gets it.
-    pub to: &'a S,
+    pub(crate) to: &'a S,
     /// The pattern that matched, for a `pmessage`; `None` for a `message` or `smessage`.
-    pub pattern: Option<&'a [u8]>,
+    pub(crate) pattern: Option<&'a [u8]>,
 }
 
 /// The name of a channel or pattern, shared by all tables.
@@ -46,7 +46,7 @@ type Name = Arc<[u8]>;
 /// Finding the receivers of a message costs one lookup, and one match for each pattern. A client without subscriptions
 /// takes no memory.
 #[derive(Debug)]
-pub struct PubSub<S> {
+pub(crate) struct PubSub<S> {
     channels: HashMap<Name, Subscribers<S>>,
     shards: HashMap<Name, Subscribers<S>>,
     patterns: Patterns<S>,
@@ -117,7 +117,7 @@ impl<S> Shrink for PubSub<S> {
 
 impl<S> PubSub<S> {
     /// Subscribes `client` to `name`; messages go to `subscriber`. `false` if it is subscribed already.
-    pub fn subscribe(&mut self, kind: Kind, client: ClientId, subscriber: S, name: &[u8]) -> bool {
+    pub(crate) fn subscribe(&mut self, kind: Kind, client: ClientId, subscriber: S, name: &[u8]) -> bool {
         let subscriptions = self.clients.entry(client).or_default().of_mut(kind);
         if subscriptions.contains_key(name) {
             return false;
@@ -138,7 +138,7 @@ impl<S> PubSub<S> {
     }
 
     /// Ends a subscription; `false` if there is none.
-    pub fn unsubscribe(&mut self, kind: Kind, client: ClientId, name: &[u8]) -> bool {
+    pub(crate) fn unsubscribe(&mut self, kind: Kind, client: ClientId, name: &[u8]) -> bool {
         let Entry::Occupied(mut subscriptions) = self.clients.entry(client) else {
             return false;
         };
@@ -153,7 +153,7 @@ impl<S> PubSub<S> {
     }
 
     /// Ends all subscriptions of one kind, and returns their names in order of subscription.
-    pub fn unsubscribe_all(&mut self, kind: Kind, client: ClientId) -> Vec<Arc<[u8]>> {
+    pub(crate) fn unsubscribe_all(&mut self, kind: Kind, client: ClientId) -> Vec<Arc<[u8]>> {
         let Entry::Occupied(mut subscriptions) = self.clients.entry(client) else {
             return Vec::new();
         };
@@ -169,7 +169,7 @@ impl<S> PubSub<S> {
     }
 
     /// Ends all subscriptions of a client whose connection is closed.
-    pub fn drop_client(&mut self, client: ClientId) {
+    pub(crate) fn drop_client(&mut self, client: ClientId) {
         let Some(mut subscriptions) = self.clients.remove(&client) else {
             return;
         };
@@ -182,22 +182,22 @@ impl<S> PubSub<S> {
 
     /// Number of channels and patterns that `client` subscribed to: the count in replies to SUBSCRIBE, PSUBSCRIBE,
     /// UNSUBSCRIBE and PUNSUBSCRIBE. Above 0, a RESP2 client is in subscriber mode.
-    pub fn subscription_count(&self, client: ClientId) -> usize {
+    pub(crate) fn subscription_count(&self, client: ClientId) -> usize {
         self.count(Kind::Channel, client) + self.count(Kind::Pattern, client)
     }
 
     /// Number of shard channels that `client` subscribed to: the count in replies to SSUBSCRIBE and SUNSUBSCRIBE.
-    pub fn shard_subscription_count(&self, client: ClientId) -> usize {
+    pub(crate) fn shard_subscription_count(&self, client: ClientId) -> usize {
         self.count(Kind::Shard, client)
     }
 
     /// Number of subscriptions of one kind that `client` has: `sub`, `psub` and `ssub` in CLIENT LIST.
-    pub fn count(&self, kind: Kind, client: ClientId) -> usize {
+    pub(crate) fn count(&self, kind: Kind, client: ClientId) -> usize {
         self.clients.get(&client).map_or(0, |subscriptions| subscriptions.of(kind).len())
     }
 
     /// The names that `client` subscribed to, in order of subscription.
-    pub fn names(&self, kind: Kind, client: ClientId) -> Vec<Arc<[u8]>> {
+    pub(crate) fn names(&self, kind: Kind, client: ClientId) -> Vec<Arc<[u8]>> {
         let Some(subscriptions) = self.clients.get(&client) else {
             return Vec::new();
         };
@@ -207,13 +207,13 @@ impl<S> PubSub<S> {
     }
 
     /// The subscribers of exactly this name, in order of subscription.
-    pub fn receivers(&self, kind: Kind, name: &[u8]) -> impl Iterator<Item = &S> {
+    pub(crate) fn receivers(&self, kind: Kind, name: &[u8]) -> impl Iterator<Item = &S> {
         self.subscribers(kind, name).into_iter().flat_map(Subscribers::iter)
     }
 
     /// The subscribers of all patterns that match `channel`, each with its pattern: patterns in the order of their
     /// first subscription, the subscribers of each in order of subscription.
-    pub fn pattern_receivers<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a S)> {
+    pub(crate) fn pattern_receivers<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a S)> {
         self.patterns
             .ordered
             .values()
@@ -223,19 +223,19 @@ impl<S> PubSub<S> {
 
     /// All deliveries of a PUBLISH to `channel` in Redis's order: subscribers of the channel first, then those
     /// of patterns. PUBLISH replies with their number. (Redis 7.0 visits the patterns in no particular order.)
-    pub fn deliveries<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = Delivery<'a, S>> {
+    pub(crate) fn deliveries<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = Delivery<'a, S>> {
         let direct = self.receivers(Kind::Channel, channel).map(|to| Delivery { to, pattern: None });
         direct.chain(self.pattern_receivers(channel).map(|(pattern, to)| Delivery { to, pattern: Some(pattern) }))
     }
 
     /// Number of subscribers of a name: PUBSUB NUMSUB, PUBSUB SHARDNUMSUB. Cost: one lookup.
-    pub fn receiver_count(&self, kind: Kind, name: &[u8]) -> usize {
+    pub(crate) fn receiver_count(&self, kind: Kind, name: &[u8]) -> usize {
         self.subscribers(kind, name).map_or(0, Subscribers::len)
     }
 
     /// The names with subscribers, all or those that match a glob pattern, sorted (in Redis their order is undefined):
     /// PUBSUB CHANNELS, PUBSUB SHARDCHANNELS.
-    pub fn active(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<&[u8]> {
+    pub(crate) fn active(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<&[u8]> {
         let wanted = |name: &&Name| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         let mut names: Vec<&[u8]> = match kind {
             Kind::Channel => self.channels.keys().filter(wanted).map(|name| &name[..]).collect(),
@@ -247,7 +247,7 @@ impl<S> PubSub<S> {
     }
 
     /// Number of names with subscribers: PUBSUB NUMPAT, and the three figures of INFO.
-    pub fn active_count(&self, kind: Kind) -> usize {
+    pub(crate) fn active_count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Channel => self.channels.len(),
             Kind::Shard => self.shards.len(),
@@ -288,12 +288,12 @@ impl<S> PubSub<S> {
 
     /// Whether a client may wait for a lock on a channel.
     #[inline]
-    pub fn has_lock_channels(&self) -> bool {
+    pub(crate) fn has_lock_channels(&self) -> bool {
         self.awaited.has_locks()
     }
 
     /// The channels and shard channels on which clients may wait for a lock.
-    pub fn lock_channels(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn lock_channels(&self) -> impl Iterator<Item = &[u8]> {
         self.awaited.of_locks()
     }
 }

@@ -24,17 +24,17 @@ mod slowlog;
 mod sync_stream;
 
 pub(crate) use cluster::{Shard, ShardNode, describe_nodes_with, describe_shard_with, own_status};
-pub use debug::digest_of_node;
-pub use info::report;
+pub(crate) use debug::digest_of_node;
+pub(crate) use info::report;
 pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts, lock_totals};
-pub use locks::{LockMetrics, lock_metrics};
+pub(crate) use locks::{LockMetrics, lock_metrics};
 
 use crate::database::command::Flags;
 use crate::execution::engine::{self, Commands, Family};
 use crate::protocol::request::Argv;
 
 /// All families. The engine gets them when it starts.
-pub const FAMILIES: &[Family] = &[
+pub(crate) const FAMILIES: &[Family] = &[
     Family::new(engine::transaction::COMMANDS),
     Family::new(engine::subscriptions::COMMANDS),
     Family::new(engine::blocking::COMMANDS),

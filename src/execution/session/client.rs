@@ -10,7 +10,7 @@ use std::sync::Arc;
 bitflags::bitflags! {
     /// The replies that the server drops because of CLIENT REPLY.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Muted: u8 {
+    pub(crate) struct Muted: u8 {
         /// OFF: all of them.
         const ALL = 1;
         /// After SKIP: the reply to the running request.
@@ -22,20 +22,20 @@ bitflags::bitflags! {
 
 /// The requests that are queued between MULTI and EXEC.
 #[derive(Debug, Default)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     /// Requests in order.
-    pub queue: Vec<Owned>,
+    pub(crate) queue: Vec<Owned>,
     /// The memory that they take.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// The index that the last SELECT among them names. It can be too high.
-    pub selected_db: Option<usize>,
+    pub(crate) selected_db: Option<usize>,
     /// The server refused to queue a request, so EXEC replies EXECABORT.
-    pub aborted: bool,
+    pub(crate) aborted: bool,
 }
 
 impl Transaction {
     /// Queues a request.
-    pub fn push(&mut self, argv: Argv<'_>) {
+    pub(crate) fn push(&mut self, argv: Argv<'_>) {
         let request = Owned::new(argv);
         self.bytes += request.memory_usage();
         self.queue.push(request);
@@ -44,58 +44,58 @@ impl Transaction {
 
 /// What SYNC omits. REPLCONF sets it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SyncOptions {
+pub(crate) struct SyncOptions {
     /// Omit the keys.
-    pub no_keys: bool,
+    pub(crate) no_keys: bool,
     /// Omit the function libraries.
-    pub no_functions: bool,
+    pub(crate) no_functions: bool,
     /// Omit the changes after the snapshot.
-    pub snapshot_only: bool,
+    pub(crate) snapshot_only: bool,
 }
 
 /// The index of a database and a key in it.
-pub type WatchedKey = (usize, Box<[u8]>);
+pub(crate) type WatchedKey = (usize, Box<[u8]>);
 
 /// Watched keys, each once, in the order of the WATCH commands.
-pub type WatchedKeys = IndexSet<WatchedKey, ahash::RandomState>;
+pub(crate) type WatchedKeys = IndexSet<WatchedKey, ahash::RandomState>;
 
 /// The private half of a connection.
-pub struct Client {
+pub(crate) struct Client {
     /// The shared half.
-    pub session: Arc<Session>,
+    pub(crate) session: Arc<Session>,
     /// Selected database.
-    pub db: usize,
+    pub(crate) db: usize,
     /// Whether HELLO 3 was sent.
-    pub resp3: bool,
+    pub(crate) resp3: bool,
     /// Whether AUTH succeeded or no password is needed.
-    pub authenticated: bool,
+    pub(crate) authenticated: bool,
     /// The user of the last AUTH; `None` for the default user.
-    pub user: Option<Arc<[u8]>>,
+    pub(crate) user: Option<Arc<[u8]>>,
     /// The id of the last command; `None` before the first, and after an unknown one.
-    pub command: Option<u32>,
+    pub(crate) command: Option<u32>,
     /// CLIENT REPLY.
-    pub muted: Muted,
+    pub(crate) muted: Muted,
     /// `None` outside of MULTI.
-    pub transaction: Option<Box<Transaction>>,
+    pub(crate) transaction: Option<Box<Transaction>>,
     /// The keys of WATCH.
-    pub watched: WatchedKeys,
+    pub(crate) watched: WatchedKeys,
     /// CLIENT NO-TOUCH.
-    pub no_touch: bool,
+    pub(crate) no_touch: bool,
     /// The client asked for the script debugger, which does not exist.
-    pub wants_debugger: bool,
+    pub(crate) wants_debugger: bool,
     /// The options for SYNC.
-    pub sync_options: SyncOptions,
+    pub(crate) sync_options: SyncOptions,
     /// Replies to the current batch of requests. They are not in the outbox yet.
-    pub reply: Vec<u8>,
+    pub(crate) reply: Vec<u8>,
     /// The journal position that they depend on.
-    pub ticket: Position,
+    pub(crate) ticket: Position,
     /// The size of the entries that the client has added to a backlog of the journal since it last waited for one.
-    pub backlog_bytes: usize,
+    pub(crate) backlog_bytes: usize,
 }
 
 impl Client {
     /// The state of a new connection.
-    pub fn new(session: Arc<Session>, authenticated: bool) -> Self {
+    pub(crate) fn new(session: Arc<Session>, authenticated: bool) -> Self {
         session.assign_flags(SessionFlags::NOT_LOGGED_IN, !authenticated);
         Self {
             session,
@@ -117,14 +117,14 @@ impl Client {
     }
 
     /// Adds a key to the watched ones. Returns it for the engine, or `None` if it is watched already.
-    pub fn watch(&mut self, key: &[u8]) -> Option<WatchedKey> {
+    pub(crate) fn watch(&mut self, key: &[u8]) -> Option<WatchedKey> {
         let watched = (self.db, Box::from(key));
         self.watched.insert(watched.clone()).then_some(watched)
     }
 
     /// RESET: restores the state of a new connection. The engine removes the watched keys. `authenticated` is true if
     /// the default user needs no password.
-    pub fn reset(&mut self, authenticated: bool) {
+    pub(crate) fn reset(&mut self, authenticated: bool) {
         self.transaction = None;
         self.db = 0;
         self.no_touch = false;
@@ -145,7 +145,7 @@ impl Client {
     }
 
     /// Changes the user; `None` is the default user. CLIENT LIST shows the change.
-    pub fn become_user(&mut self, user: Option<&[u8]>, authenticated: bool) {
+    pub(crate) fn become_user(&mut self, user: Option<&[u8]>, authenticated: bool) {
         self.user = user.map(Arc::from);
         self.authenticated = authenticated;
         self.session.assign_flags(SessionFlags::NOT_LOGGED_IN, !authenticated);
@@ -154,25 +154,25 @@ impl Client {
     }
 
     /// Changes the protocol version, also for messages from other threads.
-    pub fn speak_resp3(&mut self, resp3: bool) {
+    pub(crate) fn speak_resp3(&mut self, resp3: bool) {
         self.resp3 = resp3;
         self.session.assign_flags(SessionFlags::RESP3, resp3);
     }
 
     /// Whether the reply to the running request is dropped.
-    pub fn is_muted(&self) -> bool {
+    pub(crate) fn is_muted(&self) -> bool {
         self.muted.intersects(Muted::ALL | Muted::THIS)
     }
 
     /// Called after each request, because CLIENT REPLY SKIP applies to the next one.
-    pub fn end_request(&mut self) {
+    pub(crate) fn end_request(&mut self) {
         let skips = self.muted.contains(Muted::NEXT);
         self.muted.remove(Muted::NEXT);
         self.muted.set(Muted::THIS, skips);
     }
 
     /// The activity for CLIENT LIST.
-    pub fn activity(&self, now: Millis) -> Activity {
+    pub(crate) fn activity(&self, now: Millis) -> Activity {
         Activity {
             last_active: now,
             command: self.command,
@@ -184,7 +184,7 @@ impl Client {
     }
 
     /// Whether a RESP2 connection is restricted to (un)subscribing.
-    pub fn in_subscribe_mode(&self) -> bool {
+    pub(crate) fn in_subscribe_mode(&self) -> bool {
         !self.resp3 && self.session.has(SessionFlags::SUBSCRIBED)
     }
 }

@@ -8,24 +8,24 @@ use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicUsize, Ordering};
 /// Properties of a connection that seldom change.
 #[derive(Debug, Clone, Default)]
 #[allow(missing_docs, reason = "named as CLIENT LIST names them")]
-pub struct ClientInfo {
-    pub addr: String,
-    pub laddr: String,
-    pub fd: i32,
-    pub name: Vec<u8>,
-    pub lib_name: Vec<u8>,
-    pub lib_ver: Vec<u8>,
+pub(crate) struct ClientInfo {
+    pub(crate) addr: String,
+    pub(crate) laddr: String,
+    pub(crate) fd: i32,
+    pub(crate) name: Vec<u8>,
+    pub(crate) lib_name: Vec<u8>,
+    pub(crate) lib_ver: Vec<u8>,
     /// `None` for the default user.
-    pub user: Option<Arc<[u8]>>,
-    pub subscriptions: usize,
-    pub patterns: usize,
-    pub shard_subscriptions: usize,
+    pub(crate) user: Option<Arc<[u8]>>,
+    pub(crate) subscriptions: usize,
+    pub(crate) patterns: usize,
+    pub(crate) shard_subscriptions: usize,
     /// The number of prefixes of CLIENT TRACKING .. BCAST.
-    pub prefixes: usize,
+    pub(crate) prefixes: usize,
     /// The address of this server, if the client is connected to another node, which forwards the connection.
-    pub forwarded_to: Option<IpAddr>,
+    pub(crate) forwarded_to: Option<IpAddr>,
     /// The id of the node that forwards the connection.
-    pub forwarded_by: Option<u64>,
+    pub(crate) forwarded_by: Option<u64>,
 }
 
 /// The IP address in [`ClientInfo::addr`]; `None` for a Unix socket.
@@ -35,7 +35,7 @@ pub(crate) fn ip_of(addr: &str) -> Option<IpAddr> {
 
 /// The [`Activity`] of a connection as atomic values: the engine stores it after each batch of requests without a lock.
 #[derive(Debug)]
-pub struct SharedActivity {
+pub(crate) struct SharedActivity {
     last_active: AtomicI64,
     command: AtomicU32,
     db: AtomicU32,
@@ -46,19 +46,19 @@ pub struct SharedActivity {
 
 /// What a connection is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Activity {
+pub(crate) struct Activity {
     /// When the client last sent or received bytes, or was accepted.
-    pub last_active: Millis,
+    pub(crate) last_active: Millis,
     /// The id of the last command; `None` before the first, and after an unknown one.
-    pub command: Option<u32>,
+    pub(crate) command: Option<u32>,
     /// Selected database.
-    pub db: usize,
+    pub(crate) db: usize,
     /// Number of queued requests; `None` outside of MULTI.
-    pub queued: Option<usize>,
+    pub(crate) queued: Option<usize>,
     /// The memory that they take.
-    pub queued_bytes: usize,
+    pub(crate) queued_bytes: usize,
     /// Number of watched keys.
-    pub watched: usize,
+    pub(crate) watched: usize,
 }
 
 impl SharedActivity {
@@ -75,7 +75,7 @@ impl SharedActivity {
     }
 
     /// Stores the activity after a batch of requests.
-    pub fn set(&self, activity: Activity) {
+    pub(crate) fn set(&self, activity: Activity) {
         self.last_active.store(activity.last_active.0, Ordering::Relaxed);
         self.command.store(activity.command.map_or(0, |id| id + 1), Ordering::Relaxed);
         self.db.store(activity.db as u32, Ordering::Relaxed);
@@ -86,12 +86,12 @@ impl SharedActivity {
 
     /// Notes that the connection sent or received bytes, or that its wait has ended.
     #[inline]
-    pub fn touch(&self, now: Millis) {
+    pub(crate) fn touch(&self, now: Millis) {
         self.last_active.store(now.0, Ordering::Relaxed);
     }
 
     /// The activity after the last batch of requests.
-    pub fn activity(&self) -> Activity {
+    pub(crate) fn activity(&self) -> Activity {
         Activity {
             last_active: Millis(self.last_active.load(Ordering::Relaxed)),
             command: self.command.load(Ordering::Relaxed).checked_sub(1),

@@ -12,7 +12,7 @@ const PREFIX_BYTES: usize = 160;
 
 impl Session {
     /// The number of bytes, including `query_buffer_bytes` of requests.
-    pub fn memory_usage(&self, query_buffer_bytes: usize, activity: &Activity) -> usize {
+    pub(crate) fn memory_usage(&self, query_buffer_bytes: usize, activity: &Activity) -> usize {
         let names = {
             let info = self.info.lock();
             (info.subscriptions + info.patterns + info.shard_subscriptions) * SUBSCRIPTION_BYTES
@@ -29,7 +29,7 @@ impl Session {
 
     /// Marks the client as blocked by a request of `request_bytes` that waits for `keys`. The engine keeps the request
     /// and two copies of each key.
-    pub fn set_blocked(&self, request_bytes: usize, keys: &[Box<[u8]>]) {
+    pub(crate) fn set_blocked(&self, request_bytes: usize, keys: &[Box<[u8]>]) {
         let key_bytes: usize = keys.iter().map(|key| 2 * key.len() + BLOCKED_KEY_BYTES).sum();
         self.blocked_request_bytes.store(request_bytes + key_bytes, Ordering::Relaxed);
         self.set_flags(SessionFlags::BLOCKED);
@@ -37,7 +37,7 @@ impl Session {
 
     /// Updates `total`, the sum over all connections, with the current size of this one. A killed connection counts as
     /// 0. Returns the size.
-    pub fn account(&self, total: &AtomicI64) -> usize {
+    pub(crate) fn account(&self, total: &AtomicI64) -> usize {
         // As in Redis, the output for SYNC does not count: it contains all data.
         let bytes = if self.has(SessionFlags::KILLED | SessionFlags::SYNC_STREAM) {
             0
@@ -50,7 +50,7 @@ impl Session {
     }
 
     /// Subtracts a closed connection from `total`.
-    pub fn unaccount(&self, total: &AtomicI64) {
+    pub(crate) fn unaccount(&self, total: &AtomicI64) {
         total.fetch_sub(self.accounted.swap(0, Ordering::Relaxed) as i64, Ordering::Relaxed);
     }
 }

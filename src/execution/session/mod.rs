@@ -17,12 +17,12 @@ mod outbox;
 
 pub(crate) use agent_link::{AgentLink, LinkPhase, RestoreRequests};
 pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
-pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
+pub(crate) use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
 pub(crate) use client_info::ip_of;
-pub use client_info::{Activity, ClientInfo, SharedActivity};
+pub(crate) use client_info::{Activity, ClientInfo, SharedActivity};
 pub(crate) use download::Download;
 pub(crate) use link_move::HandedLink;
-pub use outbox::{Outbox, Verdict};
+pub(crate) use outbox::{Outbox, Verdict};
 
 use crate::base::limits::UNREAD_MESSAGE_BYTES_MAX;
 use crate::base::time::Millis;
@@ -37,7 +37,7 @@ use std::sync::{Arc, OnceLock};
 bitflags::bitflags! {
     /// The state of a connection that all threads can read and change.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct SessionFlags: u32 {
+    pub(crate) struct SessionFlags: u32 {
         /// The connection closes at once. Its output is discarded.
         const KILLED = 1;
         /// The connection closes after its outbox is sent.
@@ -118,17 +118,17 @@ impl SessionFlags {
 const _: () = assert!(SessionFlags::all().bits() < SessionFlags::IDENTIFIED.bits(), "each flag has its own bit");
 
 /// The shared half of a connection.
-pub struct Session {
+pub(crate) struct Session {
     /// The client id.
-    pub id: ClientId,
+    pub(crate) id: ClientId,
     /// The I/O thread that serves it.
-    pub thread: usize,
+    pub(crate) thread: usize,
     /// When it was accepted.
-    pub created: Millis,
+    pub(crate) created: Millis,
     /// Replies and messages that are not sent yet.
-    pub outbox: Mutex<Outbox>,
+    pub(crate) outbox: Mutex<Outbox>,
     /// What CLIENT LIST shows.
-    pub info: Mutex<ClientInfo>,
+    pub(crate) info: Mutex<ClientInfo>,
     flags: AtomicU32,
     attachment: Mutex<Attachment>,
     /// See [`Session::keep_watches`].
@@ -141,12 +141,12 @@ pub struct Session {
     /// The bytes that [`Session::account`] counted last.
     accounted: AtomicUsize,
     /// The parts of CLIENT LIST that change with each request.
-    pub activity: SharedActivity,
+    pub(crate) activity: SharedActivity,
 }
 
 impl Session {
     /// The session of a new connection that `thread` serves.
-    pub fn new(id: ClientId, thread: usize, created: Millis, info: ClientInfo) -> Arc<Self> {
+    pub(crate) fn new(id: ClientId, thread: usize, created: Millis, info: ClientInfo) -> Arc<Self> {
         Arc::new(Self {
             id,
             thread,
@@ -170,12 +170,12 @@ impl Session {
     }
 
     /// When the client last sent or received bytes, or was accepted.
-    pub fn last_active(&self) -> Millis {
+    pub(crate) fn last_active(&self) -> Millis {
         self.activity.activity().last_active
     }
 
     /// See [`ClientInfo::forwarded_to`].
-    pub fn forwarded_to(&self) -> Option<IpAddr> {
+    pub(crate) fn forwarded_to(&self) -> Option<IpAddr> {
         self.info.lock().forwarded_to
     }
 
@@ -190,19 +190,19 @@ impl Session {
     }
 
     /// The bytes of requests that were read and have not run.
-    pub fn query_buffer_bytes(&self) -> usize {
+    pub(crate) fn query_buffer_bytes(&self) -> usize {
         self.query_buffer_bytes.load(Ordering::Relaxed)
     }
 
     /// Sets [`Session::query_buffer_bytes`].
-    pub fn set_query_buffer_bytes(&self, bytes: usize) {
+    pub(crate) fn set_query_buffer_bytes(&self, bytes: usize) {
         self.query_buffer_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The output buffer limit for the class of this connection: replicas, subscribers, or all others. In Redis 7.0 a
     /// client that monitors has no limit by default, so one that stops reading fills the memory.
     #[inline]
-    pub fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
+    pub(crate) fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
         if self.has(SessionFlags::SYNC_STREAM) {
             limits.replica
         } else if self.has(SessionFlags::SUBSCRIBED | SessionFlags::MONITOR) {
@@ -215,7 +215,7 @@ impl Session {
     /// The limit that applies when the connection gets a message. Unlike requests, messages arrive whether or not the
     /// client reads, so there always is one.
     #[inline]
-    pub fn message_limit(&self, limits: &OutputLimits) -> OutputLimit {
+    pub(crate) fn message_limit(&self, limits: &OutputLimits) -> OutputLimit {
         let limit = self.output_limit(limits);
         OutputLimit {
             hard_bytes: if limit.hard_bytes == 0 { UNREAD_MESSAGE_BYTES_MAX } else { limit.hard_bytes },
@@ -224,12 +224,12 @@ impl Session {
     }
 
     /// Sets flags.
-    pub fn set_flags(&self, flags: SessionFlags) {
+    pub(crate) fn set_flags(&self, flags: SessionFlags) {
         self.flags.fetch_or(flags.bits(), Ordering::AcqRel);
     }
 
     /// Marks the connection to be closed, although its client has not left: see [`SessionFlags::INTERRUPTED`].
-    pub fn interrupt(&self) {
+    pub(crate) fn interrupt(&self) {
         self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED | SessionFlags::DISMISSED);
     }
 
@@ -239,26 +239,26 @@ impl Session {
     }
 
     /// Clears flags.
-    pub fn clear_flags(&self, flags: SessionFlags) {
+    pub(crate) fn clear_flags(&self, flags: SessionFlags) {
         self.flags.fetch_and(!flags.bits(), Ordering::AcqRel);
     }
 
     /// Sets or clears flags.
-    pub fn assign_flags(&self, flags: SessionFlags, on: bool) {
+    pub(crate) fn assign_flags(&self, flags: SessionFlags, on: bool) {
         if on { self.set_flags(flags) } else { self.clear_flags(flags) }
     }
 
     /// Whether any of these is set.
     #[inline]
-    pub fn has(&self, flags: SessionFlags) -> bool {
+    pub(crate) fn has(&self, flags: SessionFlags) -> bool {
         self.flags.load(Ordering::Acquire) & flags.bits() != 0
     }
 
     /// The flags that are set.
-    pub fn flags(&self) -> SessionFlags {
+    pub(crate) fn flags(&self) -> SessionFlags {
         SessionFlags::from_bits_truncate(self.flags.load(Ordering::Acquire))
     }
 }
 
 /// All sessions by id.
-pub type Registry = DashMap<ClientId, Arc<Session>, ahash::RandomState>;
+pub(crate) type Registry = DashMap<ClientId, Arc<Session>, ahash::RandomState>;

@@ -16,7 +16,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// Whether the output is within the limit of the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The output is within the limit.
     Fine,
     /// The output exceeds the limit, and the connection must be closed.
@@ -42,7 +42,7 @@ impl Piece {
 
 /// Bytes to send, and the journal positions that they depend on.
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     bytes: Vec<u8>,
     /// How many of `bytes` are sent already.
     sent: usize,
@@ -63,14 +63,14 @@ pub struct Outbox {
     has_frames: bool,
     /// Whether the session is in a list of sessions that a thread will flush. A thread that adds a message puts the
     /// session into such a list unless this is set; a thread that takes the session out of the list clears it.
-    pub flush_scheduled: bool,
+    pub(crate) flush_scheduled: bool,
 }
 
 impl Outbox {
     /// Adds bytes. `ticket` is what they depend on, `None` if that is committed already. On the link of an agent,
     /// they answer no request.
     #[inline]
-    pub fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
+    pub(crate) fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
         self.delay(ticket);
         if self.has_frames { write_message(bytes, |part| self.extend(part)) } else { self.extend(bytes) }
     }
@@ -87,7 +87,7 @@ impl Outbox {
 
     /// Adds all bytes of a buffer, which is empty afterwards. An empty outbox takes the buffer instead of copying it,
     /// unless most of the buffer is unused: limits count only the bytes.
-    pub fn push_all(&mut self, bytes: &mut Vec<u8>, ticket: Option<Ticket>) {
+    pub(crate) fn push_all(&mut self, bytes: &mut Vec<u8>, ticket: Option<Ticket>) {
         self.delay(ticket);
         if self.is_empty() && bytes.capacity() <= 2 * bytes.len() + PIECE_BYTES {
             self.bytes.clear();
@@ -164,7 +164,7 @@ impl Outbox {
     }
 
     /// Bytes not yet sent.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len() - self.sent + self.later_bytes
     }
 
@@ -174,7 +174,7 @@ impl Outbox {
     }
 
     /// Whether everything is sent.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -187,18 +187,18 @@ impl Outbox {
     }
 
     /// The size of the buffers.
-    pub fn memory_usage(&self) -> usize {
+    pub(crate) fn memory_usage(&self) -> usize {
         self.bytes.capacity() + self.later.iter().filter_map(Piece::bytes).map(Vec::capacity).sum::<usize>()
     }
 
     /// Whether some output waits for the journal.
-    pub fn has_delayed(&self) -> bool {
+    pub(crate) fn has_delayed(&self) -> bool {
         !self.delayed.is_empty()
     }
 
     /// Bytes that can be sent when `committed` is committed; empty if there are none. There may be more after them.
     #[inline]
-    pub fn ready(&mut self, committed: Ticket) -> &[u8] {
+    pub(crate) fn ready(&mut self, committed: Ticket) -> &[u8] {
         while self.delayed.front().is_some_and(|(_, ticket)| ticket.is_covered_by(committed)) {
             self.delayed.pop_front();
         }
@@ -254,7 +254,7 @@ impl Outbox {
 
     /// Removes the first `count` bytes, which [`Outbox::ready`] has returned and which were sent.
     #[inline]
-    pub fn advance(&mut self, count: usize) {
+    pub(crate) fn advance(&mut self, count: usize) {
         if self.has_image() && count > 0 {
             // The soft limit only ends a download that has stalled.
             self.soft_since = None;
@@ -274,14 +274,14 @@ impl Outbox {
 
     /// Frees the buffer if it is empty and larger than `keep`.
     #[inline]
-    pub fn shrink(&mut self, keep: usize) {
+    pub(crate) fn shrink(&mut self, keep: usize) {
         if self.is_empty() && self.bytes.capacity() > keep {
             self.bytes = Vec::new();
         }
     }
 
     /// Discards all output, because the connection closes or the journal lost the entries that it depends on.
-    pub fn drop_all(&mut self) {
+    pub(crate) fn drop_all(&mut self) {
         self.total_sent += self.len() as u64;
         self.bytes = Vec::new();
         self.later = VecDeque::new();
@@ -293,7 +293,7 @@ impl Outbox {
 
     /// Applies `limit` as Redis applies client-output-buffer-limit.
     #[inline]
-    pub fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
+    pub(crate) fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
         let used = self.len() as u64;
         let image_bytes = self.image_end.saturating_sub(self.total_sent);
         if limit.hard_bytes > 0 && used - image_bytes >= limit.hard_bytes {

@@ -14,11 +14,11 @@ const FREE_MISSES: usize = 16;
 
 /// An invalidation message for one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Broadcast {
+pub(crate) struct Broadcast {
     /// The client that has tracking on.
-    pub client: ClientId,
+    pub(crate) client: ClientId,
     /// The changed keys, sorted; `None` if all keys count as changed. Clients with the same keys share the list.
-    pub keys: Option<Arc<[Arc<[u8]>]>>,
+    pub(crate) keys: Option<Arc<[Arc<[u8]>]>>,
 }
 
 /// All prefixes that have a client.

@@ -5,7 +5,7 @@ use crate::protocol::reply::quoting;
 
 /// Why the options are invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TrackingError {
+pub(crate) enum TrackingError {
     /// PREFIX without BCAST.
     PrefixWithoutBroadcast,
     /// A prefix is too long. Only in holdfast.
@@ -29,7 +29,7 @@ pub enum TrackingError {
 
 impl TrackingError {
     /// The text of the error reply.
-    pub fn wire_text(&self) -> Vec<u8> {
+    pub(crate) fn wire_text(&self) -> Vec<u8> {
         const END: &[u8] = b"'. Prefixes for a single client must not overlap.";
         let overlap = |prefix, with, other| quoting(&[b"ERR Prefix '", prefix, b"' overlaps with ", with, other, END]);
         let text = match self {

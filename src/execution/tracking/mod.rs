@@ -9,8 +9,8 @@ mod broadcast;
 mod error;
 mod table;
 
-pub use broadcast::Broadcast;
-pub use error::TrackingError;
+pub(crate) use broadcast::Broadcast;
+pub(crate) use error::TrackingError;
 
 use crate::base::limits::TRACKING_PREFIX_BYTES_MAX;
 use crate::protocol::request::ClientId;
@@ -24,7 +24,7 @@ use table::Table;
 
 /// The keys for which a client gets invalidation messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// The keys that it reads.
     #[default]
     Reads,
@@ -38,37 +38,37 @@ pub enum Mode {
 
 /// The options of CLIENT TRACKING ON.
 #[derive(Debug, Default)]
-pub struct TrackingOptions<'a> {
+pub(crate) struct TrackingOptions<'a> {
     /// OPTIN, OPTOUT, BCAST.
-    pub mode: Mode,
+    pub(crate) mode: Mode,
     /// NOLOOP: no messages about the client's own changes.
-    pub noloop: bool,
+    pub(crate) noloop: bool,
     /// REDIRECT: the client that gets the messages instead.
-    pub redirect: Option<ClientId>,
+    pub(crate) redirect: Option<ClientId>,
     /// PREFIX, for broadcasts; empty means all keys.
-    pub prefixes: Vec<&'a [u8]>,
+    pub(crate) prefixes: Vec<&'a [u8]>,
 }
 
 /// A client that has tracking on.
 #[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
-pub struct Tracker {
+pub(crate) struct Tracker {
     /// OPTIN, OPTOUT, BCAST.
-    pub mode: Mode,
+    pub(crate) mode: Mode,
     /// NOLOOP: no messages about the client's own changes.
-    pub noloop: bool,
+    pub(crate) noloop: bool,
     /// REDIRECT: the client that gets the messages instead.
-    pub redirect: Option<ClientId>,
+    pub(crate) redirect: Option<ClientId>,
     /// A message was lost, because the client of `redirect` is gone.
-    pub broken: bool,
+    pub(crate) broken: bool,
     /// CLIENT CACHING applies to the next command.
-    pub caching: bool,
+    pub(crate) caching: bool,
     /// The prefixes of a broadcast client.
-    pub prefixes: BTreeSet<Box<[u8]>>,
+    pub(crate) prefixes: BTreeSet<Box<[u8]>>,
 }
 
 /// All clients that have tracking on, and the keys that they cache.
 #[derive(Debug, Default)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     trackers: AHashMap<ClientId, Tracker>,
     table: Table,
     prefixes: Prefixes,
@@ -77,32 +77,32 @@ pub struct Tracking {
 impl Tracking {
     /// Whether no client has tracking on.
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.trackers.is_empty()
     }
 
     /// Number of clients that have tracking on.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.trackers.len()
     }
 
     /// Number of remembered keys.
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.table.len()
     }
 
     /// Number of remembered pairs of a key and a client.
-    pub fn items(&self) -> usize {
+    pub(crate) fn items(&self) -> usize {
         self.table.items()
     }
 
     /// Number of different prefixes of broadcast clients.
-    pub fn prefixes(&self) -> usize {
+    pub(crate) fn prefixes(&self) -> usize {
         self.prefixes.len()
     }
 
     /// The state of a client; `None` if it has tracking off.
-    pub fn tracker(&self, client: ClientId) -> Option<&Tracker> {
+    pub(crate) fn tracker(&self, client: ClientId) -> Option<&Tracker> {
         self.trackers.get(&client)
     }
 
@@ -110,7 +110,7 @@ impl Tracking {
     ///
     /// # Errors
     /// The options contradict each other or the current mode of the client.
-    pub fn start(&mut self, client: ClientId, options: &TrackingOptions<'_>) -> Result<(), TrackingError> {
+    pub(crate) fn start(&mut self, client: ClientId, options: &TrackingOptions<'_>) -> Result<(), TrackingError> {
         self.check(client, options)?;
         let tracker = self.trackers.entry(client).or_default();
         tracker.mode = options.mode;
@@ -153,7 +153,7 @@ impl Tracking {
 
     /// Removes a client after CLIENT TRACKING OFF or when it disconnects. Its keys stay in the table until they change,
     /// or until no client has tracking on.
-    pub fn stop(&mut self, client: ClientId) {
+    pub(crate) fn stop(&mut self, client: ClientId) {
         let Some(tracker) = self.trackers.remove(&client) else { return };
         for prefix in &tracker.prefixes {
             self.prefixes.leave(prefix, client);
@@ -167,7 +167,7 @@ impl Tracking {
     ///
     /// # Errors
     /// The mode of the client does not allow this option.
-    pub fn cache_next(&mut self, client: ClientId, yes: bool) -> Result<(), TrackingError> {
+    pub(crate) fn cache_next(&mut self, client: ClientId, yes: bool) -> Result<(), TrackingError> {
         let tracker = self.trackers.get_mut(&client).ok_or(TrackingError::NotTracking)?;
         match (yes, tracker.mode) {
             (true, Mode::OptIn) | (false, Mode::OptOut) => tracker.caching = true,
@@ -178,14 +178,14 @@ impl Tracking {
     }
 
     /// Called after the command to which CLIENT CACHING applied.
-    pub fn end_caching(&mut self, client: ClientId) {
+    pub(crate) fn end_caching(&mut self, client: ClientId) {
         if let Some(tracker) = self.trackers.get_mut(&client) {
             tracker.caching = false;
         }
     }
 
     /// Whether to remember the keys that this client reads now.
-    pub fn wants(&self, client: ClientId) -> bool {
+    pub(crate) fn wants(&self, client: ClientId) -> bool {
         self.trackers.get(&client).is_some_and(|tracker| match tracker.mode {
             Mode::Reads => true,
             Mode::OptIn => tracker.caching,
@@ -196,7 +196,7 @@ impl Tracking {
 
     /// Remembers that a client has read a key. Called only if [`Tracking::wants`]. O(log n) in the number of clients
     /// that cache this key.
-    pub fn remember(&mut self, client: ClientId, key: &[u8]) {
+    pub(crate) fn remember(&mut self, client: ClientId, key: &[u8]) {
         debug_assert!(self.wants(client), "only clients that want it have their keys remembered");
         let trackers = &self.trackers;
         self.table.add(key, client, |client| trackers.contains_key(&client));
@@ -206,7 +206,7 @@ impl Tracking {
     ///
     /// `author` is the client that changed the key; `None` for scripts and expiry (Redis 7.0). `running` is the client
     /// whose request runs. With NOLOOP, `author` gets no broadcast and `running` is not returned.
-    pub fn change(&mut self, key: &[u8], author: Option<ClientId>, running: ClientId) -> Vec<ClientId> {
+    pub(crate) fn change(&mut self, key: &[u8], author: Option<ClientId>, running: ClientId) -> Vec<ClientId> {
         self.prefixes.change(key, author);
         let mut clients = self.table.remove(key);
         clients.retain(|client| {
@@ -217,7 +217,7 @@ impl Tracking {
     }
 
     /// Forgets all keys, because all have changed. Returns all clients in every mode, by ascending id.
-    pub fn flush(&mut self) -> Vec<ClientId> {
+    pub(crate) fn flush(&mut self) -> Vec<ClientId> {
         self.table.clear();
         let mut clients: Vec<ClientId> = self.trackers.keys().copied().collect();
         clients.sort_unstable();
@@ -225,19 +225,19 @@ impl Tracking {
     }
 
     /// Whether more than `most` keys are remembered, or their names take more than 256 MB.
-    pub fn is_full(&self, most: usize) -> bool {
+    pub(crate) fn is_full(&self, most: usize) -> bool {
         self.table.is_full(most)
     }
 
     /// If [`Tracking::is_full`], forgets a random key. Returns it and the clients that cached it.
-    pub fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
+    pub(crate) fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
         let (key, mut clients) = self.table.evict(most, random)?;
         clients.retain(|client| self.trackers.get(client).is_some_and(|tracker| tracker.mode != Mode::Broadcast));
         Some((key, clients))
     }
 
     /// Notes that a message for this client could not be redirected.
-    pub fn mark_broken(&mut self, client: ClientId) {
+    pub(crate) fn mark_broken(&mut self, client: ClientId) {
         if let Some(tracker) = self.trackers.get_mut(&client) {
             tracker.broken = true;
         }
@@ -245,12 +245,12 @@ impl Tracking {
 
     /// Whether [`Tracking::take_broadcasts`] has any.
     #[inline]
-    pub fn has_broadcasts(&self) -> bool {
+    pub(crate) fn has_broadcasts(&self) -> bool {
         self.prefixes.has_changes()
     }
 
     /// The changed keys since the last call, for each broadcast client, in order of the prefixes.
-    pub fn take_broadcasts(&mut self) -> Vec<Broadcast> {
+    pub(crate) fn take_broadcasts(&mut self) -> Vec<Broadcast> {
         let trackers = &self.trackers;
         self.prefixes.take(|client| trackers.get(&client).is_some_and(|tracker| tracker.noloop))
     }

@@ -29,17 +29,17 @@ pub(crate) trait Keys {
 
 /// A key that is a lock. Its deadline may have passed.
 #[derive(Clone, Copy)]
-pub struct HeldLock<'a> {
+pub(crate) struct HeldLock<'a> {
     /// Its database.
-    pub db: usize,
+    pub(crate) db: usize,
     /// Its key.
-    pub key: &'a [u8],
+    pub(crate) key: &'a [u8],
     /// Its value, which contains the owner.
-    pub value: &'a Value,
+    pub(crate) value: &'a Value,
     /// The end of the lease. The greatest possible time if the lock never expires.
-    pub deadline: Deadline,
+    pub(crate) deadline: Deadline,
     /// When a client took the lock, and which client.
-    pub lease: LeaseInfo,
+    pub(crate) lease: LeaseInfo,
 }
 
 impl HeldLock<'_> {

@@ -7,7 +7,7 @@ use crate::lock::{LockNames, Shape, shorten_owner};
 
 /// The format of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LockKind {
+pub(crate) enum LockKind {
     /// Taken by LOCK.
     Lock,
     /// Redisson's plain, fair or fenced lock.
@@ -26,7 +26,7 @@ pub enum LockKind {
 
 impl LockKind {
     /// The name in the replies of LOCKS.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Lock => "lock",
             Self::Redisson => "redisson",
@@ -41,19 +41,19 @@ impl LockKind {
 
 /// The owners that hold a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holders {
+pub(crate) struct Holders {
     /// The format of the lock.
-    pub kind: LockKind,
+    pub(crate) kind: LockKind,
     /// The owner. If several owners share a read lock, the first one.
-    pub owner: Vec<u8>,
+    pub(crate) owner: Vec<u8>,
     /// The number of owners.
-    pub owner_count: usize,
+    pub(crate) owner_count: usize,
     /// The number of times that the owners hold the lock, added up: an owner can take Redisson's locks several times.
-    pub hold_count: i64,
+    pub(crate) hold_count: i64,
 }
 
 /// Whether `value` under `key`, which must have a deadline, is a lock if it is unknown which command created it. O(1).
-pub fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
+pub(crate) fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
     match value {
         Value::String(value) => value.len() <= STRING_LOCK_OWNER_BYTES_MAX && names.may_be_lock(key, Shape::Token),
         Value::Hash(hash) => Format::of_hash(hash).is_some(),
@@ -62,7 +62,7 @@ pub fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
 }
 
 /// The owners that hold the lock `key`; `None` if [`is_lock`] is false. Counts at most 1,000 owners.
-pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> {
+pub(crate) fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> {
     let format = Format::of_value(value).filter(|_| is_lock(key, value, names))?;
     let Kind::Public(kind) = format.kind else { return None };
     let owners = (format.owners)(value);

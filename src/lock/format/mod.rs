@@ -31,9 +31,9 @@ pub(crate) mod symfony;
 mod tests;
 mod unknown;
 
-pub use hold::HeldLock;
+pub(crate) use hold::HeldLock;
 pub(crate) use hold::{Hold, Keys, Lock};
-pub use kinds::{Holders, LockKind, holders, is_lock};
+pub(crate) use kinds::{Holders, LockKind, holders, is_lock};
 pub(crate) use release::{Change, Release, release_command};
 
 use super::StringOrigin;

@@ -12,7 +12,7 @@ use crate::lock::usage::Evidence;
 
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HoldEnd {
+pub(crate) enum HoldEnd {
     /// The key was deleted, or given another owner.
     Released,
     /// The deadline passed.
@@ -21,7 +21,7 @@ pub enum HoldEnd {
 
 /// Something that happened to one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LockEvent {
+pub(crate) enum LockEvent {
     /// A client tried to take the lock, but another owner holds it.
     Refused {
         /// Its database.
@@ -90,23 +90,23 @@ pub(crate) struct EndDetails {
 }
 
 /// The upper bounds of the buckets of a [`Histogram`].
-pub const BOUNDS_MS: [i64; 14] =
+pub(crate) const BOUNDS_MS: [i64; 14] =
     [1, 5, 25, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000, 1_800_000];
 
 /// Durations, counted in buckets.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     /// The number of durations up to each of [`BOUNDS_MS`] and above the bound before it. The last bucket counts all
     /// longer durations.
-    pub counts: [u64; BOUNDS_MS.len() + 1],
+    pub(crate) counts: [u64; BOUNDS_MS.len() + 1],
     /// The sum of all durations.
-    pub sum_ms: u64,
+    pub(crate) sum_ms: u64,
 }
 
 impl Histogram {
     /// Counts one duration.
     #[inline]
-    pub fn record(&mut self, ms: i64) {
+    pub(crate) fn record(&mut self, ms: i64) {
         self.counts[BOUNDS_MS.iter().take_while(|&&bound| ms > bound).count()] += 1;
         self.sum_ms += ms.max(0) as u64;
     }
@@ -115,25 +115,25 @@ impl Histogram {
 /// What has happened to locks since the server started. The keyspace updates it. The engine removes the events after
 /// each command and passes them on.
 #[derive(Debug, Default)]
-pub struct LockActivity {
+pub(crate) struct LockActivity {
     /// Which names make a key a lock.
-    pub names: LockNames,
+    pub(crate) names: LockNames,
     /// The duration from which on a hold or a wait is slow; [`i64::MAX`] if none is.
-    pub slow_ms: i64,
+    pub(crate) slow_ms: i64,
     /// Whether each lock that a client takes causes an event.
-    pub reports_taken: bool,
+    pub(crate) reports_taken: bool,
     /// The number of successful attempts to take a lock.
-    pub taken: u64,
+    pub(crate) taken: u64,
     /// The number of failed attempts.
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// The number of expired leases of LOCK and Redisson. A client may let other keys expire on purpose.
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// The durations of the holds that have ended.
-    pub holds: Histogram,
+    pub(crate) holds: Histogram,
     /// The durations of the waits after which a client got the lock.
-    pub waits: Histogram,
+    pub(crate) waits: Histogram,
     /// The events of the running command, in order.
-    pub events: Vec<LockEvent>,
+    pub(crate) events: Vec<LockEvent>,
 }
 
 impl LockActivity {

@@ -11,7 +11,7 @@ use crate::lock::StringOrigin;
 /// and exponent (rounded up by at most 1.6 %), one bit for locks, and 28 bits of time in steps of 16 ms. The time wraps
 /// after 49 days, so `limit_age` must be called for each key at least every 24 days.
 #[derive(Clone, Copy, Default)]
-pub struct LeaseInfo([u8; 8]);
+pub(crate) struct LeaseInfo([u8; 8]);
 
 /// The number of bits of a client's id that [`LeaseInfo`] stores.
 pub(crate) const CLIENT_BITS: u32 = 22;
@@ -109,12 +109,12 @@ impl LeaseInfo {
     }
 
     /// Whether the key is a lock.
-    pub fn is_lock(self) -> bool {
+    pub(crate) fn is_lock(self) -> bool {
         self.bits() & LOCK != 0
     }
 
     /// The low 22 bits of the client's id; 0 if it is unknown.
-    pub fn client(self) -> u64 {
+    pub(crate) fn client(self) -> u64 {
         self.bits() & CLIENT
     }
 
@@ -128,7 +128,7 @@ impl LeaseInfo {
     }
 
     /// The time since the key got its first deadline; of a lock, the time since its owner took it.
-    pub fn age_ms(self, now: Millis) -> i64 {
+    pub(crate) fn age_ms(self, now: Millis) -> i64 {
         /// A request can run at a slightly earlier time than the grant of a lock before it.
         const STEPS_AHEAD_MAX: i64 = 1024;
         let since = (self.bits() >> SINCE_SHIFT) as i64;
@@ -137,7 +137,7 @@ impl LeaseInfo {
     }
 
     /// The time since the deadline was set last. Up to 1.6 % of the lease too long, but never longer than the age.
-    pub fn renewed_ms(self, now: Millis, deadline: Deadline) -> i64 {
+    pub(crate) fn renewed_ms(self, now: Millis, deadline: Deadline) -> i64 {
         let lease_ms = unpack((self.bits() & LEASE) >> LEASE_SHIFT) as i64;
         (lease_ms - deadline.at.since(now)).clamp(0, self.age_ms(now))
     }

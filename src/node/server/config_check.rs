@@ -18,7 +18,7 @@ const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 ///
 /// # Errors
 /// All errors in the settings, one in each line.
-pub fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invocation, ConfigError> {
+pub(crate) fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invocation, ConfigError> {
     Invocation::parse_with(args, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))
 }
 
@@ -28,7 +28,7 @@ fn variables() -> Vec<Variable> {
 
 /// `--check-config`: the report on valid settings, or all their errors. It changes no file and opens no port. `None` if
 /// the arguments lack this option.
-pub fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
+pub(crate) fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
     let others: Vec<_> = args.iter().filter(|arg| *arg != "--check-config").cloned().collect();
     (others.len() < args.len()).then(|| {
         let config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
@@ -39,7 +39,7 @@ pub fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<St
 }
 
 /// What the administrator must know about valid settings. The server logs each line at its start.
-pub fn config_warnings(config: &Config) -> Vec<String> {
+pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
     let names = config.ineffective();
     let ineffective =
         (!names.is_empty()).then(|| format!("These settings are accepted but have no effect: {}", names.join(", ")));

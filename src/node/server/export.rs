@@ -16,7 +16,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Missing or damaged data, or an error of the disk.
-pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
+pub(crate) fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
     super::with_large_stack(|| load_and_export(config, dir))
 }
 

@@ -27,7 +27,7 @@ static OUTPUT: OnceLock<Arc<LogOutput>> = OnceLock::new();
 ///
 /// # Errors
 /// The thread that writes the log does not start.
-pub fn start_log(config: &Config) -> Result<(), StartError> {
+pub(crate) fn start_log(config: &Config) -> Result<(), StartError> {
     set_level(config.loglevel);
     let output = LogOutput::start(config.logfile.as_ref().map(|path| config.dir.join(path)))?;
     let log = Log::new(Arc::clone(OUTPUT.get_or_init(|| output)), Arc::new(Clock::system()));
@@ -37,7 +37,7 @@ pub fn start_log(config: &Config) -> Result<(), StartError> {
 }
 
 /// Must be called before the process ends. Waits up to two seconds until all lines are written.
-pub fn flush_log() {
+pub(crate) fn flush_log() {
     OUTPUT.get().inspect(|output| output.flush());
 }
 

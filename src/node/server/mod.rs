@@ -26,10 +26,10 @@ mod title;
 
 pub(crate) use crate::execution::server_commands::may_write;
 pub(crate) use acceptor::pause_after;
-pub use config_check::{check_config, config_warnings, read_command_line};
-pub use export::export_aof;
-pub use logging::{flush_log, start_log};
-pub use process::{StartError, crash_on_panic, has_one_output, prepare};
+pub(crate) use config_check::{check_config, config_warnings, read_command_line};
+pub(crate) use export::export_aof;
+pub(crate) use logging::{flush_log, start_log};
+pub(crate) use process::{StartError, crash_on_panic, has_one_output, prepare};
 
 use crate::base::time::{Clock, Machine};
 use crate::config::Config;
@@ -53,7 +53,7 @@ use tokio::sync::oneshot;
 ///
 /// # Errors
 /// The reason why the server could not start.
-pub fn run(config: Config) -> Result<i32, StartError> {
+pub(crate) fn run(config: Config) -> Result<i32, StartError> {
     with_large_stack(|| serve(config))
 }
 

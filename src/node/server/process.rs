@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 /// Why the server did not start. `Display` gives one line for the user.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     /// An address that cannot be bound.
     #[error("Could not create server TCP listening socket {address}: bind: {reason}")]
     Bind {
@@ -61,7 +61,7 @@ const BACKGROUND_UMASK: Mode = Mode::from_bits_truncate(0o027);
 ///
 /// # Errors
 /// A missing directory, or one that another server uses. With `daemonize` also a port that cannot be opened.
-pub fn prepare(config: &Config) -> Result<(), StartError> {
+pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
     // The allocator does this only with the options in .cargo/config.toml, which `cargo install --git` does not read.
     avoid_huge_pages();
     BLOCKED_SIGNALS.into_iter().collect::<SigSet>().thread_block().map_err(io::Error::from)?;
@@ -155,7 +155,7 @@ fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
 }
 
 /// Whether standard output and standard error are the same file, such as a terminal.
-pub fn has_one_output() -> bool {
+pub(crate) fn has_one_output() -> bool {
     let file = |path| std::fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
     let output = file("/dev/stdout");
     output.is_some() && output == file("/dev/stderr")
@@ -163,7 +163,7 @@ pub fn has_one_output() -> bool {
 
 /// From this call on, a panic in any thread is logged and aborts the process. If only the thread ended, the engine
 /// would be unlocked with a command applied in part, while the entries in the journal are always complete.
-pub fn crash_on_panic() {
+pub(crate) fn crash_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let trace = std::backtrace::Backtrace::force_capture();
         tracing::error!("holdfast crashed by a bug: {panic}\n------ STACK TRACE ------\n{trace}");

@@ -11,7 +11,7 @@ const LONGEST_LINE: usize = 24;
 /// The buffer is a `Vec<u8>` and not a `BytesMut`: an append takes 3.7 instead of 4.0 ns, and replies are never split
 /// or shared.
 #[derive(Debug)]
-pub struct Encoder<'a> {
+pub(crate) struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     resp3: bool,
     max_len: usize,
@@ -22,18 +22,18 @@ pub struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     /// An encoder that appends to `out`.
-    pub fn new(out: &'a mut Vec<u8>, resp3: bool) -> Self {
+    pub(crate) fn new(out: &'a mut Vec<u8>, resp3: bool) -> Self {
         let kept = out.len();
         Self { out, resp3, max_len: usize::MAX, overflown: false, kept }
     }
 
     /// Limits the buffer: a reply overflows if `out` has `max_len` bytes or more. Then further strings are dropped.
-    pub fn up_to(self, max_len: usize) -> Self {
+    pub(crate) fn up_to(self, max_len: usize) -> Self {
         Self { max_len, ..self }
     }
 
     /// Whether the reply has overflowed and is incomplete.
-    pub fn has_overflown(&self) -> bool {
+    pub(crate) fn has_overflown(&self) -> bool {
         self.overflown
     }
 

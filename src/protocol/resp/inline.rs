@@ -8,7 +8,7 @@ use std::ops::Range;
 /// `\r`, `\t`, `\b`, `\a` and `\xHH` are escapes and any other `\c` is `c`, or in single quotes, where only `\'` is an
 /// escape. A closing quote ends the word. Returns `false`, with some words appended, if a quote is not closed or is
 /// followed by anything but white space. Vertical tab and form feed separate words only before a word.
-pub fn split_quoted(line: &[u8], bytes: &mut Vec<u8>, words: &mut Vec<Range<usize>>) -> bool {
+pub(crate) fn split_quoted(line: &[u8], bytes: &mut Vec<u8>, words: &mut Vec<Range<usize>>) -> bool {
     let mut rest = line;
     loop {
         let blank = rest.iter().take_while(|&&byte| is_space(byte)).count();
@@ -27,7 +27,7 @@ pub fn split_quoted(line: &[u8], bytes: &mut Vec<u8>, words: &mut Vec<Range<usiz
 
 /// Writes `word` in double quotes, with the escapes that [`split_quoted`] reads (Redis's sdscatrepr). The text is
 /// ASCII.
-pub fn quote(word: &[u8], into: &mut String) {
+pub(crate) fn quote(word: &[u8], into: &mut String) {
     into.push('"');
     for &byte in word {
         match byte {

@@ -12,28 +12,28 @@ mod encoder;
 mod inline;
 mod parser;
 
-pub use encoder::Encoder;
-pub use inline::{quote, split_quoted};
-pub use parser::{Parsed, Parser};
+pub(crate) use encoder::Encoder;
+pub(crate) use inline::{quote, split_quoted};
+pub(crate) use parser::{Parsed, Parser};
 
 use crate::base::limits::{ARGUMENTS_MAX, INLINE_REQUEST_BYTES_MAX, STRING_BYTES_MAX};
 use std::borrow::Cow;
 
 /// The limits for requests. The defaults are those of Redis 7.0 for an authenticated client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// The maximum number of arguments in a request.
-    pub max_multibulk: usize,
+    pub(crate) max_multibulk: usize,
     /// The maximum number of bytes in an argument (`proto-max-bulk-len`).
-    pub proto_max_bulk_len: usize,
+    pub(crate) proto_max_bulk_len: usize,
     /// The maximum length of an inline request and of a `*` or `$` line.
-    pub max_line: usize,
+    pub(crate) max_line: usize,
     /// Whether the client has authenticated or does not need to. If not, it may send at most 10 arguments of at most
     /// 16,384 bytes.
     ///
     /// So a session must run each request of an unauthenticated client before it parses the next one: the request may
     /// be the AUTH that removes the limit.
-    pub authenticated: bool,
+    pub(crate) authenticated: bool,
 }
 
 impl Default for Limits {
@@ -50,7 +50,7 @@ impl Default for Limits {
 /// An error after which the connection cannot continue. Redis sends [`ProtocolError::wire_text`] and closes the
 /// connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProtocolError {
+pub(crate) enum ProtocolError {
     /// The number after `*` is no number, or above the limit.
     InvalidMultibulkLength,
     /// More than 10 arguments before authentication.
@@ -74,7 +74,7 @@ pub enum ProtocolError {
 impl ProtocolError {
     /// The error reply of Redis 7.0.15, for [`Sink::error`](crate::protocol::reply::Sink::error). It repeats a byte of
     /// the client, so it may not be UTF-8 and may contain CR or LF.
-    pub fn wire_text(&self) -> Cow<'static, [u8]> {
+    pub(crate) fn wire_text(&self) -> Cow<'static, [u8]> {
         let text: &'static str = match self {
             Self::InvalidMultibulkLength => "ERR Protocol error: invalid multibulk length",
             Self::UnauthenticatedMultibulkLength => "ERR Protocol error: unauthenticated multibulk length",

@@ -15,7 +15,7 @@ const MAX_KEPT_SCRATCH: usize = 1024;
 
 /// The result of [`Parser::parse`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Parsed {
+pub(crate) enum Parsed {
     /// The request is incomplete. Nothing is consumed: pass the same bytes again, followed by more.
     Incomplete,
     /// A request with at least one argument, in [`Parser::args`]. The next call must start `consumed` bytes later.
@@ -40,7 +40,7 @@ pub enum Parsed {
 /// end arrives in the same read as the byte that exceeds the limit; here the limit does not depend on how the bytes
 /// arrive.
 #[derive(Debug, Default)]
-pub struct Parser {
+pub(crate) struct Parser {
     args: Vec<Range<usize>>,
     scratch: Vec<u8>,
     inline: bool,
@@ -58,7 +58,7 @@ pub struct Parser {
 
 impl Parser {
     /// A parser at the start of a connection.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
@@ -66,7 +66,7 @@ impl Parser {
     ///
     /// # Errors
     /// After an error, send the text, close the connection and do not call this again.
-    pub fn parse(&mut self, buf: &[u8], limits: &Limits) -> Result<Parsed, ProtocolError> {
+    pub(crate) fn parse(&mut self, buf: &[u8], limits: &Limits) -> Result<Parsed, ProtocolError> {
         if self.finished {
             self.forget();
         }
@@ -122,20 +122,20 @@ impl Parser {
     }
 
     /// The ranges of the last request's arguments in [`Parser::source`]. Valid until the next [`Parser::parse`].
-    pub fn args(&self) -> &[Range<usize>] {
+    pub(crate) fn args(&self) -> &[Range<usize>] {
         debug_assert!(self.finished, "args of an unfinished request");
         &self.args
     }
 
     /// The bytes that [`Parser::args`] refers to: `buf`, which was parsed, or for an inline request an internal buffer
     /// with the unescaped words.
-    pub fn source<'a>(&'a self, buf: &'a [u8]) -> &'a [u8] {
+    pub(crate) fn source<'a>(&'a self, buf: &'a [u8]) -> &'a [u8] {
         if self.inline { &self.scratch } else { buf }
     }
 
     /// After [`Parsed::Incomplete`]: the length that the buffer must reach before another call can make progress. Use
     /// it for the size of the next read. The client announced this length, so never allocate so much memory.
-    pub fn wanted(&self) -> usize {
+    pub(crate) fn wanted(&self) -> usize {
         self.wanted
     }
 

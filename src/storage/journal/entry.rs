@@ -5,25 +5,25 @@ use smallvec::SmallVec;
 
 /// One effect: a command in absolute terms, in one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effect {
+pub(crate) struct Effect {
     /// Index of the database it applies to.
-    pub db: usize,
+    pub(crate) db: usize,
     /// Command name and arguments.
-    pub argv: Vec<Vec<u8>>,
+    pub(crate) argv: Vec<Vec<u8>>,
 }
 
 /// The effects of one command, script or transaction, or of one batch of expiries. They apply together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Server time when the command ran.
-    pub at: Millis,
+    pub(crate) at: Millis,
     /// The effects, in order.
-    pub effects: Effects,
+    pub(crate) effects: Effects,
 }
 
 /// Effects in one flat buffer: counts and lengths as 32-bit little-endian numbers, then the bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     bytes: Vec<u8>,
     count: usize,
 }
@@ -31,12 +31,12 @@ pub struct Effects {
 impl Effects {
     /// The size of one effect in the flat form.
     #[inline]
-    pub fn bytes_of(argv: &[&[u8]]) -> usize {
+    pub(crate) fn bytes_of(argv: &[&[u8]]) -> usize {
         argv.iter().map(|arg| arg.len() + 4).sum::<usize>() + 8
     }
 
     /// Adds one effect.
-    pub fn push(&mut self, db: usize, argv: &[&[u8]]) {
+    pub(crate) fn push(&mut self, db: usize, argv: &[&[u8]]) {
         self.bytes.reserve(Self::bytes_of(argv));
         self.number(db);
         self.number(argv.len());
@@ -48,28 +48,28 @@ impl Effects {
     }
 
     /// How many effects there are.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.count
     }
 
     /// Whether nothing happened.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// Removes all effects and keeps the buffer.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.count = 0;
     }
 
     /// The flat form, as a log writes it.
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Parses the flat form; `None` if it is incomplete or invalid.
-    pub fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
         let mut effects = Self { bytes, count: 0 };
         let mut at = 0;
         while at < effects.bytes.len() {
@@ -80,12 +80,12 @@ impl Effects {
     }
 
     /// Copies of the effects, in order.
-    pub fn iter(&self) -> impl Iterator<Item = Effect> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Effect> + '_ {
         self.borrowed().map(|(db, argv)| Effect { db, argv: argv.iter().map(|arg| arg.to_vec()).collect() })
     }
 
     /// The database and the arguments of each effect, in order.
-    pub fn borrowed(&self) -> impl Iterator<Item = (usize, SmallVec<[&[u8]; 6]>)> {
+    pub(crate) fn borrowed(&self) -> impl Iterator<Item = (usize, SmallVec<[&[u8]; 6]>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
             let mut argv = SmallVec::new();

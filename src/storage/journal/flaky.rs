@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// A journal that a test controls.
 #[derive(Debug, Clone, Default)]
-pub struct Flaky {
+pub(crate) struct Flaky {
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -33,18 +33,18 @@ struct Inner {
 
 impl Flaky {
     /// A journal that commits nothing before [`Flaky::commit`] or [`Flaky::commit_all`].
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Commits all appended entries.
-    pub fn commit_all(&self) {
+    pub(crate) fn commit_all(&self) {
         let mut inner = self.inner.lock();
         inner.committed = inner.last;
     }
 
     /// Commits the next `count` entries.
-    pub fn commit(&self, count: u64) {
+    pub(crate) fn commit(&self, count: u64) {
         let mut inner = self.inner.lock();
         inner.committed = inner.last.min(inner.committed + count);
     }
@@ -56,25 +56,25 @@ impl Flaky {
     }
 
     /// Loses all entries that are not committed.
-    pub fn lose(&self) {
+    pub(crate) fn lose(&self) {
         self.inner.lock().lost = true;
     }
 
     /// From now on has space only for writes of other classes.
-    pub fn refuse(&self, classes: &[WriteClass]) {
+    pub(crate) fn refuse(&self, classes: &[WriteClass]) {
         let mut inner = self.inner.lock();
         inner.refused = classes.to_vec();
         inner.full_after = None;
     }
 
     /// Has space for `count` more entries.
-    pub fn fill_after(&self, count: u64) {
+    pub(crate) fn fill_after(&self, count: u64) {
         let mut inner = self.inner.lock();
         inner.full_after = Some(inner.last + count);
     }
 
     /// From now on, [`Journal::check_size`] refuses larger entries than this.
-    pub fn limit_size(&self, bytes: usize) {
+    pub(crate) fn limit_size(&self, bytes: usize) {
         self.inner.lock().free_bytes = Some(bytes);
     }
 
@@ -85,17 +85,17 @@ impl Flaky {
     }
 
     /// Has the next `count` recoveries fail after the first entry.
-    pub fn fail_recoveries(&self, count: usize) {
+    pub(crate) fn fail_recoveries(&self, count: usize) {
         self.inner.lock().failures = count;
     }
 
     /// The number of entries that were appended and not lost.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.inner.lock().entries.len()
     }
 
     /// Whether [`Flaky::len`] is 0.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

@@ -4,7 +4,7 @@ use super::{Entry, Full, Journal, Position, Progress, WriteClass};
 
 /// Counts entries. Stores them only for replay tests ([`Memory::keeping`]).
 #[derive(Debug, Default)]
-pub struct Memory {
+pub(crate) struct Memory {
     last: Position,
     kept: Option<Vec<Entry>>,
     follows: bool,
@@ -14,27 +14,27 @@ pub struct Memory {
 
 impl Memory {
     /// A journal that stores nothing.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// The same; its positions come after those of all terms before `term`.
-    pub fn of_term(term: u32) -> Self {
+    pub(crate) fn of_term(term: u32) -> Self {
         Self { last: Position { term, index: 0 }, ..Self::default() }
     }
 
     /// The same for a server that must keep its data on disk and cannot do so for now, because of `error`.
-    pub fn refusing(term: u32, error: String) -> Self {
+    pub(crate) fn refusing(term: u32, error: String) -> Self {
         Self { refusal: Some(error), ..Self::of_term(term) }
     }
 
     /// The journal of a server that waits for its cluster. It never leads.
-    pub fn following() -> Self {
+    pub(crate) fn following() -> Self {
         Self { follows: true, ..Self::default() }
     }
 
     /// A journal that stores its entries, so that a test can replay them.
-    pub fn keeping() -> Self {
+    pub(crate) fn keeping() -> Self {
         Self { kept: Some(Vec::new()), ..Self::default() }
     }
 }

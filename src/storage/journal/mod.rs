@@ -8,7 +8,6 @@
 //! a Raft node, when `replication` says so. All pass one conformance suite (`conformance`). [`Flaky`] is a test double
 //! that loses entries on purpose.
 
-mod compat;
 mod entry;
 mod flaky;
 mod memory;
@@ -17,12 +16,11 @@ mod wal;
 #[cfg(test)]
 mod conformance;
 
-pub use compat::*;
-pub use entry::{Effect, Effects, Entry};
-pub use flaky::Flaky;
-pub use memory::Memory;
+pub(crate) use entry::{Effect, Effects, Entry};
+pub(crate) use flaky::Flaky;
+pub(crate) use memory::Memory;
 pub(crate) use wal::replicated::*;
-pub use wal::{FsyncPolicy, PeerStatus, Wal, WalError, WalOptions, WalReader, WalStatus};
+pub(crate) use wal::{FsyncPolicy, PeerStatus, Wal, WalError, WalOptions, WalReader, WalStatus};
 #[cfg(test)]
 pub(crate) use wal::{Next, Simulated, Task, push_record, tests as wal_tests};
 
@@ -32,49 +30,49 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Identifies a node of a cluster. Never 0.
-pub type NodeId = u64;
+pub(crate) type NodeId = u64;
 
 /// A place in the journal. Ordered: a later term wins, then a later index. The zero position precedes every entry.
 ///
 /// Each node of a cluster counts for itself, also the entries that Raft has replaced. So a position must reach neither
 /// another node nor a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Position {
+pub(crate) struct Position {
     /// Rises when a new leader begins to lead, after a loss, and when a single server replaces its journal.
-    pub term: u32,
+    pub(crate) term: u32,
     /// Counts entries from 1.
-    pub index: u64,
+    pub(crate) index: u64,
 }
 
 /// What output depends on. It can be sent when the journal has committed the entry at `position`, and the other nodes
 /// of a cluster have confirmed that this one led when it started the ReadIndex request `question`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     /// The newest entry that the output depends on.
-    pub position: Position,
+    pub(crate) position: Position,
     /// The id of a ReadIndex request, from [`Journal::confirm_leadership`]; 0 on a single server.
-    pub question: u64,
+    pub(crate) question: u64,
 }
 
 impl Ticket {
     /// Greater than any real ticket.
-    pub const MAX: Self = Self { position: Position { term: u32::MAX, index: u64::MAX }, question: u64::MAX };
+    pub(crate) const MAX: Self = Self { position: Position { term: u32::MAX, index: u64::MAX }, question: u64::MAX };
 
     /// The ticket of output that depends on both.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         Self { position: self.position.max(other.position), question: self.question.max(other.question) }
     }
 
     /// Whether output can be sent that depends on this, if `committed` is what the journal has committed and confirmed.
-    pub fn is_covered_by(self, committed: Self) -> bool {
+    pub(crate) fn is_covered_by(self, committed: Self) -> bool {
         self.position <= committed.position && self.question <= committed.question
     }
 }
 
 /// Which entries are committed and durable, or that some were lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
+pub(crate) enum Progress {
     /// No entry was lost.
     Good {
         /// The last committed entry. Replies that depend on it, or on earlier ones, may be sent.
@@ -92,7 +90,7 @@ pub enum Progress {
 
 impl Progress {
     /// The last committed entry.
-    pub fn committed(self) -> Position {
+    pub(crate) fn committed(self) -> Position {
         match self {
             Self::Good { committed, .. } => committed,
             Self::Lost { after } => after,
@@ -103,7 +101,7 @@ impl Progress {
 /// Classes of writes. A journal whose disk becomes full refuses them in this order: first no client can take a new
 /// lock, while clients can still release and renew the locks that they hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum WriteClass {
+pub(crate) enum WriteClass {
     /// It may add data, for example a new lock.
     Growth,
     /// It replaces a long value, or a script adds to a key that exists. Some libraries renew their locks in this way.
@@ -118,17 +116,17 @@ pub enum WriteClass {
 
 impl WriteClass {
     /// All classes.
-    pub const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release, Self::Deletion];
+    pub(crate) const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release, Self::Deletion];
 }
 
 /// The journal has no space for another entry. The write must be refused before it runs (MISCONF).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("MISCONF Errors writing to the AOF file: {0}")]
-pub struct Full(pub String);
+pub(crate) struct Full(pub(crate) String);
 
 impl Full {
     /// The error with the operating system's text for a full disk.
-    pub fn no_space() -> Self {
+    pub(crate) fn no_space() -> Self {
         Self(wal::NO_SPACE.to_owned())
     }
 }
@@ -137,7 +135,7 @@ impl Full {
 /// - positions returned by `append` strictly increase, and `last` is the newest of them;
 /// - `committed` never decreases and never passes `last`, except across `recover`;
 /// - `recover` returns exactly the entries up to the committed position, in order, and ends the state `Lost`.
-pub trait Journal: Send {
+pub(crate) trait Journal: Send {
     /// Whether the journal uses entries. If not, the engine does not build them.
     fn records(&self) -> bool;
     /// Checks that there is space for the entry of one more write of this class.
@@ -299,13 +297,13 @@ pub trait Journal: Send {
 }
 
 /// Called from any thread, also from that of the journal. It must not wait for anything.
-pub type Callback = Arc<dyn Fn() + Send + Sync>;
+pub(crate) type Callback = Arc<dyn Fn() + Send + Sync>;
 
 /// Returns the greatest [`Ticket`] whose output can be sent.
-pub type ReadCommitted = Arc<dyn Fn() -> Ticket + Send + Sync>;
+pub(crate) type ReadCommitted = Arc<dyn Fn() -> Ticket + Send + Sync>;
 
 /// A snapshot that is being written. If it is dropped before [`Snapshot::finish`], its file is removed.
-pub trait Snapshot: Send {
+pub(crate) trait Snapshot: Send {
     /// Notes that the snapshot will lack expired keys whose deletion is not logged yet; false if it must contain them.
     /// Once it is finished, no recovery begins with older files: later entries may depend on the absence of these keys.
     fn try_omit_expired_keys(&mut self) -> bool;

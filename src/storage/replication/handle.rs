@@ -13,13 +13,13 @@ use std::time::Duration;
 
 /// The Raft node of a log, for other threads.
 #[derive(Clone)]
-pub struct NodeHandle {
+pub(crate) struct NodeHandle {
     pub(super) node: Arc<Node>,
 }
 
 impl Wal {
     /// The Raft node of this log, for other threads; `None` on a single server.
-    pub fn node(&self) -> Option<NodeHandle> {
+    pub(crate) fn node(&self) -> Option<NodeHandle> {
         let consensus: Arc<dyn Any + Send + Sync> = self.consensus()?;
         Some(NodeHandle { node: consensus.downcast().ok()? })
     }
@@ -27,7 +27,7 @@ impl Wal {
 
 impl NodeHandle {
     /// Takes a message of another node. May send messages before it returns, but never waits.
-    pub fn receive(&self, from: NodeId, message: Bytes) {
+    pub(crate) fn receive(&self, from: NodeId, message: Bytes) {
         self.node.submit_and_step(|inbox| inbox.push_message(from, message));
     }
 
@@ -60,7 +60,7 @@ impl NodeHandle {
 
     /// Makes this node step down with its next tick. A new term continues from the newest entry, so the time until then
     /// shortens no lease.
-    pub fn step_down(&self) {
+    pub(crate) fn step_down(&self) {
         self.node.state.note_pause();
     }
 
@@ -70,13 +70,13 @@ impl NodeHandle {
     }
 
     /// The leader of the cluster.
-    pub fn leader(&self) -> Leader {
+    pub(crate) fn leader(&self) -> Leader {
         self.node.state.leader()
     }
 
     /// The members of the cluster, as of the last change whose commit this node has stored. Returns the same `Arc`
     /// until they change.
-    pub fn members(&self) -> Arc<Members> {
+    pub(crate) fn members(&self) -> Arc<Members> {
         self.node.state.members().1
     }
 
@@ -92,17 +92,17 @@ impl NodeHandle {
     }
 
     /// The other nodes, if this one leads.
-    pub fn peers(&self) -> Vec<PeerStatus> {
+    pub(crate) fn peers(&self) -> Vec<PeerStatus> {
         self.node.state.peers()
     }
 
     /// Whether the disk has space for new data.
-    pub fn has_disk_space(&self) -> bool {
+    pub(crate) fn has_disk_space(&self) -> bool {
         !self.node.log.refuses_writes()
     }
 
     /// Whether the engine rebuilds its State, or must do so. No other thread can use the engine meanwhile.
-    pub fn is_loading(&self) -> bool {
+    pub(crate) fn is_loading(&self) -> bool {
         self.node.state.is_loading()
     }
 
@@ -122,7 +122,7 @@ impl NodeHandle {
     }
 
     /// Whether the engine has applied all committed entries, except a few that are new.
-    pub fn has_applied_entries(&self) -> bool {
+    pub(crate) fn has_applied_entries(&self) -> bool {
         self.node.state.has_applied_entries()
     }
 
@@ -132,7 +132,7 @@ impl NodeHandle {
     }
 
     /// The index of the last committed entry.
-    pub fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         self.node.state.last_committed()
     }
 
@@ -143,7 +143,7 @@ impl NodeHandle {
 
     /// Makes this node propose a change of the members, if it leads. [`NodeHandle::members`] shows the change once it
     /// is committed.
-    pub fn change_members(&self, change: MemberChange) {
+    pub(crate) fn change_members(&self, change: MemberChange) {
         self.node.submit(|inbox| inbox.changes.push(change));
     }
 }

@@ -9,16 +9,16 @@ use std::fmt::Write;
 
 /// The members of a cluster, with the addresses at which others reach them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Members {
+pub(crate) struct Members {
     /// The nodes whose majority decides.
-    pub voters: BTreeMap<NodeId, String>,
+    pub(crate) voters: BTreeMap<NodeId, String>,
     /// New nodes, which get all entries and do not vote yet.
-    pub learners: BTreeMap<NodeId, String>,
+    pub(crate) learners: BTreeMap<NodeId, String>,
 }
 
 /// A change of the members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MemberChange {
+pub(crate) enum MemberChange {
     /// A new node begins as a learner. It votes once it has caught up. A member only gets the new address.
     Add {
         /// The new node.
@@ -43,29 +43,29 @@ pub enum MemberChange {
 
 impl Members {
     /// Members that all vote, without addresses.
-    pub fn voting(nodes: impl IntoIterator<Item = NodeId>) -> Self {
+    pub(crate) fn voting(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let voters = nodes.into_iter().map(|node| (node, String::new())).collect();
         Self { voters, learners: BTreeMap::new() }
     }
 
     /// All members with their addresses.
-    pub fn iter(&self) -> impl Iterator<Item = (NodeId, &str)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &str)> {
         self.voters.iter().chain(&self.learners).map(|(node, address)| (*node, address.as_str()))
     }
 
     /// Where others reach a member.
-    pub fn address(&self, node: NodeId) -> Option<&str> {
+    pub(crate) fn address(&self, node: NodeId) -> Option<&str> {
         self.voters.get(&node).or_else(|| self.learners.get(&node)).map(String::as_str)
     }
 
     /// Whether the node belongs to the cluster.
-    pub fn contains(&self, node: NodeId) -> bool {
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
         self.voters.contains_key(&node) || self.learners.contains_key(&node)
     }
 
     /// The members after a change; the same ones if the change is impossible or has been made.
     #[must_use]
-    pub fn with(&self, change: &MemberChange) -> Self {
+    pub(crate) fn with(&self, change: &MemberChange) -> Self {
         let mut next = self.clone();
         let removed = match change {
             MemberChange::Move { node, address } => {

@@ -79,7 +79,7 @@ fn encode_with(
 
 /// Whether an encoded message carries entries or a part of a snapshot. It may be long, so others must not wait for it.
 /// Such messages must arrive in order: a gap makes the leader send entries again.
-pub fn carries_data(message: &[u8]) -> bool {
+pub(crate) fn carries_data(message: &[u8]) -> bool {
     let kind = message.first().and_then(|kind| TYPES.get(usize::from(*kind)));
     matches!(kind, Some(MessageType::MsgAppend | MessageType::MsgSnapshot))
 }

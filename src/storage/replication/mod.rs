@@ -95,11 +95,11 @@ mod stepper;
 
 pub(crate) use self::core::ElectionReason;
 pub(crate) use feature_level::{FeatureLevel, LevelSupport};
-pub use handle::NodeHandle;
-pub use members::{MemberChange, Members};
-pub use message::carries_data;
-pub use options::RaftOptions;
-pub use startup::{Membership, SendMessage};
+pub(crate) use handle::NodeHandle;
+pub(crate) use members::{MemberChange, Members};
+pub(crate) use message::carries_data;
+pub(crate) use options::RaftOptions;
+pub(crate) use startup::{Membership, SendMessage};
 #[cfg(test)]
 pub(crate) use stepper::Stepper;
-pub use work::Leader;
+pub(crate) use work::Leader;

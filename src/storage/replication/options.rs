@@ -10,30 +10,30 @@ pub(super) const TICK_US: i64 = 10_000;
 
 /// Options of a node.
 #[derive(Debug, Clone)]
-pub struct RaftOptions {
+pub(crate) struct RaftOptions {
     /// The id of this node.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The members of the cluster before the first entry that changes them.
-    pub members: Members,
+    pub(crate) members: Members,
     /// Ticks between two heartbeats of the leader.
-    pub heartbeat_ticks: usize,
+    pub(crate) heartbeat_ticks: usize,
     /// Ticks without a heartbeat after which a node wants to lead; drawn anew each time.
-    pub election_ticks: Range<usize>,
+    pub(crate) election_ticks: Range<usize>,
     /// Seeds these draws.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// Whether this node bootstraps the cluster: it has the data, or the lowest id if no node has data. It turns the
     /// log of a single server into its own. Other nodes are not elected before they have entries, so they cannot found
     /// a cluster without the data.
-    pub is_founder: bool,
+    pub(crate) is_founder: bool,
     /// The id that this node had in an earlier cluster. As a founder it takes the data of that node.
-    pub former: Option<NodeId>,
+    pub(crate) former: Option<NodeId>,
     /// Bytes of the newest entries that stay in memory, for followers that lag slightly.
-    pub kept_bytes: usize,
+    pub(crate) kept_bytes: usize,
 }
 
 impl RaftOptions {
     /// A leader is replaced 300 to 500 ms after it has failed.
-    pub fn new(node: NodeId, members: Members, seed: u64) -> Self {
+    pub(crate) fn new(node: NodeId, members: Members, seed: u64) -> Self {
         let (heartbeat_ticks, election_ticks) = (5, 30..50);
         let (is_founder, former, kept_bytes) = (false, None, 8 << 20);
         Self { node, members, heartbeat_ticks, election_ticks, seed, is_founder, former, kept_bytes }

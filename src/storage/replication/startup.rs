@@ -21,15 +21,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Sends a message to another node. Must not wait, and may lose the message.
-pub type SendMessage = Arc<dyn Fn(NodeId, Vec<u8>) + Send + Sync>;
+pub(crate) type SendMessage = Arc<dyn Fn(NodeId, Vec<u8>) + Send + Sync>;
 
 /// How a node takes part in a cluster.
 #[derive(Clone)]
-pub struct Membership {
+pub(crate) struct Membership {
     /// The node and its cluster.
-    pub options: RaftOptions,
+    pub(crate) options: RaftOptions,
     /// The way to the other nodes.
-    pub send: SendMessage,
+    pub(crate) send: SendMessage,
 }
 
 impl Wal {
@@ -37,7 +37,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`WalError`]
-    pub fn open_member(dir: &Path, options: &WalOptions, membership: Membership) -> Result<Self, WalError> {
+    pub(crate) fn open_member(dir: &Path, options: &WalOptions, membership: Membership) -> Result<Self, WalError> {
         run_node(ClosedLog::of_node(dir, options)?, membership)
     }
 }

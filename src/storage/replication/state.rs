@@ -125,12 +125,12 @@ const OFFLINE_TICKS: u32 = 100;
 impl PeerStatus {
     /// Whether the node has answered within the last second. Also true in the first second after this node began to
     /// lead, even if the other one does not answer.
-    pub fn is_online(&self) -> bool {
+    pub(crate) fn is_online(&self) -> bool {
         self.silent_ticks < OFFLINE_TICKS
     }
 
     /// Whether the node can lead now: it votes, answers, and lacks few entries.
-    pub fn can_lead(&self) -> bool {
+    pub(crate) fn can_lead(&self) -> bool {
         self.votes && self.has_answered && self.silent_ticks == 0 && self.lag < 1000
     }
 }

@@ -94,13 +94,13 @@ pub(super) struct Work {
 
 /// The leader of a cluster, as far as a node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Leader {
+pub(crate) struct Leader {
     /// 0 if the node knows none.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The term in which it was elected.
-    pub term: u64,
+    pub(crate) term: u64,
     /// Whether an entry of this term is committed. Only then does the leader serve clients.
-    pub has_committed: bool,
+    pub(crate) has_committed: bool,
 }
 
 /// The role of a node.

@@ -39,12 +39,12 @@ mod system;
 
 use arguments::Subcommand;
 use outcome::Exit;
-pub use outcome::Outcome;
+pub(crate) use outcome::Outcome;
 use std::ffi::OsString;
 
 /// Runs the subcommand that `args`, the arguments after the program's name, request. `None` if they are a command line
 /// of the server. Call it before the process has a second thread, because it blocks signals.
-pub fn run(args: &[OsString]) -> Option<Outcome> {
+pub(crate) fn run(args: &[OsString]) -> Option<Outcome> {
     let outcome = invocation::parse(args)?.and_then(|subcommand| match subcommand {
         Subcommand::Lock(arguments) => block_on(lock::run(arguments)),
         Subcommand::Locks(arguments) => block_on(locks::run(arguments)),

@@ -5,13 +5,13 @@ use std::fmt::Display;
 /// What the process must print, and its exit code.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The exit code.
-    pub code: u8,
+    pub(crate) code: u8,
     /// For standard output.
-    pub output: String,
+    pub(crate) output: String,
     /// For standard error.
-    pub errors: String,
+    pub(crate) errors: String,
 }
 
 impl Outcome {

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// A sequence of entries with ascending ids, and the groups that read it. Unlike other collections, it can be the value
 /// of a key while it is empty.
 #[derive(Clone, Debug)]
-pub struct Stream(CowBox<Parts>);
+pub(crate) struct Stream(CowBox<Parts>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Parts {

@@ -6,13 +6,13 @@ use crate::database::command::args;
 /// Appends the indexes of the arguments that are keys, in order, as `COMMAND GETKEYS` lists them.
 ///
 /// Returns false if a specification does not match the arguments (the number of keys is not a number, or too large).
-pub fn key_positions(spec: &Spec, argv: &[&[u8]], into: &mut Vec<usize>) -> bool {
+pub(crate) fn key_positions(spec: &Spec, argv: &[&[u8]], into: &mut Vec<usize>) -> bool {
     spec.keys.iter().filter(|keys| !keys.access.contains(Access::NOT_KEY)).all(|keys| add_keys(keys, argv, into))
 }
 
 /// The positions of the keys, in the order of the specifications, and how the command uses them; empty if a
 /// specification does not match.
-pub fn keys_with_access(spec: &Spec, argv: &[&[u8]]) -> Vec<(usize, Access)> {
+pub(crate) fn keys_with_access(spec: &Spec, argv: &[&[u8]]) -> Vec<(usize, Access)> {
     if spec.name == "migrate" {
         return migrate_keys(argv).map(|at| (at, spec.keys[0].access)).collect();
     }
@@ -38,7 +38,7 @@ fn migrate_keys(argv: &[&[u8]]) -> std::ops::Range<usize> {
 }
 
 /// The positions of users and passwords in MIGRATE, and the position of the option KEYS.
-pub fn migrate_options(argv: &[&[u8]]) -> (Vec<usize>, Option<usize>) {
+pub(crate) fn migrate_options(argv: &[&[u8]]) -> (Vec<usize>, Option<usize>) {
     let (mut credentials, mut at) = (Vec::new(), 6);
     while let Some(word) = argv.get(at) {
         let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());

@@ -43,12 +43,12 @@ impl DbHandle<'_> {
     /// Counts that a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is empty
     /// if a script has read the deadline of the lock. No effect if the key is not a lock, unless it was created like
     /// one and other clients keep trying.
-    pub fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
+    pub(crate) fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
         self.report(|events| events.found_taken(key, owner));
     }
 
     /// Counts that LOCK did not get the lock `key` for `owner`.
-    pub fn count_refused_owner(&mut self, key: &[u8], owner: &[u8]) {
+    pub(crate) fn count_refused_owner(&mut self, key: &[u8], owner: &[u8]) {
         self.report(|events| events.refused(key, owner));
     }
 

@@ -11,22 +11,22 @@ use crate::lock::tokens::next_token;
 
 impl State {
     /// The largest fencing token so far.
-    pub fn last_token(&self) -> u64 {
+    pub(crate) fn last_token(&self) -> u64 {
         self.last_token
     }
 
     /// Makes all later tokens greater than `number`.
-    pub fn raise_last_token(&mut self, number: u64) {
+    pub(crate) fn raise_last_token(&mut self, number: u64) {
         self.last_token = self.last_token.max(number);
     }
 
     /// The token for the next lock: greater than all before, and at least the Unix time in microseconds.
-    pub fn next_token(&self, now: Millis) -> u64 {
+    pub(crate) fn next_token(&self, now: Millis) -> u64 {
         next_token(self.last_token, now.0.saturating_add(self.wall_offset_ms()))
     }
 
     /// The token of a key; `None` if the key is not a lock that LOCK took.
-    pub fn token(&self, db: usize, key: &[u8]) -> Option<Token> {
+    pub(crate) fn token(&self, db: usize, key: &[u8]) -> Option<Token> {
         let db = &self.dbs[db];
         if db.tokens.is_empty() {
             return None;
@@ -35,7 +35,7 @@ impl State {
     }
 
     /// Applies an effect of the form `TOKEN last` or `TOKEN key number [SESSION]`. Returns false for any other effect.
-    pub fn apply_token(&mut self, db: usize, effect: &[&[u8]]) -> bool {
+    pub(crate) fn apply_token(&mut self, db: usize, effect: &[&[u8]]) -> bool {
         let number = |word: &[u8]| str::from_utf8(word).ok()?.parse().ok();
         match effect {
             [b"TOKEN", last] => number(last).map(|last| self.raise_last_token(last)).is_some(),
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Sets the token of a key. Does nothing if the key is missing.
-    pub fn set_token(&mut self, db: usize, key: &[u8], token: Token) {
+    pub(crate) fn set_token(&mut self, db: usize, key: &[u8], token: Token) {
         self.raise_last_token(token.number);
         let hash = self.hash(key);
         if let Some(handle) = self.dbs[db].find(hash, key) {
@@ -72,13 +72,13 @@ impl State {
 
 impl DbHandle<'_> {
     /// Sets the token of a key that exists, and logs it.
-    pub fn set_token(&mut self, key: &[u8], token: Token) {
+    pub(crate) fn set_token(&mut self, key: &[u8], token: Token) {
         self.state.set_token(self.db, key, token);
         token.log(key, |words| self.log(words));
     }
 
     /// Removes the token of a lock that loses its owner.
-    pub fn remove_token(&mut self, key: &[u8]) {
+    pub(crate) fn remove_token(&mut self, key: &[u8]) {
         if self.state.token(self.db, key).is_some()
             && let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
         {

@@ -18,6 +18,6 @@ mod watchdog;
 pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
 pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};
-pub use scan::LockCursor;
+pub(crate) use scan::LockCursor;
 pub(crate) use session_holds::DetachedSessions;
 pub(crate) use shared_holds::{BrokenHold, HoldPart};

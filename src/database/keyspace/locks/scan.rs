@@ -12,7 +12,7 @@ use crate::lock::{Certainty, LockNames, StringOrigin};
 ///
 /// It visits each lock exactly once that is held during the whole scan, unless SWAPDB runs meanwhile.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LockCursor {
+pub(crate) struct LockCursor {
     pub(crate) db: usize,
     pub(crate) next_handle: u32,
 }
@@ -33,12 +33,12 @@ impl LockCursor {
 
 impl State {
     /// The number of locks in all databases. Includes expired locks that are not deleted yet.
-    pub fn lock_count(&self) -> usize {
+    pub(crate) fn lock_count(&self) -> usize {
         self.dbs.iter().map(|db| db.lock_count).sum()
     }
 
     /// The lock `key`; `None` if the key is missing or is not a lock.
-    pub fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
+    pub(crate) fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
         self.stored(db, key).filter(|lock| lock.lease.is_lock())
     }
 
@@ -53,7 +53,12 @@ impl State {
     }
 
     /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
-    pub fn scan_locks<'a>(&'a self, cursor: &mut LockCursor, count: usize, visit: impl FnMut(HeldLock<'a>)) -> bool {
+    pub(crate) fn scan_locks<'a>(
+        &'a self,
+        cursor: &mut LockCursor,
+        count: usize,
+        visit: impl FnMut(HeldLock<'a>),
+    ) -> bool {
         self.scan_holds(cursor, count, false, visit)
     }
 
@@ -95,7 +100,13 @@ impl State {
     /// Checks again which of the next `count` handles have locks. Returns false when the scan is complete. Such a scan
     /// is necessary after `names` have changed, after State was rebuilt, and at least every 24 days: it also calls
     /// `LeaseInfo::limit_age`.
-    pub fn recheck_locks(&mut self, cursor: &mut LockCursor, count: usize, names: &LockNames, now: Millis) -> bool {
+    pub(crate) fn recheck_locks(
+        &mut self,
+        cursor: &mut LockCursor,
+        count: usize,
+        names: &LockNames,
+        now: Millis,
+    ) -> bool {
         self.recheck_next(cursor, count, names, None, now)
     }
 

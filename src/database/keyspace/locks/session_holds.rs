@@ -38,7 +38,7 @@ impl State {
 
     /// The database, key and token of each lock that lasts as long as a connection (LOCK .. SESSION), even if its owner
     /// has not connected since a restart.
-    pub fn session_locks(&self) -> Vec<(usize, Box<[u8]>, u64)> {
+    pub(crate) fn session_locks(&self) -> Vec<(usize, Box<[u8]>, u64)> {
         let dbs = self.dbs.iter().enumerate();
         dbs.flat_map(|(index, db)| {
             db.tokens.sessions().map(move |(handle, token)| (index, db.items[handle].key.as_bytes().into(), token))
@@ -162,7 +162,7 @@ impl State {
 impl DbHandle<'_> {
     /// Sets the deadline of a key, even if the old one has passed. Does nothing if the key is missing or has a later
     /// deadline. Logs nothing.
-    pub fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
+    pub(crate) fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
         if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) {
             self.extend_item_lease(handle, deadline);
         }

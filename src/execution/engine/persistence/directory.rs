@@ -91,7 +91,7 @@ impl Drop for LockFile {
 
 /// Keeps directories locked until all its clones are dropped.
 #[derive(Clone, Default)]
-pub struct DirectoryGuard {
+pub(crate) struct DirectoryGuard {
     locks: Vec<Arc<DirectoryLock>>,
     /// Held by the thread of this process that uses the log.
     pub(in crate::execution::engine) log: Arc<Mutex<()>>,
@@ -102,7 +102,7 @@ impl DirectoryGuard {
     ///
     /// # Errors
     /// As [`DirectoryLocks::lock_for`], or a lock file exists and cannot be opened.
-    pub fn lock_files(&self) -> io::Result<()> {
+    pub(crate) fn lock_files(&self) -> io::Result<()> {
         self.locks.iter().try_for_each(|lock| lock.file.lock().lock())
     }
 
@@ -123,7 +123,7 @@ impl DirectoryGuard {
 /// All directory locks of this process, so that it can lock the same directory twice.
 /// The engine releases locks without a guard.
 #[derive(Default)]
-pub struct DirectoryLocks {
+pub(crate) struct DirectoryLocks {
     locks: Vec<Arc<DirectoryLock>>,
     log: Arc<Mutex<()>>,
 }
@@ -134,7 +134,7 @@ impl DirectoryLocks {
     ///
     /// # Errors
     /// [`io::ErrorKind::ResourceBusy`], with a text that names the directory and the owner of the lock.
-    pub fn lock_for(&mut self, config: &Config) -> io::Result<DirectoryGuard> {
+    pub(crate) fn lock_for(&mut self, config: &Config) -> io::Result<DirectoryGuard> {
         let mut guard = self.guard(Vec::new());
         if config.appendonly || !config.save.is_empty() {
             guard = self.lock(&config.dir)?;
@@ -155,7 +155,7 @@ impl DirectoryLocks {
     ///
     /// # Errors
     /// As [`DirectoryLocks::lock_for`].
-    pub fn lock(&mut self, dir: &Path) -> io::Result<DirectoryGuard> {
+    pub(crate) fn lock(&mut self, dir: &Path) -> io::Result<DirectoryGuard> {
         let Ok(directory) = File::open(dir).inspect_err(|error| warn_of_missing_lock(dir, error)) else {
             return Ok(self.guard(Vec::new()));
         };

@@ -249,7 +249,7 @@ fn image_options(config: &Config) -> ImageOptions {
 
 /// The name of the file in `dir` into which SAVE writes before it renames the file to `dump.rdb`. redis-server uses the
 /// same name.
-pub fn unfinished_image() -> PathBuf {
+pub(crate) fn unfinished_image() -> PathBuf {
     PathBuf::from(format!("temp-{}.rdb", std::process::id()))
 }
 

@@ -33,7 +33,7 @@ impl Engine {
     ///
     /// # Errors
     /// The file that cannot be loaded, and the reason. The server must not start without these data.
-    pub fn finish_startup(&mut self, replay_us: i64) -> Result<(), String> {
+    pub(crate) fn finish_startup(&mut self, replay_us: i64) -> Result<(), String> {
         if self.local.config.is_clustered() {
             // The leader decides about the data, and it has no other source than the log.
             return Ok(());
@@ -153,7 +153,7 @@ impl Engine {
     ///
     /// # Errors
     /// The path, the position and the reason. The server must not start without these data.
-    pub fn load_image(&mut self) -> Result<(), ImportError> {
+    pub(crate) fn load_image(&mut self) -> Result<(), ImportError> {
         let start_us = self.replica.clock.now_us();
         self.replica.read_clock();
         self.apply_wall_clock_step();
@@ -244,7 +244,7 @@ impl Engine {
     ///
     /// # Errors
     /// The file that cannot be loaded, or the error of the journal. The server must not start without these data.
-    pub fn import_aof(&mut self) -> Result<Option<Loaded>, String> {
+    pub(crate) fn import_aof(&mut self) -> Result<Option<Loaded>, String> {
         self.replica.read_clock();
         // Only the snapshot logs a new offset: after a failed import the journal must be empty, so that the next start
         // tries again.
@@ -316,7 +316,7 @@ impl Engine {
     ///
     /// # Errors
     /// If a file cannot be written.
-    pub fn export_aof(&mut self, dir: &Path) -> io::Result<usize> {
+    pub(crate) fn export_aof(&mut self, dir: &Path) -> io::Result<usize> {
         self.apply_wall_clock_step();
         export_aof(&self.replica.state, dir, &setting(&self.local.config, b"appendfilename"))?;
         Ok(self.replica.state.key_count())

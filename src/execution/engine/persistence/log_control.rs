@@ -211,7 +211,7 @@ impl Engine {
 
     /// The error after which the journal can commit nothing more. The server must then end at once. If a log fails that
     /// is still being started, the server continues without it, and this returns `None`.
-    pub fn journal_failure(&mut self) -> Option<String> {
+    pub(crate) fn journal_failure(&mut self) -> Option<String> {
         let failure = self.journal.failure()?;
         if !self.writes_first_snapshot() {
             return Some(failure);
@@ -317,32 +317,32 @@ impl Engine {
 /// The journal itself.
 impl Engine {
     /// Keeps the locks that the process has taken at startup. `guard` is the one for the settings.
-    pub fn keep_locks(&mut self, locks: DirectoryLocks, guard: DirectoryGuard) {
+    pub(crate) fn keep_locks(&mut self, locks: DirectoryLocks, guard: DirectoryGuard) {
         (self.local.persistence.directory_locks, self.local.persistence.directory_guard) = (locks, guard);
     }
 
     /// Calls `on_progress` after each advance of the commit position, also if the journal is replaced. The callback
     /// runs on a thread of the journal and must not lock the engine.
-    pub fn set_on_progress(&mut self, on_progress: Callback) {
+    pub(crate) fn set_on_progress(&mut self, on_progress: Callback) {
         self.journal.set_on_progress(Callback::clone(&on_progress));
         self.local.persistence.on_progress = Some(on_progress);
     }
 
     /// A function that reads the greatest ticket whose output can be sent, without the engine; `None` if the journal
     /// commits every entry at once.
-    pub fn read_committed(&self) -> Option<crate::storage::journal::ReadCommitted> {
+    pub(crate) fn read_committed(&self) -> Option<crate::storage::journal::ReadCommitted> {
         self.journal.read_committed()
     }
 
     /// A function that makes the journal write appended entries, without the engine; `None` if the journal always does
     /// so itself.
-    pub fn journal_flush(&self) -> Option<Callback> {
+    pub(crate) fn journal_flush(&self) -> Option<Callback> {
         self.journal.flush()
     }
 
     /// Whether the engine has appended entries, or made a ReadIndex request, since the last call. If so, the caller
     /// must call [`Engine::journal_flush`] soon; it may collect more entries before.
-    pub fn take_appended(&mut self) -> bool {
+    pub(crate) fn take_appended(&mut self) -> bool {
         std::mem::take(&mut self.local.persistence.appended) | self.take_read_request()
     }
 
@@ -368,7 +368,7 @@ impl Engine {
     ///
     /// # Errors
     /// The error of `open`, or the log cannot be read.
-    pub fn join_cluster(
+    pub(crate) fn join_cluster(
         &mut self,
         open: impl FnOnce(&Config, &DirectoryGuard) -> Result<Wal, String>,
     ) -> Result<(), String> {
@@ -391,7 +391,7 @@ impl Engine {
     /// # Errors
     /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
     /// directories stay locked.
-    pub fn close_journal(&mut self) -> Result<(), String> {
+    pub(crate) fn close_journal(&mut self) -> Result<(), String> {
         self.halted = true;
         self.replica.read_clock();
         self.log_time();

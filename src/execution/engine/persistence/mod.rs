@@ -17,9 +17,9 @@ mod opening;
 mod snapshot;
 mod stream;
 
-pub use directory::{DirectoryGuard, DirectoryLocks};
-pub use image::unfinished_image;
-pub use opening::{EarlierData, open_journal, open_member_log};
+pub(crate) use directory::{DirectoryGuard, DirectoryLocks};
+pub(crate) use image::unfinished_image;
+pub(crate) use opening::{EarlierData, open_journal, open_member_log};
 
 pub(super) use snapshot::SLICE_US;
 pub(crate) use snapshot::SnapshotKind;

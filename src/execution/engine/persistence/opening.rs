@@ -36,7 +36,7 @@ pub(super) fn warn_of_early_replies(config: &Config) {
 ///
 /// # Errors
 /// The path of the log, and what is wrong with it.
-pub fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn Journal>, LoggedTime), String> {
+pub(crate) fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn Journal>, LoggedTime), String> {
     if !config.appendonly {
         return Ok((Box::new(Memory::new()), LoggedTime::default()));
     }
@@ -49,7 +49,7 @@ pub fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn 
 ///
 /// # Errors
 /// The path of the log, and what is wrong with it.
-pub fn open_member_log(config: &Config, guard: &DirectoryGuard, membership: Membership) -> Result<Wal, String> {
+pub(crate) fn open_member_log(config: &Config, guard: &DirectoryGuard, membership: Membership) -> Result<Wal, String> {
     let options = WalOptions { repair: config.repair, ..WalOptions::default() };
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
     let opened = Wal::open_member(&dir, &options, membership);
@@ -60,7 +60,7 @@ pub fn open_member_log(config: &Config, guard: &DirectoryGuard, membership: Memb
 
 /// The data of an earlier server that a server finds in its directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EarlierData {
+pub(crate) enum EarlierData {
     /// There are none.
     Absent,
     /// The log of holdfast.
@@ -71,7 +71,7 @@ pub enum EarlierData {
 
 impl EarlierData {
     /// Looks for the data of a server with these settings.
-    pub fn find(config: &Config) -> Self {
+    pub(crate) fn find(config: &Config) -> Self {
         let may_exist = |file: &PathBuf| file.try_exists().unwrap_or_else(|error| error.kind() != NotADirectory);
         let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(may_exist));
         if Wal::exists(&log_dir) && !(has_aof && is_log_empty(&log_dir)) && !is_image_newer(config) {

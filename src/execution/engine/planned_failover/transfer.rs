@@ -26,7 +26,7 @@ impl Engine {
     }
 
     /// Makes all requests wait until [`Engine::end_transfer`].
-    pub fn hold_requests(&mut self) {
+    pub(crate) fn hold_requests(&mut self) {
         self.local.pause.set_transferring(true);
         if self.leads() {
             self.log_transfer_time();
@@ -87,7 +87,7 @@ impl Engine {
 
     /// Ends the leadership of this server in favour of another node. Returns false if it does not lead, or if replies
     /// still wait for the journal: then the caller must try again.
-    pub fn transfer_leadership(&mut self, to: NodeId) -> bool {
+    pub(crate) fn transfer_leadership(&mut self, to: NodeId) -> bool {
         let is_started = self.local.pause.is_transferring() && self.leads() && self.journal.transfer_leadership(to);
         if is_started {
             self.storage().restart_snapshot();
@@ -98,7 +98,7 @@ impl Engine {
 
     /// Runs the requests that wait, or releases all connections if another node leads. This ends
     /// [`Engine::hold_requests`], whatever has happened since.
-    pub fn end_transfer(&mut self) {
+    pub(crate) fn end_transfer(&mut self) {
         self.recover_if_lost();
         let waiting = self.local.pause.set_transferring(false);
         if !self.leads() {

@@ -290,7 +290,7 @@ impl Engine {
 
     /// Ends the waits for entries that are on disk now: those of WAIT and WAITAOF, of throttled clients and of the
     /// cleanup. The server calls this after each progress of the journal.
-    pub fn serve_disk_waits(&mut self) {
+    pub(crate) fn serve_disk_waits(&mut self) {
         for session in self.storage().resume_throttled() {
             self.wake(&session);
         }

@@ -100,7 +100,7 @@ fn debug(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 /// DEBUG DIGEST on the Sentinel port: a digest of everything that the nodes of a cluster share. Nodes that have applied
 /// the same entries have the same digest.
-pub fn digest_of_node(engine: &Engine) -> String {
+pub(crate) fn digest_of_node(engine: &Engine) -> String {
     digest::of_shared_state(&engine.replica.state)
 }
 

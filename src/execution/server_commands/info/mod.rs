@@ -54,7 +54,7 @@ fn page(
 }
 
 /// All sections of INFO and a line for each connection. The server logs it when it crashes.
-pub fn report(engine: &mut Engine) -> String {
+pub(crate) fn report(engine: &mut Engine) -> String {
     let mut text = String::from_utf8_lossy(&page(engine, &[b"everything"], REDIS_VERSION, None).text).replace('\r', "");
     for session in engine.open_sessions() {
         text.push_str(&String::from_utf8_lossy(&engine.describe_session(&session, None)));

@@ -11,39 +11,39 @@ use crate::protocol::reply::Reply;
 
 /// Counters since the server started, and current values.
 #[derive(Debug, Clone, Default)]
-pub struct LockMetrics {
+pub(crate) struct LockMetrics {
     /// The number of held locks.
-    pub locks: usize,
+    pub(crate) locks: usize,
     /// The number of owners that wait for a lock.
-    pub waiters: usize,
+    pub(crate) waiters: usize,
     /// The number of successful attempts to take a lock.
-    pub taken: u64,
+    pub(crate) taken: u64,
     /// The number of failed attempts.
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// The number of expired leases. Only locks that LOCK or Redisson took count.
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// The durations of the waits after which a client got the lock.
-    pub waits: Histogram,
+    pub(crate) waits: Histogram,
     /// The durations of the holds that have ended.
-    pub holds: Histogram,
+    pub(crate) holds: Histogram,
     /// The times from the deadline of a key to its deletion.
-    pub expiry_lag: Histogram,
+    pub(crate) expiry_lag: Histogram,
     /// The setting `lock-log-slower-than`; `None` if the log of slow locks is off.
-    pub slow_ms: Option<i64>,
+    pub(crate) slow_ms: Option<i64>,
     /// The number of times that the journal was synced to disk.
-    pub syncs: u64,
+    pub(crate) syncs: u64,
     /// The total time of these syncs.
-    pub sync_us: u64,
+    pub(crate) sync_us: u64,
     /// The number of journal entries that are not committed.
-    pub lag: u64,
+    pub(crate) lag: u64,
     /// Whether this server is the leader. A single server always is.
-    pub leader: bool,
+    pub(crate) leader: bool,
     /// The term of the position of the newest journal entry. It counts recoveries, and is not the term of Raft.
-    pub term: u32,
+    pub(crate) term: u32,
 }
 
 /// Reads all values. O(number of waiters).
-pub fn lock_metrics(engine: &mut Engine) -> LockMetrics {
+pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
     let waiters = with_monitor(engine, |engine, monitor| monitor.count_waiters(engine));
     let (locks, journal) = (&engine.replica.recorder.locks, &engine.journal);
     let (last, status) = (journal.last(), journal.status());

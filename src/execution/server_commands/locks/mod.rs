@@ -26,7 +26,7 @@ mod waits;
 
 pub(crate) use crate::lock::view::deadlocks::DeadlockCounts;
 pub(crate) use endings::PAGE_CLIENT_NAME;
-pub use metrics::{LockMetrics, lock_metrics};
+pub(crate) use metrics::{LockMetrics, lock_metrics};
 pub(crate) use metrics::{deadlock_counts, lock_totals};
 pub(super) use monitor::LockMonitor;
 

@@ -4,7 +4,7 @@
 pub(in crate::lock) mod group;
 mod names;
 
-pub use names::*;
+pub(crate) use names::*;
 
 use super::native::{HASH_OF_OWNERS, has_field};
 use super::readers::{self, SHARED_MODE};

@@ -5,7 +5,7 @@ use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
 /// Redisson stores the result of a release under a key with this prefix.
-pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
+pub(crate) const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
 /// The prefix for [`redisson_name`] of the key in which Redisson counts the fencing tokens of a lock.
 const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
 /// Redisson adds this to the owner of a write lock.
@@ -16,14 +16,14 @@ pub(in crate::lock) const PERMITS_SUFFIX: &[u8] = b":timeout";
 pub(in crate::lock) const UUID_BYTES: usize = 36;
 
 /// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
-pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
+pub(crate) fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
     let (open, close): (&[u8], &[u8]) = if key.contains(&b'{') { (b"", b"") } else { (b"{", b"}") };
     [prefix.as_bytes(), b":", open, key, close].concat()
 }
 
 /// The keys for which [`redisson_name`] may have returned `channel`. The channel of a fair lock also ends with the
 /// owner, which is `:UUID:THREAD`.
-pub fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
     let name = memchr::memchr(b':', channel).map_or(channel, |colon| &channel[colon + 1..]);
     let names = memchr::memrchr_iter(b':', name).take(2).map(|colon| &name[..colon]).chain([name]);
     names.flat_map(|name| [Some(name), name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))]).flatten()

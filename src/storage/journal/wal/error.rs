@@ -2,7 +2,7 @@
 
 /// Why a log cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum WalError {
+pub(crate) enum WalError {
     /// The disk reports an error.
     #[error("{file}: {error}")]
     Io {

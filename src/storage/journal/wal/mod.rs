@@ -53,10 +53,10 @@ mod simulated;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use error::WalError;
-pub use options::{FsyncPolicy, WalOptions};
-pub use reader::WalReader;
-pub use status::{PeerStatus, WalStatus};
+pub(crate) use error::WalError;
+pub(crate) use options::{FsyncPolicy, WalOptions};
+pub(crate) use reader::WalReader;
+pub(crate) use status::{PeerStatus, WalStatus};
 
 #[cfg(test)]
 pub(crate) use {
@@ -81,7 +81,7 @@ use std::thread::JoinHandle;
 pub(super) const NO_SPACE: &str = "No space left on device";
 
 /// A log on a disk.
-pub struct Wal {
+pub(crate) struct Wal {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
     shared: Arc<WalShared>,
@@ -104,7 +104,7 @@ pub struct Wal {
 
 impl Wal {
     /// Keeps `lock` until the log is closed and no thread uses its files.
-    pub fn keep(&mut self, lock: impl Send + Sync + 'static) {
+    pub(crate) fn keep(&mut self, lock: impl Send + Sync + 'static) {
         self.lock = Some(Arc::new(lock));
     }
 
@@ -114,12 +114,12 @@ impl Wal {
     }
 
     /// The server time that was logged when the log was opened.
-    pub fn logged_time(&self) -> LoggedTime {
+    pub(crate) fn logged_time(&self) -> LoggedTime {
         self.logged_time
     }
 
     /// How many records come after the snapshot that a recovery begins with.
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.records
     }
 

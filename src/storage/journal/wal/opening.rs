@@ -21,7 +21,7 @@ use std::time::Duration;
 
 impl Wal {
     /// Whether there is a log in the directory `dir`. Also true if `dir` cannot be read: opening the log reports that.
-    pub fn exists(dir: &Path) -> bool {
+    pub(crate) fn exists(dir: &Path) -> bool {
         let has_log = |disk: Directory| {
             let files = Files::list(&disk)?;
             Ok(!files.segments.is_empty() || !files.snapshots.is_empty() || !matches!(Parts::read(&disk), Ok(None)))
@@ -34,7 +34,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`WalError`]
-    pub fn open(dir: &Path, options: &WalOptions, term: u32) -> Result<Self, WalError> {
+    pub(crate) fn open(dir: &Path, options: &WalOptions, term: u32) -> Result<Self, WalError> {
         let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
         Self::on_disk(Arc::new(directory), options, term)
     }

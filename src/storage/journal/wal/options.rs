@@ -2,7 +2,7 @@
 
 /// When records are synced. With each policy, replies wait until the operating system has their records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum FsyncPolicy {
+pub(crate) enum FsyncPolicy {
     /// Before any reply that depends on them.
     #[default]
     Always,
@@ -20,19 +20,19 @@ impl FsyncPolicy {
 
 /// Options for opening a log.
 #[derive(Debug, Clone)]
-pub struct WalOptions {
+pub(crate) struct WalOptions {
     /// When records are synced.
-    pub fsync: FsyncPolicy,
+    pub(crate) fsync: FsyncPolicy,
     /// Space that is reserved for records at once.
-    pub segment_bytes: u64,
+    pub(crate) segment_bytes: u64,
     /// Remove everything after the first damage, instead of refusing the log.
-    pub repair: bool,
+    pub(crate) repair: bool,
     /// The server has other data than the log: appended records count once a snapshot of these data is finished. Until
     /// then a restart uses the earlier contents of the log, and no reply waits for the appended records.
-    pub other_data: bool,
+    pub(crate) other_data: bool,
     /// With `other_data`: files of the log were deleted or damaged. The server repairs the rest, and marks it as
     /// incomplete.
-    pub replaces_deleted: bool,
+    pub(crate) replaces_deleted: bool,
 }
 
 impl Default for WalOptions {

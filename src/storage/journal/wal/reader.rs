@@ -9,7 +9,7 @@ use crate::storage::journal::{Entry, Full, Journal, Position, Progress, WriteCla
 use std::path::Path;
 
 /// The log in a directory, read-only. Appended entries are discarded.
-pub struct WalReader {
+pub(crate) struct WalReader {
     disk: Directory,
     last: Position,
 }
@@ -19,13 +19,13 @@ impl WalReader {
     ///
     /// # Errors
     /// [`WalError`]
-    pub fn open(dir: &Path) -> Result<Self, WalError> {
+    pub(crate) fn open(dir: &Path) -> Result<Self, WalError> {
         let disk = Directory::open(dir).map_err(|error| WalError::Io { file: dir.display().to_string(), error })?;
         Ok(Self { disk, last: Position::default() })
     }
 
     /// Whether a node of a cluster has written the log. False if the manifest cannot be read.
-    pub fn belongs_to_node(&self) -> bool {
+    pub(crate) fn belongs_to_node(&self) -> bool {
         Parts::read(&self.disk)
             .is_ok_and(|parts| parts.is_some_and(|parts| parts.hard_state != StoredHardState::default()))
     }
@@ -35,7 +35,7 @@ impl WalReader {
     ///
     /// # Errors
     /// [`WalError`]
-    pub fn logged_time(&self) -> Result<Option<LoggedTime>, WalError> {
+    pub(crate) fn logged_time(&self) -> Result<Option<LoggedTime>, WalError> {
         let contents = Contents::find(&self.disk, None)?;
         let parts = contents.parts.unwrap_or_default();
         parts.check_complete()?;

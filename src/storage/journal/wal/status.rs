@@ -4,40 +4,40 @@ use crate::storage::journal::NodeId;
 
 /// Figures of a log, for INFO.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WalStatus {
+pub(crate) struct WalStatus {
     /// Bytes of records since the newest snapshot began.
-    pub log_bytes: u64,
+    pub(crate) log_bytes: u64,
     /// Bytes of the newest snapshot; 0 without one.
-    pub snapshot_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
     /// How often the disk has synced.
-    pub syncs: u64,
+    pub(crate) syncs: u64,
     /// The total time of these syncs.
-    pub sync_us: u64,
+    pub(crate) sync_us: u64,
     /// Whether something written has not been synced.
-    pub unsynced: bool,
+    pub(crate) unsynced: bool,
     /// Bytes that wait to be written.
-    pub queued_bytes: usize,
+    pub(crate) queued_bytes: usize,
     /// Why writes are refused.
-    pub write_error: Option<String>,
+    pub(crate) write_error: Option<String>,
     /// A snapshot would free space that is needed: on the disk, or in the memory of a Raft node.
-    pub wants_snapshot: bool,
+    pub(crate) wants_snapshot: bool,
     /// Whether the last snapshot is still being written, published or removed.
-    pub has_snapshot_under_way: bool,
+    pub(crate) has_snapshot_under_way: bool,
     /// The other nodes of the cluster, if this one leads.
-    pub peers: Vec<PeerStatus>,
+    pub(crate) peers: Vec<PeerStatus>,
 }
 
 /// What the leader knows about another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerStatus {
+pub(crate) struct PeerStatus {
     /// The other node.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// Entries that it has not confirmed.
-    pub lag: u64,
+    pub(crate) lag: u64,
     /// Whether it votes: a new node first has to catch up.
-    pub votes: bool,
+    pub(crate) votes: bool,
     /// Whether it has answered since this node began to lead.
-    pub has_answered: bool,
+    pub(crate) has_answered: bool,
     /// Ticks since its last answer, or since this node began to lead.
     pub(crate) silent_ticks: u32,
     /// The index of the last entry that it has on disk.
