@@ -10,11 +10,11 @@
 //!    holds the lock, the busy handler replies instead: it runs a few commands, and refuses all
 //!    others with `BUSY`.
 //! 3. `Engine::execute` reads the clock and checks whether the request may run
-//!    (`execution/engine/admission.rs`): whether the command exists, the arguments are valid, the user has permission,
-//!    and there is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it delays the
-//!    request.
-//! 4. `execution/engine/call.rs` runs the command. All commands run there, whether a client sent them, EXEC runs them
-//!    or a script calls them. It also measures the time.
+//!    (`execution/engine/request/admission.rs`): whether the command exists, the arguments are valid, the user has
+//!    permission, and there is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it
+//!    delays the request.
+//! 4. `execution/engine/request/call.rs` runs the command. All commands run there, whether a client sent them, EXEC
+//!    runs them or a script calls them. It also measures the time.
 //! 5. A *data command* (`command`) reads and changes the keys of one database through a
 //!    `DbHandle` and writes its reply to a `Sink`. A *server command*
 //!    (`server_commands`) can also reach clients, scripts and settings. A few of them concern only their connection,
@@ -22,9 +22,9 @@
 //!    that the busy handler can run them, too.
 //! 6. The database handle records each change in the `Recorder`. After each command the engine
 //!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
-//! 7. `execution/engine/finish.rs` finishes the command, script or transaction: it appends one entry to the `journal`
-//!    and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
-//!    (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
+//! 7. `execution/engine/request/finish.rs` finishes the command, script or transaction: it appends one entry to the
+//!    `journal` and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest
+//!    first (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
 //! 8. The replies go into the outbox of the connection (`session`), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`node/net/event_loop.rs`), it starts writing the
@@ -40,8 +40,8 @@
 //! 2. The request takes the steps above. `execution/engine/lock/` parses it and asks the [`lock`] module whether the
 //!    owner may have the lock or has to wait. `database/command/lock/` then stores the hold and its fencing token, and
 //!    records the effects.
-//! 3. `execution/engine/finish.rs` appends the effects to the journal, which only queues them in memory. The reply goes
-//!    into the outbox with a [ticket](#journal-and-tickets) that names this entry.
+//! 3. `execution/engine/request/finish.rs` appends the effects to the journal, which only queues them in memory. The
+//!    reply goes into the outbox with a [ticket](#journal-and-tickets) that names this entry.
 //! 4. At the end of its round, the I/O thread wakes the thread `replication`. This thread takes all queued entries as
 //!    one batch (`storage/journal/wal/batcher.rs`) and proposes the batch as one Raft entry
 //!    (`storage/replication/proposer.rs`).
@@ -60,7 +60,8 @@
 //! `appendonly yes`, the thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
 //!
 //! Only one kind of output does not wait for its commit: the message with which Redisson announces a release. It only
-//! makes the waiters try again, and the replies to these attempts do wait (`execution/engine/subscriptions.rs`).
+//! makes the waiters try again, and the replies to these attempts do wait
+//! (`execution/engine/commands/subscriptions.rs`).
 //!
 //! # The same request through the agent
 //!
@@ -229,9 +230,9 @@
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
 //! - summary, version, syntax, or flags that contradict the keys: `execution/server_commands/command_info/tests.rs`;
 //! - the feature level of the next release, `..Spec::new(..).needs_level(9)`:
-//!   `execution/engine/feature_level/tests.rs`. A replicated setting needs the same call, and an effect that is no
-//!   command a line in `database/command/levels.rs`. Code that logs such an effect, or a new option of an old command,
-//!   first calls `engine.levels().check(..)`;
+//!   `execution/engine/leadership/feature_level/tests.rs`. A replicated setting needs the same call, and an effect that
+//!   is no command a line in `database/command/levels.rs`. Code that logs such an effect, or a new option of an old
+//!   command, first calls `engine.levels().check(..)`;
 //! - the page in `docs/reference/`, which `make reference` writes;
 //! - a write that has no line in `testing/replay/requests.txt`;
 //! - a write that is not recorded, or one that depends on the time or on chance and is logged as it was sent: tests run
@@ -278,8 +279,8 @@
 //! engines.
 //!
 //! In a cluster State also contains what clients expect of each new leader: their scripts, and the users and settings
-//! that ACL and CONFIG SET have changed (`execution/engine/cluster_settings.rs`). Its *feature level* says which
-//! effects all members can apply (`execution/engine/feature_level.rs`).
+//! that ACL and CONFIG SET have changed (`execution/engine/leadership/cluster_settings.rs`). Its *feature level* says
+//! which effects all members can apply (`execution/engine/leadership/feature_level.rs`).
 //!
 //! After REPLICAOF, State also names a *source*: a Redis server whose changes the leader logs, together with their
 //! offset. Meanwhile clients cannot write, and no key expires (`execution/engine/following/`,

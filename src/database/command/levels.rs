@@ -1,5 +1,5 @@
-//! Declares the feature level of commands and effects. `execution/engine/feature_level.rs` refuses what the cluster
-//! lacks.
+//! Declares the feature level of commands and effects. `execution/engine/leadership/feature_level.rs` refuses what the
+//! cluster lacks.
 
 use super::{Flags, Spec, find};
 use crate::data_types::rdb;

@@ -13,109 +13,76 @@
 //! its folder: `clients/`, `waiters/`, `scripts/` and `persistence/`. None changes another one. Methods of the
 //! engine exist only for work that needs several of them.
 //!
-//! # The way of a request
+//! | folder | job |
+//! |---|---|
+//! | `request/` | The way of a request: admission, the call, and the entry in the journal. |
+//! | `commands/` | The table of all commands, their context, and the commands that the engine itself depends on. |
+//! | `lock/` | LOCK and its relatives. |
+//! | `scripts/` | The Lua VMs, EVAL and FUNCTION. |
+//! | `busy/` | Requests that arrive during a slow script. |
+//! | `agent/` | Requests that come through `holdfast agent`. |
+//! | `clients/` | The connections, with their channels, watched keys and cached keys. |
+//! | `waiters/` | The clients that are blocked in a command. |
+//! | `timers/` | Work that time triggers. |
+//! | `quota/` | The limits of memory and disk space, and eviction. |
+//! | `persistence/` | The journal and the snapshots. |
+//! | `leadership/` | Changes of the leader, and what applies to all nodes of a cluster. |
+//! | `following/` | Following a Redis server after REPLICAOF. |
+//! | `local/` | The state of this process, its settings and its statistics. |
 //!
-//! 1. `admission.rs` checks whether the request may run, and queues it after MULTI. `quota/` checks memory and disk.
-//! 2. `call.rs` runs the command, and notifies the other parts of changed keys. Scripts and EXEC run each of their
-//!    commands there, too.
-//! 3. `finish.rs` appends one entry to the journal, and puts messages into outboxes.
-//! 4. `waiters/serve.rs` and `lock/driver.rs` serve the clients that wait for a changed key.
-//!
-//! # Other events
-//!
-//! - Time passes: `timers.rs`. A connection ends: `connections.rs`. The server ends: `shutdown.rs`.
-//! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `planned_failover/`.
-//! - The cluster changes a setting, a user or its feature level: `cluster_settings.rs`.
-//! - A request comes through `holdfast agent`: `agent/`.
-//! - The server follows a Redis server: `following/`.
-//! - The data or the journal are replaced: `persistence/load.rs`, `persistence/log_control.rs`.
-//! - A request arrives during a slow script: `busy_handler.rs`, `busy_replies.rs`, `deferred.rs`. Commands that also
-//!   run then use a [`ConnectionContext`].
-//!
-//! # Commands
-//!
-//! Those that the engine itself depends on are here: `transaction.rs`, `subscriptions.rs`, `blocking.rs`,
-//! `blocking_sorted.rs`, `blocking_stream.rs`, and those in `scripts/`, `lock/` and `persistence/`. All others are in
-//! [`server_commands`](crate::execution::server_commands) and [`command`](crate::database::command). `observer.rs`
-//! notifies them of events.
+//! All other commands are in [`server_commands`](crate::execution::server_commands) and
+//! [`command`](crate::database::command).
 
-mod admission;
 pub(crate) mod agent;
-pub(crate) mod blocking;
-pub(crate) mod blocking_sorted;
-pub(crate) mod blocking_stream;
-mod busy_handler;
-mod busy_replies;
-mod call;
+mod busy;
 mod clients;
-mod cluster_settings;
-mod commands;
-mod config_check;
-mod connection_command;
-mod connections;
-mod deferred;
-mod defragmentation;
-mod environment;
-mod feature_level;
-mod finish;
+pub(crate) mod commands;
 mod following;
-mod handshake;
+mod leadership;
 mod local;
 pub(crate) mod lock;
-mod observer;
-mod pause;
-mod permissions;
 pub(crate) mod persistence;
-mod planned_failover;
 mod quota;
-mod recovery;
-pub(crate) mod replconf;
+mod request;
 pub(crate) mod scripts;
-mod settings;
-mod shared_atomics;
-mod shutdown;
-mod slots;
-mod stats;
-pub(crate) mod subscriptions;
-mod timer_state;
 mod timers;
-pub(crate) mod transaction;
-mod turn;
 mod waiters;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use busy_handler::BusyHandler;
+pub(crate) use busy::handler::BusyHandler;
+pub(crate) use commands::connection_context::ConnectionContext;
+pub(crate) use commands::connection_context::Runner;
+pub(crate) use commands::shutdown::ShutdownResult;
 pub(crate) use commands::{Context, Flow, ServerCommand, ServerContext, ServerFunction, ServerResult};
-pub(crate) use connection_command::ConnectionContext;
-pub(crate) use connection_command::Runner;
-pub(crate) use environment::{Environment, ListenError, MigrateBatch, MigrateError, MigrateReply, NoEnvironment};
+pub(crate) use local::environment::{
+    Environment, ListenError, MigrateBatch, MigrateError, MigrateReply, NoEnvironment,
+};
+pub(crate) use local::shared_atomics::SharedAtomics;
 pub(crate) use persistence::{
     DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_log, unfinished_image,
 };
-pub(crate) use shared_atomics::SharedAtomics;
-pub(crate) use shutdown::ShutdownResult;
 
-pub(crate) use admission::refuse_http;
 pub(crate) use clients::redirection;
+pub(crate) use commands::handshake::{Handshake, check_name};
+pub(crate) use commands::observer::Family;
+pub(crate) use commands::observer::{Call, Observer};
 pub(crate) use commands::{Commands, RegisteredCommand};
-pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use following::{LinkId, Stored};
-pub(crate) use handshake::{Handshake, check_name};
+pub(crate) use leadership::planned_failover::{CopiedSession, Handover, IdleCopy};
+pub(crate) use local::config_check::{config_errors, password_warning};
 pub(crate) use local::random_hex_id;
-pub(crate) use observer::Family;
-pub(crate) use observer::{Call, Observer};
-pub(crate) use pause::PauseMode;
-#[cfg(test)]
-pub(crate) use permissions::catalog;
-pub(crate) use permissions::read_acl_file;
+pub(crate) use local::stats::Durations;
 pub(crate) use persistence::SnapshotKind;
-pub(crate) use planned_failover::{CopiedSession, Handover, IdleCopy};
 pub(crate) use quota::{RefusedWrites, request_bytes};
+pub(crate) use request::admission::refuse_http;
+pub(crate) use request::pause::PauseMode;
+#[cfg(test)]
+pub(crate) use request::permissions::catalog;
+pub(crate) use request::permissions::read_acl_file;
+pub(crate) use request::turn::Turn;
 pub(crate) use scripts::ScriptMemory;
-pub(crate) use stats::Durations;
-pub(crate) use turn::Turn;
 pub(crate) use waiters::WaitId;
 
 use crate::base::time::Clock;
@@ -177,7 +144,7 @@ impl Engine {
         env: Arc<dyn Environment>,
         families: &[Family],
     ) -> Result<Self, String> {
-        let limits = settings::encoding_limits(&config);
+        let limits = local::settings::encoding_limits(&config);
         let mut replica = Replica::new(config.databases, limits, journal.records(), clock);
         replica.set_session_timeout(config.lock_session_timeout_ms);
         let local = Local::new(config, &replica.clock, sessions, env, families)?;

@@ -3,7 +3,7 @@
 //! This module decides what happens when. It has no socket, reads no clock and does not know the engine. Its two state
 //! machines get the time and a *host*, whose calls return at once. Whatever takes time, they return to the caller as a
 //! step. `node/cluster/planned_failover/` carries the steps out with sockets and timers, and the simulator with events.
-//! Both use `execution/engine/planned_failover/` for sessions and requests.
+//! Both use `execution/engine/leadership/planned_failover/` for sessions and requests.
 //!
 //! | File | Decides |
 //! |---|---|

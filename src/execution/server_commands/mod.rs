@@ -35,17 +35,17 @@ use crate::protocol::request::Argv;
 
 /// All families. The engine gets them when it starts.
 pub(crate) const FAMILIES: &[Family] = &[
-    Family::new(engine::transaction::COMMANDS),
-    Family::new(engine::subscriptions::COMMANDS),
-    Family::new(engine::blocking::COMMANDS),
-    Family::new(engine::blocking_sorted::COMMANDS),
-    Family::new(engine::blocking_stream::COMMANDS),
+    Family::new(engine::commands::transaction::COMMANDS),
+    Family::new(engine::commands::subscriptions::COMMANDS),
+    Family::new(engine::commands::blocking::COMMANDS),
+    Family::new(engine::commands::blocking_sorted::COMMANDS),
+    Family::new(engine::commands::blocking_stream::COMMANDS),
     Family::new(engine::lock::COMMANDS),
     Family::new(engine::scripts::eval::COMMANDS),
     Family::new(engine::scripts::functions::COMMANDS),
     Family::new(engine::persistence::image::COMMANDS),
     Family::new(engine::persistence::compaction::COMMANDS),
-    Family::new(engine::replconf::COMMANDS),
+    Family::new(engine::commands::replconf::COMMANDS),
     Family::new(connection::COMMANDS),
     Family::new(client::COMMANDS),
     Family::new(acl::COMMANDS),

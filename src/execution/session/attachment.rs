@@ -1,7 +1,7 @@
 //! How a session and its connection part and meet again in a planned failover.
 //!
-//! The old leader sends the session to the new one, in a *handover* (`execution/engine/planned_failover/`). The
-//! connection goes its own way, with a [`Resumption`]. The engine and the thread of the connection both change the
+//! The old leader sends the session to the new one, in a *handover* (`execution/engine/leadership/planned_failover/`).
+//! The connection goes its own way, with a [`Resumption`]. The engine and the thread of the connection both change the
 //! [`Attachment`], so each step is one function that holds its lock.
 
 use super::{Client, Muted, Registry, Session, SessionFlags, Transaction, WatchedKeys};

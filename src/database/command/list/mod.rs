@@ -1,6 +1,6 @@
 //! List commands: `ends` pushes and pops, `transfer` moves an element to another list, `middle` changes elements by
-//! position or value, `read` only reads. The blocking commands are in `execution/engine/blocking.rs` and use the
-//! `pub(crate)` functions here.
+//! position or value, `read` only reads. The blocking commands are in `execution/engine/commands/blocking.rs` and use
+//! the `pub(crate)` functions here.
 
 mod ends;
 mod middle;

@@ -1,5 +1,5 @@
-//! Streams and their consumer groups. `execution/engine/blocking_stream.rs` declares XREAD and XREADGROUP, which can
-//! wait.
+//! Streams and their consumer groups. `execution/engine/commands/blocking_stream.rs` declares XREAD and XREADGROUP,
+//! which can wait.
 //!
 //! The journal gets what Redis 7.0 propagates: XADD with the id, trimming with the exact length, and one XCLAIM with
 //! time and count for each delivery. No effect depends on how a stream is divided into blocks, which differs between

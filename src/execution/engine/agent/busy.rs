@@ -6,8 +6,8 @@ use super::replies::{close_on_request, finish_reply, is_unrepeatable, note_reque
 use crate::agent_protocol::control::{Control, NAME};
 use crate::agent_protocol::frame::{self, CloseReason, Kind, LeaderInfo, Stamp, write_note};
 use crate::database::command::Group;
-use crate::execution::engine::busy_handler::RunningScript;
-use crate::execution::engine::deferred::Deferred;
+use crate::execution::engine::busy::deferred::Deferred;
+use crate::execution::engine::busy::handler::RunningScript;
 use crate::execution::engine::{BusyHandler, Flow};
 use crate::execution::session::{Client, RestoreRequests};
 use crate::protocol::reply::Sink;

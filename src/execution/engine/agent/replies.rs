@@ -1,7 +1,7 @@
 //! Puts each reply of a link into a frame, and adds a receipt to the entry of each write.
 //!
 //! The receipt must be in the entry of its request. So each path calls this file after the command has written its
-//! reply, and before `finish.rs` appends the entry.
+//! reply, and before `request/finish.rs` appends the entry.
 
 use super::close;
 use crate::agent_protocol::control::{NAME, write_request};
@@ -9,8 +9,8 @@ use crate::agent_protocol::frame::{self, CloseReason, HEADER_BYTES, Kind, OUTPUT
 use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_REDUCED_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::database::command::{Flags, Group};
+use crate::execution::engine::commands::transaction::queued_requests;
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
-use crate::execution::engine::transaction::queued_requests;
 use crate::execution::engine::{Engine, Flow};
 use crate::execution::session::{AgentLink, Client, RestoreRequests, Session, SessionFlags};
 use crate::protocol::reply::Sink;

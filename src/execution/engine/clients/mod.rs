@@ -3,6 +3,7 @@
 //! It reaches the shared state of a connection ([`Session`]), never a socket. It changes no key and knows no journal:
 //! the caller passes the ticket for which output must wait.
 
+mod connections;
 mod delivery;
 mod description;
 mod eviction;
@@ -14,7 +15,7 @@ mod watches;
 pub(crate) use description::redirection;
 pub(super) use handover::HandedSession;
 
-use super::shared_atomics::SharedAtomics;
+use super::local::shared_atomics::SharedAtomics;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::config::OutputLimits;

@@ -5,7 +5,7 @@ use crate::database::exchange::SourceBatch;
 use crate::database::keyspace::{Source, SourceProgress};
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::RegisteredCommand;
-use crate::execution::engine::transaction::queued_requests;
+use crate::execution::engine::commands::transaction::queued_requests;
 use crate::execution::session::Client;
 use crate::storage::journal::WriteClass;
 use crate::storage::replication::FeatureLevel;

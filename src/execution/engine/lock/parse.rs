@@ -3,7 +3,7 @@
 use crate::base::limits::{LOCK_ARGUMENT_BYTES_MAX, MLOCK_KEYS_MAX, QUEUE_CHANNEL_BYTES_MAX};
 use crate::database::command::CommandError;
 use crate::database::command::args::{self, is};
-use crate::execution::engine::blocking::timeout_ms;
+use crate::execution::engine::commands::blocking::timeout_ms;
 use crate::lock::format::readers::can_share_both;
 use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::request::{Acquire, Lease, LockRequest, Mode};

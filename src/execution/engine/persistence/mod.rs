@@ -27,7 +27,7 @@ pub(crate) use stream::SnapshotStream;
 
 use super::Environment;
 use super::quota::MemoryMeter;
-use super::timer_state::Timer;
+use super::timers::state::Timer;
 use crate::base::time::{Clock, Millis};
 use crate::config::Config;
 use crate::database::command::CommandError;

@@ -11,7 +11,8 @@ use crate::database::command::{CommandError, CommandResult, Flags, keys_with_acc
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::RegisteredCommand;
-use crate::execution::engine::{blocking, blocking_stream, lock};
+use crate::execution::engine::commands::{blocking, blocking_stream};
+use crate::execution::engine::lock;
 use crate::lock::Certainty;
 use crate::lock::acquisition::{ScriptInput, Write};
 use crate::lock::view::stats::naming::name_of;

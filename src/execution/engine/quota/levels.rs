@@ -9,7 +9,7 @@ use crate::database::command::{CommandError, Flags, KeyFormat, data_bytes_in};
 use crate::database::quota::{Level, Levels};
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::RegisteredCommand;
-use crate::execution::engine::transaction::for_each_request;
+use crate::execution::engine::commands::transaction::for_each_request;
 use crate::execution::session::Client;
 use crate::lock::Certainty;
 use crate::protocol::request::Argv;

@@ -6,6 +6,7 @@
 //! `levels.rs` measures and reports the shortage, and `eviction.rs` prevents it. This module names no data command.
 
 mod accounts;
+pub(super) mod defragmentation;
 mod eviction;
 mod gate;
 mod levels;
@@ -19,7 +20,7 @@ pub(crate) use memory::{MemoryMeter, request_bytes};
 
 use super::Engine;
 use super::commands::RegisteredCommand;
-use super::transaction::{database_of, for_each_request, queued_requests};
+use super::commands::transaction::{database_of, for_each_request, queued_requests};
 use crate::base::limits::{
     ENTRY_BYTES_MAX, SCRIPT_GROWTH_BYTES, SHORT_TOKEN_BYTES, SMALL_WRITE_BYTES, TOKEN_BYTES_MAX,
 };

@@ -1,7 +1,7 @@
 //! A sink that forwards a script's reply and records the errors in it, for the statistics.
 
 use crate::base::limits::EVENTS_PER_COMMAND_MAX;
-use crate::execution::engine::stats::ERROR_CODE_MAX;
+use crate::execution::engine::local::stats::ERROR_CODE_MAX;
 use crate::protocol::reply::Sink;
 
 /// Forwards a reply to another sink, and records its errors.

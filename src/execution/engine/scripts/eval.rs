@@ -8,14 +8,15 @@ use crate::base::number;
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::ScriptSource;
 use crate::execution::acl::Origin;
-use crate::execution::engine::call::JOURNAL_LOST;
+use crate::execution::engine::Engine;
 use crate::execution::engine::commands::{
     Context, Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult,
 };
 use crate::execution::engine::quota::{Request, ScriptQuota};
+use crate::execution::engine::request::call::JOURNAL_LOST;
+use crate::execution::engine::request::permissions;
 use crate::execution::engine::scripts::error_recorder::ErrorRecorder;
 use crate::execution::engine::scripts::function_stats::RunningFunction;
-use crate::execution::engine::{Engine, permissions};
 use crate::execution::session::Client;
 use crate::lock::acquisition::ScriptInput;
 use crate::protocol::reply::Sink;

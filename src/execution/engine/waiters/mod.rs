@@ -6,7 +6,7 @@ pub(super) mod acknowledgements;
 mod serve;
 
 use super::lock::DeadlockSearch;
-use super::timer_state::Timer;
+use super::timers::state::Timer;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::database::command::{CommandError, DataContext};

@@ -12,7 +12,7 @@ use crate::data_types::value::Value;
 use crate::database::command::CommandError;
 use crate::execution::acl::AclRequest;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
-use crate::execution::engine::permissions::client_refusal;
+use crate::execution::engine::request::permissions::client_refusal;
 use crate::execution::engine::{Engine, ServerResult};
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::request::LockRequest;

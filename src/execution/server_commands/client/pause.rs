@@ -1,4 +1,4 @@
-//! CLIENT PAUSE and CLIENT UNPAUSE. `execution/engine/pause.rs` decides which commands wait.
+//! CLIENT PAUSE and CLIENT UNPAUSE. `execution/engine/request/pause.rs` decides which commands wait.
 
 use super::OTHERS;
 use crate::base::number;

@@ -1,0 +1,126 @@
+//! Ends connections, in all parts of the engine at once: after a close, CLIENT KILL, RESET, an eviction, or a loss of
+//! entries.
+
+use crate::base::time::Millis;
+use crate::execution::engine::Engine;
+use crate::execution::engine::busy::deferred::Deferred;
+use crate::execution::engine::commands::transaction::add_watch;
+use crate::execution::engine::local::random_hex_id;
+use crate::execution::engine::waiters::Waiters;
+use crate::execution::session::{Client, Session, SessionFlags};
+use crate::lock::sessions::Ending;
+use crate::lock::watchdog::ConnectedHolders;
+use crate::protocol::request::{Argv, ClientId};
+use std::sync::Arc;
+
+impl Engine {
+    /// All connections except those that are being closed, oldest first.
+    pub(crate) fn open_sessions(&self) -> Vec<Arc<Session>> {
+        self.local.clients.open()
+    }
+
+    /// The line of a connection in CLIENT LIST. `own` is the client whose request runs, and that request.
+    pub(crate) fn describe_session(&self, session: &Session, own: Option<(&Client, Argv<'_>)>) -> Vec<u8> {
+        self.local.clients.describe(session, own, self.local.commands, self.replica.now)
+    }
+
+    /// Makes the I/O thread of `session` continue with its requests.
+    pub(crate) fn wake(&mut self, session: &Arc<Session>) {
+        self.local.clients.wake(session, self.replica.now);
+    }
+
+    /// Removes all state of a closed connection.
+    pub(crate) fn disconnect(&mut self, client: &mut Client) {
+        client.watched.extend(client.session.take_kept_watches());
+        self.local.clients.unwatch(client);
+        if client.session.is_link() {
+            self.local.links.remove(&client.session);
+        }
+        self.disconnect_holder(&client.session, false);
+        self.remove_client(&client.session, self.replica.clock.now());
+        client.session.unaccount(&self.local.atomics.client_bytes);
+        if self.local.clients.running() == 0 && self.replica.state.sessions.has_ended() && self.leads() {
+            self.replica.read_clock();
+            self.finish_command();
+        }
+        // A script may be running that has already recorded effects.
+        self.replica.recorder.set_recording(self.wants_entries() || !self.replica.recorder.effects.is_empty());
+    }
+
+    /// Closes another connection. From now on it gets no message and is not served any more, even before its I/O thread
+    /// has closed the socket.
+    pub(crate) fn kill(&mut self, session: &Arc<Session>) {
+        session.set_flags(SessionFlags::KILLED | SessionFlags::DISMISSED);
+        self.disconnect_holder(session, true);
+        self.remove_client(session, self.replica.clock.now());
+        self.wake(session);
+    }
+
+    /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
+    fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
+        let (local, lock_sessions) = (&mut self.local, &mut self.replica.state.sessions);
+        local.leave_queue_channels(session.id, &[], now);
+        local.clients.remove(session.id);
+        local.waiters.remove(session.id, now, &mut local.timer);
+        let ending = match session.flags() {
+            flags if flags.contains(SessionFlags::INTERRUPTED) => Ending::Interrupted,
+            flags if flags.contains(SessionFlags::UNREACHABLE) => Ending::Unreachable,
+            _ => Ending::Closed,
+        };
+        lock_sessions.end_client(session.id, ending, now);
+        local.timer.request_any(lock_sessions.next_timer());
+        local.observers.iter_mut().for_each(|observer| observer.client_left(session));
+        local.pause.drop_client(session.id);
+    }
+
+    /// Closes all connections. Replies that are not sent yet are discarded, or with `after_replies` sent. Session locks
+    /// stay for one lease, and the locks of the watchdog are in doubt.
+    pub(in crate::execution::engine) fn close_connections(&mut self, after_replies: bool) {
+        self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
+        self.replica.recorder.holders.iter_mut().for_each(|holders| **holders = ConnectedHolders::default());
+        self.local.waiters = Waiters::default();
+        self.local.links.clear();
+        for session in self.local.clients.close_all(after_replies) {
+            self.remove_client(&session, self.replica.now);
+        }
+        // New entries will reuse the replication offsets of lost entries.
+        self.local.identity.replid = random_hex_id(&mut self.local.random);
+    }
+
+    /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
+    /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
+    pub(crate) fn evict_clients(&mut self, own: Option<ClientId>) {
+        if self.local.atomics.clients_overrun() {
+            let has_password = self.local.permissions.users.asks_for_password();
+            let evicted = self.local.clients.choose_evicted(own, has_password, &self.replica.state.sessions);
+            evicted.iter().for_each(|session| self.kill(session));
+            self.local.clients.end_eviction(&evicted);
+        }
+    }
+
+    /// Applies all changes that were deferred since the last call. The script is still running.
+    pub(crate) fn apply_deferred_changes(&mut self) {
+        let deferred = self.local.busy_handler.take_deferred();
+        deferred.into_iter().for_each(|change| self.apply_deferred(change));
+    }
+
+    /// Applies one change. Also used without a script, for commands that run in the engine and in the busy handler.
+    pub(crate) fn apply_deferred(&mut self, change: Deferred) {
+        match change {
+            Deferred::Watch(session, key) => add_watch(self, session, key),
+            Deferred::Unwatch(session, watched) => self.local.clients.remove_watches(&session, watched),
+            Deferred::Reset(session, watched) => {
+                self.local.clients.remove_watches(&session, watched);
+                self.remove_client(&session, self.replica.now);
+                self.local.clients.messages_mut().drop_receiver(&session);
+            }
+            Deferred::Link(session) => self.add_link(session),
+            Deferred::Denial(denial) => self.log_denial(denial, None),
+            Deferred::Disconnect(session, watched) => {
+                let mut client = Client::new(session, false);
+                client.watched = watched;
+                self.disconnect(&mut client);
+            }
+        }
+    }
+}

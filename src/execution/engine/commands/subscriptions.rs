@@ -1,0 +1,308 @@
+//! SUBSCRIBE and the other commands that subscribe or unsubscribe, PUBLISH, SPUBLISH and PUBSUB.
+//!
+//! The engine puts messages into outboxes in the order of execution, so no subscriber gets a message before the reply
+//! to SUBSCRIBE.
+
+use super::{Flow, ServerCommand, ServerContext, ServerResult};
+use crate::database::command::{Access, Command, Flags, Group, KeySpec, Spec};
+use crate::execution::engine::clients::messages::Departure;
+use crate::execution::pubsub::Kind;
+use crate::protocol::reply::Sink;
+
+pub(crate) const COMMANDS: &[ServerCommand] =
+    &[SUBSCRIBE, UNSUBSCRIBE, PSUBSCRIBE, PUNSUBSCRIBE, SSUBSCRIBE, SUNSUBSCRIBE, PUBLISH, SPUBLISH, PUBSUB];
+
+const LISTENING: Flags =
+    Flags::PUBSUB.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE).union(Flags::ALLOW_SUBSCRIBED);
+const PUBLISHING: Flags =
+    Flags::PUBSUB.union(Flags::LOADING).union(Flags::STALE).union(Flags::FAST).union(Flags::MAY_REPLICATE);
+const SHARD_CHANNELS: &[KeySpec] = &[KeySpec::range(1, -1, 1, Access::NOT_KEY)];
+
+const SUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "2.0.0",
+        summary: "Subscribes to channels.",
+        complexity: "O(N) where N is the number of channels to subscribe to.",
+        syntax: "channel [channel ...]",
+        keeps_arguments: true,
+        ..Spec::new("subscribe", -2, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.subscribe(Kind::Channel, out),
+);
+
+const UNSUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "2.0.0",
+        summary: "Unsubscribes from channels, or from all channels.",
+        complexity: "O(N) where N is the number of clients already subscribed to a channel.",
+        syntax: "[channel [channel ...]]",
+        ..Spec::new("unsubscribe", -1, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.unsubscribe(Kind::Channel, out),
+);
+
+const PSUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "2.0.0",
+        summary: "Subscribes to all channels whose names match patterns.",
+        complexity: "O(N) where N is the number of patterns the client is already subscribed to.",
+        syntax: "pattern=<pattern> [pattern=<pattern> ...]",
+        keeps_arguments: true,
+        ..Spec::new("psubscribe", -2, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.subscribe(Kind::Pattern, out),
+);
+
+const PUNSUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "2.0.0",
+        summary: "Unsubscribes from patterns, or from all patterns.",
+        complexity: "O(N+M) where N is the number of patterns the client is already subscribed and M is the number of \
+                     total patterns subscribed in the system (by any client).",
+        syntax: "[pattern [pattern ...]]",
+        ..Spec::new("punsubscribe", -1, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.unsubscribe(Kind::Pattern, out),
+);
+
+const SSUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "7.0.0",
+        summary: "Subscribes to shard channels.",
+        complexity: "O(N) where N is the number of shard channels to subscribe to.",
+        syntax: "shardchannel [shardchannel ...]",
+        keys: SHARD_CHANNELS,
+        keeps_arguments: true,
+        ..Spec::new("ssubscribe", -2, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.subscribe(Kind::Shard, out),
+);
+
+const SUNSUBSCRIBE: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "7.0.0",
+        summary: "Unsubscribes from shard channels, or from all shard channels.",
+        complexity: "O(N) where N is the number of clients already subscribed to a shard channel.",
+        syntax: "[shardchannel [shardchannel ...]]",
+        keys: SHARD_CHANNELS,
+        ..Spec::new("sunsubscribe", -1, Group::PubSub, LISTENING)
+    },
+    |cx, out| cx.unsubscribe(Kind::Shard, out),
+);
+
+const PUBLISH: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "2.0.0",
+        summary: "Sends a message to all subscribers of a channel, and returns their number.",
+        complexity: "O(N+M) where N is the number of clients subscribed to the receiving channel and M is the total \
+                     number of subscribed patterns (by any client).",
+        syntax: "channel message",
+        ..Spec::new("publish", 3, Group::PubSub, PUBLISHING)
+    },
+    publish,
+);
+
+fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let departure = note_message(cx);
+    cx.engine.replica.recorder.lock_records.announcements.client_published(cx.args[2]);
+    let receivers = cx.engine.local.clients.publish_with(departure, cx.args[1], cx.args[2]);
+    cx.publish_to_observers();
+    out.int(receivers as i64);
+    Ok(Flow::Next)
+}
+
+const SPUBLISH: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "7.0.0",
+        summary: "Sends a message to all subscribers of a shard channel, and returns their number.",
+        complexity: "O(N) where N is the number of clients subscribed to the receiving shard channel.",
+        syntax: "shardchannel message",
+        keys: &[KeySpec::one(1, Access::NOT_KEY)],
+        ..Spec::new("spublish", 3, Group::PubSub, PUBLISHING)
+    },
+    spublish,
+);
+
+fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let departure = note_message(cx);
+    let receivers = cx.engine.local.clients.publish_without_patterns(Kind::Shard, departure, cx.args[1], cx.args[2]);
+    cx.publish_to_observers();
+    out.int(receivers as i64);
+    Ok(Flow::Next)
+}
+
+/// Notes the message of a client for the wake-ups of locks. Redisson's waiters get the message of a release before its
+/// commit, so that their next attempt is on its way meanwhile. The reply to that attempt waits for the commit.
+fn note_message(cx: &mut ServerContext<'_>) -> Departure {
+    let wakeups = cx.engine.local.waiters.wakeups_mut();
+    wakeups.client_published(cx.args[1]);
+    if wakeups.is_release(cx.args[1], cx.args[2]) { Departure::AtOnce } else { Departure::AfterCommit }
+}
+
+const ASKING: Flags = Flags::PUBSUB.union(Flags::LOADING).union(Flags::STALE);
+
+const PUBSUB: ServerCommand = Command {
+    spec: Spec {
+        since: "2.8.0",
+        summary: "A container for commands about subscriptions.",
+        complexity: "Depends on subcommand.",
+        ..Spec::new("pubsub", -2, Group::PubSub, Flags::empty())
+    },
+    run: ServerCommand::CONTAINER,
+    subcommands: &[
+        ServerCommand::engine(
+            Spec {
+                since: "2.8.0",
+                summary: "Lists the channels that have subscribers.",
+                complexity: "O(N) where N is the number of active channels.",
+                syntax: "[pattern]",
+                ..Spec::new("channels", -2, Group::PubSub, ASKING)
+            },
+            |cx, out| cx.list_channels(Kind::Channel, out),
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "2.8.0",
+                summary: "Returns the number of patterns that have subscribers.",
+                ..Spec::new("numpat", 2, Group::PubSub, ASKING)
+            },
+            |cx, out| {
+                out.int(cx.engine.local.clients.pubsub().active_count(Kind::Pattern) as i64);
+                Ok(Flow::Next)
+            },
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "2.8.0",
+                summary: "Returns the number of subscribers of each given channel.",
+                complexity: "O(N) for the NUMSUB subcommand, where N is the number of requested channels",
+                syntax: "[channel [channel ...]]",
+                ..Spec::new("numsub", -2, Group::PubSub, ASKING)
+            },
+            |cx, out| cx.count_listeners(Kind::Channel, out),
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.0.0",
+                summary: "Lists the shard channels that have subscribers.",
+                complexity: "O(N) where N is the number of active shard channels.",
+                syntax: "[pattern]",
+                ..Spec::new("shardchannels", -2, Group::PubSub, ASKING)
+            },
+            |cx, out| cx.list_channels(Kind::Shard, out),
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.0.0",
+                summary: "Returns the number of subscribers of each given shard channel.",
+                complexity: "O(N) where N is the number of requested shard channels",
+                syntax: "[shardchannel [shardchannel ...]]",
+                ..Spec::new("shardnumsub", -2, Group::PubSub, ASKING)
+            },
+            |cx, out| cx.count_listeners(Kind::Shard, out),
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "6.2.0",
+                summary: "Lists the subcommands.",
+                ..Spec::new("help", 2, Group::PubSub, Flags::LOADING.union(Flags::STALE))
+            },
+            |cx, out| cx.help(out),
+        ),
+    ],
+};
+
+/// The first word of the replies to subscribing and to unsubscribing.
+const fn verbs(kind: Kind) -> (&'static str, &'static str) {
+    match kind {
+        Kind::Channel => ("subscribe", "unsubscribe"),
+        Kind::Pattern => ("psubscribe", "punsubscribe"),
+        Kind::Shard => ("ssubscribe", "sunsubscribe"),
+    }
+}
+
+impl ServerContext<'_> {
+    fn subscribe(&mut self, kind: Kind, out: &mut dyn Sink) -> ServerResult {
+        let session = &self.client.session;
+        let id = session.id;
+        for name in &self.args[1..] {
+            let is_new = self.engine.local.clients.subscribe(session, kind, name);
+            let count = self.engine.local.clients.subscription_count(kind, id);
+            acknowledge(verbs(kind).0, Some(name), count, out);
+            if is_new {
+                self.engine.local.send_missed_messages(
+                    &self.engine.replica.db_handle(self.client.db),
+                    kind,
+                    name,
+                    session,
+                );
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    fn unsubscribe(&mut self, kind: Kind, out: &mut dyn Sink) -> ServerResult {
+        let id = self.client.session.id;
+        let verb = verbs(kind).1;
+        if kind == Kind::Channel {
+            self.engine.local.leave_queue_channels(id, &self.args[1..], self.engine.replica.now);
+        }
+        if self.args.len() > 1 {
+            for name in &self.args[1..] {
+                self.engine.local.clients.unsubscribe(&self.client.session, kind, name);
+                acknowledge(verb, Some(name), self.engine.local.clients.subscription_count(kind, id), out);
+            }
+        } else {
+            let names = self.engine.local.clients.unsubscribe_all(&self.client.session, kind);
+            let rest = self.engine.local.clients.subscription_count(kind, id);
+            if names.is_empty() {
+                acknowledge(verb, None, rest, out);
+            }
+            for (n, name) in names.iter().enumerate() {
+                acknowledge(verb, Some(name), rest + names.len() - 1 - n, out);
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    fn list_channels(&mut self, kind: Kind, out: &mut dyn Sink) -> ServerResult {
+        if self.args.len() > 3 {
+            return Err(self.subcommand_syntax());
+        }
+        let names = self.engine.local.clients.pubsub().active(kind, self.args.get(2).copied());
+        out.array(names.len());
+        names.iter().for_each(|name| out.bulk(name));
+        Ok(Flow::Next)
+    }
+
+    fn count_listeners(&mut self, kind: Kind, out: &mut dyn Sink) -> ServerResult {
+        let names = &self.args[2..];
+        out.array(names.len() * 2);
+        for name in names {
+            out.bulk(name);
+            out.int(self.engine.local.clients.pubsub().receiver_count(kind, name) as i64);
+        }
+        Ok(Flow::Next)
+    }
+
+    /// Notifies observers of PUBLISH or SPUBLISH, because SYNC sends messages to its clients, too.
+    fn publish_to_observers(&mut self) {
+        let (recorder, observers) = (&self.engine.replica.recorder, &mut self.engine.local.observers);
+        if recorder.is_recording() {
+            let effects = recorder.effects.len();
+            observers.iter_mut().for_each(|observer| observer.message_published(effects, self.client.db, self.args));
+        }
+    }
+}
+
+/// Writes the reply for one channel or pattern. Even CLIENT REPLY OFF does not suppress it.
+fn acknowledge(verb: &str, name: Option<&[u8]>, count: usize, out: &mut dyn Sink) {
+    out.push(3);
+    out.bulk(verb.as_bytes());
+    match name {
+        Some(name) => out.bulk(name),
+        None => out.nil(),
+    }
+    out.int(count as i64);
+    out.keep();
+}

@@ -1,0 +1,88 @@
+//! [`Settings`]: the settings of a running engine. Its parts keep copies of some, so a change must reach them all.
+
+use super::Local;
+use crate::base::event::EventClasses;
+use crate::config::Config;
+use crate::data_types::value::EncodingLimits;
+use crate::data_types::value::stream::BlockLimits;
+use crate::database::replica::Replica;
+use crate::lock::LockNames;
+use crate::lock::watchdog::Rules;
+use crate::storage::replication::LevelSupport;
+use std::ops::Deref;
+
+/// A [`Config`] that only [`Local::set_config`] can change.
+pub(crate) struct Settings(Config);
+
+impl Settings {
+    pub(in crate::execution::engine) fn new(config: Config) -> Self {
+        Self(config)
+    }
+}
+
+impl Deref for Settings {
+    type Target = Config;
+
+    fn deref(&self) -> &Config {
+        &self.0
+    }
+}
+
+impl Local {
+    pub(in crate::execution::engine) fn set_config(&mut self, config: Config, replica: &mut Replica) {
+        self.config = Settings(config);
+        self.copy_settings(replica);
+        // An observer may have work now, such as the search for the keys that match a new pattern of `lock-names`.
+        self.timer.request(replica.now);
+    }
+
+    /// Updates all copies of settings.
+    pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
+        let config = &*self.config;
+        replica.recorder.events = published_events(config);
+        replica.recorder.settings.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
+        replica.recorder.locks.names =
+            LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
+        replica.recorder.observed_mut().lock_names_changed(&config.lock_names);
+        replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
+        replica.recorder.settings.shares_tokens = config.private().lock_shared_tokens;
+        replica.recorder.settings.sparse_hyperloglog_bytes_max = config.private().hll_sparse_max_bytes;
+        replica.recorder.settings.stream_blocks = block_limits(config);
+        replica.set_session_timeout(config.lock_session_timeout_ms);
+        replica.watchdog = Rules::new(&config.private().lock_watchdog);
+        replica.update_watchdog();
+        replica.limits = encoding_limits(config);
+        self.scripts.apply_config(config);
+        self.atomics.set(config);
+        self.clients.set_output_limits(config.client_output_buffer_limit);
+        if self.atomics.limits_clients() {
+            self.clients.account();
+        }
+        self.observers.iter_mut().for_each(|observer| observer.config_changed(config));
+        self.stats.tracks_latency = config.latency_tracking;
+        self.update_write_restrictions(replica);
+    }
+}
+
+fn block_limits(config: &Config) -> BlockLimits {
+    BlockLimits { entries: config.private().stream_node_max_entries, bytes: config.private().stream_node_max_bytes }
+}
+
+/// The event classes that the server publishes; empty if keyspace and keyevent channels are both off.
+fn published_events(config: &Config) -> EventClasses {
+    let classes = config.notify_keyspace_events;
+    let channels = EventClasses::KEYSPACE | EventClasses::KEYEVENT;
+    if classes.intersects(channels) { classes - channels } else { EventClasses::empty() }
+}
+
+/// The limits for compact encodings with these settings.
+pub(in crate::execution::engine) fn encoding_limits(config: &Config) -> EncodingLimits {
+    EncodingLimits {
+        hash_max_listpack_entries: config.hash_max_listpack_entries as usize,
+        hash_max_listpack_value: config.hash_max_listpack_value as usize,
+        set_max_intset_entries: config.set_max_intset_entries as usize,
+        zset_max_listpack_entries: config.zset_max_listpack_entries as usize,
+        zset_max_listpack_value: config.zset_max_listpack_value as usize,
+        list_max_listpack_size: config.list_max_listpack_size as _,
+    }
+}
