@@ -126,6 +126,7 @@
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - `number`: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - `event`: classes of keyspace events. `glob`: pattern matching. `shrink`: frees unused capacity.
+//! - `histogram`: durations in the buckets of the metrics.
 //! - `secrets`: hides the random words in a key, for the log and for metric labels.
 //! - `allocator`: makes the allocator reuse or return memory that was freed.
 //! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.

@@ -5,6 +5,7 @@ pub(crate) mod allocator;
 pub(crate) mod event;
 pub(crate) mod glob;
 pub(crate) mod hash_index;
+pub(crate) mod histogram;
 pub(crate) mod limits;
 pub(crate) mod number;
 pub(crate) mod platform;

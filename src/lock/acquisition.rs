@@ -4,7 +4,7 @@
 use super::format::recognition::Declarations;
 use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_redisson_owner};
 use super::format::{Keys, symfony};
-use super::view::lease_info::NEVER;
+use super::lease_info::NEVER;
 use super::{Certainty, Shape};
 use crate::base::limits::{SMALL_WRITE_BYTES, TOKEN_BYTES_MAX};
 use crate::base::time::Millis;

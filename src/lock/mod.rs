@@ -78,12 +78,16 @@
 
 pub(crate) mod acquisition;
 pub(crate) mod claim;
+pub(crate) mod clients;
 pub(crate) mod deadlock;
 pub(crate) mod format;
 #[cfg(test)]
 pub(crate) mod invariants;
+pub(crate) mod lease_info;
 pub(crate) mod libraries;
+pub(crate) mod marks;
 mod names;
+pub(crate) mod naming;
 pub(crate) mod nesting;
 mod origin;
 pub(crate) mod overlap;
@@ -95,6 +99,7 @@ pub(crate) mod sessions;
 mod spelling;
 pub(crate) mod tokens;
 pub(crate) mod usage;
+pub(crate) mod values;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 

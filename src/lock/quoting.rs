@@ -1,7 +1,7 @@
 //! Keys and owners as replies and the log show them.
 
 use super::NAME_BYTES_MAX;
-use super::view::stats::naming::readable;
+use super::naming::readable;
 use crate::base::limits::SHOWN_NAME_BYTES_MAX;
 
 /// The part of an owner that reports show.

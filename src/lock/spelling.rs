@@ -6,7 +6,7 @@
 //! | [`mentions_lock`] | yes | yes | no |
 //! | [`has_word_lock`] | yes | no | no |
 
-use super::view::stats::naming::name_of;
+use super::naming::name_of;
 
 /// These make another word of `lock`: `block`, `clock` and `unlock`.
 const OTHER_PREFIXES: &[&str] = &["b", "c", "un"];

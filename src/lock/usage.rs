@@ -4,7 +4,7 @@
 //! and a one-time code is consumed. But a cache entry and a password-reset token are deleted too, so only a release
 //! that compares an owner makes the verdict certain.
 
-use super::view::stats::naming::shorten_key;
+use super::naming::shorten_key;
 use crate::base::limits::LOCK_RELEASES_MIN;
 use crate::base::secrets::hash_secrets;
 use std::borrow::Cow;
@@ -19,7 +19,7 @@ pub(crate) enum Use {
     /// It has deleted the key without naming an owner.
     Release,
     /// It has deleted the key with a request that compares the owner, or has returned too late to do so. The owner must
-    /// be able to [identify a holder](super::view::values::may_identify_holder).
+    /// be able to [identify a holder](super::values::may_identify_holder).
     CheckedRelease,
     /// It has incremented the value, or consumed it with GETDEL.
     Data,

@@ -14,6 +14,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "number",
             "event",
             "glob",
+            "histogram",
             "shrink",
             "secrets",
             "allocator",
@@ -43,6 +44,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("number", &[]),
     ("event", &[]),
     ("glob", &[]),
+    ("histogram", &[]),
     ("shrink", &[]),
     ("secrets", &[]),
     ("allocator", &[]),
@@ -57,7 +59,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("config", &["event", "glob", "reply", "resp"]),
     ("value", &["number", "shrink", "hash_index"]),
     ("rdb", &["number", "secrets", "value"]),
-    ("lock", &["glob", "shrink", "secrets", "time", "request", "value"]),
+    ("lock", &["glob", "histogram", "shrink", "secrets", "time", "request", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
     ("journal", &["platform", "time"]),
@@ -70,6 +72,7 @@ const MODULES: &[(&str, &[&str])] = &[
         &[
             "event",
             "glob",
+            "histogram",
             "shrink",
             "secrets",
             "allocator",

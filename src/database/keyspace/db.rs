@@ -10,9 +10,9 @@ use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
 use crate::lock::StringOrigin;
+use crate::lock::lease_info::LeaseInfo;
 use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::tokens::Tokens;
-use crate::lock::view::lease_info::LeaseInfo;
 use crate::lock::watchdog::WatchedHolds;
 use rand::rngs::SmallRng;
 

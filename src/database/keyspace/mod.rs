@@ -28,11 +28,13 @@ mod source;
 mod state;
 mod typed;
 
+pub(crate) use crate::base::histogram::{BOUNDS_MS, Histogram};
 pub(crate) use crate::lock::StringOrigin;
 pub(crate) use crate::lock::format::HeldLock;
+pub(crate) use crate::lock::lease_info::LeaseInfo;
+pub(crate) use crate::lock::marks::HoldEnd;
 pub(crate) use crate::lock::tokens::Token;
-pub(crate) use crate::lock::view::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
-pub(crate) use crate::lock::view::lease_info::LeaseInfo;
+pub(crate) use crate::lock::view::activity::{LockActivity, LockEvent};
 pub(crate) use cluster_settings::{ClusterSettings, SettingChange, Texts};
 pub(crate) use db::Db;
 pub(crate) use db_handle::{DbHandle, NewDeadline};

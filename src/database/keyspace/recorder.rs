@@ -7,11 +7,12 @@
 use super::State;
 use super::garbage::Garbage;
 use crate::base::event::EventClasses;
+use crate::base::histogram::Histogram;
 use crate::base::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::stream::BlockLimits;
 use crate::lock::libraries::announcements::Announcements;
-use crate::lock::view::activity::{Histogram, LockActivity};
+use crate::lock::view::activity::LockActivity;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Position};

@@ -10,7 +10,7 @@ use super::redisson::{is_redisson_owner, key_of_name, without_owner};
 use super::{Change, Format, HeldLock, Hold, Keys, Kind, Lock, LockKind, Renewal, Sharing};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::data_types::value::{Hash, IntBuffer, Value};
-use crate::lock::view::lease_info::NEVER;
+use crate::lock::lease_info::NEVER;
 
 const INFIX: &[u8] = b":rwlock_timeout:";
 const SUFFIX: &[u8] = b":rwlock_timeout:1";

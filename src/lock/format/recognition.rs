@@ -9,8 +9,8 @@ use super::unknown::is_small;
 use super::{Content, Format, HeldLock, symfony};
 use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
+use crate::lock::lease_info::{LeaseInfo, NEVER};
 use crate::lock::libraries::key_names;
-use crate::lock::view::lease_info::{LeaseInfo, NEVER};
 use crate::lock::watchdog::Rules;
 use crate::lock::{Certainty, LockNames, Shape, StringOrigin, belongs_to_lock, is_auxiliary_string};
 

@@ -3,7 +3,7 @@
 use super::{Content, Format, Kind, LockKind, Owners};
 use crate::data_types::value::{IntBuffer, StringValue, Value};
 use crate::lock::StringOrigin;
-use crate::lock::view::values::may_identify_holder;
+use crate::lock::values::may_identify_holder;
 
 pub(super) static STRING: Format = Format {
     kind: Kind::Public(LockKind::String),

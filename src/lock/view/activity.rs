@@ -3,21 +3,14 @@
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
-use super::history::{EndedHold, HoldNote};
+use super::history::EndedHold;
 use super::owner::OwnerSource;
+use crate::base::histogram::Histogram;
 use crate::base::limits::EVENTS_PER_COMMAND_MAX;
 use crate::lock::NAME_BYTES_MAX;
+use crate::lock::marks::{HoldEnd, HoldNote};
 use crate::lock::names::LockNames;
 use crate::lock::usage::Evidence;
-
-/// How a hold ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HoldEnd {
-    /// The key was deleted, or given another owner.
-    Released,
-    /// The deadline passed.
-    Expired,
-}
 
 /// Something that happened to one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,29 +80,6 @@ pub(crate) struct EndDetails {
     pub(crate) evidence: Evidence,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
-}
-
-/// The upper bounds of the buckets of a [`Histogram`].
-pub(crate) const BOUNDS_MS: [i64; 14] =
-    [1, 5, 25, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000, 1_800_000];
-
-/// Durations, counted in buckets.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Histogram {
-    /// The number of durations up to each of [`BOUNDS_MS`] and above the bound before it. The last bucket counts all
-    /// longer durations.
-    pub(crate) counts: [u64; BOUNDS_MS.len() + 1],
-    /// The sum of all durations.
-    pub(crate) sum_ms: u64,
-}
-
-impl Histogram {
-    /// Counts one duration.
-    #[inline]
-    pub(crate) fn record(&mut self, ms: i64) {
-        self.counts[BOUNDS_MS.iter().take_while(|&&bound| ms > bound).count()] += 1;
-        self.sum_ms += ms.max(0) as u64;
-    }
 }
 
 /// What has happened to locks since the server started. The keyspace updates it. The engine removes the events after

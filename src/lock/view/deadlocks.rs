@@ -1,9 +1,9 @@
 //! [`DeadlockLog`]: what the [search](crate::lock::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
 
-use super::clients::ClientLabel;
 use crate::base::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::base::secrets::hash_secrets;
 use crate::base::time::Millis;
+use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::{Cycle, Edge, describe};
 use crate::protocol::request::ClientId;
 use std::collections::VecDeque;

@@ -1,19 +1,15 @@
 //! [`History`]: the holds that have ended. Each class of holds has a [`Ring`] of its own, so that frequent ones do not
 //! replace rare ones.
 
-use super::clients::ClientLabel;
 use super::ring::{Remembered, Ring};
 use crate::base::limits::LONG_HOLD_MS_MIN;
 use crate::base::time::Millis;
+use crate::lock::clients::ClientLabel;
+use crate::lock::marks::HoldNote;
 use crate::lock::overlap::LateHolder;
 use crate::lock::watchdog::ExpiryReason;
 use crate::protocol::request::ClientId;
 use std::cmp::Reverse;
-
-/// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
-pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";
-/// The name of the connection on which `holdfast migrate` copies locks. It stands for their holders, which are unknown.
-pub(crate) const MIGRATE_CLIENT_NAME: &[u8] = b"holdfast-migrate";
 
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,25 +37,6 @@ impl Outcome {
     }
 }
 
-/// What the history must know of a hold besides its item. Most holds have no note.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct HoldNote {
-    /// How long the holder has waited for the lock.
-    pub(crate) waited_ms: i64,
-    /// Whether the lock is about to be released because its sessions have ended.
-    pub(crate) is_session_closed: bool,
-    /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
-    pub(crate) is_planned: bool,
-    /// Whether the key was listed only because clients waited for it. Set when the hold ends.
-    pub(crate) is_promoted: bool,
-    /// Whether another caller has tried to store the same value, which therefore identifies no holder.
-    pub(crate) has_common_value: bool,
-    /// Whether a caller was refused when the hold had lasted for longer than one lease.
-    pub(crate) has_refused_past_lease: bool,
-    /// Whether one of several holds of the key has ended, so that the others may be younger than the key.
-    pub(crate) has_lost_a_holder: bool,
-}
-
 /// A hold that has ended, without its key and owner.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EndedHold {
@@ -68,7 +45,7 @@ pub(crate) struct EndedHold {
     pub(crate) db: usize,
     pub(crate) ended: Millis,
     pub(crate) held_ms: i64,
-    /// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
+    /// [`LeaseInfo::client`](crate::lock::lease_info::LeaseInfo::client).
     pub(crate) client: u64,
     /// The client whose request has ended the hold; 0 for none.
     pub(crate) ended_by: ClientId,
@@ -77,7 +54,7 @@ pub(crate) struct EndedHold {
 /// The client of a grant that may be part of an overlap.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Grantee {
-    /// [`LeaseInfo::client`](super::lease_info::LeaseInfo::client).
+    /// [`LeaseInfo::client`](crate::lock::lease_info::LeaseInfo::client).
     pub(crate) id: u64,
     /// Whether the key that it has lost was more than a string. When it returns, the key is gone.
     pub(crate) has_lock_format: bool,

@@ -1,10 +1,10 @@
 //! What the leader learns from its clients: which names they use as locks, and which scripts take a lock.
 
-use super::stats::naming::{name_of, shape_hash};
-use super::stats::shape_cache::ShapeCache;
-use super::values::may_identify_holder;
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, LEARNED_NAMES_MAX, LEARNED_SCRIPTS_MAX};
+use crate::lock::naming::shape_cache::ShapeCache;
+use crate::lock::naming::{name_of, shape_hash};
 use crate::lock::usage::{Usage, Use};
+use crate::lock::values::may_identify_holder;
 use ahash::{AHashMap, AHashSet};
 use indexmap::IndexMap;
 use xxhash_rust::xxh3::xxh3_64;

@@ -2,14 +2,12 @@
 
 pub(crate) mod activity;
 pub(crate) mod attempts;
-pub(crate) mod clients;
 pub(crate) mod deadlocks;
 pub(crate) mod digest;
 pub(crate) mod extensions;
 pub(crate) mod fair_order;
 pub(crate) mod history;
 pub(crate) mod learned;
-pub(crate) mod lease_info;
 pub(crate) mod observation;
 pub(crate) mod owner;
 mod ring;
@@ -17,4 +15,3 @@ pub(crate) mod slow;
 pub(crate) mod stats;
 pub(crate) mod stuck;
 pub(crate) mod top_locks;
-pub(crate) mod values;

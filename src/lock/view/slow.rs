@@ -2,12 +2,12 @@
 //! the newest ones that have.
 
 use super::attempts::Attempts;
-use super::clients::ClientLabel;
 use super::digest::digest;
 use super::owner::OwnerSource;
 use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
+use crate::lock::clients::ClientLabel;
 use crate::lock::usage::Evidence;
 use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;

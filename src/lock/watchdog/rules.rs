@@ -2,7 +2,7 @@
 
 use crate::base::glob;
 use crate::base::secrets::replace_secrets;
-use crate::lock::view::stats::naming::name_of;
+use crate::lock::naming::name_of;
 
 /// The sentence that goes with each offer of the option.
 pub(crate) const COSTS: &str = "A matching key that is never released, such as a throttle, then stays until the \

@@ -1,6 +1,6 @@
 //! An entry in a reply of LOCKS, and its values as text for a terminal or as JSON.
 
-use crate::lock::view::stats::naming::readable;
+use crate::lock::naming::readable;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::Value;
 

@@ -4,8 +4,8 @@ use crate::base::time::Millis;
 use crate::database::keyspace::{Db, DbHandle, HeldLock, Recorder, State, Token};
 use crate::lock::HoldId;
 use crate::lock::format::{Keys, Lock};
-use crate::lock::view::history::HoldNote;
-use crate::lock::view::lease_info::NEVER;
+use crate::lock::lease_info::NEVER;
+use crate::lock::marks::HoldNote;
 use crate::lock::view::observation::Events;
 use crate::protocol::request::Argv;
 

@@ -11,9 +11,9 @@ use crate::base::time::Deadline;
 use crate::database::keyspace::db::{Db, Item, LONG_KEY_BYTES};
 use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, RecorderMode};
 use crate::lock::format::recognition::{is_shown, may_be_scripted_lock};
+use crate::lock::lease_info::NEVER;
+use crate::lock::marks::HoldNote;
 use crate::lock::usage::Evidence;
-use crate::lock::view::history::HoldNote;
-use crate::lock::view::lease_info::NEVER;
 use crate::lock::{HoldId, StringOrigin};
 
 impl Db {

@@ -15,7 +15,7 @@ use crate::execution::engine::commands::{blocking, blocking_stream};
 use crate::execution::engine::lock;
 use crate::lock::Certainty;
 use crate::lock::acquisition::{ScriptInput, Write};
-use crate::lock::view::stats::naming::name_of;
+use crate::lock::naming::name_of;
 use crate::protocol::request::Argv;
 use crate::storage::journal::{Effects, Full, Journal, WriteClass};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};

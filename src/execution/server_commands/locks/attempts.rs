@@ -7,10 +7,10 @@ use crate::execution::engine::{Call, Engine};
 use crate::lock::format::readers::{SharedHolder, hold_key};
 use crate::lock::format::{Format, first_owner};
 use crate::lock::libraries::waiting::{Refusal, sign_of_waiting};
+use crate::lock::values::identifies_caller;
 use crate::lock::view::attempts::{Attempts, Caller, Retries, Sign};
 use crate::lock::view::slow::SlowEntry;
 use crate::lock::view::stuck::Stuck;
-use crate::lock::view::values::identifies_caller;
 
 /// The minimum time between two sweeps of the failed attempts, and the number of owners that add a millisecond to it.
 const SWEEP_PAUSE_MS: i64 = 250;

@@ -3,8 +3,8 @@
 use crate::base::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
 use crate::execution::engine::Engine;
 use crate::execution::session::Session;
-use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::lease_info::CLIENT_BITS;
+use crate::lock::clients::ClientLabel;
+use crate::lock::lease_info::CLIENT_BITS;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use std::collections::VecDeque;

@@ -5,9 +5,9 @@ use super::fields::{client_fields, text};
 use super::monitor::LockMonitor;
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
+use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::{Cycle, Edge, Wait};
 use crate::lock::shorten_owner;
-use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::deadlocks::Deadlock;
 use crate::protocol::reply::Reply;
 

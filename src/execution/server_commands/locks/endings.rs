@@ -8,13 +8,13 @@ use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
 use crate::execution::engine::{Call, Engine};
 use crate::execution::session::ip_of;
+use crate::lock::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::format::removed_owner;
+use crate::lock::marks::HoldNote;
 use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
-use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::history::{HoldNote, LateReport, NewEntry, Outcome, Participants};
-use crate::lock::view::history::{MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
+use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::{Certainty, Shape};
 

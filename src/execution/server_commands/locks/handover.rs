@@ -7,7 +7,7 @@ use super::monitor::LockMonitor;
 use super::waits::LockView;
 use crate::base::limits::{HANDED_HOLD_BYTES_MAX, HANDED_HOLDS_MAX, HANDOVER_SEARCHED_KEYS_MAX, NAME_BYTES_MAX};
 use crate::execution::engine::Engine;
-use crate::lock::view::clients::HandedHolds;
+use crate::lock::clients::HandedHolds;
 use std::collections::BTreeMap;
 
 impl LockView<'_> {

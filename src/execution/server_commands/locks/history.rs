@@ -4,7 +4,7 @@ use super::clients::ClientLabels;
 use super::fields::{client_fields, map, text};
 use super::search::Search;
 use crate::execution::engine::Engine;
-use crate::lock::view::clients::ClientLabel;
+use crate::lock::clients::ClientLabel;
 use crate::lock::view::history::{EndedHold, Participants, PastHold};
 use crate::protocol::reply::Reply;
 

@@ -12,8 +12,8 @@ use crate::database::keyspace::{LockCursor, LockEvent};
 use crate::execution::engine::{Call, Engine, Observer};
 use crate::execution::session::Session;
 use crate::lock::LockNames;
+use crate::lock::clients::HandedHolds;
 use crate::lock::deadlock::{Cycle, Wait};
-use crate::lock::view::clients::HandedHolds;
 
 /// Scans run in slices of this length. The engine serves other clients between them, for at least `PAUSE_MS`.
 const SLICE_US: i64 = 500;

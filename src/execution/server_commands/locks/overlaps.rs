@@ -3,8 +3,8 @@
 use super::fields::text;
 use crate::base::secrets::hash_secrets;
 use crate::execution::engine::Engine;
+use crate::lock::clients::ClientLabel;
 use crate::lock::usage::Evidence;
-use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::history::LateReport;
 use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
 use crate::lock::{LockNames, quoted};

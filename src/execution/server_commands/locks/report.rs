@@ -6,10 +6,10 @@ use super::readable::ShowsOwner;
 use super::waits::{LockView, Waiter};
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
+use crate::lock::clients::ClientLabel;
 use crate::lock::format::Hold;
 use crate::lock::libraries::waiting::awaited_kind;
 use crate::lock::usage::Evidence;
-use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::stuck::Stuck;
 use crate::protocol::reply::Reply;
 

@@ -4,7 +4,7 @@ use crate::base::glob;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::lock::NAME_BYTES_MAX;
-use crate::lock::view::clients::ClientLabel;
+use crate::lock::clients::ClientLabel;
 
 /// Patterns that must all match. A missing one matches everything.
 #[derive(Default)]

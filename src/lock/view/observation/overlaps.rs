@@ -9,8 +9,8 @@ use crate::lock::format::redisson::WRITER_SUFFIX;
 use crate::lock::format::{HeldLock, Lock, Sharing, named_owners, sole_owner};
 use crate::lock::overlap::{Grant, KeyClass, LostHold};
 use crate::lock::usage::Use;
+use crate::lock::values::may_identify_holder;
 use crate::lock::view::history::Grantee;
-use crate::lock::view::values::may_identify_holder;
 use crate::lock::watchdog::ExpiryReason;
 
 /// Calls `visit` with the lock and the owner of the hold that a key stands for, and with whether it is shared. The hash

@@ -1,9 +1,9 @@
 //! [`LabelTotals`]: the counters that the metrics export by name. Unlike the rows of names, they never decrease.
 
-use super::naming::{ANY, label_of, readable};
 use super::row::{Counts, NameStats};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
 use crate::base::secrets::hash_secrets;
+use crate::lock::naming::{ANY, label_of, readable};
 use std::collections::BTreeMap;
 
 const OTHER: &str = "other";

@@ -1,17 +1,14 @@
 //! [`LockStats`]: what has happened to the locks of each name, in each minute of the last hour.
 //!
-//! `naming.rs` derives the name from a key, `row.rs` has the minutes of a name, `crowding.rs` bounds the number of
-//! names, and `labels.rs` has the sums for the metrics.
+//! [`naming`](crate::lock::naming) derives the name from a key, `row.rs` has the minutes of a name, `crowding.rs`
+//! bounds the number of names, and `labels.rs` has the sums for the metrics.
 //!
 //! Each grant and each release comes here, so the usual case derives no name and allocates nothing: a cache maps a hash
 //! of the key without its digits to the row.
 
-mod base64;
 mod crowding;
 mod labels;
-pub(crate) mod naming;
 mod row;
-pub(super) mod shape_cache;
 #[cfg(test)]
 mod tests;
 
@@ -22,11 +19,11 @@ use super::history::EndedHold;
 use crate::base::glob;
 use crate::base::limits::STATS_NAMES_MAX;
 use crate::base::time::Millis;
+use crate::lock::naming::shape_cache::ShapeCache;
+use crate::lock::naming::{ANY, Name, families, mix, name_of, shape_hash};
 use indexmap::IndexMap;
 use labels::LabelTotals;
-use naming::{ANY, Name, families, mix, name_of, shape_hash};
 use row::LongestHold;
-use shape_cache::ShapeCache;
 
 pub(crate) const MINUTE_MS: i64 = 60_000;
 /// The search for the busiest key sees this many grants in each minute, and then one of `GRANTS_PER_SAMPLE`.

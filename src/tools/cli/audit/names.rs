@@ -6,7 +6,7 @@
 use super::statistics::{NameStatistics, Style};
 use crate::base::glob;
 use crate::base::limits::{AUDIT_FAMILY_MEMBERS_MAX, AUDIT_NAMES_MAX};
-use crate::lock::view::stats::naming::{Name, families, java_text, name_of};
+use crate::lock::naming::{Name, families, java_text, name_of};
 use crate::lock::{Certainty, LockNames, Shape};
 use ahash::{AHashMap, AHashSet, RandomState};
 use indexmap::IndexMap;

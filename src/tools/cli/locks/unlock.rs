@@ -2,9 +2,9 @@
 
 use super::lookup::{self, Found};
 use super::tables;
+use crate::lock::clients::UNLOCK_CLIENT_NAME;
 use crate::lock::format::release_command;
 use crate::lock::revocation::{NOT_REVOCABLE, is_revoked};
-use crate::lock::view::history::UNLOCK_CLIENT_NAME;
 use crate::tools::cli::arguments::UnlockArguments;
 use crate::tools::cli::client::{Client, ClientError, Timing};
 use crate::tools::cli::console;

@@ -74,7 +74,7 @@ fn randomness(text: &[u8]) -> i32 {
 
 #[cfg(test)]
 mod tests {
-    use crate::lock::view::stats::naming::name_of;
+    use crate::lock::naming::name_of;
     use base64ct::{Base64, Base64Unpadded, Base64UrlUnpadded, Encoding};
     use sha2::{Digest, Sha256};
 

@@ -2,7 +2,9 @@
 //!
 //! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
-use super::base64;
+mod base64;
+pub(super) mod shape_cache;
+
 use crate::base::limits::STATS_NAME_BYTES_MAX;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -151,7 +153,7 @@ fn prefix_len(word: &[u8], begins_key: bool) -> usize {
 /// A hash that ignores the values of digits and of a UUID. Keys with equal hashes have one name, unless that
 /// name [keeps a digit](keeps_digit).
 #[inline(always)]
-pub(in crate::lock::view) fn shape_hash(key: &[u8]) -> u64 {
+pub(super) fn shape_hash(key: &[u8]) -> u64 {
     // Most keys are too short for a long id, and save the call.
     let (head, tail) = if key.len() < UUID_BYTES { (key, None) } else { split_at_long_id(key) };
     let hash = hash_without_digits(0, head);

@@ -10,30 +10,30 @@
 //! The cache is an array of *slots*. The highest bits of a hash choose one, and a new entry overwrites the old one. A
 //! slot has the upper 48 bits of the hash, to recognize it, and the index in the lower 16.
 
-use super::naming::{keeps_digit, mix};
+use super::{keeps_digit, mix};
 
 const SLOT_BITS: u32 = 10;
 /// The bits of a slot that have the index of the row. The others are those of the hash.
 const INDEX: u64 = 0xffff;
 
-/// Maps the [shape](super::naming::shape_hash) of a key to an index. It must be cleared when rows move.
+/// Maps the [shape](super::shape_hash) of a key to an index. It must be cleared when rows move.
 #[derive(Default)]
-pub(in crate::lock::view) struct ShapeCache(Vec<u64>);
+pub(in crate::lock) struct ShapeCache(Vec<u64>);
 
 impl ShapeCache {
     #[inline(always)]
-    pub(in crate::lock::view) fn get(&self, shape: u64, key: &[u8]) -> Option<usize> {
+    pub(in crate::lock) fn get(&self, shape: u64, key: &[u8]) -> Option<usize> {
         self.find(shape).or_else(|| self.find(with_first_digit(shape, key)))
     }
 
-    pub(in crate::lock::view) fn insert(&mut self, shape: u64, key: &[u8], name: &[u8], index: usize) {
+    pub(in crate::lock) fn insert(&mut self, shape: u64, key: &[u8], name: &[u8], index: usize) {
         debug_assert!(index as u64 <= INDEX, "a slot has room for the index");
         let hash = if keeps_digit(name) { with_first_digit(shape, key) } else { shape };
         self.0.resize(1 << SLOT_BITS, 0);
         self.0[slot(hash)] = hash & !INDEX | index as u64;
     }
 
-    pub(in crate::lock::view) fn clear(&mut self) {
+    pub(in crate::lock) fn clear(&mut self) {
         self.0.clear();
     }
 

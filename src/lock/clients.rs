@@ -1,10 +1,15 @@
-//! What the view knows about clients. Nodes of different versions exchange these types, from feature level 3 on.
+//! The clients that hold locks. A leader passes these types to its successor, which may have another version.
 
 use crate::lock::LockName;
 use crate::lock::quoted;
 use crate::protocol::request::ClientId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
+
+/// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
+pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";
+/// The name of the connection on which `holdfast migrate` copies locks. It stands for their holders, which are unknown.
+pub(crate) const MIGRATE_CLIENT_NAME: &[u8] = b"holdfast-migrate";
 
 /// A client, as CLIENT LIST shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
