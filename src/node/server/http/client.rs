@@ -5,9 +5,14 @@
 
 use crate::base::limits::HTTP_REPLY_BYTES_MAX;
 use crate::database::command::CommandError;
-use serde_json::{Map, Value};
+use crate::protocol::reply::Sink;
+use crate::protocol::resp::Encoder;
+use redis_protocol::resp3::decode::complete::decode_range;
+use redis_protocol::resp3::types::RangeFrame;
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Take};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Take};
 use tokio::net::UnixStream;
 
 /// Why a command has no reply.
@@ -32,7 +37,7 @@ impl From<CommandError> for CallError {
 }
 
 /// An internal connection that uses RESP3. It counts as closed after [`HTTP_REPLY_BYTES_MAX`].
-pub(super) struct CommandClient(BufReader<Take<UnixStream>>);
+pub(super) struct CommandClient(Take<UnixStream>);
 
 /// One character for each byte.
 fn to_text(bytes: &[u8]) -> String {
@@ -46,56 +51,47 @@ pub(super) fn to_bytes(text: &str) -> Option<Vec<u8>> {
 
 impl CommandClient {
     pub(super) fn new(stream: UnixStream) -> Self {
-        Self(BufReader::new(stream.take(HTTP_REPLY_BYTES_MAX)))
+        Self(stream.take(HTTP_REPLY_BYTES_MAX))
     }
 
     /// Runs one command and returns its reply.
     pub(super) async fn call(&mut self, argv: &[&[u8]]) -> Result<Value, CallError> {
-        let mut request = format!("*{}\r\n", argv.len()).into_bytes();
-        for arg in argv {
-            request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
-            request.extend_from_slice(arg);
-            request.extend_from_slice(b"\r\n");
-        }
-        self.0.get_mut().get_mut().write_all(&request).await?;
-        self.read().await
-    }
+        let mut request = Vec::new();
+        Encoder::new(&mut request, true).request(argv);
+        self.0.get_mut().write_all(&request).await?;
 
-    async fn read(&mut self) -> Result<Value, CallError> {
-        let mut line = Vec::new();
-        self.0.read_until(b'\n', &mut line).await?;
-        let Some((&letter, head)) = line.strip_suffix(b"\r\n").and_then(<[u8]>::split_first) else {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-        };
-        let head = to_text(head);
-        let len = || head.parse::<usize>().map_err(|_| io::Error::other("a reply without a length"));
-        Ok(match letter {
-            b'-' => return Err(CallError::Refused(head)),
-            b':' => head.parse::<i64>().map_or(Value::Null, Value::from),
-            b'$' => {
-                let mut bulk = vec![0; len()? + 2];
-                self.0.read_exact(&mut bulk).await?;
-                Value::String(to_text(&bulk[..bulk.len() - 2]))
+        // The connection carries one request at a time and subscribes to nothing, so no byte follows the reply.
+        let mut input = Vec::new();
+        while self.0.read_buf(&mut input).await? > 0 {
+            // The decoder begins again at each call, so it skips input that cannot be complete.
+            if input.ends_with(b"\r\n")
+                && let Some((frame, _)) = decode_range(&input).map_err(io::Error::other)?
+            {
+                return to_json(&frame, &input);
             }
-            b'*' => {
-                let mut items = Vec::new();
-                for _ in 0..len()? {
-                    items.push(Box::pin(self.read()).await?);
-                }
-                Value::Array(items)
-            }
-            b'%' => {
-                let mut fields = Map::new();
-                for _ in 0..len()? {
-                    if let Value::String(name) = Box::pin(self.read()).await? {
-                        fields.insert(name, Box::pin(self.read()).await?);
-                    }
-                }
-                Value::Object(fields)
-            }
-            b'_' => Value::Null,
-            _ => Value::String(head),
-        })
+        }
+        Err(io::Error::from(io::ErrorKind::UnexpectedEof).into())
+    }
+}
+
+/// Converts a frame whose ranges lie in `input`.
+fn to_json(frame: &RangeFrame, input: &[u8]) -> Result<Value, CallError> {
+    let text = |(start, end): (usize, usize)| to_text(&input[start..end]);
+    let range_of = |frame: &RangeFrame| match frame {
+        RangeFrame::BlobString { data, .. } | RangeFrame::SimpleString { data, .. } => Some(*data),
+        _ => None,
+    };
+
+    match frame {
+        RangeFrame::SimpleError { data, .. } => Err(CallError::Refused(text(*data))),
+        RangeFrame::Number { data, .. } => Ok((*data).into()),
+        RangeFrame::Array { data, .. } => data.iter().map(|item| to_json(item, input)).collect(),
+        RangeFrame::Map { data, .. } => {
+            // Sorted by their ranges, the fields are in the order of the reply.
+            let fields: BTreeMap<_, _> = data.iter().filter_map(|(name, it)| Some((range_of(name)?, it))).collect();
+            fields.into_iter().map(|(name, value)| Ok((text(name), to_json(value, input)?))).collect()
+        }
+        _ => Ok(range_of(frame).map(text).into()),
     }
 }
 
@@ -103,25 +99,29 @@ impl CommandClient {
 mod tests {
     use super::*;
 
+    /// The result of a call if the server sends `reply` and closes the connection.
+    async fn call(reply: &[u8]) -> Result<Value, CallError> {
+        let ((ours, mut theirs), reply) = (UnixStream::pair().expect("a pair"), reply.to_vec());
+        tokio::spawn(async move {
+            theirs.read_exact(&mut [0; b"*1\r\n$4\r\nPING\r\n".len()]).await?;
+            theirs.write_all(&reply).await
+        });
+        CommandClient::new(ours).call(&[b"PING"]).await
+    }
+
     #[tokio::test]
-    async fn replies_become_json_without_losing_bytes() {
-        let (ours, mut theirs) = UnixStream::pair().expect("a pair");
-        let replies = b"%2\r\n$1\r\nk\r\n$2\r\n\xff\n\r\n+n\r\n*3\r\n:-7\r\n_\r\n$0\r\n\r\n-NOPERM no\r\n";
-        theirs.write_all(replies).await.expect("room");
-        drop(theirs.shutdown().await);
-        let mut client = CommandClient::new(ours);
-        let reply = client.read().await.expect("a reply");
-        assert_eq!(reply, serde_json::json!({"k": "\u{ff}\n", "n": [-7, null, ""]}));
+    async fn replies_become_json_without_losing_bytes_or_order() {
+        let reply = b"%3\r\n$1\r\nk\r\n$2\r\n\xff\n\r\n+n\r\n*3\r\n:-7\r\n_\r\n$0\r\n\r\n+a\r\n%0\r\n";
+        let reply = call(reply).await.expect("a reply");
+        assert_eq!(reply.to_string(), "{\"k\":\"\u{ff}\\n\",\"n\":[-7,null,\"\"],\"a\":{}}");
         assert_eq!(to_bytes(reply["k"].as_str().expect("text")), Some(b"\xff\n".to_vec()));
-        assert!(matches!(client.read().await, Err(CallError::Refused(text)) if text == "NOPERM no"));
-        assert!(matches!(client.read().await, Err(CallError::Closed(_))));
+        assert!(matches!(call(b"-NOPERM \xff\r\n").await, Err(CallError::Refused(text)) if text == "NOPERM \u{ff}"));
+        assert!(matches!(call(b"*2\r\n:1\r\n").await, Err(CallError::Closed(_))));
     }
 
     #[tokio::test]
     async fn long_reply_is_not_converted() {
-        let (ours, mut theirs) = UnixStream::pair().expect("a pair");
-        let reply = [b"$9000000\r\n", &vec![0; 9_000_002][..]].concat();
-        tokio::spawn(async move { theirs.write_all(&reply).await });
-        assert!(matches!(CommandClient::new(ours).read().await, Err(CallError::Closed(_))));
+        let reply = [b"$9000000\r\n", &vec![0; 9_000_000][..], b"\r\n"].concat();
+        assert!(matches!(call(&reply).await, Err(CallError::Closed(_))));
     }
 }

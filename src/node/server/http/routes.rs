@@ -21,7 +21,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -139,10 +139,10 @@ async fn route(
             let (by, count) = (query.get("by", b"age"), query.get("count", b"100"));
             let request = with_search(&[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count], &search);
             let nx: &[&[u8]] = if query.get("nx", b"0") == b"1" { &[b"WITHNX"] } else { &[] };
-            with_totals(&mut client, &request, nx, acceptor).await?
+            client.call(&[&request[..], nx, &[b"WITHTOTALS"]].concat()).await?
         }
         (&Method::GET, "/slow") => {
-            with_totals(&mut client, &[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100")], &[], acceptor).await?
+            client.call(&[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100"), b"WITHTOTALS"]).await?
         }
         (&Method::GET, "/stats") => {
             let (minutes, count) = (query.get("minutes", b"60"), query.get("count", b"100"));
@@ -284,28 +284,6 @@ fn read_engine<T>(acceptor: &Arc<Acceptor>, read: impl Fn(&mut Engine) -> T) -> 
     let mut found = None;
     acceptor.with_engine(|engine| found = Some(read(engine)));
     found.ok_or_else(|| plain(StatusCode::SERVICE_UNAVAILABLE, "BUSY A slow script is running"))
-}
-
-/// Runs a subcommand of LOCKS, and adds the leader's totals to the entries that it finds. A leader of an older version
-/// knows neither that option nor the other `new_options`.
-async fn with_totals(
-    client: &mut CommandClient,
-    request: &[&[u8]],
-    new_options: &[&[u8]],
-    acceptor: &Arc<Acceptor>,
-) -> Result<Value, HttpResponse> {
-    let found = match client.call(&[request, new_options, &[b"WITHTOTALS"]].concat()).await {
-        Err(CallError::Refused(text)) if text == "ERR syntax error" => client.call(request).await?,
-        reply => return Ok(reply?),
-    };
-    let totals = read_engine(acceptor, lock_metrics)?;
-    Ok(json!({
-        "locks": totals.locks,
-        // Clients wait at the leader, so a follower has no number of them.
-        "waiters": totals.leader.then_some(totals.waiters),
-        "slow-ms": totals.slow_ms,
-        "found": found,
-    }))
 }
 
 /// Checks whether the server runs commands. The request needs no password.
