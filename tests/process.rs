@@ -274,27 +274,16 @@ fn next_state(socket: &UnixDatagram) -> String {
 fn systemd_is_notified_of_start_and_stop() {
     let dir = Scratch::new("notify");
     let path = dir.path().join("socket");
-    let name = format!("holdfast-test-{}", std::process::id());
-    let abstract_socket = || {
-        let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::DGRAM, None)?;
-        socket.bind(&socket2::SockAddr::unix(format!("\0{name}"))?).map(|()| UnixDatagram::from(socket))
-    };
-    let mut sockets = vec![(path.display().to_string(), UnixDatagram::bind(&path))];
-    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
-        sockets.push((format!("@{name}"), abstract_socket()));
-    }
-    for (address, socket) in sockets {
-        let (socket, port) = (socket.expect("a free address"), free_port());
-        // Under a service manager the server must ignore `daemonize`.
-        let args = ["--port", &port.to_string(), "--daemonize", "yes", "--dir", dir.text()];
-        let mut server = Server::spawn(port, command().env("NOTIFY_SOCKET", address).args(args));
-        assert_eq!(next_state(&socket), "STATUS=Loading the data");
-        assert!(next_state(&socket).starts_with("READY=1\n"));
-        assert!(server.connect().ask("INFO server").contains("process_supervised:systemd"));
-        send_signal(server.pid(), Signal::SIGTERM);
-        assert_eq!(next_state(&socket), "STOPPING=1");
-        assert!(server.end_within(SOON).expect("it ends").success());
-    }
+    let (socket, port) = (UnixDatagram::bind(&path).expect("a free address"), free_port());
+    // Under a service manager the server must ignore `daemonize`.
+    let args = ["--port", &port.to_string(), "--daemonize", "yes", "--dir", dir.text()];
+    let mut server = Server::spawn(port, command().env("NOTIFY_SOCKET", &path).args(args));
+    assert_eq!(next_state(&socket), "STATUS=Loading the data\n");
+    assert!(next_state(&socket).starts_with("READY=1\n"));
+    assert!(server.connect().ask("INFO server").contains("process_supervised:systemd"));
+    send_signal(server.pid(), Signal::SIGTERM);
+    assert_eq!(next_state(&socket), "STOPPING=1\n");
+    assert!(server.end_within(SOON).expect("it ends").success());
 }
 
 #[test]

@@ -27,7 +27,7 @@ impl Manager {
     fn next(&self) -> String {
         let mut buf = [0; 1000];
         let count = self.0.recv(&mut buf).expect("a notification");
-        String::from_utf8_lossy(&buf[..count]).into_owned()
+        String::from_utf8_lossy(&buf[..count]).trim_end().to_owned()
     }
 
     fn wait_until_caught_up(&self) {

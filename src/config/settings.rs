@@ -46,9 +46,8 @@ pub(crate) struct Settings {
     pub(crate) tls: Tls,
     /// Whether to run in the background. Ignored under a service manager.
     pub(crate) daemonize: bool,
-    /// The socket on which the service manager receives notifications. `None` without a service manager, and if
-    /// `supervised` disables notifications.
-    pub(crate) notify_socket: Option<PathBuf>,
+    /// Whether a service manager listens for notifications, and `supervised` allows them.
+    pub(crate) is_supervised: bool,
     /// Path of the pid file. Redis writes `/var/run/redis.pid` if this is unset and `daemonize` is on.
     pub(crate) pidfile: Option<PathBuf>,
     /// Least severe message that is logged.
@@ -208,7 +207,7 @@ impl Settings {
     /// Whether the server runs in the background. Never under a service manager, which would take the exit of the first
     /// process for the end of the server (Redis 7.0).
     pub(crate) fn runs_in_background(&self) -> bool {
-        self.daemonize && self.notify_socket.is_none()
+        self.daemonize && !self.is_supervised
     }
 
     /// The port that INFO and the process title show: the TLS port only if there is no other.

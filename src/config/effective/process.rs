@@ -4,7 +4,6 @@ use crate::config::settings::{LogLevel, Settings, ShutdownOptions};
 use crate::config::table::{I32, SettingSpec, checked, int, one_of, row, text, yes_no};
 use crate::config::title;
 use crate::config::value::{Kind, Value};
-use std::path::PathBuf;
 
 pub(super) const PROCESS: &[SettingSpec] = &[
     yes_no("daemonize", "no")
@@ -56,7 +55,7 @@ pub(super) const PROCESS: &[SettingSpec] = &[
 /// Upstart, which is no longer maintained, is never notified.
 fn set_supervised(settings: &mut Settings, value: &Value) {
     let wanted = matches!(value.choice(), "systemd" | "auto");
-    settings.notify_socket = std::env::var_os("NOTIFY_SOCKET").filter(|_| wanted).map(PathBuf::from);
+    settings.is_supervised = wanted && std::env::var_os("NOTIFY_SOCKET").is_some();
 }
 
 fn shutdown_options(value: &Value) -> ShutdownOptions {

@@ -82,8 +82,10 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let cleanup = Cleanup { pid_file: process::pid_file(&config), socket: config.unixsocket.clone() };
     let (sender, exit) = unbounded_channel();
     let process = Arc::new(ServerProcess::new(sender));
-    let manager = config.notify_socket.clone();
-    supervisor::notify(manager.as_deref(), supervisor::LOADING);
+    let is_supervised = config.is_supervised;
+    if is_supervised {
+        supervisor::notify(supervisor::LOADING);
+    }
     let cluster = config.is_clustered().then(|| Cluster::new(&mut config)).transpose().map_err(StartError::Other)?;
     let opened = match &cluster {
         Some(cluster) => cluster.open_journal(&config, &guard, export::check_data),
@@ -126,9 +128,11 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
             listen()?;
         }
         tracing::info!("Ready to accept connections");
-        readiness::report_start(manager.as_deref(), cluster.as_ref());
+        if is_supervised {
+            readiness::report_start(cluster.as_ref());
+        }
         let status = signals::wait_for_shutdown(Arc::clone(&shared), exit, signals).await;
-        Ok::<_, StartError>(close_journal(&shared, status, manager.as_deref()))
+        Ok::<_, StartError>(close_journal(&shared, status, is_supervised))
     })?;
     cleanup.run();
     tracing::warn!("holdfast is now ready to exit, bye bye...");
@@ -160,10 +164,12 @@ fn load_in_background(shared: &Arc<SharedServer>) -> io::Result<oneshot::Receive
 
 /// Returns the exit status. After a failure the journal stays open, because the engine may be locked. Replies to
 /// entries that are not on disk were not sent.
-fn close_journal(shared: &SharedServer, mut status: i32, manager: Option<&std::path::Path>) -> i32 {
+fn close_journal(shared: &SharedServer, mut status: i32, is_supervised: bool) -> i32 {
     shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
     if status == 0 {
-        supervisor::notify(manager, supervisor::STOPPING);
+        if is_supervised {
+            supervisor::notify(supervisor::STOPPING);
+        }
         shared.with_engine(|engine| status = i32::from(engine.close_journal().is_err()));
     }
     status

@@ -5,35 +5,37 @@
 
 use crate::node::cluster::{Cluster, StartPhase};
 use crate::node::server::supervisor::{READY, notify};
-use std::path::Path;
+use sd_notify::NotifyState::{self, Ready, Status};
 use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
 
-/// Notifies the service manager that listens on `socket`: at once on a single server, else in the background.
-pub(super) fn report_start(socket: Option<&Path>, cluster: Option<&Arc<Cluster>>) {
-    let (Some(socket), Some(cluster)) = (socket, cluster) else { return notify(socket, READY) };
-    let (socket, node) = (socket.to_owned(), Arc::clone(cluster));
+/// Notifies the service manager: at once on a single server, else in the background.
+pub(super) fn report_start(cluster: Option<&Arc<Cluster>>) {
+    let Some(cluster) = cluster else { return notify(READY) };
+    let node = Arc::clone(cluster);
     cluster.operations_runtime().spawn(async move {
         let mut reported = None;
         while reported != Some(StartPhase::CaughtUp) {
             let phase = node.start_phase().await;
             if reported.replace(phase) != Some(phase) {
-                notify(Some(&socket), notification(phase));
+                notify(notification(phase));
             }
             tokio::time::sleep(CHECK_PAUSE).await;
         }
     });
 }
 
-fn notification(phase: StartPhase) -> &'static str {
+fn notification(phase: StartPhase) -> &'static [NotifyState<'static>] {
     match phase {
         // The operator must be able to start the next host, and no cluster exists that this could harm.
-        StartPhase::AwaitsInitialMembers => "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster",
-        StartPhase::NoMember => "STATUS=Not a member of the cluster yet: see the log",
-        StartPhase::NoLeader => "STATUS=Waiting for a leader: a majority of the nodes must run and reach each other",
-        StartPhase::Behind => "STATUS=Catching up with the leader",
+        StartPhase::AwaitsInitialMembers => &[Ready, Status("Waiting for the other nodes to bootstrap the cluster")],
+        StartPhase::NoMember => &[Status("Not a member of the cluster yet: see the log")],
+        StartPhase::NoLeader => {
+            &[Status("Waiting for a leader: a majority of the nodes must run and reach each other")]
+        }
+        StartPhase::Behind => &[Status("Catching up with the leader")],
         StartPhase::CaughtUp => READY,
     }
 }

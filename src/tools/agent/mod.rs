@@ -38,7 +38,6 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nodes::Nodes;
 use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use stop::Signals;
@@ -121,13 +120,12 @@ pub(crate) async fn run(
     let mut listeners = listen(&agent, inherited).await.map_err(StartError::Other)?;
     agent.start_probes();
     upkeep::start(&agent);
-    let manager = std::env::var_os("NOTIFY_SOCKET").map(PathBuf::from);
-    supervisor::notify(manager.as_deref(), supervisor::READY);
+    supervisor::notify(supervisor::READY);
     tokio::select! {
         () = signals.next() => {}
         sockets = agent.nodes.separate_servers() => return Err(StartError::SeparateServers(sockets)),
     }
-    supervisor::notify(manager.as_deref(), supervisor::STOPPING);
+    supervisor::notify(supervisor::STOPPING);
     stop::wait_for_clients(&agent, &mut signals).await;
     listeners.shutdown().await;
     stop::close_clients(&agent).await;

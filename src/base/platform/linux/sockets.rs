@@ -1,4 +1,4 @@
-//! Options, flags and addresses of sockets.
+//! Options and flags of sockets.
 
 use crate::base::platform::Silence;
 use nix::libc;
@@ -10,8 +10,6 @@ use socket2::{SockRef, TcpKeepalive};
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
 /// With these flags, a write to a closed connection fails and does not end the process.
@@ -99,9 +97,4 @@ pub(crate) fn limit_unsent_bytes(socket: &impl AsFd, bytes: u32) -> io::Result<(
 /// Whether the peer has closed at least its sending side, even if some of its input is not read yet.
 pub(crate) fn has_peer_closed(socket: &impl AsFd) -> bool {
     poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|count| count > 0)
-}
-
-/// The address of a Unix socket that has no file.
-pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(name)
 }

@@ -1,4 +1,4 @@
-//! Options, flags and addresses of sockets.
+//! Options and flags of sockets.
 
 use crate::base::platform::{Silence, keepalive};
 use mio::unix::SourceFd;
@@ -6,7 +6,6 @@ use mio::{Events, Interest, Poll, Token};
 use rustix::net::SendFlags;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
 /// No flag is needed, because a Rust program ignores SIGPIPE from its start.
@@ -38,8 +37,4 @@ pub(crate) fn has_peer_closed(socket: &impl AsFd) -> bool {
         poll.poll(&mut events, Some(Duration::ZERO))
     });
     polled.is_ok() && events.iter().any(|event| event.is_read_closed())
-}
-
-pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has abstract addresses"))
 }

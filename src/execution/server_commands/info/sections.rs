@@ -37,7 +37,7 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
         ("gcc_version", "0.0.0"),
     ]);
     page.line("process_id", std::process::id());
-    page.line("process_supervised", if local.config.notify_socket.is_some() { "systemd" } else { "no" });
+    page.line("process_supervised", if local.config.is_supervised { "systemd" } else { "no" });
     page.line("run_id", &local.identity.run_id);
     page.line("tcp_port", local.config.main_port());
     page.line("server_time_usec", engine.replica.clock.wall_us());

@@ -141,7 +141,7 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
 
     let when_ready = || {
         is_ready.store(true, Ordering::Relaxed);
-        supervisor::notify(std::env::var_os("NOTIFY_SOCKET").map(PathBuf::from).as_deref(), supervisor::READY);
+        supervisor::notify(supervisor::READY);
     };
     let outcome = select! {
         stopped = stop_signal() => stopped.map_err(|error| Exit::CannotStart.because(error)),
