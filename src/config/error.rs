@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ConfigError {
     /// A line of a file or of standard input, or an option of the command line.
-    #[error("{}: '{}': {why}", line.place, line.text)]
+    #[error("{}: '{}': {}", line.place, shortened(&line.text), shortened(why))]
     Line {
         /// The line.
         line: SourceLine,
@@ -77,6 +77,12 @@ impl ConfigError {
     pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> Self {
         Self::Unreadable { path: path.to_owned(), why: reason(error) }
     }
+}
+
+/// The start of a long text. A wrong file can have a line of any length, and a reason can quote it.
+fn shortened(text: &str) -> String {
+    const CHARS_MAX: usize = 500;
+    text.char_indices().nth(CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
 /// See [`ConfigError::reason`].

@@ -64,6 +64,7 @@ pub(crate) use settings::{
     ShutdownOptions, Tls, UserLine,
 };
 use table::SettingSpec;
+pub(crate) use text::decode_text;
 use value::{Kind, LIMIT_CLASSES, Reason, Value};
 pub(crate) use variables::Variable;
 use variables::VariableReport;

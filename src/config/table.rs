@@ -188,7 +188,12 @@ pub(super) fn find(name: &[u8]) -> Option<(usize, &'static SettingSpec, &'static
 
 /// The setting that a user may have meant by this unknown name.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
-    let (name, names) = (name.to_lowercase(), rows().filter(|(_, row)| !row.hidden).flat_map(|(_, row)| row.names()));
+    const MISTAKES_MAX: usize = 2;
+    let name = name.to_lowercase();
+
+    // The comparison takes the product of both lengths, and a wrong file can have a word of any length.
+    let names = rows().filter(|(_, row)| !row.hidden).flat_map(|(_, row)| row.names());
+    let names = names.filter(|known| known.len().abs_diff(name.chars().count()) <= MISTAKES_MAX);
     let (mistakes, known) = names.map(|known| (strsim::damerau_levenshtein(&name, known), known)).min()?;
-    (mistakes <= (known.len() / 3).min(2)).then_some(known)
+    (mistakes <= (known.len() / 3).min(MISTAKES_MAX)).then_some(known)
 }

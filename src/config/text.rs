@@ -1,36 +1,40 @@
 //! The text of config and ACL files as editors save it, and the usual causes of an invalid line.
 
-/// The byte order mark of UTF-8.
-const BOM: &[u8] = "\u{feff}".as_bytes();
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use std::io::Read;
 
-const NOT_UTF8: &str = "the text is in UTF-16 or UTF-32. Save it as UTF-8";
+/// Reads a file without its byte order mark, and converts it to UTF-8 if that mark says UTF-16, which Windows
+/// PowerShell writes. All other bytes pass unchanged, because a value need not be UTF-8.
+pub(crate) fn decode_text(file: impl Read) -> impl Read {
+    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file)
+}
 
-/// The text with LF for each line end (LF, CR LF or CR), and without byte order marks at the starts of lines. Files
-/// that were joined have one in the middle.
+fn decoded(file: &[u8]) -> Vec<u8> {
+    let mut text = Vec::with_capacity(file.len());
+    decode_text(file).read_to_end(&mut text).expect("a slice can be read");
+    text
+}
+
+/// The [decoded](decode_text) text, with LF for each line end (LF, CR LF or CR).
 ///
 /// # Errors
-/// The text has two or four bytes for each character.
-pub(super) fn normalize(text: &[u8]) -> Result<Vec<u8>, &'static str> {
-    if matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
-        return Err(NOT_UTF8);
+/// It has a zero byte, which would silently end its line.
+pub(super) fn normalize(file: &[u8]) -> Result<Vec<u8>, &'static str> {
+    let text = decoded(file);
+    if text.contains(&0) {
+        return Err("it contains zero bytes, so it is not a text file. Save it as UTF-8");
     }
-    let mut normal = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while !rest.is_empty() {
-        while let Some(after) = rest.strip_prefix(BOM) {
-            rest = after;
-        }
-        let (line, end) = rest.split_at(rest.iter().position(|b| matches!(b, b'\r' | b'\n')).unwrap_or(rest.len()));
-        normal.extend_from_slice(line);
-        normal.extend(end.first().map(|_| b'\n'));
-        rest = end.strip_prefix(b"\r\n").or(end.get(1..)).unwrap_or_default();
-    }
+
+    let lines = text.split(|b| *b == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    let mut normal = lines.flat_map(|line| line.split(|b| *b == b'\r')).collect::<Vec<_>>().join(&b'\n');
+    normal.extend(text.ends_with(b"\r").then_some(b'\n'));
     Ok(normal)
 }
 
 /// Gives `normal`, which has LF, the line end CR LF if the first line of `original` has that. CR alone is not kept,
 /// because Redis cannot read it.
 pub(super) fn with_line_ends_of(original: &[u8], normal: Vec<u8>) -> Vec<u8> {
+    let original = decoded(original);
     let first_end = original.iter().position(|b| matches!(b, b'\r' | b'\n'));
     if !first_end.is_some_and(|at| original[at..].starts_with(b"\r\n")) {
         return normal;

@@ -23,7 +23,7 @@ fn from_bytes(text: &[u8]) -> Result<Config, ConfigError> {
 
 /// A line as Redis writes it, and the same line as it may be typed and saved.
 fn spellings() -> impl Strategy<Value = (String, String)> {
-    let parts = (prop::sample::select(LINES), any::<bool>(), "\u{feff}?[ \t]{0,2}", "[ \t]{1,2}", "[ \t]?(\n|\r\n|\r)");
+    let parts = (prop::sample::select(LINES), any::<bool>(), "[ \t]{0,2}", "[ \t]{1,2}", "[ \t]?(\n|\r\n|\r)");
     parts.prop_map(|((name, values), is_upper, start, space, end)| {
         let typed = if is_upper { name.to_uppercase() } else { name.to_owned() };
         (format!("{name} {}\n", values.join(" ")), format!("{start}{typed}{space}{}{end}", values.join(&space)))
@@ -47,7 +47,7 @@ proptest! {
         let (expected, config) = (from_text(&clean)?, from_text(&typed)?);
         prop_assert_eq!(config.ineffective(), expected.ineffective());
         prop_assert_eq!(&config.values, &expected.values);
-        let new = config.rewritten(&normalize(typed.as_bytes()).expect("UTF-8"), false, &[]);
+        let new = config.rewritten(&normalize(typed.as_bytes()).expect("text"), false, &[]);
         prop_assert_eq!(from_bytes(&with_line_ends_of(typed.as_bytes(), new))?.values, expected.values);
     }
 
@@ -80,13 +80,28 @@ fn comment_ends_at_a_carriage_return() {
 }
 
 #[test]
-fn utf_16_is_refused_by_name() {
-    for text in ["\u{feff}# mine\nrequirepass x", "# mine\nrequirepass x"] {
-        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            let error = from_bytes(&text.encode_utf16().flat_map(bytes).collect::<Vec<_>>()).expect_err("UTF-16");
-            assert_eq!(error.to_string(), "Standard input: the text is in UTF-16 or UTF-32. Save it as UTF-8");
-        }
+fn utf_16_needs_its_byte_order_mark() {
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let read = |text: &str| from_bytes(&text.encode_utf16().flat_map(order).collect::<Vec<_>>());
+        assert_eq!(read("\u{feff}# mine\r\nrequirepass ä").expect("valid").requirepass, "ä".as_bytes());
+        assert_eq!(
+            read("# mine\nrequirepass x").expect_err("no text").to_string(),
+            "Standard input: it contains zero bytes, so it is not a text file. Save it as UTF-8"
+        );
     }
+}
+
+#[test]
+fn values_need_not_be_utf_8() {
+    for start in [&b""[..], "\u{feff}".as_bytes()] {
+        assert_eq!(from_bytes(&[start, b"requirepass \xe4"].concat()).expect("valid").requirepass, b"\xe4");
+    }
+}
+
+#[test]
+fn error_quotes_only_the_start_of_a_long_line() {
+    let error = from_text(&"ä".repeat(300_000)).expect_err("unknown").to_string();
+    assert_eq!(error, format!("Standard input, line 1: '{}...': there is no such setting", "ä".repeat(500)));
 }
 
 #[test]

@@ -185,7 +185,7 @@ fn secret_file_has_one_line() {
         (folder.write("empty", b"\n"), "it is empty"),
         (folder.write("comment", b"# mine\nhunter2\n"), "it has several lines"),
         (folder.write("space", b"hunter2 \r\n"), "a space or tab"),
-        (folder.write("wide", b"\xff\xfeh\0"), "the text is in UTF-16"),
+        (folder.write("wide", b"h\0"), "it contains zero bytes"),
         (folder.write("long", &[b'a'; 1 << 20]), "it has more than"),
         (folder.0.join("missing").display().to_string(), "No such file"),
         (folder.0.display().to_string(), "Is a directory"),

@@ -11,17 +11,24 @@ use std::collections::BTreeSet;
 
 /// The index of the first rule in a line, after `user` and the name.
 const FIRST_RULE: usize = 2;
+/// The errors end after so many bytes, because a wrong file has one in each line, and words of any length.
+const ERROR_BYTES_MAX: usize = 16 << 10;
 
 impl Users {
     /// Creates the users of an ACL file, which replace all of these. Spaces and tabs separate its words.
     ///
     /// # Errors
-    /// All errors of the file, with the texts of redis-server 7.0.15.
+    /// The errors of the file, with the texts of redis-server 7.0.15.
     pub(crate) fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
         let mut loader = Loader { users: self.initial(), all_channels, names: BTreeSet::new(), errors: Vec::new() };
         for (line, number) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..) {
             if !line.is_empty() && !line.starts_with(b"#") {
                 loader.read_line(path, number, line);
+            }
+            if loader.errors.len() > ERROR_BYTES_MAX {
+                loader.errors.truncate(ERROR_BYTES_MAX);
+                loader.report(&[b"... More errors follow. "]);
+                break;
             }
         }
 

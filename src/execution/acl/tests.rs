@@ -100,6 +100,15 @@ fn listed_users_can_be_parsed_again() {
     assert!(users.find(b"default").is_some_and(|user| !User::allows_all(user)) && !users.default_is_unrestricted());
 }
 
+#[test]
+fn wrong_file_gets_a_short_error() {
+    for file in ["no user\n".repeat(100_000), format!("user a +{}", "x".repeat(1_000_000))] {
+        let error = String::from_utf8(fresh().loaded("f", file.as_bytes(), false).err().unwrap_or_default());
+        let error = error.expect("text");
+        assert!(error.starts_with("f:1") && error.contains("More errors follow") && error.len() < 17_000, "{error}");
+    }
+}
+
 /// The text of redis-server 7.0.15.
 #[test]
 fn invalid_file_changes_nothing_and_reports_all_errors() {

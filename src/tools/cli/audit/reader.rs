@@ -4,20 +4,8 @@ use super::line::{Line, split_time};
 use crate::base::limits::AUDIT_LINE_BYTES_MAX;
 use crate::base::time::Millis;
 
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
-
-#[derive(Clone, Copy)]
-enum Encoding {
-    Utf8,
-    /// Windows PowerShell writes this when it redirects output. The function has the byte order.
-    Utf16(fn([u8; 2]) -> u16),
-}
-
 #[derive(Default)]
 pub(crate) struct CaptureReader {
-    /// Known after two bytes.
-    encoding: Option<Encoding>,
-    undecoded: Vec<u8>,
     /// The line that has begun, up to one byte more than the limit.
     line: Vec<u8>,
     pub(super) commands: u64,
@@ -29,27 +17,17 @@ pub(crate) struct CaptureReader {
 
 impl CaptureReader {
     /// Passes on each line that `bytes` complete, and `None` for one that is skipped.
-    pub(crate) fn read(&mut self, bytes: &[u8], mut take: impl FnMut(Option<&Line<'_>>)) {
-        if let Some(Encoding::Utf8) = self.encoding {
-            return self.split(bytes, &mut take);
+    pub(crate) fn read(&mut self, mut bytes: &[u8], mut take: impl FnMut(Option<&Line<'_>>)) {
+        loop {
+            let end = memchr::memchr(b'\n', bytes);
+            let room = AUDIT_LINE_BYTES_MAX + 1 - self.line.len();
+            self.line.extend_from_slice(&bytes[..end.unwrap_or(bytes.len()).min(room)]);
+            let Some(end) = end else { return };
+
+            self.end_line(&mut take);
+            self.line.clear();
+            bytes = &bytes[end + 1..];
         }
-        self.undecoded.extend_from_slice(bytes);
-        let encoding = match (self.encoding, &self.undecoded[..]) {
-            (Some(known), _) => known,
-            (None, [] | [_]) => return,
-            (None, [0xff, 0xfe, ..] | [_, 0, ..]) => Encoding::Utf16(u16::from_le_bytes),
-            (None, [0xfe, 0xff, ..] | [0, ..]) => Encoding::Utf16(u16::from_be_bytes),
-            (None, _) => Encoding::Utf8,
-        };
-        self.encoding = Some(encoding);
-        let mut text = std::mem::take(&mut self.undecoded);
-        if let Encoding::Utf16(unit_of) = encoding {
-            let (pairs, rest) = text.as_chunks();
-            self.undecoded = rest.to_vec();
-            // MONITOR writes only ASCII, so no character consists of two units.
-            text = String::from_utf16_lossy(&pairs.iter().copied().map(unit_of).collect::<Vec<_>>()).into_bytes();
-        }
-        self.split(&text, &mut take);
     }
 
     /// Skips a last line without a line break. Even if it can be parsed, it may have lost arguments, such as its TTL.
@@ -60,23 +38,10 @@ impl CaptureReader {
         is_cut_off
     }
 
-    fn split(&mut self, mut text: &[u8], take: &mut impl FnMut(Option<&Line<'_>>)) {
-        loop {
-            let end = memchr::memchr(b'\n', text);
-            let room = AUDIT_LINE_BYTES_MAX + 1 - self.line.len();
-            self.line.extend_from_slice(&text[..end.unwrap_or(text.len()).min(room)]);
-            let Some(end) = end else { return };
-            self.end_line(take);
-            self.line.clear();
-            text = &text[end + 1..];
-        }
-    }
-
     fn end_line(&mut self, take: &mut impl FnMut(Option<&Line<'_>>)) {
         let is_whole = self.line.len() <= AUDIT_LINE_BYTES_MAX;
-        let start = if self.line.starts_with(UTF8_BOM) { UTF8_BOM.len() } else { 0 };
         let end = self.line.trim_ascii_end().len();
-        let text = &mut self.line[start..end];
+        let text = &mut self.line[..end];
         if matches!(&*text, b"" | b"OK" | b"+OK") {
             return;
         }
@@ -138,17 +103,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_encoding_gives_the_same_commands(
+        fn each_form_of_a_line_gives_the_same_commands(
             commands in commands(),
-            head in select(&["", "\u{feff}", "OK\n", "\u{feff}OK\r\n"][..]),
+            head in select(&["", "OK\n", "OK\r\n"][..]),
             (start, end) in select(&[("", "\n"), ("", "\r\n"), ("+", "\r\n")][..]),
             chunk_bytes in 1..100_usize,
         ) {
             let text = head.to_owned() + &capture(&commands, start, end);
-            let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
-            for bytes in [text.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-                prop_assert_eq!(assert_reads(&bytes, chunk_bytes, &commands), 0);
-            }
+            prop_assert_eq!(assert_reads(text.as_bytes(), chunk_bytes, &commands), 0);
         }
 
         #[test]

@@ -2,7 +2,7 @@
 
 use crate::base::limits::{AUDIT_LAG_MAX, AUDIT_LATE_BYTES_MAX};
 use crate::base::time::Millis;
-use crate::config::ConfigError;
+use crate::config::{ConfigError, decode_text};
 use crate::tools::cli::connection::Connection;
 use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::system::Uptime;
@@ -44,8 +44,8 @@ impl Source {
 
 fn send_file(path: &Path, sender: &Sender<Chunk>) -> io::Result<()> {
     const CHUNK_BYTES: usize = 256 * 1024;
-    let mut file: Box<dyn Read> =
-        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    let file: Box<dyn Read> = if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    let mut file = decode_text(file);
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let length = file.read(&mut buffer)?;
