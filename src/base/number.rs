@@ -7,6 +7,15 @@ mod rounding;
 pub(crate) use double::{Bound, DoubleText, format_double, parse_bound, parse_double};
 pub(crate) use long_double::LongDouble;
 
+/// The milliseconds of a time with one of the units ms, s, m, h and d, such as `1.5h`. The caller checks the range,
+/// because the number may be negative or not finite.
+pub(crate) fn parse_duration_ms(text: &str) -> Option<f64> {
+    const UNITS: [(&str, f64); 5] = [("ms", 1.0), ("s", 1e3), ("m", 60e3), ("h", 3_600e3), ("d", 86_400e3)];
+    let text = text.to_ascii_lowercase();
+    let (number, unit_ms) = UNITS.into_iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, ms)))?;
+    Some(number.parse::<f64>().ok()? * unit_ms)
+}
+
 /// Parses an integer as Redis does for arguments and stored values: decimal, no sign but `-`, no leading zero, no `-0`,
 /// no space, within 64 bits. So there is exactly one text for each integer.
 #[inline]

@@ -1,7 +1,6 @@
 //! [`SentinelPort`]: the line of `INFO nodes` by which a subcommand finds the port that manages the cluster.
 
 use super::Config;
-use super::cluster::SENTINEL_PORT_OFFSET;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SentinelPort {
@@ -18,12 +17,6 @@ impl SentinelPort {
     pub(crate) fn of(config: &Config) -> Self {
         let port = config.sentinel_port();
         Self { port, offset: i32::from(port) - i32::from(config.main_port()), uses_tls: config.sentinel_uses_tls() }
-    }
-
-    /// That of a node without the setting `sentinel-port`.
-    pub(crate) fn default_for(client_port: u16, uses_tls: bool) -> Self {
-        let port = client_port.checked_add(SENTINEL_PORT_OFFSET).unwrap_or(0);
-        Self { port, offset: SENTINEL_PORT_OFFSET.into(), uses_tls }
     }
 
     pub(crate) fn to_info(self) -> String {

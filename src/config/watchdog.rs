@@ -3,6 +3,7 @@
 use super::Config;
 use super::error::SourceLine;
 use super::value::{Reason, Value};
+use crate::base::number::parse_duration_ms;
 
 pub(super) const NAME: &str = "lock-watchdog";
 const EXPECTED: &str = "expected `off`, or key patterns, each followed by a time from 1ms to 365d with the unit ms, s, \
@@ -42,10 +43,7 @@ pub(super) fn rules(value: &Value) -> Option<Vec<WatchdogRule>> {
 
 /// The unit is required, because other options count in seconds or in milliseconds.
 fn milliseconds(word: &[u8]) -> Option<i64> {
-    let text = str::from_utf8(word).ok()?.to_ascii_lowercase();
-    let units = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", DAY_MS)];
-    let (number, unit_ms) = units.into_iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, ms)))?;
-    let ms = (number.parse::<f64>().ok()? * unit_ms as f64).round() as i64;
+    let ms = parse_duration_ms(str::from_utf8(word).ok()?)?.round() as i64;
     (1..=365 * DAY_MS).contains(&ms).then_some(ms)
 }
 

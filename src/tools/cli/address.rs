@@ -3,6 +3,7 @@
 use crate::node::net::endpoint::Socket;
 use percent_encoding::percent_decode_str;
 use std::fmt;
+use url::{ParseError, Url};
 
 const DEFAULT_PORT: u16 = 6379;
 const FORMS: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH";
@@ -36,25 +37,24 @@ impl Address {
         let inherited = if first.is_some_and(Self::uses_tls) { "rediss" } else { "redis" };
         let (scheme, rest) = url.trim().split_once("://").unwrap_or((inherited, url.trim()));
         let scheme = &*scheme.to_ascii_lowercase();
+
+        // The login is no part of the URL for its parser, because a password may contain `/`, `?` and `#`.
         let is_path = scheme == "unix" && rest.starts_with('/');
         let with_login = rest.rsplit_once('@').filter(|_| !is_path);
         let (login, rest) = with_login.unwrap_or(("", rest));
-        if rest.split_once('?').is_some_and(|(_, query)| query.contains('=')) {
-            return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
-        }
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
+
         let (socket, db) = match scheme {
-            "unix" if rest.is_empty() => return Err("the path is missing"),
-            "unix" => (Socket::Unix(rest.into()), ""),
-            "redis" | "rediss" => {
-                let (host_and_port, db) = rest.split_once('/').unwrap_or((rest, ""));
-                let (host, port) = split_port(host_and_port)?;
-                (Socket::Tcp { host: host.to_owned(), port, uses_tls: scheme == "rediss" }, db)
+            _ if rest.contains('?') => {
+                return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
             }
+            "unix" if rest.is_empty() => return Err("the path is missing"),
+            "unix" => (Socket::Unix(rest.into()), 0),
+            "redis" | "rediss" => parse_tcp(&format!("{scheme}://{rest}"))?,
             _ => return Err("it must begin with redis://, rediss:// or unix://"),
         };
-        let db = if db.is_empty() { 0 } else { db.parse().map_err(|_| "the database must be a number")? };
+
         // A password that was given for TLS must not cross the network without it.
         let drops_tls = (inherited, scheme) == ("rediss", "redis");
         match first {
@@ -82,17 +82,23 @@ impl Address {
     }
 }
 
-fn split_port(text: &str) -> Result<(&str, u16), &'static str> {
-    let (host, port) = match text.strip_prefix('[') {
-        Some(bracketed) => bracketed.split_once(']').ok_or("the IPv6 address lacks its `]`")?,
-        None => text.split_at(text.find(':').unwrap_or(text.len())),
+/// The socket and the database of a URL without a login.
+fn parse_tcp(text: &str) -> Result<(Socket, u32), &'static str> {
+    const INVALID_PORT: &str = "the port must be a number from 1 to 65535";
+    let url = match Url::parse(text) {
+        // An empty port is usually an environment variable that is not set.
+        Ok(url) if url.port() == Some(0) || text.ends_with(':') => return Err(INVALID_PORT),
+        Err(ParseError::InvalidPort) => return Err(INVALID_PORT),
+        Ok(url) if url.fragment().is_none() => url,
+        _ => return Err("the host is invalid"),
     };
-    if host.is_empty() {
-        return Err("the host is missing");
-    }
-    let number = port.strip_prefix(':').and_then(|port| port.parse().ok()).filter(|port| *port != 0);
-    let number = if port.is_empty() { Some(DEFAULT_PORT) } else { number };
-    Ok((host, number.ok_or("the port must be a number from 1 to 65535")?))
+
+    let host = url.host_str().ok_or("the host is missing")?.trim_matches(['[', ']']).to_owned();
+    let db = match url.path().strip_prefix('/') {
+        None | Some("") => 0,
+        Some(db) => db.parse().map_err(|_| "the database must be a number")?,
+    };
+    Ok((Socket::Tcp { host, port: url.port().unwrap_or(DEFAULT_PORT), uses_tls: url.scheme() == "rediss" }, db))
 }
 
 impl fmt::Display for Address {
@@ -118,9 +124,11 @@ mod tests {
             assert_eq!(Address::parse(url).expect(url).to_string(), shown);
         }
         let socket = Socket::Tcp { host: "a".to_owned(), port: 1, uses_tls: true };
-        let full = Address { socket, user: Some(b"cron".into()), password: Some(b"p@:,/".into()), db: 3 };
-        assert_eq!(Address::parse("rediss://cron:p@:%2C/@a:1/3"), Ok(full));
-        for url in ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "unix://"] {
+        let full = Address { socket, user: Some(b"cron".into()), password: Some(b"p@:,/?#".into()), db: 3 };
+        assert_eq!(Address::parse("rediss://cron:p@:%2C/?#@a:1/3"), Ok(full));
+        for url in
+            ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "a#1", "unix://"]
+        {
             assert!(Address::parse(url).is_err(), "{url}");
         }
     }

@@ -2,6 +2,7 @@
 
 use super::outcome::Exit;
 use crate::base::limits::{LOCKS_COUNT_MAX, STATS_MINUTES_MAX};
+use crate::base::number::parse_duration_ms;
 use clap::{Args, Parser, ValueEnum, value_parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -156,7 +157,7 @@ pub(super) struct LocksArguments {
     #[arg(long)]
     pub(super) with_nx: bool,
     /// The sort order
-    #[arg(long, alias = "by", value_enum, ignore_case = true, default_value_t = Order::Age)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Order::Age)]
     pub(super) order: Order,
     /// List at most N rows [default: as many as fit in one reply]
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..=LOCKS_COUNT_MAX))]
@@ -335,12 +336,10 @@ impl Job {
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, &'static str> {
-    const UNITS: [(&str, f64); 5] = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)];
-    let with_unit = UNITS.iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)));
-    let (number, unit) = with_unit.unwrap_or((text, 1.0));
+    let seconds = text.parse().ok().or_else(|| Some(parse_duration_ms(text)? / 1000.0));
     // The bound, 31 years, keeps all sums of times from overflowing.
-    let seconds = number.parse().ok().map(|number: f64| number * unit).filter(|seconds| (0.0..=1e9).contains(seconds));
     seconds
+        .filter(|seconds| (0.0..=1e9).contains(seconds))
         .map(Duration::from_secs_f64)
         .ok_or("expected a number of seconds, or a time such as 500ms, 30s, 5m, 2h or 1d")
 }

@@ -1,16 +1,13 @@
 //! Tells whether the addresses of a client lead to the same locks. A server that does not say who it is matches every
-//! other one. Before version 0.4, a server says that only to a user with the permission `+info`.
+//! other one.
 
 use super::address::Address;
 use super::client::is_temporary;
 use super::connection::{Connection, Failure};
 use super::entry::Entry;
-use super::status::text;
 use crate::base::limits::CLI_SURVEY_TIME;
-use crate::execution::status::{CLUSTER_ID_PREFIX, ClusterStatus, info_field};
 use crate::node::net::tls::Connector;
 use parking_lot::Mutex;
-use redis_protocol::resp2::types::OwnedFrame;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -23,32 +20,19 @@ pub(super) struct Identity {
 
 impl Identity {
     pub(super) async fn ask(connection: &mut Connection) -> Result<Self, Failure> {
-        if let Some(hello) = try_call(connection, &["HELLO", "2", "WITHIDS"]).await?.as_ref().and_then(Entry::of) {
-            let ids = hello.text("ids").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
-            return Ok(Self { ids, is_leader: hello.bytes("role") == Some(b"master") });
-        }
-        let info = try_call(connection, &["INFO", "server", "replication", "nodes"]).await?;
-        Ok(info.map_or_else(Self::default, |info| Self::from_info(&text(&info))))
+        let reply = match connection.call(&["HELLO", "2", "WITHIDS"].map(Vec::from)).await {
+            // The request of the command then gets an error that says more.
+            Err(Failure::Refused(error)) if !is_temporary(&error) => return Ok(Self::default()),
+            reply => reply?,
+        };
+
+        let Some(hello) = Entry::of(&reply) else { return Ok(Self::default()) };
+        let ids = hello.text("ids").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+        Ok(Self { ids, is_leader: hello.bytes("role") == Some(b"master") })
     }
 
     fn overlaps(&self, ids: &[String]) -> bool {
         self.ids.iter().any(|id| ids.contains(id))
-    }
-
-    fn from_info(info: &str) -> Self {
-        let mut ids = ClusterStatus::from_info(info).unwrap_or_default().ids();
-        if ids.is_empty() {
-            ids.extend(info_field(info, "run_id").map(str::to_owned));
-        }
-        Self { ids, is_leader: info_field(info, "role") == Some("master") }
-    }
-}
-
-/// `None` if the server does not know the request, or does not allow it.
-async fn try_call(connection: &mut Connection, words: &[&str]) -> Result<Option<OwnedFrame>, Failure> {
-    match connection.call(&words.iter().copied().map(Vec::from).collect::<Vec<_>>()).await {
-        Err(Failure::Refused(error)) if !is_temporary(&error) => Ok(None),
-        reply => reply.map(Some),
     }
 }
 
@@ -72,16 +56,11 @@ impl OwnCluster {
         if identity.ids.is_empty() {
             return Ok(());
         }
-        let (mut known, mut ids) = (self.known.lock(), identity.ids.clone());
-        if let Some((known_ids, own)) = &*known {
-            if !identity.overlaps(known_ids) {
-                return Err(Box::new(own.clone()));
-            }
-            // During an upgrade, an older leader does not report the permanent id.
-            let is_omitted = |id: &&String| id.starts_with(CLUSTER_ID_PREFIX) && !identity.ids.contains(id);
-            ids.extend(known_ids.iter().find(is_omitted).cloned());
+        let mut known = self.known.lock();
+        if let Some((_, own)) = known.as_ref().filter(|(ids, _)| !identity.overlaps(ids)) {
+            return Err(Box::new(own.clone()));
         }
-        *known = Some((ids, address.clone()));
+        *known = Some((identity.ids.clone(), address.clone()));
         Ok(())
     }
 
@@ -134,18 +113,16 @@ mod tests {
     #[test]
     fn each_answer_must_share_an_id_with_the_earlier_ones() {
         let own = OwnCluster::new(&[], None);
-        let cluster = |member, id| format!("nodes_term:1\nnode0:id={member},role=leader,state=online\n{id}");
-        for (host, info, is_admitted) in [
-            ("a", &*cluster(1, ""), true),
-            ("a", "run_id:2", false),
+        for (host, ids, is_admitted) in [
+            ("a", "cluster:7 1", true),
+            ("a", "2", false),
             ("c", "", true),
-            ("b", &cluster(1, "nodes_cluster_id:7"), true),
-            ("a", &cluster(1, ""), true),
-            ("c", &cluster(2, "nodes_cluster_id:7"), true),
-            ("c", &cluster(3, "nodes_cluster_id:8"), false),
+            ("c", "cluster:7 2", true),
+            ("c", "cluster:8 3", false),
         ] {
-            let result = own.compare(&Address::parse(host).expect("a host"), &Identity::from_info(info));
-            assert_eq!(result.is_ok(), is_admitted, "{host}: {info}");
+            let identity = Identity { ids: ids.split_whitespace().map(str::to_owned).collect(), is_leader: false };
+            let result = own.compare(&Address::parse(host).expect("a host"), &identity);
+            assert_eq!(result.is_ok(), is_admitted, "{host}: {ids}");
         }
     }
 }

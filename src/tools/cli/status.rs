@@ -11,7 +11,7 @@ use super::outcome::{Exit, Outcome};
 use super::survey::Survey;
 use crate::base::limits::CLI_SERVER_TIMEOUT;
 use crate::base::time::Clock;
-use crate::execution::status::{ClusterStatus, Health, NodeStatus, Role, info_field};
+use crate::execution::status::{ClusterStatus, Health, NodeStatus, Role};
 use crate::node::net::tls::Connector;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(super) const COLUMNS: &[Column<Cell>] = &[
     ("ID", Align::Left, |node| node.id.clone()),
     ("ROLE", Align::Left, |node| Some(node.role.name().to_owned())),
     ("STATE", Align::Left, |node| Some(node.state().to_owned())),
-    ("VERSION", Align::Left, |node| node.version.clone().or(node.feature_level.map(|_| "older".to_owned()))),
+    ("VERSION", Align::Left, |node| node.version.clone()),
     ("LEVEL", Align::Right, |node| Some(node.feature_level?.to_string())),
     ("LAG", Align::Right, |node| Some(node.lag?.to_string())),
 ];
@@ -72,8 +72,7 @@ fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
 pub(super) fn explain(failures: &[(Address, Failure)]) -> Outcome {
     let mut errors = failures.iter().filter(|(_, failure)| matches!(failure, Failure::Refused(_)));
     if let Some((address, _)) = errors.clone().find(|(_, failure)| has_no_leader(failure.text())) {
-        return Exit::NoLeader
-            .because(format_args!("{address} has no leader, and its version does not list the nodes"));
+        return Exit::NoLeader.because(format_args!("{address} has no leader"));
     }
     if let Some((_, failure)) = errors.find(|(_, failure)| !is_temporary(failure.text())) {
         return ClientError::Refused(failure.text().to_owned()).into();
@@ -105,14 +104,9 @@ pub(super) async fn ask_patiently(address: &Address, tls: Option<&Connector>) ->
 }
 
 async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
-    let (mut connection, reply) = ask_info(address, tls, "nodes").await?;
-    let mut status = ClusterStatus::from_info(&text(&reply));
-    if status.is_none() {
-        let reply = connection.call(&["INFO", "server", "replication"].map(Vec::from)).await?;
-        status = from_older_leader(&text(&reply));
-    }
-    let foreign = "it is no holdfast, or the Sentinel port of an older version";
-    let mut status = status.ok_or_else(|| Failure::Unreachable(foreign.to_owned(), Symptom::Other))?;
+    let (_, reply) = ask_info(address, tls, "nodes").await?;
+    let mut status = ClusterStatus::from_info(&text(&reply))
+        .ok_or_else(|| Failure::Unreachable("it is not a holdfast server".to_owned(), Symptom::Other))?;
     if let Some(leader) = status.nodes.iter_mut().find(|node| node.role == Role::Leader) {
         // A single server does not know the address at which clients reach it.
         leader.address.get_or_insert_with(|| address.to_string());
@@ -124,46 +118,4 @@ async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus
 pub(super) fn text(reply: &OwnedFrame) -> String {
     let OwnedFrame::BulkString(bytes) = reply else { return String::new() };
     String::from_utf8_lossy(bytes).replace(|char: char| char.is_control() && char != '\n', "")
-}
-
-/// What a version without `INFO nodes` says in other sections. It knows neither addresses nor versions of followers.
-fn from_older_leader(info: &str) -> Option<ClusterStatus> {
-    let field = |name: &str| info_field(info, name);
-    let mut status = ClusterStatus::of_single_server();
-    status.term = field("cluster_term").and_then(|term| term.parse().ok()).unwrap_or(0);
-    status.nodes[0].version = Some(field("holdfast_version")?.to_owned());
-    status.nodes[0].address = field("master_host")
-        .zip(field("master_port"))
-        .map(|(host, port)| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") });
-    for peer in (0..).map_while(|n| field(&format!("cluster_peer{n}"))) {
-        let value = |name: &str| peer.split(',').find_map(|field| field.strip_prefix(name));
-        status.nodes.push(NodeStatus {
-            id: value("id=").map(str::to_owned),
-            is_reachable: value("state=") == Some("online"),
-            lag: value("lag=").and_then(|lag| lag.parse().ok()),
-            ..NodeStatus::default()
-        });
-    }
-    Some(status)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn older_leader_is_shown_with_what_it_knows() {
-        let info = "holdfast_version:0.1.0\nrole:slave\nmaster_host:::1\nmaster_port:7001\ncluster_term:3\n\
-                    cluster_peer0:id=2c9a,state=online,lag=0\ncluster_peer1:id=ed84,state=offline,lag=12\n";
-        let outcome = show(&from_older_leader(info).expect("holdfast"), false);
-        let expected = "\
-degraded: 2 of 3 nodes reachable
-ADDRESS     ID    ROLE      STATE        VERSION  LEVEL  LAG
-[::1]:7001  -     leader    online       0.1.0        -    0
--           2c9a  follower  online       -            -    0
--           ed84  follower  unreachable  -            -   12
-";
-        assert_eq!((outcome.code, &*outcome.output), (1, expected));
-        assert_eq!(from_older_leader("redis_version:7.0.15\nrole:master\n"), None);
-    }
 }

@@ -30,14 +30,11 @@ async fn survey_cluster(servers: &Servers) -> Result<Survey, Outcome> {
 
 /// Fails for a single server.
 fn check_cluster(survey: Survey) -> Result<Survey, Outcome> {
-    match (&survey.status.seen_by, survey.status.term) {
-        (Some(_), _) => Ok(survey),
-        (None, 0) => {
-            Err(format!("{} is a single server. To run a cluster, set the option `cluster-nodes`", survey.address))
-        }
-        (None, _) => Err("the leader has an older version, which does not list its nodes: upgrade it".to_owned()),
+    if survey.status.seen_by.is_some() {
+        return Ok(survey);
     }
-    .map_err(|why| Exit::NOT_DONE.because(why))
+    let why = format!("{} is a single server. To run a cluster, set the option `cluster-nodes`", survey.address);
+    Err(Exit::NOT_DONE.because(why))
 }
 
 /// Waits for the end of an election.

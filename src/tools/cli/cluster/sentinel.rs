@@ -79,10 +79,8 @@ async fn candidates(survey: &Survey) -> Result<Vec<Address>, Outcome> {
     let node = status.nodes.iter().find(|node| node.id.as_deref() == info_field(&info, "nodes_seen_by"));
     // Before the bootstrap, the node has no address as a member.
     let node = node.and_then(address_of);
-    // Earlier versions do not describe the port.
     let SentinelPort { port, offset, uses_tls } = info_field(&info, SentinelPort::INFO_FIELD)
         .and_then(SentinelPort::parse)
-        .or_else(|| Some(SentinelPort::default_for(node.as_ref()?.port, url.uses_tls())))
         .ok_or_else(|| Exit::NOT_DONE.because(format_args!("{url} is no member")))?;
     if port == 0 {
         return Err(

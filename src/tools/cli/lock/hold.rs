@@ -233,16 +233,12 @@ impl Hold {
     /// Releases the lock or leaves the queue. If `keep_until` is in the future, makes the lease end then instead.
     pub(super) async fn release(&mut self, keep_until: Option<Uptime>, timeout: Duration) -> Release {
         let keep_until = keep_until.filter(|end| *end > now());
-        let request = |options: &[&str]| match keep_until {
-            Some(end) => self.claim.lock(end.saturating_sub(now()), options),
+        let request = || match keep_until {
+            Some(end) => self.claim.lock(end.saturating_sub(now()), &["XX", "FINAL"]),
             None => self.claim.request("UNLOCK"),
         };
         let timing = self.timing(Duration::ZERO, now() + timeout);
-        let mut answer = self.client.ask(|| request(&["XX", "FINAL"]), timing).await;
-        if answer.as_ref().is_err_and(ClientError::is_unknown_option) {
-            answer = self.client.ask(|| request(&["XX"]), timing).await;
-        }
-        let was_held = match answer {
+        let was_held = match self.client.ask(request, timing).await {
             Ok(Answer { reply, .. }) if keep_until.is_some() => reply != OwnedFrame::Null,
             // The first request may have released it.
             Ok(Answer { is_repeated: true, .. }) => true,

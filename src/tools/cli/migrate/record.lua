@@ -13,10 +13,10 @@ local function proxies()
   return found
 end
 
--- Grows with each write and each eviction, but not when a key expires. A save resets the count of version 0.8.
+-- Grows with each write and each eviction, but not when a key expires.
 local function changes()
   local info = redis.call('INFO', 'persistence', 'stats')
-  local writes = info:match('total_changes:(%d+)') or info:match('rdb_changes_since_last_save:(%d+)')
+  local writes = info:match('total_changes:(%d+)')
   return writes + info:match('evicted_keys:(%d+)')
 end
 
