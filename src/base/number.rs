@@ -4,7 +4,7 @@ mod double;
 mod long_double;
 mod rounding;
 
-pub(crate) use double::{Bound, DoubleText, format_double, parse_bound, parse_double};
+pub(crate) use double::{format_double, parse_bound, parse_double};
 pub(crate) use long_double::LongDouble;
 
 /// The milliseconds of a time with one of the units ms, s, m, h and d, such as `1.5h`. The caller checks the range,

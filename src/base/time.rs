@@ -10,8 +10,10 @@
 
 use crate::base::platform::clock::{WITHOUT_SUSPENSION, boot_id};
 use nix::time::{ClockId, clock_gettime};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI64, Ordering};
+#[cfg(test)]
+use std::sync::{Arc, atomic::AtomicU64};
 
 /// A point in server time, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -87,11 +89,13 @@ pub(crate) enum Machine {
     /// The machine that this process runs on.
     Real,
     /// Clocks that a test or simulator moves. Clones share them.
+    #[cfg(test)]
     Manual(Arc<ManualClocks>),
 }
 
 /// The state of a [`Machine::Manual`].
 #[derive(Debug, Default)]
+#[cfg(test)]
 pub(crate) struct ManualClocks {
     boots: AtomicU64,
     monotonic_us: AtomicI64,
@@ -100,6 +104,7 @@ pub(crate) struct ManualClocks {
 
 impl Machine {
     /// A manual machine. All its clocks start at `now`.
+    #[cfg(test)]
     pub(crate) fn manual(now: Millis) -> Self {
         let (monotonic_us, wall_us) = (AtomicI64::new(now.0 * 1000), AtomicI64::new(now.0 * 1000));
         Self::Manual(Arc::new(ManualClocks { boots: AtomicU64::new(1), monotonic_us, wall_us }))
@@ -108,6 +113,7 @@ impl Machine {
     fn boot(&self) -> Option<u128> {
         match self {
             Self::Real => boot_id(),
+            #[cfg(test)]
             Self::Manual(clocks) => Some(clocks.boots.load(Ordering::Relaxed).into()),
         }
     }
@@ -115,6 +121,7 @@ impl Machine {
     fn monotonic_us(&self) -> i64 {
         match self {
             Self::Real => read_us(WITHOUT_SUSPENSION),
+            #[cfg(test)]
             Self::Manual(clocks) => clocks.monotonic_us.load(Ordering::Relaxed),
         }
     }
@@ -122,11 +129,13 @@ impl Machine {
     fn wall_us(&self) -> i64 {
         match self {
             Self::Real => read_us(ClockId::CLOCK_REALTIME),
+            #[cfg(test)]
             Self::Manual(clocks) => clocks.wall_us.load(Ordering::Relaxed),
         }
     }
 
     /// Moves the clocks of a manual machine forward. Does nothing on a real machine.
+    #[cfg(test)]
     pub(crate) fn advance_us(&self, by_us: i64) {
         if let Self::Manual(clocks) = self {
             clocks.monotonic_us.fetch_add(by_us, Ordering::Relaxed);
@@ -135,6 +144,7 @@ impl Machine {
     }
 
     /// Reboots a manual machine, which is off for `off_us`. Does nothing on a real machine.
+    #[cfg(test)]
     pub(crate) fn reboot(&self, off_us: i64) {
         if let Self::Manual(clocks) = self {
             clocks.boots.fetch_add(1, Ordering::Relaxed);
@@ -160,6 +170,7 @@ impl Clock {
     }
 
     /// A clock that starts at `now` and that only [`Clock::advance_us`] moves.
+    #[cfg(test)]
     pub(crate) fn manual(now: Millis) -> Self {
         Self::resume(Machine::manual(now), LoggedTime::default())
     }
@@ -208,6 +219,7 @@ impl Clock {
     }
 
     /// Moves the clocks of a manual machine forward. Does nothing on a real machine.
+    #[cfg(test)]
     pub(crate) fn advance_us(&self, by_us: i64) {
         self.machine.advance_us(by_us);
     }
@@ -216,11 +228,13 @@ impl Clock {
     pub(crate) fn sleep_us(&self, for_us: i64) {
         match self.machine {
             Machine::Real => std::thread::sleep(std::time::Duration::from_micros(for_us.max(0) as u64)),
+            #[cfg(test)]
             Machine::Manual(_) => self.advance_us(for_us.max(0)),
         }
     }
 
     /// Steps the wall clock of a manual machine, as NTP or an operator would. Does nothing on a real machine.
+    #[cfg(test)]
     pub(crate) fn step_wall_us(&self, by_us: i64) {
         if let Machine::Manual(clocks) = &self.machine {
             clocks.wall_us.fetch_add(by_us, Ordering::Relaxed);

@@ -28,13 +28,14 @@ pub(crate) enum Invocation {
 }
 
 impl Invocation {
-    /// Parses the arguments after the program's name, and reads the config files. Reads standard input only if `-` is
-    /// the first or the last argument. Reads no environment variables.
+    /// Without environment variables.
+    #[cfg(test)]
     pub(crate) fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
         Self::parse_with(args, stdin, &[], |_| Vec::new())
     }
 
-    /// Like [`Invocation::parse`], with the settings in `variables`; the error also lists those that `check` finds.
+    /// Parses the arguments after the program's name and the settings in `variables`, and reads the config files. Reads
+    /// standard input only if `-` is the first or the last argument. The error also lists those that `check` finds.
     pub(crate) fn parse_with(
         args: &[OsString],
         stdin: &mut dyn Read,

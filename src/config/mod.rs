@@ -49,7 +49,7 @@ use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-pub(crate) use cluster::{Cluster, NodeAddress};
+pub(crate) use cluster::NodeAddress;
 pub(crate) use command_line::Invocation;
 pub(crate) use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
@@ -60,7 +60,7 @@ pub(crate) use rewrite::replace_file;
 pub(crate) use secrets::read_secret;
 pub(crate) use sentinel_port::SentinelPort;
 pub(crate) use settings::{
-    ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
+    ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, Settings,
     ShutdownOptions, Tls, UserLine,
 };
 use table::SettingSpec;

@@ -189,6 +189,7 @@ impl Tree {
     }
 
     /// The replies written so far, in order. Invariant: all aggregates are complete.
+    #[cfg(test)]
     pub(crate) fn take(&mut self) -> Vec<Reply> {
         assert!(self.open.is_empty(), "an aggregate lacks items");
         std::mem::take(&mut self.done)

@@ -52,7 +52,7 @@ use crate::protocol::reply::Sink;
 
 pub(crate) use functions::{Function, Functions, RestorePolicy};
 pub(crate) use shebang::{Flags, library_name};
-pub(crate) use vm::{Memory, RunStatus, Script, Sha, Vm};
+pub(crate) use vm::{RunStatus, Script, Sha, Vm};
 
 /// The server, as a running script sees it.
 pub(crate) trait Host {

@@ -6,7 +6,7 @@
 
 use crate::base::limits::NUMBER_BYTES_MAX;
 use crate::config::Config;
-use crate::database::command::{Flags, KeyFormat, Packer, data_bytes};
+use crate::database::command::{Flags, KeyFormat, Packer, data_bytes_in};
 use crate::database::keyspace::State;
 use crate::database::quota::{Added, Purpose};
 use crate::execution::engine::{Commands, Family};
@@ -217,9 +217,10 @@ fn no_request_adds_more_data_than_its_cost_says() {
                 generator.send("A", request);
                 continue;
             };
-            let bytes_before = data_bytes(&generator.stage.engine.replica.state);
+            let bytes_before = data_bytes_in(KeyFormat::Commands, &generator.stage.engine.replica.state);
             generator.stage.send("A", request.clone());
-            let added_bytes = data_bytes(&generator.stage.engine.replica.state).saturating_sub(bytes_before);
+            let added_bytes =
+                data_bytes_in(KeyFormat::Commands, &generator.stage.engine.replica.state).saturating_sub(bytes_before);
             let is_number = WRITE_NUMBERS.iter().any(|name| name.as_bytes() == argv[0]);
             let bytes_max = match cost.added {
                 Added::Nothing if is_number && cost.purpose != Purpose::Growth => NUMBER_BYTES_MAX,

@@ -2,7 +2,7 @@
 
 use crate::Rule;
 use crate::source::{File, Tree, item_end, line_of, words};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 const COLUMNS_MAX: usize = 120;
 const FUNCTION_LINES_MAX: usize = 70;

@@ -90,14 +90,12 @@ pub(crate) struct ImageWriter<W> {
 }
 
 impl<W: Write> ImageWriter<W> {
-    /// Begins an image for Redis 7.0; `out` should be buffered. `version` is the version of the server.
-    ///
-    /// # Errors
-    /// Those of `out`.
+    #[cfg(test)]
     pub(crate) fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
         Self::with_format(Format::REDIS_7_0, out, version, form)
     }
 
+    /// Begins an image; `out` should be buffered. `version` is the version of the server.
     pub(crate) fn with_format(format: Format, out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
         let out = ChecksumWriter { out, checksum: form.has_checksum.then(|| CHECKSUM.digest()) };
         let mut image = Self { out, db: None, strings: form.strings, format };
@@ -123,15 +121,15 @@ impl<W: Write> ImageWriter<W> {
         self.write_part(FUNCTION, &[code])
     }
 
-    /// Adds a key, with its deadline as Unix time.
-    ///
-    /// # Errors
-    /// Those of `out`, and one if the value needs a later format than the image has.
+    #[cfg(test)]
     pub(crate) fn key(&mut self, db: usize, name: &[u8], value: &Value, expires_ms: Option<i64>) -> io::Result<()> {
         self.key_at_offset((db, name), value, expires_ms, 0)
     }
 
-    /// Like [`ImageWriter::key`]. `wall_offset_ms` converts the deadlines of hash fields to Unix time.
+    /// Adds a key, with its deadline as Unix time. `wall_offset_ms` converts the deadlines of hash fields to Unix time.
+    ///
+    /// # Errors
+    /// Those of `out`, and one if the value needs a later format than the image has.
     pub(crate) fn key_at_offset(
         &mut self,
         (db, name): (usize, &[u8]),
@@ -210,29 +208,12 @@ impl<R: Read> Read for ChecksumReader<R> {
     }
 }
 
-/// Reads an image from `source`, which should be buffered, and calls `take` with each part. Stops after the last byte
-/// of the image. Skips empty collections, as Redis does, and what modules store outside of values.
+/// Reads an image from `source`, which should be buffered, and calls `take` with each part, also with the data that
+/// holdfast cannot store. `take` can end the reading. Stops after the last byte of the image. Skips empty collections,
+/// as Redis does.
 ///
 /// # Errors
 /// [`ImageError`]. The parts passed to `take` before must be discarded, because the checksum comes last.
-pub(crate) fn read_image(
-    source: impl Read,
-    limits: &EncodingLimits,
-    mut take: impl FnMut(Item),
-) -> Result<(), ImageError> {
-    read_any_image(source, limits, |item| match item {
-        Ok(item) => {
-            take(item);
-            Ok(())
-        }
-        Err(Foreign::Key { name, type_name }) => {
-            Err(with_key_name(Error::Foreign(format!("the type {type_name}")), &name))
-        }
-        Err(Foreign::ModuleData { .. }) => Ok(()),
-    })
-}
-
-/// Like [`read_image`], but `take` also gets the data that holdfast cannot store, and can end the reading.
 pub(crate) fn read_any_image(
     source: impl Read,
     limits: &EncodingLimits,
@@ -323,6 +304,25 @@ fn with_key_name(error: Error, name: &[u8]) -> Error {
         Error::Foreign(what) => Error::Foreign(format!("{what} (key '{}')", hash_secrets(name).escape_ascii())),
         other => other,
     }
+}
+
+/// Like [`read_any_image`], but a key of another type is an error.
+#[cfg(test)]
+pub(crate) fn read_image(
+    source: impl Read,
+    limits: &EncodingLimits,
+    mut take: impl FnMut(Item),
+) -> Result<(), ImageError> {
+    read_any_image(source, limits, |item| match item {
+        Ok(item) => {
+            take(item);
+            Ok(())
+        }
+        Err(Foreign::Key { name, type_name }) => {
+            Err(with_key_name(Error::Foreign(format!("the type {type_name}")), &name))
+        }
+        Err(Foreign::ModuleData { .. }) => Ok(()),
+    })
 }
 
 #[cfg(test)]

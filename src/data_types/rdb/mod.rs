@@ -21,7 +21,9 @@ mod ziplist;
 pub(crate) use foreign::Foreign;
 pub(crate) use format::{Format, is_image};
 pub(crate) use image::read_any_image;
-pub(crate) use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
+#[cfg(test)]
+pub(crate) use image::read_image;
+pub(crate) use image::{ImageError, ImageOptions, ImageWriter, Item};
 pub(crate) use object::is_basic_type;
 pub(crate) use object::{push_value, read_value, value_type};
 #[cfg(test)]
@@ -29,7 +31,7 @@ pub(crate) use payload::seal_as;
 pub(crate) use payload::{Payload, foreign_type};
 pub(crate) use payload::{dump, read_libraries, seal, unseal};
 pub(crate) use read::{Error, Reader};
-pub(crate) use write::{Strings, push_length, push_string};
+pub(crate) use write::{Strings, push_string};
 
 /// The first byte of a function library, in an image and in the reply of FUNCTION DUMP; its code follows as a string.
 pub(crate) const FUNCTION: u8 = 245;

@@ -177,7 +177,7 @@ impl<'a> Reader<&'a [u8]> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Strings, push_length, push_string};
+    use super::super::{Strings, push_string, write::write_length};
     use super::*;
     use proptest::prelude::*;
 
@@ -230,7 +230,7 @@ mod tests {
         #[test]
         fn lengths_round_trip(length in prop_oneof![0u64..70, 0x3ff0..0x4010u64, any::<u64>()]) {
             let mut out = Vec::new();
-            push_length(&mut out, length);
+            write_length(&mut out, length).expect("memory");
             prop_assert_eq!(Reader::new(&out[..]).length().ok(), Some(length));
         }
 

@@ -14,12 +14,7 @@ const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) const IN_MEMORY: &str = "writing to memory succeeds";
 
-/// Appends a length: 6, 14, 32 or 64 bits, big-endian.
-pub(crate) fn push_length(out: &mut Vec<u8>, length: u64) {
-    write_length(out, length).expect(IN_MEMORY);
-}
-
-/// See [`push_length`].
+/// Writes a length: 6, 14, 32 or 64 bits, big-endian.
 pub(super) fn write_length(out: &mut impl Write, length: u64) -> io::Result<()> {
     let bytes = length.to_be_bytes();
     match length {

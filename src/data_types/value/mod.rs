@@ -27,11 +27,11 @@ mod string;
 mod table;
 
 pub(crate) use hash::{FieldDeadline, FieldTime};
-pub(crate) use hash::{Hash, HashIter, IncrementError};
+pub(crate) use hash::{Hash, IncrementError};
 pub(crate) use list::List;
 pub(crate) use scalar::{IntBuffer, Scalar};
 pub(crate) use set::Set;
-pub(crate) use sorted_set::{Inserted, LexBound, NotANumber, SortedSet, SortedSetIter};
+pub(crate) use sorted_set::{Inserted, LexBound, SortedSet};
 pub(crate) use stream::Stream;
 pub(crate) use string::StringValue;
 use table::TableValue;

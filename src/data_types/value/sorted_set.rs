@@ -45,10 +45,6 @@ pub(crate) enum Inserted {
     Unchanged,
 }
 
-/// The sum of the scores is not a number: infinity plus negative infinity. The set has not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NotANumber;
-
 /// One end of a lexicographic range, in the syntax of ZRANGEBYLEX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LexBound<'a> {
@@ -128,16 +124,6 @@ impl SortedSet {
                 Inserted::Added
             }
         }
-    }
-
-    /// Adds `by` to the score of `member`, 0 if it is missing, and returns the sum.
-    pub(crate) fn increment(&mut self, member: &[u8], by: f64, limits: &EncodingLimits) -> Result<f64, NotANumber> {
-        let sum = self.score(member).map_or(by, |score| score + by);
-        if sum.is_nan() {
-            return Err(NotANumber);
-        }
-        self.insert(member, sum, limits);
-        Ok(sum)
     }
 
     /// Removes a member; returns true if the set contained it.

@@ -37,12 +37,7 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
     if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
-/// The approximate size of all keys and receipts in a [`snapshot`](fn@super::snapshot). O(number of keys and elements).
-pub(crate) fn data_bytes(state: &State) -> usize {
-    data_bytes_in(KeyFormat::Commands, state)
-}
-
-/// [`data_bytes`] for a snapshot of this format.
+/// The approximate size of all keys and receipts in a snapshot of this format. O(number of keys and elements).
 pub(crate) fn data_bytes_in(format: KeyFormat, state: &State) -> usize {
     let key_bytes = state.sum_over_keys(|key, value, attribute_count| {
         let effect_bytes = || Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value);

@@ -34,7 +34,6 @@ pub(crate) mod syntax;
 mod tests;
 
 pub(crate) use error::{CLIPPED_MAX, CommandError, clip_word};
-pub(crate) use growth::data_bytes;
 pub(crate) use growth::data_bytes_in;
 pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level, payload_level};
 pub(crate) use snapshot::KeyFormat;

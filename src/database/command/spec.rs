@@ -331,8 +331,6 @@ pub(crate) struct Spec {
     pub(crate) flags: Flags,
     /// Options with which the command only replaces existing values, so that it adds no data (`XX` of SET).
     pub(crate) replaces_with: &'static [&'static str],
-    /// Has no effect, and exists only for compatibility. The cost of a command says whether it changes a lock.
-    pub(crate) counts_holds: bool,
     /// The request is short, but its effect can contain much stored data, such as the value of its key.
     pub(crate) logs_data: bool,
     /// The arguments stay in memory after the reply, although the command does not have [`Flags::DENYOOM`].
@@ -369,7 +367,6 @@ impl Spec {
             arity,
             flags,
             replaces_with: &[],
-            counts_holds: false,
             logs_data: false,
             keeps_arguments: false,
             keys: &[],

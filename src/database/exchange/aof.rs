@@ -2,13 +2,10 @@
 
 use super::commands::{Next, next_command};
 use super::translate::{UnixClock, push_command};
-use super::{Import, ImportError, Unsupported, open};
+use super::{Import, ImportError, open};
 use crate::base::number::parse_int;
-use crate::base::time::Millis;
 use crate::data_types::rdb::is_image;
-use crate::data_types::value::EncodingLimits;
 use crate::database::command::apply;
-use crate::database::keyspace::State;
 use crate::protocol::resp::split_quoted;
 use crate::storage::journal::{Effects, Entry};
 use std::fs;
@@ -31,24 +28,6 @@ struct Part {
     file: PathBuf,
     number: u64,
     base: bool,
-}
-
-/// Adds the data of the append-only directory `dir` to `state`; `name` is the setting `appendfilename`. Without a
-/// manifest, reads the single file of Redis 6 next to `dir`; `None` if that is missing, too.
-///
-/// With `may_be_torn` (`aof-load-truncated`) the last file may end within a command.
-///
-/// # Errors
-/// [`ImportError`]
-pub(crate) fn load_aof(
-    state: &mut State,
-    dir: &Path,
-    name: &str,
-    may_be_torn: bool,
-    now: Millis,
-    limits: &EncodingLimits,
-) -> Result<Option<Loaded>, ImportError> {
-    Import::new(state, now, limits, Unsupported::default()).aof(dir, name, may_be_torn)
 }
 
 /// The files to read, in order, without old files that redis-server has not deleted yet.
@@ -98,7 +77,10 @@ fn parse_line(line: &[u8]) -> Option<(String, u64, u8)> {
 }
 
 impl Import<'_> {
-    /// See [`load_aof`].
+    /// Adds the data of the append-only directory `dir`; `name` is the setting `appendfilename`. Without a manifest,
+    /// reads the single file of Redis 6 next to `dir`; `None` if that is missing, too.
+    ///
+    /// With `may_be_torn` (`aof-load-truncated`) the last file may end within a command.
     pub(crate) fn aof(mut self, dir: &Path, name: &str, may_be_torn: bool) -> Result<Option<Loaded>, ImportError> {
         let manifest = dir.join(format!("{name}.manifest"));
         let single_file = dir.with_file_name(name);

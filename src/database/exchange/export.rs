@@ -142,18 +142,6 @@ impl ImageFile {
     }
 }
 
-impl ImageFile<Vec<u8>> {
-    /// Like [`ImageFile::create`], for an image in memory.
-    pub(crate) fn in_memory(wall_offset_ms: i64) -> Self {
-        Self::with_writer(Format::REDIS_7_0, Vec::new(), wall_offset_ms).expect("writing to memory succeeds")
-    }
-
-    /// Completes the image.
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.into_writer().expect("writing to memory succeeds")
-    }
-}
-
 impl<W: Write> ImageFile<W> {
     /// Like [`ImageFile::create`], for an image that goes to `out`.
     pub(crate) fn with_writer(format: Format, out: W, wall_offset_ms: i64) -> io::Result<Self> {

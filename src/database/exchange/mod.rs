@@ -16,7 +16,7 @@ mod source_stream;
 mod translate;
 mod unsupported;
 
-pub(crate) use aof::{Loaded, load_aof};
+pub(crate) use aof::Loaded;
 pub(crate) use export::{ImageFile, export_aof};
 pub(crate) use export::{image_format, keep_foreign_image};
 pub(crate) use settings::SettingNotes;
@@ -120,22 +120,6 @@ pub(crate) struct KeyCount {
     pub(crate) expired: usize,
 }
 
-/// Adds the content of the RDB image `file` to `state`, except expired keys (Redis 7.0). An existing key is an error
-/// unless `replaces` is set. `clock` says how the time of this server runs.
-///
-/// # Errors
-/// [`ImportError`]
-pub(crate) fn load_rdb(
-    state: &mut State,
-    file: &Path,
-    replaces: bool,
-    now: Millis,
-    clock: ClockAnchor,
-    limits: &EncodingLimits,
-) -> Result<KeyCount, ImportError> {
-    Import::new(state, now, limits, Unsupported::default()).rdb(file, replaces, clock)
-}
-
 fn open(file: &Path) -> Result<BufReader<Progress>, ImportError> {
     /// Large enough to read at the speed of the disk.
     const BUFFER: usize = 1 << 20;
@@ -163,7 +147,8 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// See [`load_rdb`].
+    /// Adds the content of the RDB image `file`, except expired keys (Redis 7.0). An existing key is an error unless
+    /// `replaces` is set. `clock` says how the time of this server runs.
     pub(crate) fn rdb(mut self, file: &Path, replaces: bool, clock: ClockAnchor) -> Result<KeyCount, ImportError> {
         (self.expires, self.replaces, self.clock) = (true, replaces, Some(clock));
         self.image(file, &mut open(file)?)?;

@@ -134,11 +134,6 @@ impl Db {
     }
 
     /// The mean TTL of the first thousand keys that have a deadline, as an estimate for all; 0 if there are none.
-    /// Sessions may give their locks more.
-    pub(crate) fn mean_ttl_ms(&self, now: Millis) -> i64 {
-        self.mean_ttl_ms_by(now, |handle| self.deadline(handle))
-    }
-
     pub(super) fn mean_ttl_ms_by(&self, now: Millis, deadline: impl Fn(u32) -> Option<Deadline>) -> i64 {
         const SAMPLE: usize = 1000;
         let deadlines = self.handles().take(SAMPLE).filter_map(deadline);

@@ -424,11 +424,6 @@ impl DbHandle<'_> {
         self.state.db(self.db).len()
     }
 
-    /// Whether this database has no keys.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Makes the reply wait for the newest change of any key, because it depends on the whole database.
     pub(crate) fn touch_all(&mut self) {
         self.recorder.touch_all();

@@ -128,8 +128,8 @@ impl State {
         self.snapshot_scan = Some(Box::default());
     }
 
-    /// Visits about `count` more keys, fewer if their values are large, and adds those of the snapshot to `out`, in no
-    /// order. False when the scan is complete. Emptied databases that it has finished go to `garbage`.
+    /// [`State::capture_next`] without the origins of the keys.
+    #[cfg(test)]
     pub(crate) fn scan_snapshot(
         &mut self,
         count: usize,
@@ -142,7 +142,8 @@ impl State {
         has_more
     }
 
-    /// [`State::scan_snapshot`] with the origins of the keys.
+    /// Visits about `count` more keys, fewer if their values are large, and adds those of the snapshot to `out`, in no
+    /// order. False when the scan is complete. Emptied databases that it has finished go to `garbage`.
     pub(crate) fn capture_next(
         &mut self,
         count: usize,

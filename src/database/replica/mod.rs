@@ -54,8 +54,6 @@ pub(crate) struct Replica {
     pub(crate) watchdog: Rules,
     role: Role,
     term: u64,
-    /// When this server began to lead in `term`.
-    promoted: Millis,
 }
 
 impl Replica {
@@ -74,7 +72,6 @@ impl Replica {
             watchdog: Rules::default(),
             role: Role::Leader,
             term: 0,
-            promoted: now,
         }
     }
 
@@ -89,11 +86,6 @@ impl Replica {
         self.term
     }
 
-    /// Whether this server leads a cluster, and began to do so less than `ms` ago.
-    pub(crate) fn has_led_for_less_than(&self, ms: i64) -> bool {
-        self.term > 0 && self.now.since(self.promoted) < ms
-    }
-
     /// Begins to lead in `term`, after all entries of earlier terms were applied. State does not know which keys are
     /// locks, until the caller has called [`State::recheck_locks`] for all keys.
     pub(crate) fn promote(&mut self, term: u64) {
@@ -106,7 +98,6 @@ impl Replica {
             self.clock.continue_from(self.now);
         }
         self.read_clock();
-        self.promoted = self.now;
     }
 
     /// Begins to follow. State may contain changes that other nodes do not know: the caller must replace it with

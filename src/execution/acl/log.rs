@@ -106,11 +106,6 @@ impl Log {
         self.entries.truncate(max_len);
     }
 
-    /// The records of the newest entries.
-    pub(crate) fn newest(&self, max_len: usize) -> impl ExactSizeIterator<Item = &Record> {
-        self.newest_entries(max_len).map(|entry| &entry.record)
-    }
-
     pub(crate) fn newest_entries(&self, max_len: usize) -> impl ExactSizeIterator<Item = &LogEntry> {
         self.entries.iter().take(max_len)
     }
@@ -133,7 +128,7 @@ mod tests {
 
     fn entries(log: &Log) -> Vec<(String, u64, i64)> {
         let entry = |one: &Record| (String::from_utf8_lossy(&one.object).into_owned(), one.count, one.at.0);
-        log.newest(usize::MAX).map(entry).collect()
+        log.newest_entries(usize::MAX).map(|it| entry(&it.record)).collect()
     }
 
     #[test]
@@ -145,7 +140,7 @@ mod tests {
         assert_eq!(entries(&log), [("b".to_owned(), 1, 60_002), ("a".to_owned(), 2, 60_000), ("b".to_owned(), 1, 1)]);
         let origins: Vec<_> = log.newest_entries(3).map(|entry| (entry.id, entry.created.0)).collect();
         assert_eq!(origins, [(2, 60_002), (0, 0), (1, 1)]);
-        assert_eq!(log.newest(1).next().map(|one| one.client_info.clone()), Some(b"60002".to_vec()));
+        assert_eq!(log.newest_entries(1).next().map(|one| one.record.client_info.clone()), Some(b"60002".to_vec()));
         log.add(Record { origin: Origin::Lua, ..record("b", 60_003) }, 2);
         assert_eq!(entries(&log), [("b".to_owned(), 1, 60_003), ("b".to_owned(), 1, 60_002)]);
         log.clear();

@@ -27,5 +27,6 @@ pub(crate) use foreign::is_foreign_command;
 pub(crate) use log::{Log, Origin, Reason, Record};
 pub(crate) use request::AclRequest;
 pub(crate) use selector::Denied;
+#[cfg(test)]
 pub(crate) use user::User;
 pub(crate) use users::{DEFAULT, UserChange, Users};

@@ -8,7 +8,7 @@ use crate::base::allocator::reclaim_large_blocks;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 /// The length of each piece but the last.
@@ -20,8 +20,7 @@ const WAITING_PIECES_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Download {
     pub(super) file_bytes: usize,
-    /// The mutex is never contended. It only keeps the public type `Outbox` `Sync`.
-    pieces: Mutex<Receiver<Vec<u8>>>,
+    pieces: Receiver<Vec<u8>>,
     /// The connection, if it waits for the next piece.
     pub(super) waker: Option<Waker>,
 }
@@ -38,7 +37,7 @@ impl Download {
     /// Both ends of a download of the first `file_bytes` of a file.
     pub(crate) fn new(session: &Arc<Session>, file_bytes: usize) -> (Self, DownloadReader) {
         let (sender, receiver) = sync_channel(WAITING_PIECES_MAX);
-        let download = Self { file_bytes, pieces: Mutex::new(receiver), waker: None };
+        let download = Self { file_bytes, pieces: receiver, waker: None };
         (download, DownloadReader { file_bytes, pieces: sender, session: Arc::downgrade(session) })
     }
 
@@ -48,7 +47,7 @@ impl Download {
 
     /// `None` if the thread has not read the next piece yet.
     pub(super) fn next_piece(&mut self) -> Option<Vec<u8>> {
-        self.pieces.get_mut().ok()?.try_recv().ok()
+        self.pieces.try_recv().ok()
     }
 }
 

@@ -51,7 +51,6 @@ pub(crate) struct Parser {
     scanned: usize,
     /// The number of missing arguments; 0 before the first line is parsed.
     missing_args: usize,
-    wanted: usize,
     /// The length of the current argument, if its `$` line is parsed but its bytes are incomplete.
     bulk_len: Option<usize>,
 }
@@ -102,7 +101,6 @@ impl Parser {
         if self.missing_args == 0 {
             match buf.first() {
                 None => {
-                    self.wanted = 1;
                     return Ok(Parsed::Incomplete);
                 }
                 Some(b'*') => {
@@ -133,12 +131,6 @@ impl Parser {
         if self.inline { &self.scratch } else { buf }
     }
 
-    /// After [`Parsed::Incomplete`]: the length that the buffer must reach before another call can make progress. Use
-    /// it for the size of the next read. The client announced this length, so never allocate so much memory.
-    pub(crate) fn wanted(&self) -> usize {
-        self.wanted
-    }
-
     fn forget(&mut self) {
         self.args.clear();
         self.args.shrink_to(MAX_KEPT_ARGS);
@@ -165,7 +157,6 @@ impl Parser {
             let have = buf.len() - self.at;
             if have < 2 || have - 2 < len {
                 self.bulk_len = Some(len);
-                self.wanted = self.at.saturating_add(len).saturating_add(2);
                 return Ok(Parsed::Incomplete);
             }
             self.args.push(self.at..self.at + len);
@@ -242,14 +233,12 @@ impl Parser {
         let window = buf.len().min(self.at + limits.max_line + 1).max(from);
         let Some(found) = memchr(end, &buf[from..window]) else {
             self.scanned = window;
-            self.wanted = window + 1;
             return if window - self.at > limits.max_line { Err(too_big) } else { Ok(None) };
         };
         let stop = from + found;
         let next = if end == b'\r' { stop + 2 } else { stop + 1 };
         if buf.len() < next {
             self.scanned = stop;
-            self.wanted = next;
             return Ok(None);
         }
         let line = self.at..stop;

@@ -93,11 +93,6 @@ impl Flaky {
     pub(crate) fn len(&self) -> usize {
         self.inner.lock().entries.len()
     }
-
-    /// Whether [`Flaky::len`] is 0.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
 }
 
 impl Inner {

@@ -34,6 +34,7 @@ impl Memory {
     }
 
     /// A journal that stores its entries, so that a test can replay them.
+    #[cfg(test)]
     pub(crate) fn keeping() -> Self {
         Self { kept: Some(Vec::new()), ..Self::default() }
     }

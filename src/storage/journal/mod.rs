@@ -9,6 +9,7 @@
 //! that loses entries on purpose.
 
 mod entry;
+#[cfg(test)]
 mod flaky;
 mod memory;
 mod wal;
@@ -17,6 +18,7 @@ mod wal;
 mod conformance;
 
 pub(crate) use entry::{Effect, Effects, Entry};
+#[cfg(test)]
 pub(crate) use flaky::Flaky;
 pub(crate) use memory::Memory;
 pub(crate) use wal::replicated::*;
@@ -114,6 +116,7 @@ pub(crate) enum WriteClass {
     Deletion,
 }
 
+#[cfg(test)]
 impl WriteClass {
     /// All classes.
     pub(crate) const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release, Self::Deletion];

@@ -58,12 +58,6 @@ impl NodeHandle {
         self.node.log.set_round_trip_us(times_us.get(voters.len() / 2).copied().unwrap_or(0));
     }
 
-    /// Makes this node step down with its next tick. A new term continues from the newest entry, so the time until then
-    /// shortens no lease.
-    pub(crate) fn step_down(&self) {
-        self.node.state.note_pause();
-    }
-
     /// Sets the reason that the server's log gives when this node next transfers its leadership.
     pub(crate) fn set_transfer_reason(&self, reason: ElectionReason) {
         self.node.state.set_transfer_reason(reason);

@@ -43,6 +43,7 @@ pub(crate) enum MemberChange {
 
 impl Members {
     /// Members that all vote, without addresses.
+    #[cfg(test)]
     pub(crate) fn voting(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let voters = nodes.into_iter().map(|node| (node, String::new())).collect();
         Self { voters, learners: BTreeMap::new() }

@@ -99,7 +99,7 @@ pub(crate) use handle::NodeHandle;
 pub(crate) use members::{MemberChange, Members};
 pub(crate) use message::carries_data;
 pub(crate) use options::RaftOptions;
-pub(crate) use startup::{Membership, SendMessage};
+pub(crate) use startup::Membership;
 #[cfg(test)]
 pub(crate) use stepper::Stepper;
 pub(crate) use work::Leader;

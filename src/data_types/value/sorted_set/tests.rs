@@ -28,13 +28,12 @@ fn owned<'a>(entries: impl Iterator<Item = (&'a [u8], f64)>) -> Vec<(Vec<u8>, f6
 }
 
 #[test]
-fn sum_of_opposite_infinities_is_refused() {
+fn infinite_scores_are_at_the_ends() {
     for entries in [0, 128] {
         let mut set = SortedSet::new();
         set.insert(b"low", f64::NEG_INFINITY, &limits(entries));
         set.insert(b"high", f64::INFINITY, &limits(entries));
         set.insert(b"mid", 0.0, &limits(entries));
-        assert_eq!(set.increment(b"high", f64::NEG_INFINITY, &limits(entries)), Err(NotANumber));
         assert_eq!(set.score(b"high"), Some(f64::INFINITY));
         let finite = set.ranks_by_score(Bound::Excluded(f64::NEG_INFINITY), Bound::Excluded(f64::INFINITY));
         assert_eq!(owned(set.range(finite)), [(b"mid".to_vec(), 0.0)]);
@@ -82,7 +81,6 @@ fn choose_encoding_depends_on_the_content() {
 #[derive(Debug, Clone)]
 enum Op {
     Insert(Vec<u8>, f64),
-    Increment(Vec<u8>, f64),
     Remove(Vec<u8>),
     Pop(bool),
     RemoveRange(usize, usize),
@@ -94,7 +92,7 @@ fn op() -> impl Strategy<Value = Op> {
     let score = || prop_oneof![8 => (-6i8..6).prop_map(|n| f64::from(n) / 2.0), 1 => Just(f64::INFINITY)];
     prop_oneof![
         10 => (member(), score()).prop_map(|(member, score)| Op::Insert(member, score)),
-        3 => (member(), score()).prop_map(|(member, score)| Op::Increment(member, score)),
+
         3 => member().prop_map(Op::Remove),
         1 => any::<bool>().prop_map(Op::Pop),
         1 => (0usize..40, 0usize..5).prop_map(|(start, len)| Op::RemoveRange(start, start + len)),
@@ -112,11 +110,6 @@ fn step(set: &mut SortedSet, model: &mut Model, op: Op, limits: &EncodingLimits)
                 Some(_) => Inserted::Updated,
             };
             assert_eq!(set.insert(&member, score, limits), expected);
-        }
-        Op::Increment(member, by) => {
-            let sum = model.get(&member).map_or(by, |score| score + by);
-            assert_eq!(set.increment(&member, by, limits), Ok(sum));
-            model.insert(member, sum);
         }
         Op::Remove(member) => assert_eq!(set.remove(&member), model.remove(&member).is_some()),
         Op::Pop(min) => {

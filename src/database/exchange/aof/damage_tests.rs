@@ -1,7 +1,11 @@
 //! Loads append-only directories with random damage.
 
 use super::*;
+use crate::base::time::Millis;
+use crate::data_types::value::EncodingLimits;
+use crate::database::exchange::Unsupported;
 use crate::database::exchange::export_aof;
+use crate::database::keyspace::State;
 use crate::testing::transcript::Scratch;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -81,7 +85,7 @@ fn assert_damaged_files_are_refused(dir: &Scratch) {
     .concat();
     std::fs::write(aof.join("appendonly.aof.manifest"), "file one seq 1 type i\n").expect("written");
     std::fs::write(aof.join("one"), &base).expect("written");
-    load_aof(&mut state, aof, "appendonly.aof", false, NOW, &limits).expect("sound");
+    Import::new(&mut state, NOW, &limits, Unsupported::default()).aof(aof, "appendonly.aof", false).expect("sound");
     std::fs::remove_file(aof.join("appendonly.aof.manifest")).expect("it is there");
     export_aof(&state, aof, "appendonly.aof").expect("written");
     let more = [commands(&["MULTI"]), commands(&["DEL", "s", "l"]), commands(&["INCR", "n"]), commands(&["EXEC"])];
@@ -101,7 +105,8 @@ fn assert_damaged_files_are_refused(dir: &Scratch) {
         }
         std::fs::write(&files[chosen], bytes).expect("written");
         let mut state = State::new(16, NOW);
-        let loaded = load_aof(&mut state, aof, "appendonly.aof", random.random(), NOW, &limits);
+        let loaded =
+            Import::new(&mut state, NOW, &limits, Unsupported::default()).aof(aof, "appendonly.aof", random.random());
         refused += usize::from(loaded.is_err());
         std::fs::write(&files[chosen], &sound[chosen]).expect("written");
     }

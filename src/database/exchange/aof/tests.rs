@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::base::time::ClockAnchor;
-use crate::database::exchange::{ImageFile, KeyCount, export_aof, load_rdb};
+use crate::base::time::Millis;
+use crate::data_types::value::EncodingLimits;
+use crate::database::exchange::Unsupported;
+use crate::database::exchange::{ImageFile, KeyCount, export_aof};
+use crate::database::keyspace::State;
 use crate::testing::transcript::Scratch;
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -26,7 +30,8 @@ impl AofDir {
     fn load(&self, state: &mut State, may_be_torn: bool) -> Result<Option<Loaded>, String> {
         let limits = EncodingLimits::default();
         let prefix = format!("{}/", self.0.path().display());
-        load_aof(state, self.0.path(), "a.aof", may_be_torn, NOW, &limits)
+        Import::new(state, NOW, &limits, Unsupported::default())
+            .aof(self.0.path(), "a.aof", may_be_torn)
             .map_err(|error| error.to_string().replace(&prefix, ""))
     }
 }
@@ -168,7 +173,11 @@ fn exported_data_can_be_loaded() {
     assert_eq!(back, expected);
     let mut alone = State::new(4, NOW);
     let clock = ClockAnchor { boot: Some(1), ahead_us: 0 };
-    let keys = load_rdb(&mut alone, &dir.join("a.aof.1.base.rdb"), false, NOW, clock, &EncodingLimits::default());
+    let keys = Import::new(&mut alone, NOW, &EncodingLimits::default(), Unsupported::default()).rdb(
+        &dir.join("a.aof.1.base.rdb"),
+        false,
+        clock,
+    );
     assert_eq!((keys.ok(), alone), (Some(KeyCount { loaded: 3, expired: 0 }), back));
 }
 
@@ -187,7 +196,8 @@ fn deadlines_of_fields_are_exported_as_commands() {
 fn image_for_redis_7_0_refuses_deadlines_of_fields() {
     let state = state_of(&[(0, "HSETEX h PXAT 1700000005000 FIELDS 1 f v")]);
     let hash = state.value(0, b"h").expect("a hash");
-    let error = ImageFile::in_memory(0).key(0, b"h", hash, None, None).expect_err("an old format");
+    let mut image = ImageFile::with_writer(crate::data_types::rdb::Format::REDIS_7_0, Vec::new(), 0).expect("memory");
+    let error = image.key(0, b"h", hash, None, None).expect_err("an old format");
     assert_eq!(error.to_string(), "key 'h' needs a later version of RDB");
 }
 

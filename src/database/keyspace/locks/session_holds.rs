@@ -23,7 +23,7 @@ impl State {
         Some(self.sessions.deadline(HoldId::new(db, handle), self.dbs[db].deadline(handle)?))
     }
 
-    /// [`Db::mean_ttl_ms`](crate::database::keyspace::Db::mean_ttl_ms), with the leases of sessions.
+    /// An estimate of the mean TTL in a database, with the leases of sessions.
     pub(crate) fn mean_ttl_ms(&self, db: usize, now: Millis) -> i64 {
         self.dbs[db].mean_ttl_ms_by(now, |handle| self.deadline(db, handle))
     }
@@ -160,15 +160,8 @@ impl State {
 }
 
 impl DbHandle<'_> {
-    /// Sets the deadline of a key, even if the old one has passed. Does nothing if the key is missing or has a later
-    /// deadline. Logs nothing.
-    pub(crate) fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
-        if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) {
-            self.extend_item_lease(handle, deadline);
-        }
-    }
-
-    /// [`DbHandle::extend_lease`] for all session locks of this database.
+    /// Sets the deadline of all session locks of this database, even if the old one has passed. A later deadline stays.
+    /// Logs nothing.
     pub(crate) fn extend_session_leases(&mut self, deadline: Deadline) {
         let handles: Vec<_> = self.state.dbs[self.db].tokens.sessions().map(|(handle, _)| handle).collect();
         handles.into_iter().for_each(|handle| self.extend_item_lease(handle, deadline));

@@ -38,8 +38,6 @@ pub(crate) struct LockMetrics {
     pub(crate) lag: u64,
     /// Whether this server is the leader. A single server always is.
     pub(crate) leader: bool,
-    /// The term of the position of the newest journal entry. It counts recoveries, and is not the term of Raft.
-    pub(crate) term: u32,
 }
 
 /// Reads all values. O(number of waiters).
@@ -61,7 +59,6 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
         sync_us: status.as_ref().map_or(0, |status| status.sync_us),
         lag: last.index.saturating_sub(engine.committed().index),
         leader: engine.replica.leads(),
-        term: last.term,
     }
 }
 

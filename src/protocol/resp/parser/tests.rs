@@ -25,10 +25,7 @@ fn parse_pieces(input: &[u8], cuts: &[usize], limits: &Limits) -> (Vec<Request>,
                     start += consumed;
                 }
                 Ok(Parsed::Empty { consumed }) => start += consumed,
-                Ok(Parsed::Incomplete) => {
-                    assert!(parser.wanted() > buf.len(), "`wanted` exceeds the length of the buffer");
-                    break;
-                }
+                Ok(Parsed::Incomplete) => break,
                 Err(error) => return (requests, Some(error)),
             }
         }
@@ -143,7 +140,6 @@ fn announced_lengths_allocate_nothing() {
     let mut parser = Parser::new();
     assert_eq!(parser.parse(b"*2147483647\r\n$536870912\r\nabc", &Limits::default()), Ok(Parsed::Incomplete));
     assert_eq!(parser.args.capacity(), 0);
-    assert_eq!(parser.wanted(), 13 + 12 + 536_870_912 + 2);
 }
 
 #[test]

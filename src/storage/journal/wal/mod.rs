@@ -95,7 +95,6 @@ pub(crate) struct Wal {
     anchor: Option<ClockAnchor>,
     /// A snapshot that was found sound when the log was opened.
     checked: Option<SoundSnapshot>,
-    records: u64,
     /// `None` on a single server.
     consensus: Option<Arc<dyn Consensus>>,
     /// Dropped last.
@@ -116,11 +115,6 @@ impl Wal {
     /// The server time that was logged when the log was opened.
     pub(crate) fn logged_time(&self) -> LoggedTime {
         self.logged_time
-    }
-
-    /// How many records come after the snapshot that a recovery begins with.
-    pub(crate) fn records(&self) -> u64 {
-        self.records
     }
 
     fn admission(&self) -> Admission<'_> {

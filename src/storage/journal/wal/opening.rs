@@ -163,12 +163,11 @@ impl ClosedLog {
         let (Self { disk, options, is_cluster }, io) = (self, WalError::io);
         let mut contents = Contents::find(&*disk, None)?;
         let mut found = begin(contents.snapshot.clone());
-        let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
+        let (mut log_bytes, after) = (0, contents.snapshot_index());
         let end = contents.read_segments(&*disk, &mut |batch, span| {
             let (meta, last) = (batch.head.meta, batch.next_index() - 1);
             let stored = StoredBatch { meta, span, body: batch.body(), last };
             let newer = stored.last.saturating_sub(after).min(batch.head.records.into());
-            records += newer;
             log_bytes += if newer > 0 { stored.body.len() as u64 } else { 0 };
             if stored.meta.index > 0 { add(&mut found, stored) } else { Ok(()) }
         })?;
@@ -194,8 +193,7 @@ impl ClosedLog {
         let (last, (snapshot_index, snapshot_bytes)) = (Position { term, index: last }, snapshot.unwrap_or_default());
         let shared = Arc::new(WalShared::new(&options, is_cluster, last, log_bytes));
         shared.space.note_found_snapshot(snapshot_index, snapshot_bytes);
-        let log =
-            OpeningLog { disk, manifest, shared, contents, last, tail, last_batches, logged_time, records, is_new };
+        let log = OpeningLog { disk, manifest, shared, contents, last, tail, last_batches, logged_time, is_new };
         Ok((log, found))
     }
 }
@@ -211,8 +209,6 @@ pub(crate) struct OpeningLog {
     tail: Option<Tail>,
     last_batches: Vec<BatchStart>,
     logged_time: LoggedTime,
-    /// See [`Wal::records`].
-    records: u64,
     is_new: bool,
 }
 
@@ -247,7 +243,7 @@ impl OpeningLog {
         clock: Arc<Clock>,
         node: Option<(Arc<dyn Consensus>, Box<dyn LogDriver>)>,
     ) -> Result<(Wal, Writer), WalError> {
-        let Self { disk, manifest, shared, contents, tail, last_batches, logged_time, records, .. } = self;
+        let Self { disk, manifest, shared, contents, tail, last_batches, logged_time, .. } = self;
         assert_eq!(node.is_some(), shared.is_cluster(), "only a node writes the log of a node");
         let ((consensus, driver), Position { term, index: last }) = (node.unzip(), self.last);
         let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), shared.space.segment_bytes());
@@ -262,8 +258,7 @@ impl OpeningLog {
         let (threads, checked, anchor, lock) = (Vec::new(), contents.snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = consensus.as_ref().map_or(last, |consensus| consensus.committed().position.index);
-        let wal =
-            Wal { disk, manifest, shared, threads, term, last, logged_time, anchor, checked, records, consensus, lock };
+        let wal = Wal { disk, manifest, shared, threads, term, last, logged_time, anchor, checked, consensus, lock };
         Ok((wal, writer))
     }
 }

@@ -364,10 +364,10 @@ fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
 #[test]
 fn extension_never_shortens_a_lease() {
     let mut stage = Stage::new();
-    stage.play("A: SET lock a PX 1000\nA= +OK");
-    for (ttl_ms, left_ms) in [(500, 1000), (2000, 2000)] {
+    stage.play("A: LOCK lock a SESSION\nA~ :");
+    for (ttl_ms, left_ms) in [(2_000_000, 2_000_000), (1_000_000, 2_000_000), (3_000_000, 3_000_000)] {
         let deadline = crate::base::time::Deadline::after(stage.engine.replica.now, ttl_ms).expect("no overflow");
-        stage.engine.replica.db_handle(0).extend_lease(b"lock", deadline);
+        stage.engine.replica.db_handle(0).extend_session_leases(deadline);
         stage.play(&format!("A: PTTL lock\nA= :{left_ms}"));
     }
 }

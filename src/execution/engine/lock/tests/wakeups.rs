@@ -43,9 +43,7 @@ fn subscribers_of_a_free_lock_try_again() {
 fn a_leader_still_sends_the_message_long_after_its_election() {
     let mut stage = Stage::new();
     stage.lead_cluster();
-    assert!(stage.engine.replica.has_led_for_less_than(60_000));
     stage.play("advance 61000\nR: SUBSCRIBE redisson_lock__channel:{l}\nR~ [\nR~ [\"message");
-    assert!(!stage.engine.replica.has_led_for_less_than(60_000));
 }
 
 #[test]

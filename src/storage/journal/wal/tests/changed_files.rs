@@ -254,5 +254,5 @@ fn log_of_the_first_format_opens_after_a_crash_at_the_start_of_a_segment() {
         let head = segment_head(format, first);
         disk.open(&segment_name(first)).and_then(|mut file| file.write_at(&head, 0)).expect("a segment");
     }
-    assert_eq!(open(&disk).expect("a complete log").records(), 3);
+    assert_eq!(recovered(&mut open(&disk).expect("a complete log")), entries(1..=3));
 }
