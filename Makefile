@@ -2,9 +2,10 @@
 
 .PHONY: run cluster notices package pack release test test-all check check-others docs reference bench bench-release redis-tests
 
-# Options of the server: make run ARGS="--port 7777"
+# Options of the server: make run ARGS="--port 7777". Its data are in target/data, except with --dir or a .conf file.
 run:
-	cargo run --profile quick -- $(ARGS)
+	@mkdir -p target/data
+	cargo run --profile quick -- $(ARGS) $(if $(filter --dir% %.conf,$(ARGS)),,--dir target/data)
 
 # Three nodes on this machine, with their data in target/cluster. Kill one: it starts again after a second. Ctrl-C stops
 # all.

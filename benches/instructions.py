@@ -117,11 +117,13 @@ def count(
     *filters: str,
     prepare: Callable[[socket.socket], None] = lambda _: None,
 ) -> int:
-    """All instructions of a server that starts, runs the cycles and ends. `filters` are options of callgrind."""
+    """All instructions of a server that starts, runs the cycles and ends. It has no journal unless `options` say so.
+    `filters` are options of callgrind."""
     with tempfile.TemporaryDirectory() as directory:
         profile, path = Path(directory, "profile"), f"{directory}/socket"
         valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", *filters]
-        settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1"]
+        settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1",
+                    "--save", ""]
         with subprocess.Popen([*valgrind, binary, *settings, *options], stdout=subprocess.DEVNULL) as server:
             try:
                 with through_agent(binary, path, server) if has_agent else connect(path, server) as connection:

@@ -56,8 +56,8 @@
 //!
 //! A reply that changed nothing, such as the refusal of a `LOCK`, has no entry of its own. It waits until a quorum has
 //! confirmed that this node is still the leader (Raft's ReadIndex), and then also leaves in step 8. The I/O thread asks
-//! once for all such replies of its round (`storage/replication/read_requests.rs`). On a single server with
-//! `appendonly yes`, the thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
+//! once for all such replies of its round (`storage/replication/read_requests.rs`). On a single server, the
+//! thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
 //!
 //! Only one kind of output does not wait for its commit: the message with which Redisson announces a release. It only
 //! makes the waiters try again, and the replies to these attempts do wait

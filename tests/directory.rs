@@ -1,7 +1,7 @@
 //! Two servers cannot use one directory.
 
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal};
+use crate::harness::{Connection, IN_MEMORY, Scratch, Server, command, free_port, send_signal};
 use nix::sys::signal::Signal;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(20);
 /// Starts a server that must fail. Returns its standard error.
 pub(crate) fn refusal(options: &[&str]) -> String {
     let mut command = command();
-    command.args(["--port", &free_port().to_string()]).args(options).stderr(Stdio::piped());
+    command.args(["--port", &free_port().to_string()]).args(IN_MEMORY).args(options).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     let deadline = std::time::Instant::now() + SOON;
     while child.try_wait().expect("a child process").is_none() {

@@ -12,18 +12,18 @@ pub(crate) fn export(dir: &Scratch, to: &str, options: &[&str]) -> (bool, String
 }
 
 #[test]
-fn export_reads_the_log_only_with_appendonly() {
+fn export_never_prefers_an_older_dump_to_the_journal() {
     let dir = Scratch::new("export");
     let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes"]);
     assert_eq!(server.connect().ask("SAVE"), "+OK");
     assert_eq!(server.connect().ask("SET lock owner PX 600000"), "+OK");
     drop(server);
-    let (done, output) = export(&dir, "out", &[]);
+    let (done, output) = export(&dir, "out", &["--appendonly", "no"]);
     assert!(
         !done && output.contains("appendonlydir holds a journal, which is read with --appendonly yes only"),
         "{output}"
     );
-    let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);
+    let (done, output) = export(&dir, "out", &[]);
     assert!(done && output.starts_with("1 keys written to "), "{output}");
 }
 
@@ -35,9 +35,6 @@ fn export_of_a_directory_without_data_fails() {
         assert!(!done && output.contains("there is nothing to export"), "appendonly {appendonly}: {output}");
     }
     assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 0, "a failed export leaves no file");
-    std::fs::write(dir.path().join("dump.rdb"), "").expect("written");
-    let (_, output) = export(&dir, "out", &["--appendonly", "yes"]);
-    assert!(output.contains("dump.rdb is read with --appendonly no only"), "{output}");
 }
 
 #[test]

@@ -13,6 +13,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+/// The options of a server that writes no file by itself, and so needs no directory of its own.
+pub(crate) const IN_MEMORY: [&str; 2] = ["--save", ""];
+
 /// A running server. Dropping it kills the process, and fails the test if the server has crashed.
 pub(crate) struct Server {
     child: Child,
@@ -23,8 +26,14 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server on a free port, with further arguments, and waits until it listens.
+    /// Starts a server on a free port, and waits until it listens. It keeps its data in memory, unless `args` say
+    /// otherwise.
     pub(crate) fn start(args: &[&str]) -> Self {
+        Self::with_defaults(&[&IN_MEMORY, args].concat())
+    }
+
+    /// Like [`Server::start`], with the persistence that a user gets. `args` must name a `--dir`.
+    pub(crate) fn with_defaults(args: &[&str]) -> Self {
         let port = free_port();
         Self::start_at(port, &[&["--port", &port.to_string()], args].concat())
     }
@@ -155,6 +164,8 @@ pub(crate) fn logged_command(program: &str) -> Command {
     std::thread::spawn(move || show_log(&format!("process {number}"), reader));
     let mut command = Command::new(program);
     command.stdin(Stdio::null()).stdout(writer.try_clone().expect("a descriptor")).stderr(writer);
+    // A server reads the data in its working directory, and those of a developer's `cargo run` are in the source tree.
+    command.current_dir(env!("CARGO_TARGET_TMPDIR"));
     command
 }
 

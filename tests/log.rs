@@ -1,7 +1,7 @@
 //! The log file, and the limit on lines that unauthenticated clients cause.
 
 use crate::certificates::Certificates;
-use crate::harness::{Connection, Scratch, Server, command, free_port, tcp_socket, wait_for_listener};
+use crate::harness::{Connection, IN_MEMORY, Scratch, Server, command, free_port, tcp_socket, wait_for_listener};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use std::fs::File;
@@ -118,7 +118,8 @@ fn log_of_a_lock(name: &str, options: &[&str]) -> String {
 #[test]
 fn shutdown_that_discards_locks_is_logged() {
     let discarded = "# 1 lock is discarded: appendonly is no";
-    assert!(log_of_a_lock("discarded", &[]).contains(discarded));
+    let log = log_of_a_lock("discarded", &[]);
+    assert!(log.contains("a restart loses its locks") && log.contains(discarded), "{log}");
     for kept in [["--appendonly", "yes"], ["--save", "900 1"]] {
         assert!(!log_of_a_lock("kept", &kept).contains(discarded));
     }
@@ -152,7 +153,8 @@ fn log_before_reading(server: &Server, output: impl Read) {
 #[test]
 fn clients_do_not_wait_for_a_reader_of_the_log() {
     let port = free_port();
-    let mut server = Server::spawn(port, command().args(["--port", &port.to_string()]).stdout(Stdio::piped()));
+    let mut server =
+        Server::spawn(port, command().args(["--port", &port.to_string()]).args(IN_MEMORY).stdout(Stdio::piped()));
     let output = server.take_output();
     log_before_reading(&server, output);
 }
@@ -179,10 +181,12 @@ fn long_message_of_a_script_is_shortened() {
 #[test]
 fn file_that_is_not_loaded_is_logged() {
     let dir = Scratch::new("not-loaded");
+    let options = ["--dir", dir.text(), "--logfile", "log", "--appendonly", "yes"];
+    assert_eq!(Server::start(&options).connect().ask("SET key value"), "+OK");
     for name in ["dump.rdb", "appendonly.aof"] {
         std::fs::write(dir.path().join(name), "").expect("a file");
-        let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--appendonly", "yes"]);
-        assert_eq!(server.connect().ask("SET key value"), "+OK");
+        let server = Server::start(&options);
+        assert_eq!(server.connect().ask("GET key"), "\"value\"");
         log_with(&dir, &format!("{name} is not loaded"));
     }
 }

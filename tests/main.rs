@@ -10,6 +10,7 @@ mod cluster_mode;
 mod config_files;
 mod damaged_bytes;
 mod data_limit;
+mod defaults;
 mod directory;
 mod discovery;
 mod durability;

@@ -1,7 +1,7 @@
 //! The process of the server: its title, signals, service manager, open files.
 
 use crate::harness::{
-    Connection, Scratch, Server, command, free_port, logged_command, process_status, send_signal, wait_for,
+    Connection, IN_MEMORY, Scratch, Server, command, free_port, logged_command, process_status, send_signal, wait_for,
 };
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
@@ -112,7 +112,7 @@ fn start_with_limits(limits: &str, args: &[&str]) -> Server {
     let port = free_port();
     let shell = format!("{limits} && exec \"$0\" --port {port} \"$@\"");
     let mut command = logged_command("sh");
-    command.arg("-c").arg(shell).arg(env!("CARGO_BIN_EXE_holdfast")).args(args);
+    command.arg("-c").arg(shell).arg(env!("CARGO_BIN_EXE_holdfast")).args(IN_MEMORY).args(args);
     Server::spawn(port, &mut command)
 }
 
@@ -222,7 +222,8 @@ fn shutdown_fails_and_sends_no_reply_if_the_log_cannot_take_its_last_entries() {
 fn daemonize_fails_in_the_foreground_if_the_port_is_in_use() {
     let server = Server::start(&[]);
     let port = server.port.to_string();
-    let output = command().args(["--port", &port, "--daemonize", "yes"]).stderr(Stdio::piped()).output();
+    let output =
+        command().args(["--port", &port, "--daemonize", "yes"]).args(IN_MEMORY).stderr(Stdio::piped()).output();
     let output = output.expect("it ends");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains("Address already in use"), "{text}");

@@ -85,7 +85,10 @@ fn server_does_not_start_with_a_damaged_file() {
     let dir = Scratch::new("refused");
     std::fs::write(dir.path().join("dump.rdb"), b"REDIS0010\x00\x03key\xff").expect("written");
     let port = free_port().to_string();
-    let output = command().args(["--port", &port, "--dir", dir.text()]).stderr(std::process::Stdio::piped()).output();
+    let output = command()
+        .args(["--port", &port, "--dir", dir.text(), "--appendonly", "no"])
+        .stderr(std::process::Stdio::piped())
+        .output();
     let output = output.expect("the binary starts");
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -97,7 +100,7 @@ fn server_does_not_start_with_a_damaged_file() {
 fn server_starts_with_the_users_that_config_rewrite_has_saved() {
     let dir = Scratch::new("saved-users");
     let file = dir.path().join("holdfast.conf");
-    std::fs::write(&file, "").expect("a directory");
+    std::fs::write(&file, "save ''").expect("a directory");
     let start = || {
         let port = crate::harness::free_port();
         Server::start_at(port, &[file.to_str().expect("text"), "--port", &port.to_string()])
@@ -132,7 +135,7 @@ fn a_loaded_dump_is_saved_again_and_that_of_redis_is_kept() {
     for request in ["PING", "BGSAVE"] {
         let dir = with_dump_of_redis(&format!("implicit-{request}"));
         for sum in [":150", ":200", ":250"] {
-            let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
+            let server = Server::with_defaults(&["--dir", dir.text(), "--logfile", "log", "--appendonly", "no"]);
             let mut client = server.connect();
             assert_eq!(client.ask("CONFIG GET save"), r#"["save", "3600 1 300 100 60 10000"]"#);
             assert_eq!(client.ask("INCRBY fence 50"), sum);
@@ -143,56 +146,31 @@ fn a_loaded_dump_is_saved_again_and_that_of_redis_is_kept() {
         let [_, copy, log] = &files(&dir)[..] else { panic!("{:?}", files(&dir)) };
         assert_eq!(std::fs::read(dir.path().join(copy)).expect("a copy"), DUMP_OF_REDIS);
         let log = std::fs::read_to_string(dir.path().join(log)).expect("a log");
-        assert!(log.contains("uses the save points of Redis") && log.contains(copy), "{log}");
+        assert!(log.contains(copy), "{log}");
     }
 }
 
 #[test]
-fn a_dump_of_redis_that_was_not_loaded_is_kept() {
-    let dir = with_dump_of_redis("ignored-dump");
+fn a_dump_of_redis_that_was_imported_into_a_journal_is_kept() {
+    let dir = with_dump_of_redis("imported-dump");
     let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--save", "3600 1"]);
-    assert_eq!(server.connect().ask("DBSIZE"), ":0");
+    assert_eq!(server.connect().ask("DBSIZE"), ":1");
     terminate(server);
     let copy = files(&dir).into_iter().find(|name| name.starts_with("dump.rdb.redis-")).expect("a copy");
     assert_eq!(std::fs::read(dir.path().join(copy)).expect("readable"), DUMP_OF_REDIS);
 }
 
 #[test]
-fn failed_implicit_saves_stop_neither_writes_nor_a_shutdown() {
-    let dir = with_dump_of_redis("implicit-failure");
-    let server = Server::start(&["--dir", dir.text()]);
+fn default_save_points_of_redis_refuse_to_lose_data_silently() {
+    let dir = with_dump_of_redis("default-points-failure");
+    let server = Server::with_defaults(&["--dir", dir.text(), "--appendonly", "no"]);
     let mut client = server.connect();
     assert_eq!(client.ask("GET fence"), "\"100\"");
+
     std::fs::remove_file(dir.path().join("dump.rdb")).expect("removed");
     std::fs::create_dir(dir.path().join("dump.rdb")).expect("no file can replace it");
     assert_eq!(client.ask("BGSAVE"), "+Background saving started");
     wait_for("the save does not fail", || info(&mut client, "rdb_last_bgsave_status") == "err");
-    assert_eq!(client.ask("SET new 1"), "+OK");
-    assert!(client.ask("SHUTDOWN SAVE").starts_with("-ERR"));
-    terminate(server);
-}
-
-#[test]
-fn only_the_first_server_in_a_directory_with_a_dump_saves_implicitly() {
-    let (empty, dir) = (Scratch::new("implicit-empty"), with_dump_of_redis("implicit-shared"));
-    let servers = [&empty, &dir, &dir].map(|dir| {
-        let server = Server::start(&["--dir", dir.text()]);
-        (server.connect().ask("CONFIG GET save").contains("3600"), server)
-    });
-    assert_eq!(servers.map(|(saves, _)| saves), [false, true, false]);
-}
-
-#[test]
-fn config_rewrite_writes_only_save_points_that_were_given() {
-    let (dir, port) = (with_dump_of_redis("implicit-rewrite"), free_port());
-    let file = format!("{}/redis.conf", dir.text());
-    std::fs::write(&file, format!("port {port}\ndir {}\n", dir.text())).expect("written");
-    let server = Server::start_at(port, &[&file]);
-    let rewritten = || {
-        assert_eq!(server.connect().ask("CONFIG REWRITE"), "+OK");
-        std::fs::read_to_string(&file).expect("the file")
-    };
-    assert!(!rewritten().contains("\nsave "));
-    assert_eq!(server.connect().ask("CONFIG SET save ''"), "+OK");
-    assert!(rewritten().contains("\nsave \"\"\n"));
+    assert!(client.ask("SET new 1").starts_with("-MISCONF"));
+    assert!(client.ask("SHUTDOWN").starts_with("-ERR"));
 }

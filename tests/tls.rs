@@ -2,7 +2,7 @@
 
 use crate::certificates::{Certificates, finish_handshake};
 use crate::cluster::{Cluster, SOON, ask};
-use crate::harness::{Connection, Server, command, free_port, send_signal, suspend, wait_for_listener};
+use crate::harness::{Connection, IN_MEMORY, Server, command, free_port, send_signal, suspend, wait_for_listener};
 use nix::sys::signal::Signal;
 use rustls::ClientConnection;
 use rustls::version::{TLS12, TLS13};
@@ -45,7 +45,7 @@ fn tls_port_can_be_the_only_port_and_can_be_closed() {
     let certificates = Certificates::new();
     let port = free_port();
     let args = certificates.args(port, "no");
-    let args: Vec<&str> = ["--port", "0"].into_iter().chain(args.iter().map(String::as_str)).collect();
+    let args: Vec<&str> = ["--port", "0"].into_iter().chain(IN_MEMORY).chain(args.iter().map(String::as_str)).collect();
     let _server = Server::start_at(port, &args);
     let mut client = certificates.connect(port, None);
     assert!(client.ask("INFO server").contains(&format!("tcp_port:{port}\\r\\n")));
@@ -276,7 +276,7 @@ fn server_does_not_start_with_invalid_tls_settings() {
     ] {
         let port = free_port();
         let mut refused = command();
-        refused.args(["--port", "0"]).args(certificates.args(port, "yes")).args([name, value]);
+        refused.args(["--port", "0"]).args(IN_MEMORY).args(certificates.args(port, "yes")).args([name, value]);
         let output = refused.stderr(Stdio::piped()).output().expect("the binary starts");
         let text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{name} {value}");

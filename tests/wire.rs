@@ -1,6 +1,6 @@
 //! The protocol over real sockets: pipelines, splits, limits, Unix sockets, hostile bytes.
 
-use crate::harness::{Connection, Server, command, free_port, info, wait_for};
+use crate::harness::{Connection, IN_MEMORY, Server, command, free_port, info, wait_for};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -205,6 +205,7 @@ fn port_in_use_gives_one_line_and_exit_status_1() {
     let server = Server::start(&[]);
     let output = command()
         .args(["--port", &server.port.to_string(), "--bind", "127.0.0.1"])
+        .args(IN_MEMORY)
         .stderr(std::process::Stdio::piped())
         .output()
         .expect("it ends");

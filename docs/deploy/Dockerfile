@@ -29,6 +29,7 @@ COPY --from=files /$TARGETARCH/holdfast /usr/local/bin/holdfast
 USER 10001:10001
 WORKDIR /data
 VOLUME /data
+# The journal is the default, but `save` or `appendonly no` in a mounted redis.conf would turn it off.
 ENV HOLDFAST_DIR=/data \
     HOLDFAST_APPENDONLY=yes \
     HOLDFAST_HTTP_PORT=9121 \

@@ -41,6 +41,12 @@ stop() {
     done
 }
 
+# Ends all servers, and removes the data of those that had no directory of their own.
+start_over() {
+    stop
+    rm -rf appendonlydir target/data
+}
+
 # is_served OPTION...: whether a leader answers the node that these options of redis-cli name.
 is_served() { [[ $(command redis-cli "$@" PING) =~ PONG|NOAUTH ]]; }
 
@@ -114,7 +120,12 @@ redis-cli() {
 make() {
     command make --dry-run "$@" >make.log || { cat make.log; return 1; }
     case $1 in
-    run) start "$HOLDFAST_BIN" ;;
+    run)
+        local options
+        read -ra options < <(sed -n 's/^cargo run .* -- //p' make.log)
+        mkdir -p target/data
+        start "$HOLDFAST_BIN" "${options[@]}"
+        ;;
     cluster) start_ports ;;
     esac
 }

@@ -56,16 +56,16 @@ GO_MODULE = THIRD_PARTY / "programs" / "holder"
 BEFORE = {
     "docs/operating/migration.md": """
         mkdir copy-of-redis && redis-server --appendonly yes --dir copy-of-redis && redis-cli SET lock token PX 600000
-        redis-cli SAVE && stop && mkdir data && holdfast --appendonly yes --dir data && stop""",
+        redis-cli SAVE && stop && mkdir data && holdfast --dir data && stop""",
     "docs/operating/backup.md": """
-        mkdir data && holdfast --appendonly yes --dir data && redis-cli LOCK orders:42 worker-a PX 600000
+        mkdir data && holdfast --dir data && redis-cli LOCK orders:42 worker-a PX 600000
         openssl rand -hex 32 > password && openssl rand -hex 32 > cluster-secret""",
 }
 CLUSTER = "holdfast --dir $(mktemp -d node.XXXXXX) --cluster-nodes $MACHINES"
 # The server with which each section of a guide begins, if it is not `holdfast`.
 SERVER = {
     "docs/guides/failover.md": CLUSTER,
-    "docs/operating/backup.md": "holdfast --appendonly yes --dir data",
+    "docs/operating/backup.md": "holdfast --dir data",
     "docs/operating/cluster.md": CLUSTER,
     "docs/operating/members.md": CLUSTER,
     "docs/reference/direct-clients.md": CLUSTER,
@@ -94,17 +94,17 @@ class Reader:
         self.client, self.guide, self.interpreter, self.jar, self.promtool = client, guide, python, jar, promtool
         self.folder = client.folder(guide.replace("/", "-"))
         for entry in ROOT.iterdir():
-            if entry.name != "target":
+            if entry.name not in ("target", "appendonlydir", "holdfast.lock"):
                 (self.folder / entry.name).symlink_to(entry)
         (self.folder / "node_modules").symlink_to(node / "node_modules")
 
     def follow(self):
-        """Each section starts with a new server."""
+        """Each section starts with a new, empty server."""
         try:
             self.shell(BEFORE.get(self.guide, ""))
             for title, blocks in sections(self.guide):
                 if blocks:
-                    self.shell(f"{SERVER.get(self.guide, 'holdfast')}\n{EVENTS.get(title, '')}")
+                    self.shell(f"start_over\n{SERVER.get(self.guide, 'holdfast')}\n{EVENTS.get(title, '')}")
                 for language, text in blocks:
                     with self.client.check(f"{self.guide}: {title}: {text.splitlines()[0]}"):
                         getattr(self, language)(text)

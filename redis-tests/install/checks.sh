@@ -19,6 +19,8 @@ start() {
 
 stop() { kill "$server" && wait "$server"; }
 
+crash() { kill -9 "$server" && { wait "$server" 2>/dev/null || true; }; }
+
 # fetch PATH
 fetch() { curl --silent --show-error --fail --noproxy '*' "http://127.0.0.1:9121$1"; }
 

@@ -20,11 +20,11 @@ cargo_install() {
     try_program "$scratch/$1/bin/holdfast"
 }
 
-# try_program PATH
+# try_program PATH: without options, the server keeps a lock through a crash.
 try_program() {
     # shellcheck disable=SC2016 # The inner shell expands them.
-    unshare --net --pid --fork --mount-proc \
-        bash -ec '. "$0"; ip link set lo up; start "$1"; use "$1"; stop' "$here/checks.sh" "$1"
+    unshare --net --pid --fork --mount-proc bash -ec '. "$0"; ip link set lo up; cd "$(mktemp -d data.XXXXXX)"
+        start "$1"; use "$1"; crash; start "$1"; expect_held; stop' "$here/checks.sh" "$1"
 }
 
 install_git() { cargo_install git --git "file://$root"; }

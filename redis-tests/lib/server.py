@@ -12,6 +12,9 @@ from lib.processes import bound, children, free_port, stop
 from lib.resp import Connection, ErrorReply
 from lib.waiting import LIMIT_S, wait_until
 
+# For a server that the tests of another project start, in a directory that it may share with others.
+IN_MEMORY = {"HOLDFAST_SAVE": '""'}
+
 
 class StartFailed(RuntimeError):
     """The server has ended instead of answering. The text has the end of its log."""
@@ -97,7 +100,8 @@ class ServerProcess:
 
 
 class Server(ServerProcess):
-    """A single server on a free port. `with` starts and ends it. Without `directory` it has a temporary one."""
+    """A single server on a free port. `with` starts and ends it. Without `directory` it has a temporary one.
+    It keeps its data in memory, unless its options say otherwise."""
 
     def __init__(self, *options, binary=BINARY, directory=None, wrapper=()):
         super().__init__(directory or tempfile.mkdtemp(prefix="holdfast-"), "127.0.0.1", free_port())

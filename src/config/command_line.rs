@@ -109,7 +109,9 @@ impl Config {
         loader.load(&Source::CommandLine, &options.lines);
         let mut errors = loader.finish();
         errors.extend(config.check_logfile(false).err());
+        config.imply_journal();
         errors.extend(config.complete_cluster().err());
+        config.imply_save_points();
         errors.extend(check(&config).into_iter().map(ConfigError::Other));
         ConfigError::all(errors).map_or(Ok(config), Err)
     }

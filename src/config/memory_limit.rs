@@ -1,12 +1,16 @@
 //! Fits `maxmemory` to the memory limit of the process, so that a full server refuses writes instead of being killed.
 //!
-//! The setting keeps its value, because a cluster shares it, and each node can have another limit.
+//! The setting keeps its value, because a cluster shares it, and each node can have another limit. So a policy
+//! evicts nothing if only the limit has given the server a `maxmemory`.
 
 use super::Config;
+use super::implied::Given;
 use crate::base::limits::{
     LOCK_RESERVE_DIVISOR, MARGIN_DIVISOR, MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES, SCRIPT_MEMORY_BYTES_MAX,
     UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_MIN,
 };
+
+const LIMIT: &str = "the memory limit of this container or service (cgroup)";
 
 /// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
 fn safe_maxmemory(limit_bytes: u64) -> u64 {
@@ -20,11 +24,13 @@ impl Config {
         self.memory_limit_bytes = limit_bytes;
     }
 
-    /// `maxmemory`, or less if the process could never use that much. 0 means no limit.
+    /// `maxmemory`, or a safe value if it is not given or the process could never use that much. 0 means no limit.
     #[inline]
     pub(crate) fn effective_maxmemory_bytes(&self) -> u64 {
         match self.memory_limit_bytes {
-            Some(limit_bytes) if self.maxmemory_bytes >= limit_bytes => safe_maxmemory(limit_bytes),
+            Some(limit_bytes) if !self.given.contains(Given::MAXMEMORY) || self.maxmemory_bytes >= limit_bytes => {
+                safe_maxmemory(limit_bytes)
+            }
             _ => self.maxmemory_bytes,
         }
     }
@@ -73,14 +79,21 @@ impl Config {
         (data_bytes / 32).clamp(UNAPPLIED_BYTES_MIN as u64, UNAPPLIED_BYTES_MAX as u64) as usize
     }
 
-    /// A warning unless `maxmemory` fits the memory limit.
-    pub(crate) fn memory_warning(&self) -> Option<String> {
-        let limit_bytes = self.memory_limit_bytes?;
+    /// What the log says if the server has chosen its `maxmemory` itself.
+    pub(crate) fn memory_notice(&self) -> Option<String> {
+        let limit_bytes = self.memory_limit_bytes.filter(|_| !self.given.contains(Given::MAXMEMORY))?;
         let (limit, safe) = (limit_bytes >> 20, safe_maxmemory(limit_bytes) >> 20);
-        let limit = format!("the memory limit of this container or service (cgroup), {limit}mb");
+        Some(format!("`maxmemory` is not set, so this server uses {safe}mb, which fits into {LIMIT}, {limit}mb"))
+    }
+
+    /// A warning if the given `maxmemory` does not fit the memory limit.
+    pub(crate) fn memory_warning(&self) -> Option<String> {
+        let limit_bytes = self.memory_limit_bytes.filter(|_| self.given.contains(Given::MAXMEMORY))?;
+        let (limit, safe) = (limit_bytes >> 20, safe_maxmemory(limit_bytes) >> 20);
+        let limit = format!("{LIMIT}, {limit}mb");
         let risk = format!("so the kernel can kill the server. Set `maxmemory {safe}mb`, or less");
         match self.maxmemory_bytes {
-            0 => Some(format!("`maxmemory` is not set, and clients can exceed {limit}, {risk}")),
+            0 => Some(format!("With `maxmemory 0`, clients can exceed {limit}, {risk}")),
             bytes if bytes >= limit_bytes => {
                 Some(format!("`maxmemory` does not fit into {limit}, so this server uses {safe}mb instead"))
             }
@@ -131,6 +144,23 @@ mod tests {
             config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
             config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
             assert_eq!(config.backlog_bytes_max(), backlog_mb << 20, "{maxmemory} of {limit_mb:?}");
+        }
+    }
+
+    #[test]
+    fn missing_maxmemory_follows_the_limit_until_the_cluster_stores_one() {
+        let mut own = Config::default();
+        assert_eq!((own.effective_maxmemory_bytes(), own.memory_notice()), (0, None));
+        own.set_memory_limit(Some(1 << 30));
+        let notice = own.memory_notice().expect("the server has chosen a value");
+        assert!(notice.contains("uses 736mb") && notice.ends_with("1024mb"), "{notice}");
+        assert_eq!(own.memory_warning(), None);
+
+        let mut config = own.clone();
+        for (stored, effective_mb) in [(None, 736), (Some("0"), 0), (None, 736), (Some("64mb"), 64), (None, 736)] {
+            let stored = stored.map(|value: &str| (b"maxmemory"[..].into(), value.as_bytes().into()));
+            config.adopt(&own, &stored.into_iter().collect());
+            assert_eq!(config.effective_maxmemory_bytes(), effective_mb << 20);
         }
     }
 

@@ -4,8 +4,9 @@
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
 //! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` has the
-//! eviction policy, `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes
-//! files, `title` makes the title of the process. In tests, `reference` generates the reference of the manual.
+//! eviction policy, `implied` chooses the persistence, `memory_limit` fits `maxmemory` to a container, `command_line`
+//! reads arguments, `rewrite` writes files, `title` makes the title of the process. In tests, `reference` generates the
+//! reference of the manual.
 //! A new setting needs a row in `effective/` and a field in `private.rs`.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
@@ -19,7 +20,7 @@ mod effective;
 mod error;
 mod eviction;
 mod following;
-mod implicit_save;
+mod implied;
 mod inert;
 mod leadership;
 mod memory_limit;
@@ -53,7 +54,7 @@ pub(crate) use cluster::NodeAddress;
 pub(crate) use command_line::Invocation;
 pub(crate) use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
-use implicit_save::SaveOrigin;
+use implied::Given;
 pub(crate) use leadership::{MoveLeader, PlacementSettings};
 use private::PrivateSettings;
 pub(crate) use rewrite::replace_file;
@@ -82,7 +83,7 @@ pub(crate) struct Config {
     /// The indexes of the settings that a variable or a secret file has given their values at the start.
     external: BTreeSet<usize>,
     variables: VariableReport,
-    save_origin: SaveOrigin,
+    given: Given,
     /// The settings of other versions that were given, and have no effect.
     ignored: BTreeSet<&'static str>,
     /// The line with an eviction policy, if that has no effect either.
@@ -105,7 +106,7 @@ impl Deref for Config {
 }
 
 impl Default for Config {
-    /// The defaults of Redis 7.0. `dir` is the current directory, or `/` if that is gone.
+    /// The settings of a server that is told nothing. `dir` is the current directory, or `/` if that is gone.
     fn default() -> Self {
         let here = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
         let default_value = |row: &SettingSpec| {
@@ -126,7 +127,7 @@ impl Default for Config {
             set_at_run_time: BTreeSet::new(),
             external: BTreeSet::new(),
             variables: VariableReport::default(),
-            save_origin: SaveOrigin::Default,
+            given: Given::empty(),
             ignored: BTreeSet::new(),
             ignored_eviction: None,
             lost_watchdog_rules: Vec::new(),
@@ -215,6 +216,8 @@ impl Config {
             next.assign(*index, row, &row.kind.words(text))
                 .map_err(|why| ConfigError::Set { name: (*name).to_owned(), why: why.into_owned() })?;
         }
+        next.imply_save_points();
+
         let names_file = |index| rows.iter().any(|(set, row, _)| *set == index && row.names_file);
         let changed =
             table::rows().filter(|(index, _)| next.values[*index] != self.values[*index] || names_file(*index));
@@ -273,10 +276,12 @@ impl Config {
         table::find(name).is_some_and(|(_, row, _)| row.sensitive)
     }
 
-    /// Gives a setting another valid value, whether CONFIG SET may do that or not.
+    /// Gives a setting a valid value that the server has chosen, whether CONFIG SET may do that or not.
     fn replace(&mut self, name: &str, value: &[u8]) {
         let (index, row, _) = table::find(name.as_bytes()).expect("a setting");
-        self.assign(index, row, &[value]).expect("a value of the setting");
+        let given = self.given;
+        self.assign(index, row, &row.kind.words(value)).expect("a value of the setting");
+        self.given = given;
     }
 
     fn assign(&mut self, index: usize, row: &SettingSpec, words: &[&[u8]]) -> Result<(), Reason> {
@@ -287,9 +292,7 @@ impl Config {
             return Err(why.into());
         }
         row.apply(&value, &mut self.settings, &mut self.private);
-        if matches!(row.kind, Kind::Save) {
-            self.save_origin = SaveOrigin::Given;
-        }
+        self.given |= Given::of(row.name);
         self.values[index] = value;
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Settings that apply to all nodes of a cluster.
 
+use super::implied::Given;
 use super::{Config, table};
 use std::collections::BTreeMap;
 
@@ -31,6 +32,8 @@ impl Config {
             if !matches!(adopted, Some(Ok(_))) {
                 let own_value = row.kind.format(&own.values[index]);
                 self.assign(index, row, &row.kind.words(&own_value)).expect("it is valid");
+                let flag = Given::of(row.name);
+                self.given.set(flag, own.given.contains(flag));
             }
             if self.values[index] != before {
                 changed.push(row.name);

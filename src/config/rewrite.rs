@@ -7,10 +7,10 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use super::error::reason;
-use super::implicit_save::SaveOrigin;
 use super::source::{quoted, split_words, trim};
 use super::table::{self, SettingSpec};
 use super::text::{normalize, with_line_ends_of};
@@ -109,12 +109,8 @@ impl Config {
         for (index, row) in table::rows().filter(|(index, _)| !is_final[*index] && !self.external.contains(index)) {
             // No value of `replicaof` in a file means "no master".
             let write_default = all && row.name != "replicaof";
-            let is_default = match row.kind {
-                // No line allows implicit save points, and `save ""` prevents them.
-                Kind::Save => self.save_origin != SaveOrigin::Given,
-                kind => kind.format(&self.values[index]) == row.default.as_bytes(),
-            };
-            let is_missing = !written[index] && (write_default || !is_default);
+            let differs = || row.kind.format(&self.values[index]) != row.default.as_bytes();
+            let is_missing = !written[index] && (write_default || self.needs_line(row.name).unwrap_or_else(differs));
             if !(is_missing || has_includes && self.set_at_run_time.contains(&index)) {
                 continue;
             }
@@ -215,7 +211,8 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);
     let written = (|| {
-        let mut file = File::create(&temporary)?;
+        // The file may contain passwords, so it is private unless the old one was not.
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
         file.write_all(bytes)?;
         if let Ok(old) = fs::metadata(path) {
             file.set_permissions(old.permissions())?;

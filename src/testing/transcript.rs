@@ -75,9 +75,9 @@ pub(crate) fn recorded_messages(kind: &str) -> Vec<Vec<Vec<u8>>> {
     lines.map(|line| line.split_whitespace().map(bytes).collect()).collect()
 }
 
-/// The settings of a server with these options.
+/// The settings of a server with these options. Unless they say otherwise, it keeps its data in memory.
 pub(crate) fn config_of(options: &[&str]) -> Config {
-    let options: Vec<std::ffi::OsString> = options.iter().map(Into::into).collect();
+    let options: Vec<std::ffi::OsString> = ["--save", ""].iter().chain(options).map(Into::into).collect();
     match Invocation::parse(&options, &mut std::io::empty()) {
         Ok(Invocation::Serve(config)) => *config,
         other => panic!("{options:?}: {other:?}"),
@@ -103,7 +103,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     pub(crate) fn new() -> Self {
-        Self::with_journal(Config::default(), Box::new(Memory::new()))
+        Self::with_options(&[])
     }
 
     pub(crate) fn with_options(options: &[&str]) -> Self {

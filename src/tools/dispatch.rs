@@ -63,8 +63,9 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
 Common options (docs/reference/options.md in the manual lists all):
   --port PORT               the port for clients [default: 6379]
   --bind ADDRESS ...        the addresses to listen on [default: all]
-  --dir PATH                the data directory [default: the current one]
-  --appendonly yes          write each change to disk before replying, so that locks survive a restart
+  --dir PATH                the data directory [default: the current one]. Each change is written to the journal
+                            there before the reply, so locks survive a crash
+  --save \"\"                 keep the data only in memory, so that a restart loses all locks
   --http-port PORT          serve the dashboard, the metrics and the health checks
   --cluster-nodes A,B,C     form a Raft cluster of the nodes at these addresses (HOST:PORT)
   --tls-port PORT           the port for TLS; needs --tls-cert-file and --tls-key-file
@@ -204,7 +205,10 @@ fn role_and_durability(config: &Config) -> &'static str {
         }
         (true, Fsync::Always) => "This is a single server: each lock is on disk before the reply",
         (true, _) => "This is a single server: a power failure can lose locks, unless you set `appendfsync always`",
-        (false, _) => "This is a single server: a restart can lose locks, unless you set `appendonly yes`",
+        (false, _) if config.save.is_empty() => {
+            "This is a single server in memory: a restart loses its locks, unless you set `appendonly yes`"
+        }
+        (false, _) => "This is a single server without a journal: a crash loses locks, unless you set `appendonly yes`",
     }
 }
 

@@ -42,7 +42,7 @@ fn wait_covers_a_server_that_starts_late() {
     let port = free_port();
     let early = Running::start(&mut lock(port, "-w 1m k", "echo ran"));
     run(&mut lock(port, "-w 500ms -E 0 k", "echo ran")).assert_failure(69, "Connection refused");
-    let _server = Server::start_at(port, &["--port", &port.to_string()]);
+    let _server = Server::start_at(port, &["--port", &port.to_string(), "--save", ""]);
     early.end().assert_is(0, "ran\n");
 }
 

@@ -201,7 +201,8 @@ fn config_file_with_the_name_of_a_subcommand_is_still_read() {
         ("backup", &["-"]),
     ] {
         let port = free_port();
-        std::fs::write(dir.path().join(name), format!("port {port}\nbind 127.0.0.1\nmaxclients 77\n")).expect("a file");
+        std::fs::write(dir.path().join(name), format!("port {port}\nbind 127.0.0.1\nmaxclients 77\nsave ''\n"))
+            .expect("a file");
         let server = Server::spawn(port, command().arg(name).args(options).current_dir(dir.path()));
         assert!(server.connect().ask("CONFIG GET maxclients").contains("77"));
         run(lock(port, "k", "echo ran").current_dir(dir.path())).assert_is(0, "ran\n");

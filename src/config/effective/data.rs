@@ -11,7 +11,8 @@ pub(super) const DATA: &[SettingSpec] = &[
         "The memory limit; 0: no limit. Above it, keys are evicted by `maxmemory-policy`, or commands that need memory \
          fail with `OOM`. Clients can still take, renew and release locks; scripts with `#!lua` and functions need the \
          flag `allow-oom` for that. A script or transaction that has begun to write can exceed it, and so can a \
-         compaction. A value above the [memory limit of the container](../operating/sizing.md#memory) is lowered.",
+         compaction. Under the [memory limit of a container](../operating/sizing.md#memory), the server uses a safe \
+         value if this one is missing or does not fit.",
     ),
     one_of(POLICY, NO_EVICTION, POLICIES)
         .replicated()

@@ -7,14 +7,14 @@ use crate::config::value::{Kind, Value};
 
 pub(super) const SAVING: &[SettingSpec] = &[
     row("save", "", Kind::Save).effect(set_save).about(
-        "The server writes `dbfilename` when both the seconds and the number of changes of any pair are reached. If it \
-         has loaded that file and `save` is not given, it uses the default of Redis, `3600 1 300 100 60 10000`; `save \
-         \"\"` prevents that.",
+        "The server writes `dbfilename` when both the seconds and the number of changes of any pair are reached, and \
+         when it stops. With `appendonly no`, the default is that of Redis, `3600 1 300 100 60 10000`. **`save` \
+         without `appendonly yes` turns the journal off**, so `save \"\"` alone keeps the data only in memory.",
     ),
     checked("dbfilename", "dump.rdb", dbfilename)
         .protected()
         .effect(|s, v| s.dbfilename = v.path())
-        .about("The file in `dir` for `SAVE` and `BGSAVE`. A server without `appendonly yes` loads it at its start."),
+        .about("The file in `dir` for `SAVE` and `BGSAVE`. A server without a journal loads it at its start."),
     yes_no("rdbcompression", "yes")
         .effect(|s, v| s.rdbcompression = v.bool())
         .about("Compress strings in the RDB file."),
@@ -27,16 +27,16 @@ pub(super) const SAVING: &[SettingSpec] = &[
          pauses of one microsecond.",
     ),
     yes_no("stop-writes-on-bgsave-error", "yes").effect(|s, v| s.stop_writes_on_bgsave_error = v.bool()).about(
-        "If `save` is given and the last background save has failed, writes are refused. `PING`, renewals and releases \
-         still work.",
+        "If there are save points and the last background save has failed, writes are refused. `PING`, renewals and \
+         releases still work.",
     ),
 ];
 
 pub(super) const JOURNAL: &[SettingSpec] = &[
-    yes_no("appendonly", "no").effect(|s, v| s.appendonly = v.bool()).about(
-        "Persist all data in a journal on disk, the equivalent of Redis's append-only file (AOF). Always `yes` in a \
-         cluster. `CONFIG SET appendonly yes` replaces any old journal, and replies when the new one has all data \
-         (inside a transaction, it replies immediately).",
+    yes_no("appendonly", "yes").effect(|s, v| s.appendonly = v.bool()).about(
+        "Persist all data in a journal on disk, the equivalent of Redis's append-only file (AOF). If `save` is given, \
+         the default is `no`, as in Redis. Always `yes` in a cluster. `CONFIG SET appendonly yes` replaces any old \
+         journal, and replies when the new one has all data (inside a transaction, it replies immediately).",
     ),
     checked("appenddirname", "appendonlydir", appenddirname)
         .immutable()

@@ -4,6 +4,7 @@ mod cluster;
 mod command_lines;
 mod config_set;
 mod files;
+mod implied;
 mod other_versions;
 mod rewrite;
 mod spelling;
@@ -82,8 +83,8 @@ mod table_rows {
     fn every_name_of_redis_is_known_with_its_default() {
         let config = Config::default();
         // `dir` depends on the machine. The other defaults differ on purpose.
-        for (name, default) in
-            recorded().filter(|(name, _)| !matches!(*name, "dir" | "save" | "appendfsync" | "supervised"))
+        for (name, default) in recorded()
+            .filter(|(name, _)| !matches!(*name, "dir" | "save" | "appendonly" | "appendfsync" | "supervised"))
         {
             assert_eq!(value_of(&config, name), default, "{name}");
         }
@@ -158,7 +159,8 @@ mod table_rows {
             let given = another(row, &config.values[index]);
             for name in row.names() {
                 let changed = set(&mut config, &[(name, &given)]).expect(name);
-                assert_eq!(changed, if name == row.name { vec![row.name] } else { vec![] }, "{name}");
+                let expected = if name == "appendonly" { vec!["save", name] } else { vec![row.name] };
+                assert_eq!(changed, if name == row.name { expected } else { vec![] }, "{name}");
                 assert_eq!(value_of(&config, name), given, "{name}");
             }
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });

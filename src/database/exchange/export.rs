@@ -9,7 +9,7 @@ use crate::data_types::value::Value;
 use crate::database::keyspace::{CapturedItem, State, StringOrigin, Token};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The number of bytes after which a file is synced. If a whole large file were synced at once, other writers to the
@@ -20,6 +20,7 @@ const SYNC_INTERVAL_BYTES: usize = 4 << 20;
 const UNFINISHED_SUFFIX: &str = ".part";
 
 /// A file that is written under a temporary name and renamed when it is synced. If it is dropped before, it is deleted.
+/// Only its owner can read it.
 pub(crate) struct TemporaryFile {
     out: Option<BufWriter<File>>,
     unsynced: usize,
@@ -29,7 +30,8 @@ pub(crate) struct TemporaryFile {
 
 impl TemporaryFile {
     fn create(path: &Path, temporary: PathBuf) -> io::Result<Self> {
-        let out = BufWriter::with_capacity(1 << 18, File::create(&temporary)?);
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+        let out = BufWriter::with_capacity(1 << 18, file);
         Ok(Self { out: Some(out), unsynced: 0, temporary, path: path.to_owned() })
     }
 

@@ -247,10 +247,7 @@ fn obstacle(
         }
         [(address, node)] if node.data == EarlierData::Other => {
             return Some(format!(
-                "{address} has data, but no holdfast journal, or a journal that is older than its RDB file. Start it \
-                 without `cluster-nodes`: use `--appendonly yes` if it last used an append-only file or the journal, \
-                 or send `CONFIG SET appendonly yes` if it last used only the RDB file. Then check that its keys are \
-                 there, and stop it"
+                "{address} has data, but no holdfast journal. Remove the unknown files from its `appenddirname`"
             ));
         }
         _ => {}

@@ -48,9 +48,11 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
     let log_dir = config.log_dir();
     let has_log = Wal::exists(&log_dir);
     // An image next to a log may be much older than the log.
-    if !config.appendonly && (has_log || !config.dir.join(&config.dbfilename).exists()) {
-        return Err(missing_data(config));
+    if has_log && !config.appendonly {
+        let text = format!("{} holds a journal, which is read with --appendonly yes only", log_dir.display());
+        return Err(StartError::Other(text));
     }
+
     // The reader also notices that someone has deleted the files of a log.
     let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && log_dir.is_dir() {
         let opened = WalReader::open(&log_dir).and_then(|log| Ok((log.logged_time()?, log)));
@@ -62,23 +64,10 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
     let clock = Arc::new(Clock::resume(Machine::Real, logged_time.unwrap_or_default()));
     let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)
         .map_err(&cannot_load)?;
+
     // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
-    if !config.appendonly {
-        engine.load_image().map_err(|error| cannot_load(error.to_string()))?;
-    } else if logged_time.is_none() && engine.import_aof().map_err(&cannot_load)?.is_none() && !has_log {
-        return Err(missing_data(config));
+    if logged_time.is_none() && !engine.import_files().map_err(&cannot_load)? && !has_log {
+        return Err(StartError::Other(format!("{} holds no data: there is nothing to export", config.dir.display())));
     }
     Ok(engine)
-}
-
-/// The error for a directory without the data that the settings demand. It names other data in that directory.
-fn missing_data(config: &Config) -> StartError {
-    let (log, image) = (config.log_dir(), config.dir.join(&config.dbfilename));
-    StartError::Other(if !config.appendonly && Wal::exists(&log) {
-        format!("{} holds a journal, which is read with --appendonly yes only", log.display())
-    } else if config.appendonly && image.exists() {
-        format!("{} is read with --appendonly no only", image.display())
-    } else {
-        format!("{} holds no data: there is nothing to export", config.dir.display())
-    })
 }

@@ -35,7 +35,7 @@ use crate::base::time::{Clock, Machine};
 use crate::config::Config;
 use crate::execution::engine::{Engine, open_journal};
 use crate::execution::server_commands::FAMILIES;
-use crate::node::cluster::{self, Cluster};
+use crate::node::cluster::Cluster;
 use crate::node::net::threads::{STACK_BYTES, io_thread};
 use crate::node::net::timer::Timer;
 use crate::node::net::{SharedServer, event_loop};
@@ -72,8 +72,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
         title::set_title(&config);
     }
     // First, because binding removes the Unix socket of a server that runs in the same directory.
-    let (locks, guard) = process::lock_directories(&config)?;
-    cluster::check_directory(&config).map_err(StartError::Other)?;
+    let (locks, guard) = process::claim_directories(&config)?;
     let listeners = BoundListeners::bind(&config)?;
     let early_clients = listeners.accept_early_clients(&config)?;
     // After the ports are bound, because the file may belong to a server that uses them.

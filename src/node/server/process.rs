@@ -3,12 +3,13 @@
 use super::listener::BoundListeners;
 use crate::base::platform::process::{avoid_huge_pages, daemonize};
 use crate::config::{Config, Settings};
-use crate::execution::engine::{DirectoryGuard, DirectoryLocks};
-use nix::fcntl::{FcntlArg, fcntl};
+use crate::execution::engine::{DirectoryGuard, DirectoryLocks, EarlierData};
+use crate::node::cluster;
+use nix::fcntl::{AT_FDCWD, AtFlags, FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::close;
+use nix::unistd::{AccessFlags, close, faccessat};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -69,7 +70,7 @@ pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
         .map_err(|error| StartError::Other(format!("Can't chdir to '{}': {error}", config.dir.display())))?;
     if config.runs_in_background() {
         // Tried here, because the terminal does not show errors of the background process, which does all this again.
-        let locks = lock_directories(config)?;
+        let locks = claim_directories(config)?;
         drop((BoundListeners::bind(config)?, locks));
         daemonize().map_err(|error| StartError::Other(format!("Cannot go into the background: {error}")))?;
         umask(BACKGROUND_UMASK);
@@ -91,19 +92,44 @@ pub(super) fn raise_file_limit(config: &mut Config) -> Result<u32, StartError> {
     Ok(requested)
 }
 
-/// Tells `config` the memory limit of the container or service, and warns if `maxmemory` does not fit it.
+/// Tells `config` the memory limit of the container or service, and logs what that means for `maxmemory`.
 pub(super) fn read_memory_limit(config: &mut Config) {
     config.set_memory_limit(crate::base::platform::process::memory_limit_bytes());
+    if let Some(notice) = config.memory_notice() {
+        tracing::info!("{notice}");
+    }
     if let Some(warning) = config.memory_warning() {
         tracing::warn!("{warning}");
     }
 }
 
-/// Locks the directories that a server with these settings writes to.
-pub(super) fn lock_directories(config: &Config) -> Result<(DirectoryLocks, DirectoryGuard), StartError> {
+/// Locks the directories that a server with these settings writes to, and checks that it may use the data in them.
+pub(super) fn claim_directories(config: &Config) -> Result<(DirectoryLocks, DirectoryGuard), StartError> {
+    let unusable = |error: io::Error| {
+        let in_memory = ", or keep the data only in memory with `--save \"\" --appendonly no`";
+        let alternative = if config.is_clustered() { "" } else { in_memory };
+        StartError::Other(format!("{error}. Choose another directory with `--dir`{alternative}"))
+    };
+    check_writable(config).map_err(unusable)?;
     let mut locks = DirectoryLocks::default();
-    let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard));
-    Ok((locks, guard.map_err(|error| StartError::Other(error.to_string()))?))
+    let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard)).map_err(unusable)?;
+
+    cluster::check_directory(config)
+        .and_then(|()| EarlierData::check_log_is_used(config))
+        .map_err(StartError::Other)?;
+    Ok((locks, guard))
+}
+
+/// Fails if the server could not create its journal, or its first `dump.rdb`.
+fn check_writable(config: &Config) -> io::Result<()> {
+    if !config.appendonly && config.save.is_empty() {
+        return Ok(());
+    }
+    // The directory of the journal may be a link to a place outside of `dir`.
+    let log_dir = Some(config.log_dir()).filter(|dir| config.appendonly && dir.is_dir());
+    let dir = log_dir.as_ref().unwrap_or(&config.dir);
+    faccessat(AT_FDCWD, dir, AccessFlags::W_OK, AtFlags::AT_EACCESS)
+        .map_err(|error| io::Error::other(format!("Cannot write to {}: {}", dir.display(), error.desc())))
 }
 
 /// Makes the kernel allocate the table of open files in its final size. Otherwise the kernel doubles the table whenever

@@ -15,13 +15,19 @@ pub(crate) fn memory_limit_bytes() -> Option<u64> {
 fn lowest_memory_limit(groups: &str, mount: &Path) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (root, file) = match controllers {
-            "" => (mount.to_owned(), "memory.max"),
-            "memory" => (mount.join("memory"), "memory.limit_in_bytes"),
+        // In version 1, `memory.stat` also has the limit of the enclosing groups that a container cannot see.
+        let (root, files): (_, &[_]) = match controllers {
+            "" => (mount.to_owned(), &[("memory.max", "")]),
+            "memory" => {
+                (mount.join("memory"), &[("memory.limit_in_bytes", ""), ("memory.stat", "hierarchical_memory_limit ")])
+            }
             _ => return None,
         };
-        let limit = |group| read_to_string(root.join(group).join(file)).ok()?.trim().parse::<u64>().ok();
-        Path::new(group).ancestors().filter_map(limit).min()
+        let limit = &|group: &Path, (file, label): &(&str, &str)| {
+            let text = read_to_string(root.join(group).join(file)).ok()?;
+            text.lines().find_map(|line| line.strip_prefix(label)?.parse::<u64>().ok())
+        };
+        Path::new(group).ancestors().flat_map(|group| files.iter().filter_map(move |file| limit(group, file))).min()
     });
     limits.min()
 }
@@ -39,6 +45,8 @@ mod tests {
             ("pod/server/memory.max", "max\n"),
             ("pod/small/memory.max", "1000\n"),
             ("memory/memory.limit_in_bytes", "3000\n"),
+            ("memory/task/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/task/memory.stat", "cache 7\nhierarchical_memory_limit 500\nhierarchical_memsw_limit 400\n"),
         ] {
             let path = mount.path().join(file);
             std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
@@ -48,6 +56,7 @@ mod tests {
             ("0::/pod/server\n", Some(2000)),
             ("0::/pod/small\n", Some(1000)),
             ("0::/\n", None),
+            ("4:memory:/task\n", Some(500)),
             ("5:cpu:/pod\n4:memory:/docker/path-on-the-host\n0::/\n", Some(3000)),
         ] {
             assert_eq!(lowest_memory_limit(groups, mount.path()), limit, "{groups}");

@@ -96,8 +96,7 @@ impl Engine {
             if self.storage().save_image().is_ok() {
                 is_saved = true;
             } else {
-                let is_required = options.contains(ShutdownOptions::SAVE) || !self.local.config.saves_implicitly();
-                if is_required && !options.contains(ShutdownOptions::FORCE) {
+                if !options.contains(ShutdownOptions::FORCE) {
                     tracing::warn!("Error trying to save the DB, can't exit.");
                     return false;
                 }

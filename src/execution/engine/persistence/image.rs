@@ -192,11 +192,10 @@ impl Saves {
         }
     }
 
-    /// Refuses writes with MISCONF if the last background save failed and `stop-writes-on-bgsave-error` is on, except
-    /// with implicit save points.
+    /// Refuses writes with MISCONF if the last background save failed and `stop-writes-on-bgsave-error` is on.
     pub(super) fn check_writes(&self, config: &Config) -> Result<(), CommandError> {
         let refuses = self.failed && config.stop_writes_on_bgsave_error && !config.save.is_empty();
-        if refuses && !config.saves_implicitly() { Err(MISCONF) } else { Ok(()) }
+        if refuses { Err(MISCONF) } else { Ok(()) }
     }
 
     /// The number of changes since the last successful save.

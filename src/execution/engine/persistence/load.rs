@@ -2,7 +2,7 @@
 //! leases the time in which no holder could renew them.
 
 use super::image::image_path;
-use super::opening::{aof_files, has_log_files, setting};
+use super::opening::{aof_files, may_exist, setting, stray_aof_file};
 use crate::base::time::{Deadline, Millis};
 use crate::database::command::{CommandError, args, snapshot};
 use crate::database::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
@@ -15,20 +15,13 @@ use crate::storage::journal::WriteClass;
 use std::io;
 use std::path::Path;
 
-/// Warns that the server starts without the data in `file`.
-fn warn_if_exists(file: &Path, reason: &str) {
-    if file.exists() {
-        tracing::warn!("{} is not loaded, because {reason}", file.display());
-    }
-}
-
 /// The most expired keys that the server deletes at its start. The timer deletes the others, because leases run while
 /// clients cannot connect.
 const EXPIRIES_AT_START_MAX: usize = 10_000;
 
 impl Engine {
-    /// Completes the start, after [`Engine::new`] has replayed the journal. Loads `dump.rdb` or imports the log of
-    /// redis-server if the settings say so, extends leases by `restart-lease-grace`, and deletes expired keys.
+    /// Completes the start, after [`Engine::new`] has replayed the journal. Imports other files if the journal
+    /// is empty, extends leases by `restart-lease-grace`, and deletes expired keys.
     /// `replay_us` is the duration of the replay.
     ///
     /// # Errors
@@ -38,22 +31,18 @@ impl Engine {
             // The leader decides about the data, and it has no other source than the log.
             return Ok(());
         }
-        if !self.local.config.appendonly {
-            if has_log_files(&self.local.config) {
-                let log_dir = self.local.config.log_dir();
-                tracing::warn!("The journal in {} is not loaded, because appendonly is no", log_dir.display());
-            }
-            self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
-            self.keep_image_current();
-        } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
+        if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
-            for file in aof_files(&self.local.config) {
-                warn_if_exists(&file, "holdfast has its own journal. Any later changes by redis-server are missing");
+            let image = image_path(&self.local.config);
+            if image.exists() {
+                tracing::info!("{} is not loaded, because the server has a journal", image.display());
             }
-        } else if self.import_aof()?.is_none() {
-            warn_if_exists(&self.local.config.dir.join(&self.local.config.dbfilename), "appendonly is yes");
+            self.warn_of_aof("holdfast has its own journal. Any later changes by redis-server are missing");
+        } else {
+            self.import_files().map_err(|error| format!("Cannot load the data: {error}"))?;
         }
+
         self.replica.read_clock();
         self.apply_wall_clock_step();
         // The owners of session locks could not connect while the data were loaded.
@@ -169,26 +158,11 @@ impl Engine {
         }
     }
 
-    /// If the server has started from an image and `save` was not given, uses the save points of Redis. Otherwise each
-    /// restart would return to the data in that image.
-    fn keep_image_current(&mut self) {
-        let (path, mut config) = (image_path(&self.local.config), self.local.config.clone());
-        if !path.exists() {
-            return;
+    /// Warns if the server starts without the data in an append-only file of redis-server.
+    fn warn_of_aof(&self, reason: &str) {
+        for file in aof_files(&self.local.config).iter().filter(|file| file.exists()) {
+            tracing::warn!("{} is not loaded, because {reason}", file.display());
         }
-        let Some(points) = config.imply_save_points() else { return };
-        let path = path.display();
-        match self.storage().lock_directories(&config) {
-            Ok(guard) => self.storage().keep_directories(guard),
-            Err(error) => {
-                return tracing::warn!("This server has loaded {path}, but will not save its changes there: {error}");
-            }
-        }
-        self.set_config(config);
-        tracing::warn!(
-            "This server has loaded {path}, so it uses the save points of Redis: `save {points}`. `save \"\"` turns \
-             them off. Only `appendonly yes` keeps all changes after a crash"
-        );
     }
 
     /// DEBUG RELOAD: saves all data and loads them again, as a restart does. Sends no notifications about changed keys.
@@ -257,8 +231,7 @@ impl Engine {
         if let Some(Loaded { files, commands, torn }) = loaded {
             self.drop_settings_if_single();
             Libraries::of(self).reload();
-            self.journal_state()
-                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
+            self.journal_state()?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
             let keys = self.replica.state.key_count();
             tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
@@ -268,17 +241,42 @@ impl Engine {
         Ok(loaded)
     }
 
-    /// Like [`Engine::import_aof`], but imports `dump.rdb` if there is no append-only file.
-    pub(crate) fn import_backup(&mut self) -> Result<(), String> {
-        if self.import_aof()?.is_none() {
-            // As there, only the snapshot logs the offset.
+    /// Loads the append-only file of redis-server, or else `dump.rdb`, and writes the data into the journal. Returns
+    /// whether there is such a file. The conditions and the errors are those of [`Engine::import_aof`].
+    pub(crate) fn import_files(&mut self) -> Result<bool, String> {
+        let has_image = may_exist(&image_path(&self.local.config));
+        // Without a journal, the server saves its changes to the image. So that has priority, as in Redis.
+        if has_image && !self.local.config.appendonly {
+            self.load_image().map_err(|error| error.to_string())?;
+            self.warn_of_aof("`appendonly` is no");
+            return Ok(true);
+        }
+
+        if self.import_aof()?.is_some() {
+            return Ok(true);
+        }
+        if let Some(file) = stray_aof_file(&self.local.config) {
+            return Err(format!(
+                "{} belongs to an append-only file whose manifest is missing. Set `appendfilename` as in Redis, \
+                 restore the manifest, or remove these files",
+                file.display()
+            ));
+        }
+
+        if has_image {
+            // As for an append-only file, only the snapshot logs the offset.
             if let Some(offset_ms) = self.replica.stepped_wall_offset_ms() {
                 self.replica.state.set_wall_offset(offset_ms);
             }
-            self.load_into_state(true).map_err(|error| error.to_string())?;
-            self.journal_state()
-                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
+            self.load_image().map_err(|error| error.to_string())?;
+            self.journal_state()?;
         }
+        Ok(has_image)
+    }
+
+    /// Imports the backup from which a new cluster starts, like [`Engine::import_files`].
+    pub(crate) fn import_backup(&mut self) -> Result<(), String> {
+        self.import_files()?;
         let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
         let (users, settings) = (stored.users.len(), stored.values.len());
         tracing::info!("Loaded a backup for a new cluster: {keys} keys, {users} users, {settings} settings");
@@ -295,7 +293,7 @@ impl Engine {
     }
 
     /// Writes State into the journal as a snapshot, or as one entry if the journal supports no snapshots.
-    fn journal_state(&mut self) -> io::Result<()> {
+    fn journal_state(&mut self) -> Result<(), String> {
         let Some(mut journal_snapshot) = self.journal.begin_snapshot() else {
             self.log_state();
             self.finish_command();
@@ -308,8 +306,9 @@ impl Engine {
                 outcome = journal_snapshot.push(&entry);
             }
         });
-        outcome?;
-        journal_snapshot.finish()
+        outcome
+            .and_then(|()| journal_snapshot.finish())
+            .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))
     }
 
     /// Writes all data into the directory `dir` as an append-only file of redis-server. Returns the number of keys.

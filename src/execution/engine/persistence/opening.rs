@@ -1,14 +1,14 @@
-//! Finds the files of a server, and opens its journal: the log on disk with `appendonly yes`, and otherwise [`Memory`],
-//! which keeps nothing.
+//! Finds the files of a server, and opens its journal: the log on disk, or with `appendonly no` [`Memory`], which
+//! keeps nothing.
 
-use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
+use super::directory::{DirectoryGuard, DirectoryLocks, FILE as LOCK_FILE};
+use super::image::image_path;
 use crate::base::time::LoggedTime;
 use crate::config::{Config, Fsync};
 use crate::storage::journal::{FsyncPolicy, Journal, Memory, Wal, WalError, WalOptions, WalReader};
 use crate::storage::replication::Membership;
 use std::fs::DirEntry;
 use std::io::{self, ErrorKind::NotADirectory};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The policy of the journal for a value of `appendfsync`.
@@ -65,18 +65,17 @@ pub(crate) enum EarlierData {
     Absent,
     /// The log of holdfast.
     Log,
-    /// Files of redis-server, or `dump.rdb` without a log or with an older one.
+    /// An append-only file of redis-server, `dump.rdb`, or unknown files in the directory of the log.
     Other,
 }
 
 impl EarlierData {
     /// Looks for the data of a server with these settings.
     pub(crate) fn find(config: &Config) -> Self {
-        let may_exist = |file: &PathBuf| file.try_exists().unwrap_or_else(|error| error.kind() != NotADirectory);
-        let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(may_exist));
-        if Wal::exists(&log_dir) && !(has_aof && is_log_empty(&log_dir)) && !is_image_newer(config) {
+        let (log_dir, has_backup) = (config.log_dir(), has_backup_file(config));
+        if Wal::exists(&log_dir) && !(has_backup && is_log_empty(&log_dir)) {
             Self::Log
-        } else if has_aof || has_log_files(config) || may_exist(&config.dir.join(&config.dbfilename)) {
+        } else if has_backup || has_log_files(config) {
             Self::Other
         } else {
             Self::Absent
@@ -98,12 +97,42 @@ impl EarlierData {
         Ok(files)
     }
 
-    /// Whether the only data are an append-only file, or `dump.rdb`. With both, it is unknown which one is current.
+    /// Whether the only data are an append-only file or `dump.rdb`.
     pub(crate) fn is_backup(config: &Config) -> bool {
-        let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(|file| file.exists()));
-        has_aof != config.dir.join(&config.dbfilename).exists()
-            && if Wal::exists(&log_dir) { is_log_empty(&log_dir) } else { has_aof || !has_log_files(config) }
+        has_backup_file(config) && !has_logged_data(config)
     }
+
+    /// Refuses to start a server without a journal beside a log. It would grant the locks in that log again.
+    ///
+    /// # Errors
+    /// The text is complete.
+    pub(crate) fn check_log_is_used(config: &Config) -> Result<(), String> {
+        let dir = config.log_dir();
+        // The log of a running server is not lost, and a server in memory may run in the same directory.
+        let is_in_use = || DirectoryLocks::default().lock(&dir).is_err();
+        if config.appendonly || !has_logged_data(config) || is_in_use() {
+            return Ok(());
+        }
+        Err(format!(
+            "{} holds a journal, which this server would ignore, because its settings have `appendonly no`, or `save` \
+             without `appendonly yes`. Start it with `--appendonly yes` to keep these data, or with another `--dir`. \
+             If the journal is outdated, delete that directory",
+            dir.display()
+        ))
+    }
+}
+
+/// Also true if that is unknown, so that reading the file reports the error.
+pub(super) fn may_exist(file: &Path) -> bool {
+    file.try_exists().unwrap_or_else(|error| error.kind() != NotADirectory)
+}
+
+fn has_backup_file(config: &Config) -> bool {
+    may_exist(&image_path(config)) || aof_files(config).iter().any(|file| may_exist(file))
+}
+
+fn has_logged_data(config: &Config) -> bool {
+    Wal::exists(&config.log_dir()) && !is_log_empty(&config.log_dir())
 }
 
 /// A failed import leaves an empty log.
@@ -124,18 +153,16 @@ pub(super) fn aof_files(config: &Config) -> [PathBuf; 2] {
 }
 
 /// Whether the directory of the log has files of holdfast or redis-server.
-pub(super) fn has_log_files(config: &Config) -> bool {
+fn has_log_files(config: &Config) -> bool {
     let is_log = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() != LOCK_FILE);
     std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
 }
 
-/// Whether `dump.rdb` is newer than all files of the log. Then the server has probably continued without the log.
-fn is_image_newer(config: &Config) -> bool {
-    let Ok(image) = config.dir.join(&config.dbfilename).metadata() else { return false };
-    let files = std::fs::read_dir(config.log_dir()).into_iter().flatten().flatten();
-    let log_times = files.filter(|file| file.file_name() != LOCK_FILE).filter_map(|file| file.metadata().ok());
-    // In a copy of the directory, `dump.rdb` can have a slightly later time.
-    log_times.map(|file| file.mtime()).max().is_some_and(|log_s| image.mtime() > log_s + 1)
+/// A file in the directory of the log that has the name of a base or an increment of redis-server.
+pub(super) fn stray_aof_file(config: &Config) -> Option<PathBuf> {
+    let is_part = |name: &str| [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|suffix| name.ends_with(suffix));
+    let files = std::fs::read_dir(config.log_dir()).ok()?.flatten();
+    files.filter(|file| is_part(&file.file_name().to_string_lossy())).map(|file| file.path()).min()
 }
 
 /// Opens the log. `term` is 0 at the start of the server. It is greater if the server has been running without a log:
@@ -173,29 +200,23 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn file_of_redis_counts_as_data_until_it_is_imported() {
-        let dir = Scratch::new();
-        let config = config_of(&["--dir", dir.text()]);
-        assert_eq!(EarlierData::find(&config), EarlierData::Absent);
-        std::fs::write(config.dir.join("appendonly.aof"), "").expect("a file");
-        assert_eq!(EarlierData::find(&config), EarlierData::Other);
-        let mut log = Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory");
-        assert_eq!(EarlierData::find(&config), EarlierData::Other);
-        log.append(&crate::storage::journal::Entry { at: Millis(1), effects: Default::default() });
-        log.close().expect("a sound disk");
-        assert_eq!(EarlierData::find(&config), EarlierData::Log);
-    }
+    fn backup_counts_as_data_until_it_is_imported_whatever_its_time() {
+        for name in ["appendonly.aof", "dump.rdb"] {
+            let dir = Scratch::new();
+            let config = config_of(&["--dir", dir.text()]);
+            let found = || (EarlierData::find(&config), EarlierData::is_backup(&config));
+            assert_eq!(found(), (EarlierData::Absent, false));
 
-    #[test]
-    fn log_does_not_count_if_the_image_is_newer() {
-        let dir = Scratch::new();
-        let config = config_of(&["--dir", dir.text()]);
-        Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory").close().expect("a sound disk");
-        let image = std::fs::File::create(config.dir.join("dump.rdb")).expect("a file");
-        let (now, minute) = (image.metadata().and_then(|it| it.modified()).expect("a time"), Duration::from_secs(60));
-        for (time, expected) in [(now - minute, EarlierData::Log), (now + minute, EarlierData::Other)] {
-            image.set_modified(time).expect("a file");
-            assert_eq!(EarlierData::find(&config), expected);
+            let file = std::fs::File::create(config.dir.join(name)).expect("a file");
+            let now = file.metadata().and_then(|it| it.modified()).expect("a time");
+            file.set_modified(now + Duration::from_secs(3600)).expect("a file");
+            assert_eq!(found(), (EarlierData::Other, true));
+
+            let mut log = Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory");
+            assert_eq!(found(), (EarlierData::Other, true));
+            log.append(&crate::storage::journal::Entry { at: Millis(1), effects: Default::default() });
+            log.close().expect("a sound disk");
+            assert_eq!(found(), (EarlierData::Log, false));
         }
     }
 }

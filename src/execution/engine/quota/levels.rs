@@ -94,7 +94,7 @@ impl Engine {
     /// Whether memory is short for a request with these arguments, or for any request.
     #[inline(always)]
     pub(crate) fn out_of_memory(&mut self, argv: Argv<'_>) -> bool {
-        self.local.config.maxmemory_bytes > 0
+        self.local.config.effective_maxmemory_bytes() > 0
             && self.memory_level(request_bytes(argv).min(SCRIPT_GROWTH_BYTES)) > Level::Normal
     }
 

@@ -87,7 +87,7 @@ impl Engine {
         argv: Argv<'_>,
     ) -> CommandResult {
         let own_bytes = if flags.contains(Flags::WRITE) { entry_bytes_with(&self.replica, argv) } else { 0 };
-        if self.local.config.maxmemory_bytes > 0 {
+        if self.local.config.effective_maxmemory_bytes() > 0 {
             // As in Redis, a write counts before it runs, so that the data end below the limit. A long one has been
             // counted already, in the buffer of its connection.
             let excess_bytes = self.excess_bytes(own_bytes.min(SCRIPT_GROWTH_BYTES));

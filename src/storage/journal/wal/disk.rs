@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, fstatvfs, renameat_with};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -141,8 +141,17 @@ impl Directory {
         let directory = Self::open(path)?;
         // An error is ignored, because this user may have no permission to read the parent.
         let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
+        directory.exclude_other_users();
         directory.reserve_inodes();
         Ok(directory)
+    }
+
+    /// New files are private, but the log also continues in files that a copy or an earlier version has left readable.
+    /// Ignores errors, because the directory may belong to another user, as a volume of Kubernetes does.
+    fn exclude_other_users(&self) {
+        if let Some(mode) = self.handle.metadata().ok().map(|found| found.mode()).filter(|mode| mode & 0o007 != 0) {
+            let _ = self.handle.set_permissions(fs::Permissions::from_mode(mode & !0o007));
+        }
     }
 
     /// XFS keeps up to 336 bytes of names in the inode of a directory, and needs a new block for more. So a renaming
@@ -187,8 +196,9 @@ impl Disk for Directory {
 
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let path = self.path(name)?;
-        let file = match File::create(&path) {
-            Err(error) if lacks_space(&error) && self.free_inode() => File::create(&path)?,
+        let create = || File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        let file = match create() {
+            Err(error) if lacks_space(&error) && self.free_inode() => create()?,
             created => created?,
         };
         if len > 0

@@ -1,11 +1,11 @@
 //! Checks the start of a log at runtime. To simulate a crash at any time, the tests load a copy of the directory.
 
 use crate::base::time::Clock;
-use crate::config::{Config, Invocation};
+use crate::config::Config;
 use crate::database::keyspace::State;
 use crate::execution::engine::{DirectoryGuard, Environment, open_journal};
 use crate::storage::journal::Memory;
-use crate::testing::transcript::{BEGINNING, Scratch, Stage};
+use crate::testing::transcript::{BEGINNING, Scratch, Stage, config_of};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -31,9 +31,7 @@ impl Jobs {
 }
 
 fn config(dir: &Scratch, appendonly: &str) -> Config {
-    let options = ["--enable-debug-command", "yes", "--dir", dir.text(), "--appendonly", appendonly].map(Into::into);
-    let Ok(Invocation::Serve(config)) = Invocation::parse(&options, &mut io::empty()) else { panic!("{options:?}") };
-    *config
+    config_of(&["--enable-debug-command", "yes", "--dir", dir.text(), "--appendonly", appendonly])
 }
 
 /// The data that a restart would load if the server crashed now.
@@ -416,7 +414,7 @@ fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
     let normal = config(&copy, "yes");
     let open = |config: &Config| open_journal(config, &DirectoryGuard::default()).map(drop);
     assert!(open(&normal).is_err_and(|error| error.contains("later changes may be missing")));
-    let repairing = crate::testing::transcript::config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
+    let repairing = config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
     assert_eq!((open(&repairing), open(&normal)), (Ok(()), Ok(())));
     stage.finish_log_start();
     assert_eq!(recovered(&dir), stage.engine.replica.state);

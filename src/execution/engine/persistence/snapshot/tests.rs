@@ -353,7 +353,7 @@ fn debug_reload_is_written_to_the_journal() {
 
 /// Starts a server without a log, which loads the image in `dir`.
 fn start_from_image(dir: &Scratch, machine: &Machine) -> Stage {
-    let options = ["--dir", dir.text()].map(Into::into);
+    let options = ["--dir", dir.text(), "--appendonly", "no"].map(Into::into);
     let Ok(Invocation::Serve(config)) = Invocation::parse(&options, &mut io::empty()) else { panic!("{options:?}") };
     let clock = Clock::resume(machine.clone(), LoggedTime::default());
     let mut stage = Stage::with_clock(*config, Box::new(Memory::new()), clock);

@@ -27,7 +27,7 @@ public final class HoldfastServer
     /** How many classes and tests have begun and not ended. */
     private int users;
 
-    /** A server with the default options. */
+    /** A server that keeps its data in memory, and otherwise has the default options. */
     public HoldfastServer() {
         this.options = List.of();
     }

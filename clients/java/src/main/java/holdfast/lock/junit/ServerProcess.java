@@ -29,6 +29,8 @@ final class ServerProcess implements AutoCloseable {
     private ServerProcess(String program, List<String> options) throws IOException {
         List<String> command = new ArrayList<>(List.of(
                 program, "--bind", "127.0.0.1", "--port", Integer.toString(port), "--dir", directory.toString()));
+        // A test needs no journal, unless its options ask for one.
+        command.addAll(List.of("--save", ""));
         command.addAll(options);
         // The log says when the server is ready.
         command.addAll(List.of("--logfile", "", "--loglevel", "notice"));

@@ -1,0 +1,80 @@
+"""A server keeps its data with the settings that users have: none, or the config file of Redis."""
+
+import re
+from pathlib import Path
+
+import pytest
+from lib import BINARY, ROOT, releases
+from lib.server import ConfiguredServer
+from lib.waiting import wait_until
+
+LOCKS = [f"lock:{number}" for number in range(100)]
+
+
+def take(server, owner):
+    """The number of locks that this owner gets."""
+    with server.connect() as client:
+        return sum(client.ask("SET", lock, owner, "NX", "PX", 600_000) is not None for lock in LOCKS)
+
+
+@pytest.fixture
+def empty_file(tmp_path):
+    file = tmp_path / "empty.conf"
+    file.touch()
+    return file
+
+
+@pytest.fixture(params=[pytest.param("7.0", marks=pytest.mark.gate), "8.8"])
+def file_of_redis(request, client, tmp_path):
+    if request.param == "7.0":
+        original = client.debian("redis-server").parents[2] / "etc/redis/redis.conf"
+    else:
+        original = Path(client.fetch([ROOT / "redis-tests/conda-server", "redis"]).strip()).parent / "etc/redis.conf"
+    file = tmp_path / "redis.conf"
+    # These lines name places that only the installed package has.
+    file.write_text(re.sub(r"(?m)^(dir|daemonize) .*", "", original.read_text()))
+    return file
+
+
+def test_file_of_redis_keeps_locks_through_sigterm(file_of_redis):
+    for owner, granted in ("a", len(LOCKS)), ("b", 0), ("c", 0):
+        with ConfiguredServer(BINARY, file_of_redis) as server:
+            assert take(server, owner) == granted
+            assert server.ask("CONFIG", "GET", "save") == [b"save", b"3600 1 300 100 60 10000"]
+            if owner == "b":
+                server.ask("CONFIG", "REWRITE")
+            server.terminate()
+
+
+@pytest.mark.gate
+def test_default_server_takes_over_the_dump_of_redis(empty_file):
+    with ConfiguredServer("redis-server", empty_file) as redis:
+        assert take(redis, "a") == len(LOCKS)
+        redis.terminate()
+    with ConfiguredServer(BINARY, empty_file) as server:
+        assert take(server, "b") == 0
+        server.ask("DEL", LOCKS[0])
+        server.kill()
+        assert take(server.start(), "b") == 1
+
+
+@pytest.mark.gate
+def test_default_server_rolls_back_as_the_manual_says(empty_file):
+    with ConfiguredServer(BINARY, empty_file) as server:
+        token = server.ask("LOCK", "job", "a", "PX", 600_000)
+        assert take(server, "a") == len(LOCKS)
+        server.terminate()
+
+        server.options = ["--cluster-feature-level-max", releases.LEVELS[releases.LAST]]
+        server.start().ask("BGREWRITEAOF")
+        wait_until("the journal is compacted", server.has_snapshot)
+        server.terminate()
+
+        server.binary, server.options = releases.program(), ["--appendonly", "yes"]
+        assert take(server.start(), "b") == 0
+        assert server.ask("LOCK", "job", "a", "PX", 600_000, "XX") == token
+        assert server.ask("LOCK", "later", "a", "PX", 600_000) > token
+        server.terminate()
+
+        server.binary, server.options = BINARY, []
+        assert server.start().ask("LOCK", "later", "b", "PX", 1000) is None
