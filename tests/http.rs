@@ -3,9 +3,12 @@
 use crate::certificates::{Certificates, finish_handshake};
 use crate::harness::{Connection, Server, free_port, info, send_signal, wait_for_listener};
 use nix::sys::signal::Signal;
+use serde_json::{Value, json};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
+
+const JSON: &str = "Content-Type: application/json\r\n";
 
 /// A server with an HTTP port.
 fn start(more: &[&str]) -> (Server, u16) {
@@ -22,6 +25,20 @@ pub(crate) fn request(port: u16, line: &str, headers: &str) -> String {
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
     response
+}
+
+/// The response to a POST with these header lines, whose body is JSON.
+fn post(port: u16, path: &str, headers: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
+    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n{headers}", body.len());
+    write!(stream, "POST {path} HTTP/1.1\r\n{head}\r\n{body}").expect("the server reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    response
+}
+
+fn body(response: &str) -> Value {
+    serde_json::from_str(response.split_once("\r\n\r\n").expect("a head").1).expect(response)
 }
 
 fn get(port: u16, path: &str) -> String {
@@ -117,6 +134,7 @@ fn the_users_of_the_server_apply() {
         let response = request(port, &format!("GET {path}"), &format!("Host: locks.example\r\n{login}"));
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path} {login}: {response}");
         assert_eq!(response.contains("www-authenticate: Basic"), status == 401);
+        assert!(!response.contains("HELLO"), "{response}");
     }
 }
 
@@ -242,13 +260,7 @@ fn a_lock_is_released_only_if_the_owner_shown_still_holds_it() {
     let mut holder = server.connect();
     assert_eq!(holder.ask("SET lock token-b NX PX 60000"), "+OK");
     let release = |owner: &str, headers: &str| {
-        let body = format!(r#"{{"db":0,"key":"lock","owner":"{owner}"}}"#);
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
-        let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n{headers}", body.len());
-        write!(stream, "POST /release HTTP/1.1\r\n{head}\r\n{body}").expect("the server reads");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("a response");
-        response
+        post(port, "/release", headers, &json!({"db": 0, "key": "lock", "owner": owner}).to_string())
     };
     let own = "Content-Type: application/json\r\nSec-Fetch-Site: same-origin\r\n";
     let foreign = "Content-Type: application/json\r\nSec-Fetch-Site: cross-site\r\n";
@@ -258,6 +270,35 @@ fn a_lock_is_released_only_if_the_owner_shown_still_holds_it() {
     assert_eq!(holder.ask("GET lock"), "\"token-b\"");
     assert!(release("token-b", own).ends_with("\r\n\r\n1"));
     assert_eq!(holder.ask("GET lock"), "nil");
+}
+
+#[test]
+fn a_lock_is_listed_and_released_under_its_true_name() {
+    let (server, port) = start(&[]);
+    let mut holder = server.connect();
+    for (typed, name) in [
+        (r#""caf\xc3\xa9:7""#, json!("café:7")),
+        (r#""\xe8\xae\xa2\xe5\x8d\x95""#, json!("订单")),
+        (r#""caf\xe9""#, json!({"base64": "Y2Fm6Q=="})),
+    ] {
+        holder.ask(&format!("LOCK {typed} {typed} PX 60000"));
+        let listed = &body(&get(port, "/locks"))["found"][0];
+        assert_eq!((&listed["key"], &listed["owner"]), (&name, &name));
+        assert_eq!(body(&post(port, "/release", JSON, &json!({"db": 0, "key": name, "owner": name}).to_string())), 1);
+    }
+}
+
+#[test]
+fn head_above_the_limit_is_refused() {
+    let (_server, port) = start(&[]);
+    for (padding, status) in [(60 << 10, b"HTTP/1.1 200"), (64 << 10, b"HTTP/1.1 431"), (96 << 10, b"HTTP/1.1 431")] {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
+        // The server may respond and close before it has all of the head.
+        let _ = stream.write_all(format!("GET /healthz HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(padding)).as_bytes());
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).expect("a response");
+        assert_eq!(&start, status, "{padding}");
+    }
 }
 
 #[test]

@@ -136,9 +136,15 @@ def replay(server, clock, run_minute, minutes=MINUTES):
 
 
 def check_first_screen(window, seen, is_redisson):
+    hot = window.page.locator(".hot")
+    assert re.search(r"stock:\*.* gave up.*orders:\*.*Holds took", hot.inner_text(), re.DOTALL), hot.inner_text()
+    bottom = hot.evaluate("it => it.getBoundingClientRect().bottom")
+    assert bottom <= window.page.viewport_size["height"], "it needs no scrolling"
+
+    hot.get_by_role("link", name="stock:*").click()
     window.sees("Data since")
-    rows = [re.sub(r"\s+", " ", text) for text in window.page.locator("#rows tr").all_inner_texts()]
-    stats = window.page.evaluate("load('stats')")
+    rows = [re.sub(r"\s+", " ", text) for text in window.page.locator("tbody tr").all_inner_texts()]
+    stats = window.page.evaluate("fetch('stats').then(response => response.json())")
     names = {one["name"]: one for one in stats["found"]}
     assert set(names) == {"stock:*", "orders:*", "partition:*", "report:daily", "invoice:*", "lock:login:*"}, names
     stock, gave_up = names["stock:*"], seen.counts["stock gave-up"]
@@ -158,6 +164,4 @@ def check_first_screen(window, seen, is_redisson):
     assert re.search(f"The longest hold took .*: stock:7 by {owner}", rows[1]), rows
     orders = next(nth for nth, row in enumerate(rows) if row.startswith("orders:*"))
     assert re.search(r"Holds took .* instead of ", rows[orders + 1]), rows
-    bottom = window.page.evaluate(f"at('rows').children[{orders + 1}].getBoundingClientRect().bottom")
-    assert bottom <= window.page.viewport_size["height"], "it needs no scrolling"
-    assert window.page.locator("#rows tr:first-child .chart").first.locator(".failing").count() == MINUTES.count("bad")
+    assert window.page.locator("tbody tr:first-child .chart").first.locator(".failing").count() == MINUTES.count("bad")

@@ -1,12 +1,6 @@
-"""Tests the page with the locks in a headless Chromium: what a person sees there, and can do.
+"""What the dashboard shows for each kind of lock and of trouble, and what a person can do there."""
 
-PAGE_SCREENSHOTS names a directory that gets a picture of each test.
-"""
-
-import os
-import shutil
 import subprocess
-import sys
 import threading
 import time
 import uuid
@@ -15,43 +9,14 @@ from pathlib import Path
 
 import pytest
 import redis
-from lib import ROOT
-from lib.downloads import Downloads, install
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
-from lib.resp import Connection, encode
-from lib.server import Server
+from lib.resp import encode
 from page import incident
+from page.window import LEASE_MS, LIMIT_MS, PALE_TEXTS, PHONE, Window, open_page
 
 HERE = Path(__file__).resolve().parent
-DOWNLOADS = Downloads("page")
-# Long, because the machine may be busy. Playwright goes on as soon as a condition is met.
-LIMIT_MS = 15_000
-LEASE_MS = 3_600_000
-PICTURES = os.environ.get("PAGE_SCREENSHOTS")
-PHONE = {"viewport": {"width": 360, "height": 740}, "device_scale_factor": 2, "has_touch": True, "is_mobile": True}
-
-# Each text on the page whose contrast with its background is below 4.5, the minimum of WCAG 2.
-PALE_TEXTS = r"""() => {
-  const channels = colour => colour.match(/[\d.]+/g).map(one => one * (colour.startsWith("color(") ? 255 : 1));
-  const lightness = colour => {
-    const [r, g, b] = channels(colour).map(one => one / 255)
-      .map(one => one <= 0.04045 ? one / 12.92 : ((one + 0.055) / 1.055) ** 2.4);
-    return 0.2126 * r + 0.7152 * g + 0.0722 * b;
-  };
-  const ground = one => {
-    const colour = getComputedStyle(one).backgroundColor;
-    return channels(colour)[3] === 0 && one.parentElement ? ground(one.parentElement) : colour;
-  };
-  const contrast = one => {
-    const [low, high] = [getComputedStyle(one).color, ground(one)].map(lightness).sort((a, b) => a - b);
-    return (high + 0.05) / (low + 0.05);
-  };
-  const hasText = one => [...one.childNodes].some(node => node.nodeType === Node.TEXT_NODE && node.data.trim());
-  return [...document.querySelectorAll("body *")].filter(one => one.checkVisibility() && hasText(one))
-    .filter(one => contrast(one) < 4.5).map(one => one.textContent + ": " + contrast(one).toFixed(1));
-}"""
 # Measures the longest time in which the page could not react to a click.
 MEASURE_STALLS = """() => {
   let last = performance.now();
@@ -62,116 +27,12 @@ MEASURE_STALLS = """() => {
     last = now;
   }, 10);
 }"""
-# In one step, because each refresh replaces the bars.
 BAR_STARTS = "[...document.querySelectorAll('.track i:not(.wait)')].map(bar => bar.offsetLeft)"
-
-
-@pytest.fixture(scope="module")
-def browser():
-    install("chromium")
-    DOWNLOADS.make_importable("playwright==1.66.1")
-    sys.path.append(str(ROOT / "clients/python/src"))
-    from playwright.sync_api import sync_playwright
-    with sync_playwright() as playwright:
-        # Chromium's sandbox does not work as root.
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-quic"],
-                                             chromium_sandbox=os.geteuid() != 0)
-        yield browser
-        browser.close()
 
 
 @pytest.fixture
 def redisson():
     return redisson_class_path()
-
-
-class Window:
-    """The page of a server in a browser window."""
-
-    def __init__(self, page, server):
-        self.page, self.server = page, server
-        self.clients = []
-
-    def ask(self, *request):
-        return Connection(self.server.port).ask(*request)
-
-    def client(self, name):
-        """A connection that stays open, so that the page shows its name."""
-        self.clients.append(Connection(self.server.port))
-        self.clients[-1].ask("CLIENT", "SETNAME", name)
-        return self.clients[-1]
-
-    def lock(self, key, owner, client="billing"):
-        assert self.client(client).ask("LOCK", key, owner, "PX", LEASE_MS)
-
-    def show_lock(self, *lock, **more):
-        """Takes a lock, and refreshes the page at once."""
-        self.lock(*lock, **more)
-        self.page.evaluate("refresh()")
-
-    def wait_for_lock(self, key, owner, client="shipping"):
-        """Another client begins to wait. Returns before it has the lock."""
-        self.client(client).socket.sendall(encode("LOCK", key, owner, "PX", LEASE_MS, "BLOCK", 0))
-
-    def row(self, text):
-        return self.page.locator("#rows tr").filter(has_text=text)
-
-    def sees(self, text):
-        """Waits until the page shows `text`."""
-        self.page.locator("main").get_by_text(text).first.wait_for()
-
-    def search(self, text):
-        self.page.get_by_label("Search keys").fill(text)
-
-    def ask_to_release(self, key):
-        """Returns the text of the question."""
-        self.row(key).get_by_role("button", name="Release").click()
-        return self.page.get_by_role("dialog").inner_text()
-
-    def shows_rows(self, count):
-        """Waits until the page shows this number of locks."""
-        self.page.wait_for_function("count => document.querySelectorAll('#rows tr').length === count", arg=count)
-
-    def open_details(self, key):
-        """Returns the holders, the queue and the earlier holds of a lock."""
-        self.row(key).get_by_role("button", name="Details").click()
-        return self.page.locator(".detail").last
-
-    def select(self, tab):
-        self.page.get_by_role("tab", name=tab).click()
-
-    def picture(self, name, full_page=True):
-        if PICTURES:
-            self.page.screenshot(path=Path(PICTURES) / f"{name}.png", full_page=full_page)
-
-    def assert_readable(self, name):
-        """All texts have enough contrast, and the page is not wider than its window."""
-        self.picture(name)
-        assert not (pale := self.page.evaluate(PALE_TEXTS)), pale
-        assert self.page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"), name
-
-    def answer(self, button):
-        self.page.get_by_role("dialog").get_by_role("button", name=button).click()
-
-
-@contextmanager
-def open_page(browser, *options, tab="#age", environment=None, **context):
-    """Starts a server, and opens its page in a new window."""
-    http_port = free_port()
-    server = Server("--http-port", str(http_port), *options)
-    server.environment = environment or {}
-    with server:
-        window, errors = browser.new_context(**context), []
-        window.set_default_timeout(LIMIT_MS)
-        page = window.new_page()
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on("dialog", lambda dialog: errors.append(f"a script opened the dialog {dialog.message}"))
-        try:
-            page.goto(f"http://127.0.0.1:{http_port}/{tab}")
-            yield Window(page, server)
-            assert not errors, errors
-        finally:
-            window.close()
 
 
 def test_locks_and_their_waiters_appear_without_a_reload(browser):
@@ -182,7 +43,7 @@ def test_locks_and_their_waiters_appear_without_a_reload(browser):
         row = window.row("orders:42")
         assert "worker-1" in row.inner_text() and "billing" in row.inner_text(), row.inner_text()
         window.wait_for_lock("orders:42", "worker-2")
-        row.get_by_role("button", name="1").click()
+        row.get_by_role("button", name="1", exact=True).click()
         window.sees("worker-2 (shipping, 127.0.0.1:")
         window.picture("waiters")
         window.ask("UNLOCK", "orders:42", "worker-1")
@@ -237,8 +98,7 @@ def test_the_default_lock_of_redis_py_never_expires_and_can_be_released(browser)
         window.row("lock:no-timeout").filter(has_text="never expires").wait_for()
         window.assert_readable("never expires")
         window.ask_to_release("lock:no-timeout")
-        window.answer("Release lock")
-        window.sees("Released lock:no-timeout.")
+        window.answer("Release now", "Released lock:no-timeout.")
         window.select("History")
         window.row("lock:no-timeout").filter(has_text="forced").filter(has_text="default (http-release, ").wait_for()
 
@@ -253,10 +113,10 @@ def test_a_deadlock_of_redisson_is_named_and_all_its_waits_are_shown(browser, re
             assert "(billing, 127.0.0.1:" in steps[0] and "for account:2, held by" in steps[0], steps
             assert "(shipping, 127.0.0.1:" in steps[1] and "for account:1, held by" in steps[1], steps
             for key, kind in (("printers", "semaphore"), ("warm-up", "latch"), ("seats", "group of locks")):
-                window.row(key).filter(has_text=kind).get_by_role("button", name="1").wait_for()
+                window.row(key).filter(has_text=kind).get_by_role("button", name="1", exact=True).wait_for()
             window.assert_readable("deadlock of Redisson")
             window.ask_to_release("account:1")
-            window.answer("Release lock")
+            window.answer("Release now", "Released")
             window.page.get_by_text("Probable deadlock").wait_for(state="hidden")
             window.select("History")
             for key, end, count in (("prices", "released", 2), ("report", "released", 1), ("import", "forced", 1)):
@@ -294,6 +154,7 @@ def test_a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
             window.sees("Probable deadlock")
             details = window.open_details("orders:42")
             details.get_by_text("worker-6 (shipping, ").wait_for()
+            details.locator(".holds").wait_for()
             holds = details.locator(".holds li").all_inner_texts()
             for hold, owner, end in zip(holds, (3, 2, 1), ("forced by the user default (on-call", "expired", "released"),
                                         strict=False):
@@ -314,7 +175,7 @@ def test_one_holder_of_a_shared_lock_is_released(browser):
         window.shows_rows(1)
         details = window.open_details("prices")
         details.locator("li").filter(has_text="report-2").get_by_role("button", name="Release").click()
-        window.answer("Release lock")
+        window.answer("Release now", "Released")
         details.locator(".holds li").filter(has_text="report-2").filter(has_text="forced").wait_for()
         window.assert_readable("shared")
         assert window.ask("HEXISTS", "prices", "report-1") and not window.ask("HEXISTS", "prices", "report-2")
@@ -362,10 +223,9 @@ def test_a_search_finds_owners_and_clients(browser):
         window.lock("orders:1", "worker-1")
         window.lock("orders:2", "worker-2", client="shipping")
         for field, typed, key in (("owner", "er-1", "orders:1"), ("client", "ship", "orders:2")):
-            window.page.get_by_label("Search by").select_option(field)
-            window.page.get_by_label(f"Search {field}s").fill("none")
+            window.search("none", field)
             window.sees(f"No {field} matches “none”.")
-            window.page.get_by_label(f"Search {field}s").fill(typed)
+            window.search(typed, field)
             window.sees(key)
             window.shows_rows(1)
 
@@ -381,16 +241,15 @@ def test_locks_in_other_formats_are_shown_and_released_with_a_password_in_the_ur
         window.page.goto(window.page.url.replace("://", "://default:secret@"))
         window.row("lock:readers").filter(has_text="unknown format").filter(has_text="shop").wait_for()
         window.assert_readable("other formats")
-        for key in ("invoice", "lock:stock"):
+        for key in ("invoice", "lock:stock", "lock:readers"):
             window.ask_to_release(key)
-            window.answer("Release lock")
-            window.sees(f"Released {key}.")
+            window.answer("Release now", f"Released {key}.")
             assert not client.ask("EXISTS", key)
         window.select("History")
         window.row("invoice").filter(has_text="q83vEjRW").filter(has_text="forced").wait_for()
 
 
-def test_a_reader_and_a_group_of_redisson_are_released_and_a_refusal_is_not_called_an_end(browser):
+def test_a_reader_and_a_group_of_redisson_are_released(browser):
     first, second = (f"5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{thread}" for thread in (1, 2))
     with open_page(browser) as window:
         client = window.client("shop")
@@ -404,14 +263,12 @@ def test_a_reader_and_a_group_of_redisson_are_released_and_a_refusal_is_not_call
             client.ask("PEXPIRE", key, LEASE_MS)
 
         window.open_details("prices").get_by_role("button", name="Release").first.click()
-        window.answer("Release lock")
-        window.sees("Released prices.")
+        window.answer("Release now", f"Released the hold of {first}.")
         assert client.ask("HKEYS", "prices") == [b"mode", second.encode()]
-        for key, outcome in (("seats", "Released seats."), ("lock:fields", "cannot end this form of hold")):
+        for key in ("seats", "lock:fields"):
             window.ask_to_release(key)
-            window.answer("Release lock")
-            window.sees(outcome)
-        assert client.ask("EXISTS", "seats", "lock:fields") == 1
+            window.answer("Release now", f"Released {key}.")
+        assert not client.ask("EXISTS", "seats", "lock:fields")
 
 
 def test_the_page_names_the_redis_that_the_server_follows(browser):
@@ -425,13 +282,11 @@ def test_the_page_names_the_redis_that_the_server_follows(browser):
 def test_a_lock_is_released_after_a_question(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
-        window.ask_to_release("orders:42")
-        assert "worker-1 (billing, 127.0.0.1:" in window.page.get_by_role("dialog").inner_text()
-        window.answer("Cancel")
+        assert "worker-1 (billing, 127.0.0.1:" in window.ask_to_release("orders:42")
+        window.cancel()
         assert window.ask("EXISTS", "orders:42"), "Cancel keeps the lock"
         window.ask_to_release("orders:42")
-        window.answer("Release lock")
-        window.sees("Released orders:42.")
+        window.answer("Release now", "Released orders:42.")
         assert not window.ask("EXISTS", "orders:42")
 
 
@@ -440,10 +295,9 @@ def test_a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(br
     with open_page(browser) as window, holdfast_lock.connect(f"redis://{window.server.address}") as locks:
         held = locks.lock("orders:42", ttl=9, name="restock").acquire()
         window.wait_for_lock("orders:42", "worker-2")
-        assert "We recommend Revoke." in window.ask_to_release("orders:42")
+        assert "“Revoke” is the safe way." in window.ask_to_release("orders:42")
         window.assert_readable("revoke")
-        window.answer("Revoke")
-        window.sees("Revoked orders:42. The next owner can get the lock in")
+        window.answer("Revoke", "Revoked orders:42. The next owner can get the lock in")
         assert held.lost.wait(LIMIT_MS / 1000)
         window.row("orders:42").filter(has_text="shipping").wait_for()
         window.select("History")
@@ -456,27 +310,27 @@ def test_the_question_offers_no_revocation_where_it_cannot_help(browser):
         window.client("cron").ask("LOCK", "report", "host-4", "SESSION")
         window.lock("orders:42", f"web-3:881:{uuid.uuid4().hex} restock")
         window.ask_to_release("orders:42")
-        window.answer("Revoke")
+        window.answer("Revoke", "Revoked")
         window.row("orders:42").filter(has_text="… restock (revoked)").wait_for()
         for key, advice in (("lock:backup", "is not notified, so stop it first"),
                             ("report", "is not notified, so stop it first"), ("orders:42", "already revoked")):
             question = window.ask_to_release(key)
             assert advice in question and "Revoke" not in question, question
-            window.answer("Cancel")
+            window.cancel()
 
 
 def test_a_user_without_the_statistics_gets_the_locks(browser):
     with open_page(browser) as window:
         window.lock("orders:42", "worker-1")
         window.ask("ACL", "SETUSER", "default", "-locks|stats")
-        window.page.goto(window.page.url.partition("#")[0])
+        window.page.reload()
         window.sees("worker-1")
         window.select("By name")
-        window.sees("Not up to date. NOPERM")
+        window.sees("NOPERM")
 
 
 def replay_incident(browser, name, shop):
-    with incident.server_clock() as clock, open_page(browser, tab="", environment=clock.environment) as window:
+    with incident.server_clock() as clock, open_page(browser, environment=clock.environment) as window:
         with shop(window.server) as run_minute:
             seen = incident.replay(window.server, clock, run_minute)
         window.page.reload()
@@ -489,10 +343,10 @@ def replay_incident(browser, name, shop):
         window.page.emulate_media(color_scheme="dark")
         window.assert_readable(f"incident with {name}, on a phone")
         window.lock("stock:7", "worker-1")
-        details.get_by_role("button", name="stock:7").click()
+        details.get_by_role("link", name="stock:7").click()
         window.row("stock:7").filter(has_text="worker-1").get_by_role("button", name="Release").wait_for()
         window.page.go_back()
-        details.get_by_role("button", name="Full history").click()
+        details.get_by_role("link", name="Full history").click()
         window.row("stock:7").filter(has_text="released").first.wait_for()
 
 
@@ -505,7 +359,7 @@ def test_the_first_screen_explains_an_incident_with_redisson(browser, redisson):
 
 
 def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
-    with open_page(browser, "--lock-log-slower-than", "4000", tab="") as window:
+    with open_page(browser, "--lock-log-slower-than", "4000") as window:
         leak = ["java", "-XX:TieredStopAtLevel=1", "-cp", redisson, HERE / "Leak.java", window.server.port]
         with running(leak, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
             assert java.stdout.readline() == b"leaked\n"
@@ -525,15 +379,15 @@ def test_the_first_screen_begins_with_what_is_wrong(browser, redisson):
             bottoms = []
             for text in ("Overlap of", "billing-2", "hold count 2, 3 waiting", "never expires", "callers gave up"):
                 window.sees(text)
-            for selector in (".overlap", ".stuck", ".finding"):
-                bottoms.append(window.page.evaluate("it => document.querySelector(it).getBoundingClientRect().bottom", selector))
+            for selector in (".overlap", ".stuck", ".hot"):
+                bottoms.append(window.page.locator(selector).evaluate("it => it.getBoundingClientRect().bottom"))
             assert bottoms == sorted(bottoms) and bottoms[-1] <= window.page.viewport_size["height"], bottoms
             assert "rate:" not in window.page.locator("main").inner_text()
             window.assert_readable("problems")
             window.page.set_viewport_size(PHONE["viewport"])
             window.page.emulate_media(color_scheme="dark")
             window.assert_readable("problems on a phone")
-            window.page.locator(".overlap").get_by_role("button").click()
+            window.page.locator(".overlap").get_by_role("link").click()
             window.row("billing-1").filter(has_text="overlap").filter(has_text="returned after").wait_for()
 
 
@@ -542,7 +396,7 @@ def test_an_hour_of_traffic_fills_the_charts(browser):
     minutes = ["good"] * 47 + ["bad"] * 8 + ["good"] * 5
     viewport = {"width": 1280, "height": 842}
     with (incident.server_clock() as clock,
-          open_page(browser, tab="", environment=clock.environment, viewport=viewport) as window):
+          open_page(browser, environment=clock.environment, viewport=viewport) as window):
         slow, second, cron = (redis.Redis(port=window.server.port, client_name=name)
                               for name in ("billing-1", "billing-2", "cron"))
         assert cron.lock("lock:nightly-export").acquire()
@@ -559,13 +413,16 @@ def test_an_hour_of_traffic_fills_the_charts(browser):
         window.page.reload()
         for text in ("Overlap of", "never expires", "callers gave up"):
             window.sees(text)
-        chart = window.row("busiest: stock:7").locator(".chart").first
-        assert chart.locator(".failing").count() == minutes.count("bad")
         window.picture("page", full_page=False)
+        window.select("By name")
+        chart = window.row("busiest: stock:7").locator(".chart").first
+        chart.wait_for()
+        assert chart.locator(".failing").count() == minutes.count("bad")
+        window.picture("an hour by name")
 
 
 def test_overlap_offers_the_watchdog(browser):
-    with open_page(browser, tab="") as window:
+    with open_page(browser) as window:
         slow = window.client("slow")
         assert slow.ask("SET", "cart:1", "owner-a", "NX", "PX", 1)
         assert slow.ask("LOCK", "cart:1", "owner-b", "PX", LEASE_MS, "BLOCK", 0)
@@ -576,7 +433,7 @@ def test_overlap_offers_the_watchdog(browser):
 
 
 def test_first_view_shows_extended_locks_and_why_an_extension_ended(browser):
-    with open_page(browser, tab="") as window:
+    with open_page(browser) as window:
         window.ask("CONFIG", "SET", "lock-watchdog", "cart:* 5m stock:* 100ms")
         slow = window.client("slow")
         for key in ("cart:1", "cart:2", "stock:1"):
@@ -598,7 +455,7 @@ def test_extended_lock_is_past_its_lease(browser):
 
 
 def test_each_name_with_an_overlap_is_named_and_likely_locks_come_last(browser):
-    with open_page(browser, tab="") as window:
+    with open_page(browser) as window:
         pool = window.client("pool")
         for key in ("cart:1", "stock:1", "invoice:1", b"\xac\xed\0\x05t\0\x05pay:1"):
             assert pool.ask("LOCK", key, "thread-1", "PX", 1)
@@ -608,23 +465,36 @@ def test_each_name_with_an_overlap_is_named_and_likely_locks_come_last(browser):
         for nth in range(20):
             assert pool.ask("SET", f"unread:{nth}", 3, "NX", "EX", 300) and pool.ask("DEL", f"unread:{nth}")
 
-        for text in ("And overlaps on 2 more names: stock:*, cart:*", "thread-1 (pool", "thread-2 (pool", "lock-names"):
+        for text in ("And overlaps on 2 more names: stock:*, cart:*", "thread-1 (pool", "thread-2 (pool"):
             window.sees(text)
-        assert "likely a lock" in window.page.locator("#rows tr").last.inner_text()
         window.assert_readable("more overlaps")
-        window.page.get_by_role("button", name="pay:1 (Java-serialized)").click()
+        window.select("By name")
+        window.sees("add a pattern for it to the option lock-names")
+        assert "likely a lock" in window.page.locator("tbody tr").last.inner_text()
+        window.page.go_back()
+        window.page.get_by_role("link", name="pay:1 (Java-serialized)").click()
         window.row("thread-1").filter(has_text="returned after").wait_for()
 
 
-def test_a_lock_that_has_changed_hands_stays(browser):
+@pytest.mark.parametrize("next_owner", ["worker-2", "worker-1"])
+def test_a_lock_that_has_changed_hands_stays(browser, next_owner):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
         window.ask_to_release("orders:42")
         window.ask("UNLOCK", "orders:42", "worker-1")
-        window.lock("orders:42", "worker-2")
-        window.answer("Release lock")
-        window.sees("Nothing was released: worker-1 no longer holds orders:42.")
-        assert window.ask("HEXISTS", "orders:42", "worker-2")
+        window.lock("orders:42", next_owner)
+        window.answer("Release now", "Nothing was released. This hold has ended")
+        assert window.ask("HEXISTS", "orders:42", next_owner)
+
+
+def test_a_question_from_before_a_restart_revokes_nothing(browser):
+    with open_page(browser, "--appendonly", "yes") as window:
+        window.show_lock("orders:42", "worker-1")
+        window.ask_to_release("orders:42")
+        window.server.kill()
+        window.server.start()
+        window.answer("Revoke", "Nothing was revoked. The server has restarted")
+        assert window.ask("HEXISTS", "orders:42", "worker-1")
 
 
 def test_a_user_needs_the_right_to_release(browser):
@@ -636,23 +506,21 @@ def test_a_user_needs_the_right_to_release(browser):
         # Now the browser must log in.
         administrator.ask("CONFIG", "SET", "requirepass", "other")
         window.ask_to_release("orders:42")
-        window.answer("Release lock")
-        window.sees("The server did not confirm the release. NOPERM")
-        window.picture("refused")
+        window.answer("Release now", "Nothing was released. NOPERM")
         assert administrator.ask("EXISTS", "orders:42")
 
 
 def test_a_phone_shows_everything(browser):
     with open_page(browser, "--lock-log-slower-than", "1", **PHONE) as window:
         window.show_lock("a-service-with-a-long-name:customers:20261223-0042:invoices", f"{uuid.uuid4()}:1")
-        for tab in ("By name", "Slow", "Most waiters", "Held longest"):
-            window.page.get_by_role("tab", name=tab).tap()
+        for tab in ("By name", "Slow", "Most waiters", "Holders"):
+            window.page.get_by_role("link", name=tab).tap()
             window.sees("a-service-with-a-long-name")
             window.picture(f"phone {tab}")
             width = window.page.evaluate("document.documentElement.scrollWidth")
             assert width <= PHONE["viewport"]["width"], f"{tab}: {width} pixels wide"
         window.row("a-service").get_by_role("button", name="Release").tap()
-        window.page.get_by_role("button", name="Release lock").tap()
+        window.page.get_by_role("button", name="Release now").tap()
         window.sees("Released a-service")
 
 
@@ -688,24 +556,24 @@ def test_hostile_names_are_only_text(browser):
         b"lock:'\"`&amp;%00${1}\\": "lock:'\"`&amp;%00${1}\\",
         b"lock:\xff\x00\r\n": "lock:\\xff\\x00\\x0d\\x0a",
         "lock:\u202egnp.exe".encode(): "lock:\\u{202e}gnp.exe",
+        "lock:订单:七".encode(): "lock:订单:七",
         b"lock:" + b"\xfe" * 4000: "lock:\\xfe\\xfe",
     }
     with open_page(browser) as window:
         for key in names:
             window.lock(key, key, client="<script>alert(1)</script>")
             window.wait_for_lock(key, key + b"2")
-        window.page.evaluate("refresh()")
+        window.refresh()
         window.shows_rows(len(names))
         window.picture("hostile names")
         window.select("By name")
         window.sees("busiest: lock:<img src=x onerror=alert(1)>")
-        window.select("Held longest")
+        window.select("Holders")
         for key, shown in names.items():
-            window.row(shown).get_by_role("button", name="1").click()
+            window.row(shown).get_by_role("button", name="1", exact=True).click()
             window.row(shown).get_by_text("has waited").wait_for()
             window.ask_to_release(shown)
-            window.answer("Release lock")
-            window.sees(f"Released {shown}")
+            window.answer("Release now", f"Released {shown}")
             assert window.ask("HEXISTS", key, key + b"2"), shown
 
 
@@ -714,11 +582,11 @@ def test_the_page_goes_on_after_a_restart(browser):
         window.lock("orders:42", "worker-1")
         window.sees("orders:42")
         window.server.kill()
-        window.sees("Not up to date. The server is not responding.")
+        window.sees("The server is not responding.")
         window.picture("restart")
         assert window.row("orders:42").is_visible(), "the page still shows what it knew"
         window.server.start()
-        window.page.get_by_text("Not up to date.").wait_for(state="hidden")
+        window.page.get_by_text("Not up to date").wait_for(state="hidden")
         window.lock("orders:43", "worker-1")
         window.sees("orders:43")
 
@@ -737,13 +605,13 @@ def test_the_page_shows_the_nodes_also_without_a_majority(browser):
         window.assert_readable("healthy cluster")
         others[0].kill()
         window.sees("degraded: 2 of 3 nodes reachable")
-        assert others[0].address in window.page.locator("#cluster .unreachable").inner_text()
+        assert others[0].address in window.page.locator(".cluster .unreachable").inner_text()
         window.assert_readable("one node lost")
         others[1].kill()
         window.page.reload()
-        window.sees("Not up to date. This node has no leader: 1 of 3 nodes reachable.")
+        window.sees("This node has no leader: 1 of 3 nodes reachable.")
         window.page.get_by_role("heading", name="no leader: 1 of 3 nodes reachable").wait_for()
-        assert window.page.locator("#cluster .unreachable").count() == 2
+        assert window.page.locator(".cluster .unreachable").count() == 2
         window.assert_readable("no majority")
         window.page.set_viewport_size(PHONE["viewport"])
         window.page.emulate_media(color_scheme="dark")

@@ -1,8 +1,6 @@
 //! Sends commands to the server through an internal connection, and converts the replies to JSON.
-//!
-//! JSON has no byte strings. Each byte becomes the character with the same number, so that no byte is lost. The page
-//! converts them back.
 
+use super::json_bytes;
 use crate::base::limits::HTTP_REPLY_BYTES_MAX;
 use crate::database::command::CommandError;
 use crate::protocol::reply::Sink;
@@ -32,22 +30,12 @@ impl From<io::Error> for CallError {
 
 impl From<CommandError> for CallError {
     fn from(error: CommandError) -> Self {
-        Self::Refused(to_text(&error.wire_text()))
+        Self::Refused(String::from_utf8_lossy(&error.wire_text()).into_owned())
     }
 }
 
 /// An internal connection that uses RESP3. It counts as closed after [`HTTP_REPLY_BYTES_MAX`].
 pub(super) struct CommandClient(Take<UnixStream>);
-
-/// One character for each byte.
-fn to_text(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
-}
-
-/// The opposite of [`to_text`]. `None` if a character is no byte.
-pub(super) fn to_bytes(text: &str) -> Option<Vec<u8>> {
-    text.chars().map(|character| u8::try_from(character).ok()).collect()
-}
 
 impl CommandClient {
     pub(super) fn new(stream: UnixStream) -> Self {
@@ -76,7 +64,7 @@ impl CommandClient {
 
 /// Converts a frame whose ranges lie in `input`.
 fn to_json(frame: &RangeFrame, input: &[u8]) -> Result<Value, CallError> {
-    let text = |(start, end): (usize, usize)| to_text(&input[start..end]);
+    let text = |(start, end): (usize, usize)| String::from_utf8_lossy(&input[start..end]).into_owned();
     let range_of = |frame: &RangeFrame| match frame {
         RangeFrame::BlobString { data, .. } | RangeFrame::SimpleString { data, .. } => Some(*data),
         _ => None,
@@ -91,7 +79,7 @@ fn to_json(frame: &RangeFrame, input: &[u8]) -> Result<Value, CallError> {
             let fields: BTreeMap<_, _> = data.iter().filter_map(|(name, it)| Some((range_of(name)?, it))).collect();
             fields.into_iter().map(|(name, value)| Ok((text(name), to_json(value, input)?))).collect()
         }
-        _ => Ok(range_of(frame).map(text).into()),
+        _ => Ok(range_of(frame).map(|(start, end)| json_bytes::encode(&input[start..end])).into()),
     }
 }
 
@@ -113,9 +101,8 @@ mod tests {
     async fn replies_become_json_without_losing_bytes_or_order() {
         let reply = b"%3\r\n$1\r\nk\r\n$2\r\n\xff\n\r\n+n\r\n*3\r\n:-7\r\n_\r\n$0\r\n\r\n+a\r\n%0\r\n";
         let reply = call(reply).await.expect("a reply");
-        assert_eq!(reply.to_string(), "{\"k\":\"\u{ff}\\n\",\"n\":[-7,null,\"\"],\"a\":{}}");
-        assert_eq!(to_bytes(reply["k"].as_str().expect("text")), Some(b"\xff\n".to_vec()));
-        assert!(matches!(call(b"-NOPERM \xff\r\n").await, Err(CallError::Refused(text)) if text == "NOPERM \u{ff}"));
+        assert_eq!(reply.to_string(), r#"{"k":{"base64":"/wo="},"n":[-7,null,""],"a":{}}"#);
+        assert!(matches!(call("-NOPERM é\r\n".as_bytes()).await, Err(CallError::Refused(text)) if text == "NOPERM é"));
         assert!(matches!(call(b"*2\r\n:1\r\n").await, Err(CallError::Closed(_))));
     }
 

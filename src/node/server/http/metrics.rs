@@ -1,6 +1,6 @@
 //! Metrics in the text format that Prometheus reads.
 
-use super::client::to_bytes;
+use super::json_bytes;
 use crate::base::limits::SLOW_LOCK_SERIES_MAX;
 use crate::database::keyspace::{BOUNDS_MS, Histogram};
 use crate::database::quota::Levels;
@@ -62,14 +62,19 @@ pub(super) fn text(figures: Figures, slow: &Value) -> String {
     out
 }
 
-fn key<'a>(slow: &'a &Value) -> &'a [u8] {
-    slow["key"].as_str().unwrap_or_default().as_bytes()
+fn key(slow: &Value) -> Vec<u8> {
+    json_bytes::decode(&slow["key"]).unwrap_or_default()
+}
+
+fn in_fair_order<'a>(entries: impl IntoIterator<Item = &'a Value>) -> Vec<&'a Value> {
+    let keyed = entries.into_iter().map(|slow| (key(slow), slow)).collect();
+    fair_order(keyed, |(key, _)| &key[..]).into_iter().map(|(_, slow)| slow).collect()
 }
 
 /// Labels and seconds of the holds that may be stuck.
 fn stuck_locks(reply: &Value) -> Vec<(Labels, f64)> {
     let stuck = reply.as_array().into_iter().flatten().filter(|slow| slow["stuck"] == 1);
-    with_labels(fair_order(stuck.collect(), key))
+    with_labels(in_fair_order(stuck))
 }
 
 /// Labels and seconds of slow holds and waits: the longest wait of each lock together with its holder, and other holds.
@@ -78,19 +83,19 @@ fn slow_locks(reply: &Value) -> Vec<(Labels, f64)> {
     let current = |what: &'static str| {
         reply.as_array().into_iter().flatten().filter(move |slow| slow["state"] == "lasts" && slow["what"] == what)
     };
-    let lock = |slow: &Value| (slow["db"].as_i64(), key(&slow).to_vec());
+    let lock = |slow: &Value| (slow["db"].as_i64(), key(slow));
     let mut awaited = HashSet::new();
-    let mut chosen = fair_order(current("wait").filter(|wait| awaited.insert(lock(wait))).collect(), key);
+    let mut chosen = in_fair_order(current("wait").filter(|wait| awaited.insert(lock(wait))));
     chosen.truncate(SLOW_LOCK_SERIES_MAX / 3);
     let awaited: HashSet<_> = chosen.iter().map(|wait| lock(wait)).collect();
     let (holders, others): (Vec<_>, _) = current("hold").partition(|hold| awaited.contains(&lock(hold)));
-    chosen.extend(holders.into_iter().chain(fair_order(others, key)));
+    chosen.extend(holders.into_iter().chain(in_fair_order(others)));
     with_labels(chosen)
 }
 
 /// At most [`SLOW_LOCK_SERIES_MAX`] holds and waits with different labels.
 fn with_labels(chosen: Vec<&Value>) -> Vec<(Labels, f64)> {
-    let label = |value: &Value| label_text(&value.as_str().and_then(to_bytes).unwrap_or_default());
+    let label = |value: &Value| label_text(&json_bytes::decode(value).unwrap_or_default());
     let mut seen = HashSet::new();
     let all = chosen.into_iter().map(|slow| {
         // Without the port, because a pool renews a lock on any of its connections, and each would begin a new series.
@@ -323,7 +328,8 @@ mod tests {
     use crate::base::limits::SHOWN_NAME_BYTES_MAX;
     use serde_json::json;
 
-    fn slow(key: &str, state: &str) -> Value {
+    fn slow(key: impl AsRef<[u8]>, state: &str) -> Value {
+        let key = json_bytes::encode(key.as_ref());
         json!({"what": "hold", "key": key, "db": 0, "owner": "a", "ms": 12_500, "state": state,
                "client-addr": "127.0.0.1:1", "client-name": "billing", "stuck": 1})
     }
@@ -333,9 +339,9 @@ mod tests {
         let long = "x".repeat(5000);
         let reply = json!([
             slow("a\"} 1\n\\", "lasts"),
-            slow("\u{ff}", "lasts"),
+            slow(b"\xff", "lasts"),
             slow(&long, "lasts"),
-            slow(&format!("{long}2"), "lasts"),
+            slow(format!("{long}2"), "lasts"),
             slow("b", "released")
         ]);
         let out = super::text(Figures::default(), &reply);
@@ -378,7 +384,7 @@ mod tests {
 
     #[test]
     fn a_stuck_lock_is_named_among_many_that_are_held_for_long() {
-        let mut all: Vec<Value> = (0..500).map(|n| slow(&n.to_string(), "lasts")).collect();
+        let mut all: Vec<Value> = (0..500).map(|n| slow(n.to_string(), "lasts")).collect();
         all.push(slow("stuck", "lasts"));
         for owner in 0..100 {
             let mut wait = slow("stuck", "lasts");

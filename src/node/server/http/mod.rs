@@ -1,13 +1,17 @@
-//! HTTP: a page that lists locks, metrics for Prometheus, and health checks.
+//! HTTP: the dashboard, a JSON API, metrics for Prometheus, and health checks.
 //!
 //! Each request becomes commands that run on an internal connection (`client.rs`), as the user whom the request names.
 //! So users, permissions and limits apply as they do to Redis clients. The page, the metrics and the list of the nodes
 //! are needed most while no node runs commands, so a node can check the permissions for them itself. HTTP has its own
 //! thread: slow and large requests take no time from the threads that serve locks.
 
+mod api;
 mod client;
+mod dashboard;
 mod format;
+mod json_bytes;
 mod metrics;
+mod response;
 mod routes;
 
 use super::acceptor::Acceptor;
@@ -99,7 +103,8 @@ async fn serve_requests(
 ) -> io::Result<()> {
     let service = service_fn(move |request| routes::respond(request, peer, lacks_certificate, Arc::clone(&acceptor)));
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HTTP_CLIENT_TIMEOUT).max_buf_size(HTTP_REQUEST_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(HTTP_CLIENT_TIMEOUT);
+    http.max_header_size(HTTP_REQUEST_BYTES_MAX).max_buf_size(HTTP_REQUEST_BYTES_MAX);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
     let end = match timeout(HTTP_CONNECTION_AGE_MAX, connection.as_mut()).await {
         Ok(end) => end,

@@ -1,87 +1,29 @@
-//! Converts HTTP requests to commands, and replies to responses.
+//! Checks the login of a request, and serves the routes that must work without a leader. `api.rs` has the others.
 
-use super::client::{CallError, CommandClient, to_bytes};
+use super::client::{CallError, CommandClient};
 use super::format::Format;
 use super::metrics::{self, Figures};
-use crate::base::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
+use super::response::{HttpResponse, plain, typed};
+use super::{api, dashboard};
+use crate::base::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX};
 use crate::base::platform::process::resident_bytes;
 use crate::execution::engine::{Engine, Handshake};
-use crate::execution::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics, lock_totals, own_status};
+use crate::execution::server_commands::{deadlock_counts, lock_metrics, lock_totals, own_status};
 use crate::execution::session::Client;
 use crate::execution::status::{ClusterStatus, OwnStatus};
-use crate::lock::format::release_command;
 use crate::node::cluster::Cluster;
 use crate::node::net::SharedServer;
 use crate::node::net::peer_stream::damaged_connections;
 use crate::node::server::acceptor::Acceptor;
 use crate::node::server::certificate_expiry;
 use base64ct::{Base64, Encoding};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
-use percent_encoding::percent_decode_str;
-use serde_json::Value;
-use sha2::{Digest, Sha256};
+use hyper::{Method, Request, StatusCode};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
-
-static PAGE: LazyLock<String> =
-    LazyLock::new(|| include_str!("page.html").replacen("<style>", concat!("<style>", include_str!("page.css")), 1));
-
-/// The browser runs only the page's own script and loads nothing from other hosts. So the name of a key cannot become
-/// code, even if the page had a defect.
-static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
-    let hash = |tag: &str| {
-        let (open, close) = (format!("<{tag}>"), format!("</{tag}>"));
-        let inside = PAGE.split_once(&open).and_then(|(_, rest)| rest.split_once(&close)).map_or("", |(text, _)| text);
-        Base64::encode_string(&Sha256::digest(inside))
-    };
-    format!(
-        "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; img-src data:; connect-src 'self'; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-        hash("script"),
-        hash("style")
-    )
-});
-
-type HttpResponse = Response<Full<Bytes>>;
-
-/// A response of one line.
-fn plain(status: StatusCode, text: impl Into<String>) -> HttpResponse {
-    typed(status, "text/plain; charset=utf-8", text.into() + "\n")
-}
-
-fn typed(status: StatusCode, content_type: &'static str, body: String) -> HttpResponse {
-    let mut response = Response::new(Full::from(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
-}
-
-impl From<CallError> for HttpResponse {
-    fn from(error: CallError) -> Self {
-        let text = match error {
-            CallError::Refused(text) => text,
-            CallError::Closed(error) => return plain(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-        };
-        match text.split(' ').next() {
-            Some("NOAUTH" | "WRONGPASS") => {
-                let mut response = plain(StatusCode::UNAUTHORIZED, text);
-                let ask = HeaderValue::from_static("Basic realm=\"holdfast\", charset=\"UTF-8\"");
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
-                response
-            }
-            Some("NOPERM") => plain(StatusCode::FORBIDDEN, text),
-            Some("BUSY" | "CLUSTERDOWN" | "LOADING" | "MISCONF" | "READONLY") => {
-                plain(StatusCode::SERVICE_UNAVAILABLE, text)
-            }
-            _ => plain(StatusCode::BAD_REQUEST, text),
-        }
-    }
-}
 
 /// Returns the response to a request. A client that `lacks_certificate` gets only the health checks.
 pub(super) async fn respond(
@@ -100,9 +42,7 @@ pub(super) async fn respond(
         Err(_) => plain(StatusCode::SERVICE_UNAVAILABLE, "The server did not reply in time"),
     };
     let headers = response.headers_mut();
-    if let Ok(policy) = HeaderValue::from_str(&CONTENT_SECURITY_POLICY) {
-        headers.insert(header::CONTENT_SECURITY_POLICY, policy);
-    }
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(dashboard::CONTENT_SECURITY_POLICY));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
@@ -122,57 +62,20 @@ async fn route(
         (&Method::GET, "/healthz") => return Ok(plain(StatusCode::OK, "ok")),
         (&Method::GET, "/readyz") => return ready(peer, acceptor).await,
         (&Method::GET, "/writablez") => return writable(peer, acceptor).await,
-        _ => {}
-    }
-    match (&method, &*path) {
         (_, "/metrics") => return metrics(request.headers(), peer, acceptor).await,
         (&Method::GET, "/") => return page(request.headers(), peer, acceptor).await,
         (&Method::GET, "/nodes") => return nodes(request.headers(), peer, acceptor),
         _ => {}
     }
+    // These files are the same on every server, so they need no login.
+    if let Some((content_type, text)) = dashboard::file(&path).filter(|_| method == Method::GET) {
+        return Ok(typed(StatusCode::OK, content_type, text));
+    }
+
     let mut client = log_in(request.headers(), peer, acceptor).await?;
     check_host(request.headers(), user_has_password(request.headers(), &acceptor.shared))?;
-    let query = Query::of(request.uri().query().unwrap_or_default());
-    let search = ["match", "owner", "client"].map(|option| (option, query.get(option, b"")));
-    let reply = match (&method, &*path) {
-        (&Method::GET, "/locks") => {
-            let (by, count) = (query.get("by", b"age"), query.get("count", b"100"));
-            let request = with_search(&[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count], &search);
-            let nx: &[&[u8]] = if query.get("nx", b"0") == b"1" { &[b"WITHNX"] } else { &[] };
-            client.call(&[&request[..], nx, &[b"WITHTOTALS"]].concat()).await?
-        }
-        (&Method::GET, "/slow") => {
-            client.call(&[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100"), b"WITHTOTALS"]).await?
-        }
-        (&Method::GET, "/stats") => {
-            let (minutes, count) = (query.get("minutes", b"60"), query.get("count", b"100"));
-            let request: &[&[u8]] = &[b"LOCKS", b"STATS", b"WITHMINUTES", b"MINUTES", &minutes, b"COUNT", &count];
-            client.call(&with_search(request, &search[..1])).await?
-        }
-        (&Method::GET, "/history") => {
-            client.call(&with_search(&[b"LOCKS", b"HISTORY", b"COUNT", &query.get("count", b"100")], &search)).await?
-        }
-        (&Method::GET, "/overlaps") => {
-            let request: &[&[u8]] = &[b"LOCKS", b"HISTORY", b"OVERLAPS", b"COUNT", &query.get("count", b"100")];
-            client.call(&with_search(request, &search)).await?
-        }
-        (&Method::GET, "/deadlocks") => {
-            client.call(&[b"LOCKS", b"DEADLOCKS", b"COUNT", &query.get("count", b"100")]).await?
-        }
-        (&Method::GET, "/lock") => {
-            client.call(&[b"SELECT", &query.get("db", b"0")]).await?;
-            client.call(&[b"LOCKS", b"GET", &query.get("key", b"")]).await?
-        }
-        (&Method::POST, "/release" | "/revoke") => end_hold(request, &mut client).await?,
-        _ => return Err(plain(StatusCode::NOT_FOUND, "There is no such page")),
-    };
+    let reply = api::call(request, &mut client).await?;
     Ok(typed(StatusCode::OK, "application/json", reply.to_string()))
-}
-
-/// Appends each option whose pattern is not empty.
-fn with_search<'a>(request: &[&'a [u8]], search: &'a [(&str, Vec<u8>)]) -> Vec<&'a [u8]> {
-    let given = search.iter().filter(|(_, pattern)| !pattern.is_empty());
-    request.iter().copied().chain(given.flat_map(|(option, pattern)| [option.as_bytes(), pattern])).collect()
 }
 
 /// The page. If no node runs commands, this one checks the login.
@@ -181,7 +84,7 @@ async fn page(headers: &HeaderMap, peer: SocketAddr, acceptor: &Arc<Acceptor>) -
         log_in_here(headers, peer, &acceptor.shared)?;
     }
     check_host(headers, user_has_password(headers, &acceptor.shared))?;
-    Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.clone()))
+    Ok(typed(StatusCode::OK, "text/html; charset=utf-8", dashboard::PAGE))
 }
 
 /// The cluster as this node sees it. The metrics say as much, so both need the same permission.
@@ -378,44 +281,6 @@ fn check_host(headers: &HeaderMap, has_password: bool) -> Result<(), HttpRespons
     ))
 }
 
-/// Releases or revokes a lock if the owner that the user has seen still holds it. Returns the reply of that command.
-async fn end_hold(request: Request<Incoming>, client: &mut CommandClient) -> Result<Value, HttpResponse> {
-    let revokes = request.uri().path() == "/revoke";
-    // Browsers let a foreign site send this type only after asking this server, which never agrees.
-    let is_json = request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
-    let is_own_page = request.headers().get("sec-fetch-site").is_none_or(|site| site == "same-origin");
-    if !is_json || !is_own_page {
-        return Err(plain(StatusCode::FORBIDDEN, "Only the page of this server may send this request"));
-    }
-    let invalid = || plain(StatusCode::BAD_REQUEST, "The body must be JSON with the fields db, key and owner");
-    let body = Limited::new(request.into_body(), HTTP_REQUEST_BYTES_MAX).collect().await.map_err(|_| invalid())?;
-    let body: Value = serde_json::from_slice(&body.to_bytes()).map_err(|_| invalid())?;
-    let field = |name: &str| body[name].as_str().and_then(to_bytes).ok_or_else(invalid);
-    let db = body["db"].as_u64().ok_or_else(invalid)?;
-    // Unlike CLIENT SETNAME, this needs no permission.
-    client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
-    client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
-    let kind = body["kind"].as_str().unwrap_or_default();
-    let command: &[&[u8]] = if revokes { &[b"LOCKREVOKE"] } else { release_command(kind.as_bytes()) };
-    Ok(client.call(&[command, &[&field("key")?, &field("owner")?]].concat()).await?)
-}
-
-/// The part of a URL after the question mark.
-struct Query<'a>(&'a str);
-
-impl<'a> Query<'a> {
-    fn of(text: &'a str) -> Self {
-        Self(text)
-    }
-
-    /// The decoded value of a field, or `default` if the field is missing or empty.
-    fn get(&self, name: &str, default: &[u8]) -> Vec<u8> {
-        let mut fields = self.0.split('&').filter_map(|field| field.split_once('='));
-        let value = fields.find(|(known, _)| *known == name).map(|(_, value)| percent_decode_str(value).collect());
-        value.filter(|value: &Vec<u8>| !value.is_empty()).unwrap_or_else(|| default.to_vec())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -442,12 +307,5 @@ mod tests {
             assert!(!allowed(host, false), "{host}");
         }
         assert!(allowed("locks.example", true));
-    }
-
-    #[test]
-    fn fields_of_a_query_are_bytes() {
-        let query = Query::of("key=%ff%00a+b&empty=&key=2");
-        assert_eq!(query.get("key", b""), b"\xff\0a+b");
-        assert_eq!((query.get("empty", b"x"), query.get("other", b"y")), (b"x".to_vec(), b"y".to_vec()));
     }
 }

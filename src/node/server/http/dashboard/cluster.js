@@ -1,0 +1,55 @@
+// The nodes of the cluster, and the warnings of the server. A node answers for these also while none leads.
+
+import * as api from './api.js';
+import { h } from './dom.js';
+import { commas, duration, number, timeOfDay } from './format.js';
+import { poll } from './polling.js';
+
+/** @import { Member, Source } from './replies.js' */
+
+export function clusterView() {
+    const { value: cluster, isStale, loadedAt } = poll('nodes', api.nodes);
+    if (!cluster) return undefined;
+
+    const warnings = [cluster.source && following(cluster.source), ...cluster.warnings];
+    // Another node may lead by now, so an old state is worse than none.
+    const state = isStale
+        ? h('h2', 'unknown', `state of the cluster unknown since ${timeOfDay(loadedAt)}`)
+        // The rest of the summary is about the source, which has its own notice.
+        : h('h2', cluster.state, cluster.summary.split(';')[0]);
+    const ownId = cluster['seen-by'];
+
+    return [
+        warnings.map(text => text && h('p', 'notice', text)),
+        // A single server has no nodes to show.
+        ownId !== null && h('section', { class: 'cluster', 'aria-label': 'Nodes' },
+            state,
+            !isStale && h('ul', '', cluster.nodes.map(node => nodeCard(node, ownId)))),
+    ];
+}
+
+/** @param {Source} source */
+function following({ address, state, 'lag-ms': lagMs }) {
+    return `holdfast is replicating from the Redis server at ${address}, and refuses all locks until REPLICAOF NO ONE. `
+        + `State: ${state}, lag\u00a0${lagMs === null ? 'unknown' : duration(lagMs)}.`;
+}
+
+/**
+ * @param {Member} node
+ * @param {string} ownId
+ */
+function nodeCard(node, ownId) {
+    /** @param {string} label @param {number | null} us */
+    const time = (label, us) => us !== null && `${label}\u00a0${(us / 1000).toFixed(1)}\u00a0ms`;
+
+    return h('li', node.state,
+        h('div', '', h('b', '', node.address), h('span', '', node.state)),
+        commas(
+            node.role,
+            node.role !== 'leader' && `lag\u00a0${node.lag === null ? 'unknown' : number(node.lag)}`,
+            node.version !== null && `version\u00a0${node.version}`,
+            node['feature-level'] !== null && `level\u00a0${node['feature-level']}`,
+            time('fsync', node['sync-us']),
+            time('round\u00a0trip', node['round-trip-us'])),
+        h('small', '', commas(node.id, node.id === ownId && 'serves this dashboard')));
+}

@@ -1,0 +1,187 @@
+// The views of the current locks: a row for each, which opens to its holders, its queue and its earlier holds.
+
+import * as api from './api.js';
+import { h } from './dom.js';
+import { LIKELY, database, note, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName } from './elements.js';
+import { commas, duration, number, plural } from './format.js';
+import { earlierHolds } from './history.js';
+import { bytesOf, idOf, literal, readable, shortened } from './names.js';
+import { poll } from './polling.js';
+import { releaseButton } from './release.js';
+import { redraw, toggle } from './screen.js';
+import { search } from './search.js';
+import { cell, clientCell, openingCell, rowCount, table, wideRow } from './table.js';
+
+/** @import { Content } from './dom.js' */
+/** @import { Holder, Lock, LockDetails, Waiter } from './replies.js' */
+/** @import { Route } from './route.js' */
+/** @import { Column } from './table.js' */
+
+/** @type {Column[]} */
+const COLUMNS = [
+    ['Key', 25], ['Owner', 20], ['Client', 15], ['Held for', 11], ['Time left', 13], ['Waiters', 7], ['', 9],
+];
+const DETAIL_ROWS = 50;
+const MORE_DETAIL_ROWS = 1000;
+
+/** @type {Record<string, string | undefined>} */
+const KINDS = {
+    lock: 'LOCK',
+    shared: 'LOCK, shared',
+    redisson: 'Redisson',
+    'redisson-read': 'Redisson, read lock',
+    'redisson-write': 'Redisson, write lock',
+    'redisson-multi': 'Redisson, group of locks',
+    'redisson-semaphore': 'Redisson, semaphore',
+    'redisson-latch': 'Redisson, latch',
+    symfony: 'Symfony',
+    zset: 'sorted set',
+};
+/** These count as locks because of their names. The server may not know their owners. */
+const COLLECTIONS = ['hash', 'zset', 'set', 'list', 'stream'];
+/** @type {Record<string, string | undefined>} */
+const WITHOUT_HOLDER = { 'redisson-semaphore': 'waiting for permits', 'redisson-latch': 'not counted down' };
+
+/** @type {Set<string>} */
+const opened = new Set();
+/** How many holders and waiters the user wants to see of a lock. @type {Map<string, number>} */
+const detailCounts = new Map();
+
+/**
+ * The first locks in this order. The list and the cards above it share them, because each request scans all locks.
+ * @param {string} by
+ */
+export const pollLocks = by => poll(`locks by ${by}`, api.locks({ by, count: api.COUNT_MAX }));
+
+/**
+ * How often a holder has taken the lock without unlocking it. A count that grows points to a leak.
+ * @param {Lock} lock
+ */
+export const holdCount = lock => lock.holds > lock.owners && `hold count ${lock.holds}`;
+
+/**
+ * @param {Route} route
+ * @param {number | null | undefined} slowMs From this age on, a hold is marked as long.
+ */
+export function locksView(route, slowMs) {
+    const layout = {
+        columns: COLUMNS,
+        empty: 'No lock is held.',
+        rows: (/** @type {Lock} */ lock) => [row(lock, slowMs ?? Infinity), opened.has(idOf(lock)) && details(lock)],
+    };
+    if (!route.text.trim()) return whenLoaded(pollLocks(route.view), ({ found }) => table(route, found, layout));
+
+    const query = search(route, rowCount(route), pattern => api.locks({ by: route.view, nx: 1, ...pattern }), idOf);
+    const part = poll(`search by ${route.view}`, query);
+    return whenLoaded(part, found => table(route, found, { ...layout, isCurrent: part.isCurrent }));
+}
+
+/**
+ * @param {Lock} lock
+ * @param {number} slowMs
+ */
+function row(lock, slowMs) {
+    const id = idOf(lock);
+    const onclick = () => toggle(opened, id);
+    const token = lock.token !== null && lock.owners === 1 && `token\u00a0${lock.token}`;
+    const about = commas(database(lock), KINDS[lock.kind] ?? lock.kind, lock.likely && LIKELY, holdCount(lock), token);
+
+    const isHeld = lock.owners > 0 || COLLECTIONS.includes(lock.kind);
+    const holderCells = isHeld ? [
+        cell('Owner', 'owner wide', lock.owners ? owner(lock.owner) : h('span', 'quiet', 'unknown format'),
+            lock.owners > 1 && ` and ${plural(lock.owners - 1, 'other')}`),
+        clientCell(lock, 'It may still be running, and will appear if it renews the lock.'),
+        cell('Held for', lock['held-ms'] >= slowMs ? 'warning' : '', duration(lock['held-ms'])),
+        cell('Time left', '', lease(lock)),
+    ] : [
+        cell('Owner', 'owner wide warning', WITHOUT_HOLDER[lock.kind] ?? 'no holder'),
+        ['Client', 'Held for', 'Time left'].map(label => cell(label, '', '–')),
+    ];
+
+    const waiters = h('button', { class: 'expand', title: 'Show the waiters', onclick }, number(lock.waiters));
+    return h('tr', { key: id },
+        openingCell(lock.key, about, opened.has(id), onclick),
+        holderCells,
+        cell('Waiters', '', lock.waiters ? waiters : '–'),
+        cell('', 'action',
+            isHeld && lock.owners <= 1 && releaseButton(lock, lock),
+            lock.owners > 1 && h('button', { onclick, 'aria-expanded': opened.has(id) }, 'Holders')));
+}
+
+/** @param {Lock} lock @returns {Content} */
+function lease(lock) {
+    if (lock['past-lease-ms']) {
+        return [
+            h('span', 'warning', `${duration(lock['past-lease-ms'])} past its lease`),
+            note(`watchdog: up to ${duration(lock['watchdog-left-ms'] ?? 0)} more`),
+        ];
+    }
+
+    const isRenewed = lock['renewed-ms'] < lock['held-ms'];
+    return [timeLeft(lock['left-ms']), isRenewed && note(`renewed ${duration(lock['renewed-ms'])} ago`)];
+}
+
+/** @param {Lock} lock */
+function details(lock) {
+    const id = idOf(lock);
+    const count = detailCounts.get(id) ?? DETAIL_ROWS;
+    const current = poll(`lock ${id}`, api.lock(lock, String(count), holders => holders.length >= count));
+    const history = poll(`history ${id}`, api.history({ count: DETAIL_ROWS, match: literal(bytesOf(lock.key)) }));
+    const past = whenLoaded(history, holds => earlierHolds(holds.filter(hold => idOf(hold) === id), false));
+
+    return wideRow('detail', id, COLUMNS, h('div', 'panels',
+        shortened(lock.key) !== readable(lock.key) && panel('Whole key', 'full', wholeName(lock.key)),
+        whenLoaded(current, found => found ? holdersAndQueue(found, count) : h('p', 'quiet', 'The lock is free now.')),
+        panel('Earlier holds', 'full', past)));
+}
+
+/**
+ * @param {LockDetails} lock
+ * @param {number} count
+ */
+function holdersAndQueue(lock, count) {
+    /** @param {Holder} holder */
+    function holderItem(holder) {
+        const { token, 'left-ms': leftMs, 'watchdog-left-ms': extensionMs } = holder;
+        const left = extensionMs ? `up to ${duration(extensionMs)}` : timeLeft(leftMs);
+        return h('li', { key: JSON.stringify(holder.owner) },
+            h('span', '', ownerAndClient(holder, bytes => bytes ? wholeName(bytes) : owner(bytes)),
+                token !== null && `, token ${token}`, ', ', left, leftMs >= 0 && ' left'),
+            lock.owners > 1 && releaseButton(lock, holder));
+    }
+
+    /** @param {Waiter} waiter */
+    function waiterItem(waiter) {
+        const ms = waiter['waited-ms'];
+        return h('li', { key: JSON.stringify([waiter.owner, waiter['client-addr']]) },
+            ownerAndClient(waiter), ms === null ? ' is waiting' : ` has waited for ${duration(ms)}`,
+            waiter.absent && h('span', 'warning', ', but nobody listens for it'));
+    }
+
+    const showMore = () => {
+        detailCounts.set(idOf(lock), count + MORE_DETAIL_ROWS);
+        redraw();
+    };
+
+    /**
+     * @param {string} tag
+     * @param {Content[]} items
+     * @param {number} total
+     */
+    function list(tag, items, total) {
+        const rest = `and ${number(total - items.length)} more`;
+        return [h(tag, '', items), total > items.length && (items.length === count
+            ? h('button', { class: 'expand', onclick: showMore }, rest)
+            : h('p', 'quiet', rest))];
+    }
+
+    const nobody = COLLECTIONS.includes(lock.kind) ? 'The server does not know this format.' : 'Nobody holds the lock.';
+    return [
+        panel('Holders', 'holders', lock.owners
+            ? list('ul', lock.holders.slice(0, count).map(holderItem), lock.owners)
+            : h('p', 'quiet', nobody)),
+        panel('Queue', '', lock.waiters
+            ? list('ol', lock.waiting.slice(0, count).map(waiterItem), lock.waiters)
+            : h('p', 'quiet', 'Nobody is waiting.')),
+    ];
+}

@@ -1,0 +1,94 @@
+// Keys and owners are strings of bytes. This module turns them into text for people, and such text back into bytes.
+
+/** @import { Name, Place } from './replies.js' */
+/** A string with one character for each byte. @typedef {string} Bytes */
+
+/** What Java puts before a serialized string: this mark, and two bytes with the length. */
+const JAVA_MARK = '\xac\xed\x00\x05t';
+const JAVA_SUFFIX = ' (Java-serialized)';
+const SHOWN_CHARACTERS_MAX = 200;
+
+/** @param {Name} name @returns {Bytes} */
+export function bytesOf(name) {
+    if (typeof name !== 'string') return atob(name.base64);
+    return Array.from(new TextEncoder().encode(name), byte => String.fromCharCode(byte)).join('');
+}
+
+/** Text that differs for any two keys. @param {Place} place */
+export const idOf = ({ db, key }) => JSON.stringify([db, key]);
+
+/** @param {string} character */
+const hex = character => (character.codePointAt(0) ?? 0).toString(16).padStart(2, '0');
+
+/** @param {Bytes} bytes */
+export const percentEncoded = bytes => bytes.replace(/[^\w.-]/g, byte => `%${hex(byte)}`);
+
+/** The pattern that matches only these bytes. @param {Bytes} bytes */
+export const literal = bytes => bytes.replace(/[*?[\\]/g, '\\$&');
+
+/** Decodes what is valid UTF-8, and escapes the other bytes. @param {Bytes} bytes */
+function decode(bytes) {
+    return bytes.replace(/[\xc2-\xf4][\x80-\xbf]{1,3}|[\x80-\xff]/g, sequence => {
+        try {
+            return decodeURIComponent(percentEncoded(sequence));
+        } catch {
+            return Array.from(sequence, byte => `\\x${hex(byte)}`).join('');
+        }
+    });
+}
+
+/** The whole name. @param {Name} name */
+export function readable(name) {
+    let text = typeof name === 'string' ? name : atob(name.base64);
+    if (typeof name !== 'string') {
+        text = text.startsWith(JAVA_MARK) ? decode(text.slice(JAVA_MARK.length + 2)) + JAVA_SUFFIX : decode(text);
+    }
+
+    // Control characters, and those that change the direction of the text, could make one name look like another.
+    return text.replace(/[\p{C}\u2028\u2029]/gu, one => one < '\x80' ? `\\x${hex(one)}` : `\\u{${hex(one)}}`);
+}
+
+/** The opposite of `readable`. @param {string} text @returns {Bytes} */
+export function parseReadable(text) {
+    if (text.endsWith(JAVA_SUFFIX)) {
+        const bytes = parseReadable(text.slice(0, -JAVA_SUFFIX.length));
+        return JAVA_MARK + String.fromCharCode(bytes.length >> 8, bytes.length & 0xff) + bytes;
+    }
+    return bytesOf(text).replace(/\\x([\da-f]{2})|\\u\{((?:10|[\da-f])?[\da-f]{1,4})\}/g, (_, byte, point) =>
+        byte ? String.fromCharCode(parseInt(byte, 16)) : bytesOf(String.fromCodePoint(parseInt(point, 16))));
+}
+
+/** The name, without the middle if it is long. @param {Name} name */
+export function shortened(name) {
+    const text = readable(name);
+    const characters = [...text];
+    if (characters.length <= SHOWN_CHARACTERS_MAX) return text;
+    return `${characters.slice(0, 120).join('')}…${characters.slice(-40).join('')}`;
+}
+
+/**
+ * The holdfast libraries name an owner host:pid:random, and a nested owner adds ~~random. Cuts the random parts.
+ * @param {Name} owner
+ */
+export function shortenedOwner(owner) {
+    return shortened(readable(owner).replace(/(:\d+:|~~)([\da-z]{4})[\da-z-]{12,}(?= |~~|$)/gi, '$1$2…'));
+}
+
+/**
+ * Whether a key belongs to a name of the statistics, such as orders:*.
+ * @param {Bytes} key
+ * @param {Bytes} name
+ */
+export function hasName(key, name) {
+    const [first, ...parts] = name.split('*');
+    const last = parts.pop();
+    if (last === undefined) return key === name;
+
+    let end = first.length;
+    for (const part of parts) {
+        const start = key.indexOf(part, end);
+        if (start < 0) return false;
+        end = start + part.length;
+    }
+    return key.startsWith(first) && key.endsWith(last) && end + last.length <= key.length;
+}

@@ -1,0 +1,132 @@
+// Keeps the data on the screen up to date, and knows when they are not.
+//
+// A view calls `poll` for what it needs while it is drawn. Each part then refreshes by itself, so one that fails or
+// hangs holds up no other. A part that no view asks for any more is forgotten.
+
+import { NO_RESPONSE, RequestError } from './api.js';
+import { redraw } from './screen.js';
+
+/** @import { Query } from './api.js' */
+
+const PERIOD_MS = 2000;
+/** A part is stale when its refresh is this late. */
+const LATENESS_MS_MAX = 2000;
+const TICK_MS = 250;
+
+/** @template T */
+export class Part {
+    /** The last reply. It stays while the next one loads, and while the server is away. @type {T | undefined} */
+    value;
+    /** Why the last request has failed. @type {RequestError | undefined} */
+    error;
+    /** When `value` arrived, or when the part was created. */
+    loadedAt = Date.now();
+    isLate = false;
+    isWanted = true;
+    #loadedId = '';
+    #isLoading = false;
+    #dueAt = 0;
+
+    /**
+     * @param {Query<T>} query
+     * @param {number} periodMs
+     */
+    constructor(query, periodMs) {
+        this.query = query;
+        this.periodMs = periodMs;
+    }
+
+    /** Whether `value` answers the present query, and not an earlier search. */
+    get isCurrent() {
+        return this.#loadedId === this.query.id;
+    }
+
+    get isStale() {
+        return this.error ? !this.error.isRefusal : this.isLate;
+    }
+
+    refresh() {
+        this.#dueAt = 0;
+        this.tick();
+    }
+
+    tick() {
+        const now = Date.now();
+        if (now >= this.#dueAt && !this.#isLoading) this.#load();
+
+        const isLate = now - this.loadedAt > this.periodMs + LATENESS_MS_MAX;
+        if (isLate !== this.isLate) redraw();
+        this.isLate = isLate;
+    }
+
+    async #load() {
+        const { query } = this;
+        this.#isLoading = true;
+        this.#dueAt = Infinity;
+
+        try {
+            this.value = await query.load();
+            this.error = undefined;
+            this.loadedAt = Date.now();
+            this.#loadedId = query.id;
+        } catch (error) {
+            this.error = RequestError.from(error);
+            if (this.error.isRefusal || !this.isCurrent) this.value = undefined;
+        }
+
+        // Each further request without the permission would add to ACL LOG, or make the browser ask for a password.
+        const isDenied = [401, 403].includes(this.error?.status ?? 0);
+        if (!isDenied) this.#dueAt = Math.min(this.#dueAt, Date.now() + this.periodMs);
+        this.#isLoading = false;
+        if (this.isWanted) this.tick();
+        redraw();
+    }
+}
+
+/** @type {Map<string, Part<any>>} */
+const parts = new Map();
+
+/**
+ * Returns what is known for `query`, and keeps it fresh.
+ * @template T
+ * @param {string} name The place on the screen. If its query changes, it keeps its value until the reply arrives.
+ * @param {Query<T>} query
+ * @returns {Part<T>}
+ */
+export function poll(name, query, periodMs = PERIOD_MS) {
+    const part = parts.get(name) ?? new Part(query, periodMs);
+    const isNew = !parts.has(name) || part.query.id !== query.id;
+    parts.set(name, Object.assign(part, { query, isWanted: true }));
+    if (isNew) part.refresh();
+    return part;
+}
+
+/**
+ * Calls `view`, and forgets the parts that it does not poll.
+ * @template T
+ * @param {() => T} view
+ */
+export function withPolling(view) {
+    parts.forEach(part => { part.isWanted = false; });
+    const content = view();
+    parts.forEach((part, name) => part.isWanted || parts.delete(name));
+    return content;
+}
+
+/** Why something on the screen is not up to date, and since when. */
+export function staleness() {
+    const stale = [...parts.values()].filter(part => part.isStale);
+    if (!stale.length) return undefined;
+
+    const reason = stale.find(part => part.error)?.error?.message ?? NO_RESPONSE;
+    return { reason, since: Math.min(...stale.map(part => part.loadedAt)) };
+}
+
+export function refreshAll() {
+    parts.forEach(part => part.error?.isRefusal || part.refresh());
+}
+
+export function startPolling() {
+    setInterval(() => document.hidden || parts.forEach(part => part.tick()), TICK_MS);
+    document.addEventListener('visibilitychange', () => document.hidden || refreshAll());
+}

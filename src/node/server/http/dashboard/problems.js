@@ -1,0 +1,184 @@
+// The cards at the top of the first view: overlaps, deadlocks, and locks that are stuck, extended or hot.
+
+import * as api from './api.js';
+import { h } from './dom.js';
+import { LIKELY, client, database, name, owner, ownerAndClient, searchLink } from './elements.js';
+import { MINUTE_MS, commas, duration, number, plural, timeOfDay } from './format.js';
+import { axis, track } from './history.js';
+import { hottestFirst, pollStats } from './hot.js';
+import { holdCount, pollLocks } from './locks.js';
+import { bytesOf, hasName, idOf } from './names.js';
+import { poll } from './polling.js';
+
+/** @import { Content } from './dom.js' */
+/** @import { Deadlock, Lock, Name, NameStats, Overlap, Place, Stats } from './replies.js' */
+/**
+ * Locks or holds of one name.
+ * @template T
+ * @typedef {{ name: Name, stats: NameStats | undefined, items: T[] }} Group
+ */
+
+const OVERLAP_CARDS = 2;
+const OVERLAP_AGE_MS_MAX = 60 * MINUTE_MS;
+const LINES_PER_CARD = 4;
+
+/** A card is missing if the user lacks the permission for it. */
+export function problems() {
+    const stats = pollStats().value;
+    const names = stats?.found ?? [];
+    const deadlocks = poll('deadlocks', api.deadlocks).value ?? [];
+    const overlaps = (poll('overlaps', api.overlaps).value ?? [])
+        .filter(hold => (stats?.now ?? Date.now()) - hold['returned-at'] < OVERLAP_AGE_MS_MAX);
+
+    const listed = ['waiters', 'age'].flatMap(order => pollLocks(order).value?.found ?? []);
+    const locks = [...new Map(listed.map(lock => [idOf(lock), lock])).values()].sort((a, b) =>
+        b.waiters - a.waiters || Number(b['left-ms'] < 0) - Number(a['left-ms'] < 0) || b['held-ms'] - a['held-ms']);
+
+    return h('div', 'problems',
+        overlapCards(byName(overlaps, names)),
+        deadlocks.map(deadlockCard),
+        stuckCard(byName(locks.filter(lock => lock.stuck), names)),
+        extendedCard(byName(locks.filter(lock => lock['past-lease-ms']), names)),
+        stats && hotCard(stats));
+}
+
+/**
+ * Groups items by the most specific of the names in the statistics, and keeps their order.
+ * @template {Place} T
+ * @param {T[]} items
+ * @param {NameStats[]} names
+ */
+function byName(items, names) {
+    const patterns = names.map(stats => ({ stats, bytes: bytesOf(stats.name) }));
+    patterns.sort((a, b) => b.bytes.length - a.bytes.length);
+
+    /** @type {Map<string, Group<T>>} */
+    const groups = new Map();
+    for (const item of items) {
+        const key = bytesOf(item.key);
+        const { stats, bytes = key } = patterns.find(pattern => hasName(key, pattern.bytes)) ?? {};
+        const group = groups.get(bytes) ?? { name: stats?.name ?? item.key, stats, items: [] };
+        group.items.push(item);
+        groups.set(bytes, group);
+    }
+    return [...groups.values()];
+}
+
+/** @param {Group<Overlap>[]} groups */
+function overlapCards(groups) {
+    const others = groups.slice(OVERLAP_CARDS);
+    return [
+        groups.slice(0, OVERLAP_CARDS).map(overlapCard),
+        others.length > 0 && h('p', '', `And overlaps on ${plural(others.length, 'more name')}: `,
+            others.map((group, nth) => [nth > 0 && ', ', searchLink('history', group.name)])),
+    ];
+}
+
+/** @param {Group<Overlap>} group */
+function overlapCard(group) {
+    const [hold] = group.items;
+    const count = group.stats?.overlaps ?? 1;
+    const { 'took-ms': tookMs, 'held-ms': heldMs, 'watchdog-command': command } = hold;
+    const enteredMs = tookMs - hold['overlap-ms'];
+    const next = {
+        owner: hold['next-owner'],
+        'client-name': hold['next-client-name'],
+        'client-addr': hold['next-client-addr'],
+    };
+
+    return h('section', { key: `overlap ${JSON.stringify(group.name)}`, class: 'card danger overlap' },
+        h('h2', '', `Overlap of ${duration(hold['overlap-ms'])} on `, searchLink('history', hold.key), ' ',
+            h('small', '', commas(database(hold), count > 1 && `${plural(count, 'overlap')} on `),
+                count > 1 && name(group.name))),
+        h('p', '', 'The first holder had not released the lock when the second acquired it. ',
+            `Its lease was ${duration(hold['lease-ms'])}, and it returned after ${duration(tookMs)}. ${hold.remedy}.`),
+        command && h('p', '', 'Or let the server extend it: ', h('code', '', command), h('br', ''),
+            `${hold['watchdog-costs']}.`),
+        h('div', 'lanes',
+            h('span', '', ownerAndClient(hold)),
+            track(0, tookMs, [
+                ['', 0, heldMs, 'Within the lease'],
+                ['expired', heldMs, tookMs, 'After the lease'],
+                ['both', enteredMs, tookMs, 'From the second grant until the first holder returned'],
+            ]),
+            h('span', '', ownerAndClient(next)),
+            track(0, tookMs, [['entered', enteredMs, tookMs, 'The second holder entered here']]),
+            axis(`taken ${timeOfDay(hold['taken-at'])}`, `returned ${timeOfDay(hold['returned-at'])}`)));
+}
+
+/** The holder of each wait is the owner of the next one. @param {Deadlock} deadlock */
+function deadlockCard({ certain, waits, 'age-ms': ageMs }) {
+    const steps = waits.map((wait, nth) => {
+        const from = client(wait['client-name'], wait['client-addr']);
+        return h('li', '',
+            h('div', 'node', h('b', '', wait.owner === null ? 'another owner' : owner(wait.owner)),
+                from && ` (${from})`),
+            h('div', 'edge', `${certain ? 'waited' : 'has waited'} ${duration(wait['waited-ms'])} for `,
+                h('b', '', wait.key === null ? 'a key that you may not read' : name(wait.key)),
+                wait.db > 0 && ` in ${database(wait)}`,
+                nth === waits.length - 1 ? ', held by the first owner' : ', held by'));
+    });
+
+    return h('section', 'card danger deadlock',
+        h('h2', '', certain ? `Deadlock, ended ${duration(ageMs)} ago` : 'Probable deadlock'),
+        h('p', '', certain
+            ? 'The first owner received a DEADLOCK error.'
+            : 'These owners will wait for each other until one of them gives up or loses its lock.'),
+        h('ol', 'cycle', steps));
+}
+
+/**
+ * @param {string} title
+ * @param {string} className
+ * @param {Content[]} lines
+ * @param {string} moreHref The view that has the lines which do not fit.
+ */
+function listCard(title, className, lines, moreHref) {
+    const rest = lines.length - LINES_PER_CARD;
+    return lines.length > 0 && h('section', `card ${className}`,
+        h('h2', '', title),
+        h('ul', 'keys', lines.slice(0, LINES_PER_CARD)),
+        rest > 0 && h('a', { href: moreHref }, `and ${plural(rest, 'more name')}`));
+}
+
+/**
+ * The first lock of a group stands for all of them.
+ * @param {Group<Lock>} group
+ * @param {string} state
+ * @param {string} signs
+ */
+function lockLine(group, state, signs) {
+    const [lock, ...others] = group.items;
+    return h('li', { key: JSON.stringify(group.name) },
+        searchLink('age', lock.key),
+        h('span', '', `${state} by `, ownerAndClient(lock),
+            others.length > 0 && h('span', 'quiet', ', like other keys of ', name(group.name))),
+        h('span', 'warning', commas(signs, lock.waiters > 0 && `${number(lock.waiters)} waiting`)));
+}
+
+/** @param {Group<Lock>[]} groups */
+function stuckCard(groups) {
+    const lines = groups.map(group => {
+        const [lock] = group.items;
+        const signs = commas(lock.likely && LIKELY, lock['left-ms'] < 0 && 'never expires', holdCount(lock));
+        return lockLine(group, `held for ${duration(lock['held-ms'])}`, signs);
+    });
+    return listCard('Possibly stuck', 'stuck', lines, '#waiters');
+}
+
+/** @param {Group<Lock>[]} groups */
+function extendedCard(groups) {
+    const lines = groups.map(group => {
+        const [{ 'past-lease-ms': pastMs = 0, 'watchdog-left-ms': leftMs = 0 }] = group.items;
+        return lockLine(group, `${duration(pastMs)} past its lease, held`, `up to ${duration(leftMs)} more`);
+    });
+    return listCard('Kept by the watchdog', 'extended', lines, '#waiters');
+}
+
+/** @param {Stats} stats */
+function hotCard(stats) {
+    const hot = hottestFirst(stats).filter(one => one.finding?.weight && !one.likely);
+    const lines = hot.map(one => h('li', { key: JSON.stringify(one.name) },
+        h('a', { href: '#names' }, name(one.name)), h('span', '', one.finding?.text)));
+    return listCard('Hot locks', 'hot', lines, '#names');
+}

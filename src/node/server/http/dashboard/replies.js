@@ -1,0 +1,84 @@
+// The types of the server's replies, as far as the dashboard reads them. The reference of LOCKS explains the fields.
+
+/** A key, an owner or another string of bytes. @typedef {string | { base64: string }} Name */
+/** @typedef {{ owner: Name, 'client-name': Name, 'client-addr': string }} Party An owner and its client. */
+/** @typedef {{ db: number, key: Name }} Place */
+
+/**
+ * @template T
+ * @typedef {{ locks: number, waiters: number, 'slow-ms': number | null, found: T[] }} WithTotals
+ */
+
+/**
+ * @typedef {Place & Party & {
+ *     kind: string, owners: number, holds: number, token: number | null, waiters: number,
+ *     'held-ms': number, 'renewed-ms': number, 'left-ms': number,
+ *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1,
+ * }} Lock
+ */
+/**
+ * @typedef {Party & {
+ *     hold?: string, token: number | null, 'held-ms': number, 'left-ms': number, 'watchdog-left-ms'?: number,
+ *     revocable: 0 | 1, revoked?: 1,
+ * }} Holder
+ */
+/** @typedef {Party & { 'waited-ms': number | null, absent?: 1 }} Waiter */
+/** @typedef {Lock & { holders: Holder[], waiting: Waiter[], 'next-from'?: number }} LockDetails */
+
+/** @typedef {Place & Party & { what: 'hold' | 'wait', ms: number, state: string, likely?: 1 }} Slow */
+
+/**
+ * @typedef {Place & Party & {
+ *     'taken-at': number, 'ended-at': number, 'held-ms': number, 'waited-ms': number, end: string,
+ *     'by-user': Name, 'by-name': Name, 'by-addr': string, late?: string, 'took-ms'?: number,
+ * }} PastHold
+ */
+/**
+ * @typedef {PastHold & {
+ *     'lease-ms': number, 'took-ms': number, 'overlap-ms': number, 'returned-at': number, remedy: string,
+ *     'next-owner': Name, 'next-client-name': Name, 'next-client-addr': string,
+ *     'watchdog-command'?: string, 'watchdog-costs'?: string,
+ * }} Overlap
+ */
+
+/**
+ * The names are null if the user may not read the key.
+ * @typedef {{
+ *     db: number, key: Name | null, owner: Name | null, 'client-name': Name, 'client-addr': string,
+ *     'waited-ms': number,
+ * }} Wait
+ */
+/** @typedef {{ certain: 0 | 1, 'age-ms': number, waits: Wait[] }} Deadlock */
+
+/**
+ * @typedef {{
+ *     granted: number, 'gave-up': number, refused: number, expired: number, overlaps: number, holds: number,
+ *     'wait-ms': number, 'unknown-waits': number, 'mean-hold-ms': number, 'busiest-key': Name,
+ *     'longest-hold-ms': number, 'longest-hold-key': Name, 'longest-hold-owner': Name,
+ *     'longest-hold-client-name': Name, 'longest-hold-client-addr': string,
+ * }} Period
+ */
+/** @typedef {Period & { at: number }} Minute */
+/**
+ * @typedef {Period & {
+ *     name: Name, minutes: Minute[], waiters: number, 'waiting-ms': number, 'holding-ms': number,
+ *     forced: number, likely?: 1,
+ * }} NameStats
+ */
+/** @typedef {{ since: number, now: number, found: NameStats[] }} Stats */
+
+/**
+ * @typedef {{
+ *     id: string | null, address: string | null, role: string, state: string, version: string | null,
+ *     'feature-level': number | null, lag: number | null, 'sync-us': number | null, 'round-trip-us': number | null,
+ * }} Member
+ */
+/** @typedef {{ address: string, state: string, 'lag-ms': number | null }} Source */
+/**
+ * @typedef {{
+ *     state: string, summary: string, 'seen-by': string | null, nodes: Member[], source: Source | null,
+ *     warnings: string[],
+ * }} Cluster
+ */
+
+export {};

@@ -1,0 +1,48 @@
+//! Builds responses, and chooses the status for the error of a command.
+
+use super::client::CallError;
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{self, HeaderValue};
+use hyper::{Response, StatusCode};
+
+const LOG_IN: &str = "Log in with the name and the password of a holdfast user. With requirepass, the name is default.";
+
+pub(super) type HttpResponse = Response<Full<Bytes>>;
+
+/// A response of one line.
+pub(super) fn plain(status: StatusCode, text: impl Into<String>) -> HttpResponse {
+    typed(status, "text/plain; charset=utf-8", text.into() + "\n")
+}
+
+pub(super) fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> HttpResponse {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+impl From<CallError> for HttpResponse {
+    fn from(error: CallError) -> Self {
+        let text = match error {
+            CallError::Refused(text) => text,
+            CallError::Closed(error) => return plain(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+        };
+        match text.split(' ').next() {
+            Some(code @ ("NOAUTH" | "WRONGPASS")) => {
+                // The error of a missing login explains HELLO, which an HTTP client cannot send.
+                let text = if code == "NOAUTH" { LOG_IN } else { &text };
+                let mut response = plain(StatusCode::UNAUTHORIZED, text);
+                let ask = HeaderValue::from_static("Basic realm=\"holdfast\", charset=\"UTF-8\"");
+                response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
+                response
+            }
+            Some("NOPERM") => plain(StatusCode::FORBIDDEN, text),
+            Some("NOTHELD" | "UNKNOWNHOLD") => plain(StatusCode::CONFLICT, text),
+            Some("BUSY" | "CLUSTERDOWN" | "LOADING" | "MISCONF" | "READONLY") => {
+                plain(StatusCode::SERVICE_UNAVAILABLE, text)
+            }
+            _ => plain(StatusCode::BAD_REQUEST, text),
+        }
+    }
+}
