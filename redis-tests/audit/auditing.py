@@ -10,6 +10,7 @@ from lib.processes import running
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
+CUT_OFF = 69
 PIPES = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
 
 
@@ -39,17 +40,18 @@ class Audit:
 
         wait_until("the server has sent all lines", lambda: " obl=0 oll=0 " in monitor())
         self.server.ask("CLIENT", "KILL", "ID", monitor().split()[0].removeprefix("id="))
-        return self.report()
+        return self.report(CUT_OFF)
 
     def interrupt(self, number=signal.SIGINT):
         self.process.send_signal(number)
-        return self.report()
+        return self.report(128 + number)
 
-    def report(self):
+    def report(self, code):
+        """`code` is the exit code of an audit that has no certain finding."""
         output, errors = self.process.communicate(timeout=LIMIT_S)
         assert output, errors
         report = json.loads(output)
-        assert self.process.returncode == bool(report["certain"])
+        assert self.process.returncode == (1 if report["certain"] else code)
         return report
 
 

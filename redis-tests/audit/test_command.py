@@ -148,6 +148,13 @@ def test_reports_after_a_signal(redis, number):
         assert warnings(audit.interrupt(number)) == {"interrupted"}
 
 
+@gate
+def test_audit_that_is_cut_off_fails_without_a_finding(redis):
+    with watching(redis) as audit:
+        assert warnings(audit.finish()) == {"disconnected"}
+        assert audit.process.returncode == 69
+
+
 def test_disconnects_when_it_falls_behind(redis):
     with watching(redis) as audit, redis.connect() as connection:
         use_unsafe_lock(redis)

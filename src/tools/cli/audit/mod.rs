@@ -36,7 +36,7 @@ use super::outcome::{Exit, Outcome};
 use super::signals::Signals;
 use super::system::{Uptime, now};
 use names::Names;
-use nix::sys::signal::Signal::SIGCONT;
+use nix::sys::signal::Signal::{self, SIGCONT};
 use reader::CaptureReader;
 use report::Report;
 use server::Warning;
@@ -49,9 +49,10 @@ pub(super) const HELP: &str = "\
 The audit only reads, and needs only the ACL permission +monitor. MONITOR slows the server while the audit runs.
 
 Exit codes:
-  0   no certain finding      69  no server is reachable, or it lacks MONITOR
+  0   no certain finding      69  no server is reachable, it lacks MONITOR, or the audit was cut off
   1   a certain finding       74  the capture cannot be read, or has no command
   64  invalid arguments       77  wrong password, or permission denied
+After a signal such as Ctrl-C, the code is 128 + its number. A certain finding gives 1 even if the audit ended early.
 
 Example:
   holdfast audit --url redis://staging:6379 --duration 60s";
@@ -102,7 +103,8 @@ pub(super) async fn run(arguments: AuditArguments) -> Result<Outcome, Outcome> {
         (Source::Server(connection), Some(duration), warnings)
     };
     let mut audit = Audit::new(Names::new(&arguments.lock_names, &arguments.exclude));
-    warnings.extend(audit.watch(source, duration, &mut signals).await?);
+    let early_end = audit.watch(source, duration, &mut signals).await?;
+    warnings.extend(early_end.map(EarlyEnd::warning));
     audit.finish();
     if arguments.file.is_some() && audit.reader.commands == 0 {
         return Err(Exit::File.because(format_args!(
@@ -111,8 +113,35 @@ pub(super) async fn run(arguments: AuditArguments) -> Result<Outcome, Outcome> {
         )));
     }
     let report = Report::new(&audit.reader, &audit.traffic, arguments.show_keys, warnings);
-    let code = u8::from(report.count_findings(true) > 0);
+    // An audit that has not seen all of its time proves nothing, unless it has found something.
+    let code = if report.count_findings(true) > 0 { 1 } else { early_end.map_or(0, EarlyEnd::exit_code) };
     Ok(Outcome { code, ..Outcome::done(arguments.json, &report.to_json(), &report) })
+}
+
+/// Why an audit has ended before its time.
+#[derive(Clone, Copy)]
+enum EarlyEnd {
+    Interrupted(Signal),
+    Disconnected,
+    FellBehind,
+}
+
+impl EarlyEnd {
+    fn warning(self) -> Warning {
+        let (id, why) = match self {
+            Self::Interrupted(_) => ("interrupted", "it was interrupted"),
+            Self::Disconnected => ("disconnected", "the connection was lost"),
+            Self::FellBehind => ("fell-behind", "it fell behind, and the backlog would fill the server's memory"),
+        };
+        (id, format!("The audit ended early, because {why}."))
+    }
+
+    fn exit_code(self) -> u8 {
+        match self {
+            Self::Interrupted(signal) => Outcome::code_of_signal(signal),
+            Self::Disconnected | Self::FellBehind => Exit::Unavailable as u8,
+        }
+    }
 }
 
 struct Audit {
@@ -127,41 +156,37 @@ impl Audit {
         Self { reader: CaptureReader::default(), traffic }
     }
 
-    /// Reads the source and closes it. Returns a warning if the audit has ended early.
+    /// Reads the source and closes it. Returns the reason if the audit has ended early.
     async fn watch(
         &mut self,
         mut source: Source,
         duration: Option<Duration>,
         signals: &mut Signals,
-    ) -> Result<Option<Warning>, Outcome> {
+    ) -> Result<Option<EarlyEnd>, Outcome> {
         const TICK: Duration = Duration::from_millis(50);
         let (start, is_live) = (now(), matches!(source, Source::Server(_)));
         let (mut progress, mut backlog) = (Progress::new(), Backlog::default());
         let mut ticks = tokio::time::interval(TICK);
-        let ended_early = |id, why| Ok(Some((id, format!("The audit ended early, because {why}."))));
         while now() - start < duration.unwrap_or(Uptime::MAX) {
             let chunk = tokio::select! {
                 biased;
                 // Ctrl-Z ends the audit too, because the server would buffer its output for a suspended process.
                 signal = signals.next() => match signal {
                     SIGCONT => continue,
-                    _ => return ended_early("interrupted", "it was interrupted"),
+                    _ => return Ok(Some(EarlyEnd::Interrupted(signal))),
                 },
                 chunk = source.next() => chunk.transpose()?,
                 _ = ticks.tick() => Some(Vec::new()),
             };
             let Some(bytes) = chunk else {
-                return if is_live { ended_early("disconnected", "the connection was lost") } else { Ok(None) };
+                return Ok(is_live.then_some(EarlyEnd::Disconnected));
             };
             self.read(&bytes);
             match self.reader.period {
                 _ if !is_live => {}
                 None => self.traffic.model.idle_start_ms = (now() - start).as_millis() as i64,
                 Some((_, sent)) if backlog.is_too_long_after(bytes.len(), sent, now()) => {
-                    return ended_early(
-                        "fell-behind",
-                        "it fell behind, and the backlog would fill the server's memory",
-                    );
+                    return Ok(Some(EarlyEnd::FellBehind));
                 }
                 Some(_) => {}
             }
