@@ -45,6 +45,11 @@ pub(super) enum Error {
     RedisLogin(String),
     #[error("holdfast refuses the login of the proxy with {0}. Check --url and --password-file")]
     HoldfastLogin(String),
+    #[error(
+        "the proxy serves other machines only if {0} needs a password, and it needs none. Set a password, or start the \
+         proxy with `--protected-mode no`"
+    )]
+    NoPassword(Server),
     #[error("{server} refuses {command}: {reply}")]
     Refused { server: Server, command: String, reply: String },
     #[error("the reply of Redis to {0} is invalid")]

@@ -4,7 +4,7 @@ use super::gate::{Gate, Phase};
 use super::proxy::Proxy;
 use super::record::{Operation, random_id};
 use super::servers::{KEEPALIVE_TIMEOUT, Route};
-use super::{check, relay, steering};
+use super::{relay, steering};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
 use crate::base::platform::process::host_name;
 use crate::config::{ClientCerts, ConfigError, Tls, read_secret};
@@ -17,7 +17,8 @@ use crate::tools::cli::arguments::Servers;
 use crate::tools::cli::client::Client;
 use crate::tools::cli::identity::describe_separate;
 use crate::tools::cli::outcome::{Exit, Outcome};
-use clap::Args;
+use clap::builder::BoolishValueParser;
+use clap::{ArgAction, Args};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -45,6 +46,11 @@ pub(super) struct ProxyArguments {
     /// The address that the application connects to: IP:PORT or unix://PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379")]
     listen: ListenAddress,
+    /// Refuse clients of other machines while the server needs no password, unless --listen-cacert verifies them. With
+    /// `no`, anyone who reaches --listen can use that server
+    #[arg(long, value_name = "yes|no", default_value = "yes", hide_possible_values = true)]
+    #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new())]
+    protected_mode: bool,
     /// Use TLS on --listen, with this certificate
     #[arg(long, value_name = "FILE", requires = "listen_key")]
     listen_cert: Option<PathBuf>,
@@ -135,9 +141,6 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
     }
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!("holdfast migrate proxy {version}: {} relays to {}", proxy.name, proxy.route.source);
-    if !arguments.listen.is_local() && arguments.listen_cacert.is_none() {
-        spawn_local(warn_if_open(Rc::clone(&proxy)));
-    }
 
     let when_ready = || {
         is_ready.store(true, Ordering::Relaxed);
@@ -182,23 +185,13 @@ fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome>
         id: random_id(),
         name: format!("{}/{}", host_name(), arguments.listen),
         route: Route { source, source_tls, target: targets[0].clone(), agent },
+        is_protected: arguments.protected_mode && arguments.listen_cacert.is_none(),
         gate: Gate::new(),
         traffic: RefCell::default(),
         failover_probe: Cell::new(None),
         has_failed_over: Cell::new(false),
         lock_holder: RefCell::default(),
     })
-}
-
-/// Redis sees only the address of the proxy, so neither its firewall nor `protected-mode` keeps a stranger out.
-async fn warn_if_open(proxy: Rc<Proxy>) {
-    if let Ok(anonymous) = proxy.route.connect_to_redis().await
-        && let Ok(false) = check::needs_login(anonymous).await
-    {
-        tracing::warn!(
-            "Redis needs no password, so anyone who reaches the proxy can use it. Restrict access to --listen"
-        );
-    }
 }
 
 async fn stop_signal() -> io::Result<()> {
@@ -239,7 +232,7 @@ async fn accept(proxy: Rc<Proxy>, listener: Listener, tls: Option<Arc<ServerConf
                 listener.accept().await.map(|(client, peer)| drop(spawn_local(admit(proxy, client, peer, tls.clone()))))
             }
             Listener::Unix(listener, _) => listener.accept().await.map(|(client, _)| {
-                drop(spawn_local(relay::serve(proxy, Box::new(client), "on the Unix socket".to_owned())));
+                drop(spawn_local(relay::serve(proxy, Box::new(client), "on the Unix socket".to_owned(), false)));
             }),
         };
         if let Err(error) = started {
@@ -257,13 +250,14 @@ async fn admit(
 ) -> io::Result<()> {
     client.set_nodelay(true)?;
     SilenceWatch::start(&client, KEEPALIVE_TIMEOUT)?;
+    let must_log_in = proxy.is_protected && !peer.ip().to_canonical().is_loopback();
     let Some(tls) = tls else {
-        relay::serve(proxy, Box::new(client), peer.to_string()).await;
+        relay::serve(proxy, Box::new(client), peer.to_string(), must_log_in).await;
         return Ok(());
     };
 
     match timeout(CLI_SERVER_TIMEOUT, Box::pin(tls::accept(client, tls))).await? {
-        Ok(client) => relay::serve(proxy, Box::new(client), peer.to_string()).await,
+        Ok(client) => relay::serve(proxy, Box::new(client), peer.to_string(), must_log_in).await,
         // A health check only opens the port.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
         Err(error) => {

@@ -16,6 +16,9 @@ pub(super) struct Proxy {
     /// The host name and the address, which a restarted proxy has again.
     pub(super) name: String,
     pub(super) route: Route,
+    /// Whether clients of other machines are served only by a server that needs a password. The servers see only the
+    /// address of the proxy, so neither their firewall nor their own `protected-mode` keeps a stranger out.
+    pub(super) is_protected: bool,
     pub(super) gate: Gate,
     pub(super) traffic: RefCell<Traffic>,
     /// The connection that waits for a failover of Redis.

@@ -52,6 +52,17 @@ impl Wire {
         })
     }
 
+    /// Fails unless the server would refuse a client without a login. The connection must be new.
+    pub(super) async fn require_password(&mut self) -> Result<()> {
+        match self.call(&[b"PING"]).await? {
+            OwnedFrame::Error(error) if error.starts_with("NOAUTH") => Ok(()),
+            OwnedFrame::Error(error) if !error.starts_with("NOPERM") => {
+                Err(Error::Unavailable(self.server, printable(&error)))
+            }
+            _ => Err(Error::NoPassword(self.server)),
+        }
+    }
+
     pub(super) async fn send(&mut self, requests: &[u8]) -> Result<()> {
         self.connection.send_encoded(requests).await.map_err(|failure| Error::Connection(self.server, failure))
     }

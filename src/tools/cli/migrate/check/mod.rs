@@ -10,7 +10,7 @@ mod keys;
 mod permissions;
 mod servers;
 
-pub(super) use servers::{is_replica, needs_login, target_ids};
+pub(super) use servers::{is_replica, target_ids};
 
 use super::attempt::Attempt;
 use super::copy;

@@ -73,7 +73,7 @@ async fn check_clocks(redis: &mut Wire, holdfast: &mut Wire) -> Result<UnixClock
 }
 
 /// `anonymous` is a new connection.
-pub(crate) async fn needs_login(mut anonymous: Wire) -> Result<bool> {
+async fn needs_login(mut anonymous: Wire) -> Result<bool> {
     match anonymous.call(&[b"PING"]).await? {
         OwnedFrame::Error(error) if error.starts_with("NOAUTH") => Ok(true),
         OwnedFrame::Error(error) if is_temporary(&error) => Err(Error::Unavailable(Server::Either, error)),

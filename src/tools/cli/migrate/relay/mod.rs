@@ -66,6 +66,8 @@ struct ProxiedClient {
     proxy: Rc<Proxy>,
     place: Rc<Place>,
     client: Box<dyn Stream>,
+    /// [Protected mode](Proxy::is_protected) applies to this client.
+    must_log_in: bool,
     /// The client sends no more. Its requests still run, because some clients do not wait for a reply.
     has_client_left: bool,
     /// The requests that have not gone to Redis.
@@ -77,7 +79,7 @@ struct ProxiedClient {
     needs_input: bool,
     /// So much of the first request in `input` has gone to Redis before it was complete.
     sent_ahead: usize,
-    /// The last reply, after invalid input.
+    /// The last reply, after invalid input or a refusal.
     farewell: Vec<u8>,
     to_client: Buffer,
     to_redis: Buffer,
@@ -85,11 +87,12 @@ struct ProxiedClient {
     holdfast: Target,
 }
 
-pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: String) {
+pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: String, must_log_in: bool) {
     let mut relay = ProxiedClient {
         place: proxy.gate.add(address),
         proxy,
         client,
+        must_log_in,
         has_client_left: false,
         input: Buffer::default(),
         held_since: None,
@@ -108,6 +111,15 @@ pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: St
     relay.proxy.gate.remove(&relay.place);
     // A failure concerns only this client.
     let _ = Box::pin(relay.finish(holdfast)).await;
+}
+
+/// Applies protected mode to the new connection of a client. The check uses that very connection, because the server
+/// may get or lose its password at any time.
+async fn protect(mut wire: Wire, must_log_in: bool) -> Result<Wire> {
+    if must_log_in {
+        wire.require_password().await?;
+    }
+    Ok(wire)
 }
 
 impl ProxiedClient {
@@ -215,8 +227,9 @@ impl ProxiedClient {
             Link::None | Link::Opening(_) if phase != Phase::Redis => return Ok(false),
             Link::None if self.input.is_empty() || self.session().has_begun => return Ok(false),
             Link::None => {
-                let proxy = Rc::clone(&self.proxy);
-                self.redis = Link::Opening(Box::pin(async move { proxy.route.connect_to_redis().await }));
+                let (proxy, must_log_in) = (Rc::clone(&self.proxy), self.must_log_in);
+                let opening = async move { protect(proxy.route.connect_to_redis().await?, must_log_in).await };
+                self.redis = Link::Opening(Box::pin(opening));
             }
             Link::Opening(mut opening) => match opening.as_mut().poll(cx) {
                 Poll::Ready(opened) => self.start_redis(opened)?,
@@ -243,11 +256,19 @@ impl ProxiedClient {
         Ok(true)
     }
 
-    fn start_redis(&mut self, opened: Result<Wire>) -> io::Result<()> {
-        let wire = opened.map_err(|why| {
+    /// Takes the first connection of this client to a server. `None` if the client must close.
+    fn accept_server(&mut self, opened: Result<Wire>) -> Option<Wire> {
+        if let Err(why) = &opened {
             tracing::warn!(limited = true, "Closing the client {}: {why}", self.place.client);
-            io::ErrorKind::NotConnected
-        })?;
+        }
+        if let Err(why @ Error::NoPassword(_)) = &opened {
+            self.farewell = format!("-DENIED {why}\r\n").into_bytes();
+        }
+        opened.ok()
+    }
+
+    fn start_redis(&mut self, opened: Result<Wire>) -> io::Result<()> {
+        let wire = self.accept_server(opened).ok_or(io::ErrorKind::NotConnected)?;
         self.place.upstream.set(wire.ends);
         self.proxy.traffic.borrow_mut().note_connection(wire.ends);
         self.redis = Link::Open(wire.connection);

@@ -1,6 +1,6 @@
 //! How a relay moves its client to holdfast: it builds the connection before the commit, and hands it over afterwards.
 
-use super::{Link, Opening, ProxiedClient};
+use super::{Link, Opening, ProxiedClient, protect};
 use crate::agent_protocol::Buffer;
 use crate::node::net::endpoint::Stream;
 use crate::tools::cli::client::is_temporary;
@@ -64,7 +64,10 @@ impl ProxiedClient {
         let mut wire = match std::mem::replace(&mut self.holdfast, Target::None) {
             Target::Open(wire) => *wire,
             _ if self.session().has_begun => return None,
-            _ => self.proxy.route.connect_to_holdfast().ok()?,
+            _ => {
+                let opened = protect(self.proxy.route.connect_to_holdfast().ok()?, self.must_log_in).await;
+                self.accept_server(opened)?
+            }
         };
 
         let reply_mode = self.session().reply_mode_request();
