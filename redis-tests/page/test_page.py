@@ -156,8 +156,8 @@ def test_a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
             details.get_by_text("worker-6 (shipping, ").wait_for()
             details.locator(".holds").wait_for()
             holds = details.locator(".holds li").all_inner_texts()
-            for hold, owner, end in zip(holds, (3, 2, 1), ("forced by the user default (on-call", "expired", "released"),
-                                        strict=False):
+            ends = ("forced by the user default (on-call", "expired", "released")
+            for hold, owner, end in zip(holds, (3, 2, 1), ends, strict=False):
                 assert f"worker-{owner}" in hold and end in hold, holds
             starts = window.page.evaluate(BAR_STARTS)
             assert len(starts) == 3 and starts[0] > starts[1] > starts[2], starts

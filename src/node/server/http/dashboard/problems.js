@@ -86,7 +86,7 @@ function overlapCard(group) {
         'client-addr': hold['next-client-addr'],
     };
 
-    return h('section', { key: `overlap ${JSON.stringify(group.name)}`, class: 'card danger overlap' },
+    return h('section', { key: idOf(hold), class: 'card danger overlap' },
         h('h2', '', `Overlap of ${duration(hold['overlap-ms'])} on `, searchLink('history', hold.key), ' ',
             h('small', '', commas(database(hold), count > 1 && `${plural(count, 'overlap')} on `),
                 count > 1 && name(group.name))),
@@ -149,7 +149,7 @@ function listCard(title, className, lines, moreHref) {
  */
 function lockLine(group, state, signs) {
     const [lock, ...others] = group.items;
-    return h('li', { key: JSON.stringify(group.name) },
+    return h('li', { key: idOf(lock) },
         searchLink('age', lock.key),
         h('span', '', `${state} by `, ownerAndClient(lock),
             others.length > 0 && h('span', 'quiet', ', like other keys of ', name(group.name))),
