@@ -39,11 +39,7 @@ func (ws *waits) await(open context.Context, claim *claim) (grant, error) {
 		ws.admit(w)
 		return grant, nil
 	}
-	unlock := ws.leave(w)
-	// A program without a Client has no Close that could wait for this.
-	if claim.isStandalone && unlock != nil && ws.nodes.outage() == nil {
-		unlock.await(standaloneLimit)
-	}
+	ws.leave(w)
 	return grant, err
 }
 

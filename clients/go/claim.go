@@ -30,7 +30,6 @@ type claim struct {
 
 	isIndependent bool
 	isCampaign    bool
-	isStandalone  bool // see Acquire
 	nesting
 }
 
@@ -127,8 +126,8 @@ func (c *claim) name() string {
 
 // wrap adds the keys and the matching error of this package to err, unless it is nil.
 func (c *claim) wrap(err error) error {
-	if err == nil || c.isStandalone {
-		return err
+	if err == nil {
+		return nil
 	}
 	return fmt.Errorf("lock %s: %w", c.name(), classify(err))
 }

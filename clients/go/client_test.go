@@ -82,13 +82,13 @@ func TestCloseEndsWaitsAndReleasesNothing(t *testing.T) {
 	}
 }
 
-func TestManyCallsOfAcquireShareAClient(t *testing.T) {
-	_, rdb := connect(t)
+func TestManyCallsShareAClient(t *testing.T) {
+	locks, _ := connect(t)
 	var tasks sync.WaitGroup
 	var count atomic.Int64
 	for range 200 {
 		tasks.Go(func() {
-			lock, err := holdfast.Acquire(t.Context(), rdb, t.Name(), time.Minute)
+			lock, err := locks.Lock(t.Context(), t.Name())
 			if err == nil {
 				before := count.Load()
 				time.Sleep(time.Millisecond)

@@ -24,7 +24,7 @@ var (
 	// ErrWrongType says that the key holds data instead of a lock.
 	ErrWrongType = errors.New("holdfast: the key holds data")
 	// ErrNotHoldfast says that the server does not know the commands of holdfast.
-	ErrNotHoldfast = errors.New("holdfast: this server is not holdfast")
+	ErrNotHoldfast = errors.New("holdfast: this server is not holdfast, and this library works only with holdfast")
 	// ErrClosed says that the client is closed.
 	ErrClosed = errors.New("holdfast: the client is closed")
 )
@@ -110,8 +110,7 @@ func refusesLogin(err error) bool {
 	return isReply(err, "NOAUTH", "WRONGPASS", "DENIED")
 }
 
-// refusesQueue reports whether the server is too old for QUEUE, or the user may not use its channel.
+// refusesQueue reports whether the user may not use the channel of QUEUE.
 func refusesQueue(err error) bool {
-	return isReply(err, "ERR syntax error", "ERR 'queue' needs feature level") ||
-		isReply(err, "NOPERM") && strings.Contains(err.Error(), "channels")
+	return isReply(err, "NOPERM") && strings.Contains(err.Error(), "channels")
 }

@@ -86,7 +86,7 @@ func (c *claim) nestIn(ctx context.Context, client *Client) error {
 			continue
 		}
 		if c.mayWait() && c.excludes(outer.claim) {
-			if c.awaited = outer; c.isAttachedTo(outer) && !c.isStandalone {
+			if c.awaited = outer; c.isAttachedTo(outer) {
 				return ErrDeadlock
 			}
 			return nil // with a nested owner, the server would report a deadlock
@@ -122,7 +122,7 @@ func (c *claim) isAttachedTo(outer *hold) bool {
 // seemsDeadlocked reports whether the claim still waits for an enclosing hold. A context that cannot end belongs to
 // work that is meant to outlive that hold.
 func (c *claim) seemsDeadlocked() bool {
-	return c.awaited != nil && c.awaited.isOpen() && c.ctx.Done() != nil && !c.isStandalone
+	return c.awaited != nil && c.awaited.isOpen() && c.ctx.Done() != nil
 }
 
 // followEnclosing ends the context of h when the enclosing lock is lost. h itself stays held until its release.

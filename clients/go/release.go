@@ -33,9 +33,6 @@ func (h *hold) release() error {
 		return ErrLost
 	}
 	h.client.reporter.tell(Event{Kind: EventReleased}, h.claim, h.granted)
-	if h.claim.isStandalone {
-		return nil
-	}
 	return h.claim.wrap(err)
 }
 
@@ -51,9 +48,6 @@ func (h *hold) unlock() (wasHeld bool, _ error) {
 func (h *hold) leaveToExpire() (wasHeld bool, _ error) {
 	h.client.waits.vacate(h.line)
 	r := h.awaitRelease(h.sendRelease(h.client.renewals, h.claim.renew(h.restOfShortestHold, "FINAL")))
-	if isReply(r.err, "ERR syntax error") { // a server of version 0.1
-		r = h.awaitRelease(h.sendRelease(h.client.renewals, h.claim.renew(h.restOfShortestHold)))
-	}
 	wasHeld = slices.Equal(r.tokens(h.claim), h.tokens) || r.isRepeated && h.restOfShortestHold() <= 0
 	if !wasHeld && (r.err == nil || isReply(r.err, "WRONGTYPE")) {
 		h.awaitRelease(h.sendRelease(h.client.urgent, h.claim.unlock())) // other keys may still be held
@@ -72,16 +66,13 @@ func (h *hold) sendRelease(via *pipeline, r *request) *request {
 
 // awaitRelease opens a connection for this one request if the client is closed.
 func (h *hold) awaitRelease(request *request) reply {
-	nodes, limit := h.client.nodes, releaseLimit
-	if h.claim.isStandalone {
-		limit = standaloneLimit
-	}
-	r, ok := request.await(limit)
+	nodes := h.client.nodes
+	r, ok := request.await(releaseLimit)
 	if errors.Is(r.err, redis.ErrClosed) {
 		nodes = nodes.reopen()
 		defer nodes.close()
 		newPipeline(nodes, 1).send(request)
-		r, ok = request.await(limit)
+		r, ok = request.await(releaseLimit)
 	}
 	if !ok {
 		r.err = cmp.Or(nodes.outage(), ErrUnavailable)

@@ -93,17 +93,12 @@ func (s *search) considerStrangers() {
 
 func (s *search) isDecided() bool {
 	switch {
-	case s.from != nil && slices.ContainsFunc(s.usable, s.isOwnLeader):
+	case s.from != nil && slices.ContainsFunc(s.usable, answer.isLeader):
 		return true
 	case s.usable != nil || s.refusal != nil:
 		return s.hasProbedAll(1)
 	}
 	return !s.nodes.hasContact.Load() && s.hasProbedAll(2)
-}
-
-// isOwnLeader is false for another address without ids, which may be a separate server.
-func (s *search) isOwnLeader(a answer) bool {
-	return a.isLeader() && (a.ids != nil || a.address == s.from.address)
 }
 
 func (s *search) hasProbedAll(times int) bool {
@@ -118,7 +113,6 @@ func (s *search) result() (*redis.Options, error) {
 		return nil, nil
 	}
 
-	// The order of the list breaks a tie, so that all processes choose the same of several separate servers.
 	slices.SortFunc(s.usable, func(a, b answer) int { return s.rank(a.address) - s.rank(b.address) })
 	if s.from == nil {
 		if err := s.nodes.cluster.learn(s.usable); err != nil {

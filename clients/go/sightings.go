@@ -31,7 +31,7 @@ type sighting struct {
 }
 
 func (ss *sightings) of(c *claim) (all []*sighting) {
-	if ss.isDenied.Load() || c.isStandalone {
+	if ss.isDenied.Load() {
 		return nil
 	}
 	ss.mu.Lock()

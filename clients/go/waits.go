@@ -192,13 +192,13 @@ func (ws *waits) vacate(l *line) {
 	}
 }
 
-// leave gives up the place of a waiter, or the lock that it was granted meanwhile. It returns that request, or nil.
-func (ws *waits) leave(w *waiter) *request {
+// leave gives up the place of a waiter, or the lock that it was granted meanwhile.
+func (ws *waits) leave(w *waiter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	defer ws.remove(w)
 	if w.via == nil {
-		return nil
+		return
 	}
 	limit := max(placeTTL, w.claim.ttl)
 	unlock := func(via *pipeline) *request {
@@ -207,13 +207,14 @@ func (ws *waits) leave(w *waiter) *request {
 		return r
 	}
 	if w.pending == nil {
-		return unlock(ws.ordinary)
+		unlock(ws.ordinary)
+		return
 	}
 	// In the same pipeline, UNLOCK cannot overtake the last LOCK.
 	w.via.withdraw(w.pending)
 	last := unlock(w.via)
 	if w.method != blocking {
-		return last
+		return
 	}
 	go func() {
 		last.await(limit)
@@ -221,7 +222,7 @@ func (ws *waits) leave(w *waiter) *request {
 		defer ws.mu.Unlock()
 		ws.settle(w)
 	}()
-	return unlock(ws.ordinary) // ends the blocked request
+	unlock(ws.ordinary) // ends the blocked request
 }
 
 // remove needs the mutex.

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lib import ROOT, THIRD_PARTY, crashes, evidence
+from lib import ROOT, crashes, evidence
 from lib.harness import Client
 from lib.jvm import redisson_class_path
 from lib.network import isolate
@@ -51,7 +51,7 @@ func main() {
 %s}
 """
 # A module that uses clients/go.
-GO_MODULE = THIRD_PARTY / "programs" / "holder"
+GO_MODULE = ROOT / "redis-tests" / "libraries" / "drivers" / "go"
 # What a guide expects on the reader's machine.
 BEFORE = {
     "docs/operating/migration.md": """

@@ -47,6 +47,8 @@ PLAIN = {
     "redis://app:{pw}@{h}": Reads(user="app"),
     "app:{pw}@{h}": Reads(user="app"),
     "redis://app:p%40%2C@{h}": Reads(user="app"),
+    "redis://app:x%2Cy%25@{h}": Reads(user="app"),
+    "redis://app:p?a=b@{h}": Reads(user="app"),
     "redis://app:p@{h}/s#w^o%r+d:?@{h}/2": Reads(2, "app"),
     "redis://app:{pw}@{down},{h}": Reads(user="app"),
     "redis://app:{pw}@{down},redis://{h}": Reads(user="app"),
@@ -60,6 +62,7 @@ PLAIN = {
     "redis://app:{pw}@{h}/2,{h}": Refuses("database"),
     "redis://app:{pw}@{h}?ssl=true": Refuses("rediss://"),
     "redis://app:{pw}@{h}?tls=true": Refuses("rediss://"),
+    "redis://app:{pw}@{h}?sslmode=require": Refuses("rediss://"),
     "http://app:{pw}@{h}": Refuses(),
 }
 WITH_TLS = {
@@ -89,7 +92,7 @@ class Table(contextlib.ExitStack):
         _, self.misnamed = self.start_server("elsewhere")
         self.names = {"h": self.server.address, "tls": tls, "path": path, "pw": PASSWORD,
                       "down": self.enter_context(closing_address())}
-        passwords = [PASSWORD, "p@,", f"p@{self.server.address}/s#w^o%r+d:?"]
+        passwords = [PASSWORD, "p@,", "x,y%", "p?a=b", f"p@{self.server.address}/s#w^o%r+d:?"]
         self.server.ask("ACL", "SETUSER", "app", "on", "~*", "&*", "+@all", *(f">{each}" for each in passwords))
         return self
 

@@ -2,12 +2,10 @@
 
 import time
 
-from lib import releases
 from lib.server import Server
 from lib.waiting import wait_until
-from libraries import earlier
 from libraries.clusters import started
-from libraries.stage import Stage, urls
+from libraries.stage import LOGIN, Stage, add_user, urls
 
 SEPARATE = "not nodes of the same cluster"
 
@@ -45,9 +43,9 @@ def moves_on_after_a_refused_login(library):
 
 
 def refuses_servers_that_share_no_locks(library):
-    with Server() as first, Server() as second, Stage(library, [first, second], login=earlier.LOGIN) as stage:
-        earlier.add_user(first)
-        earlier.add_user(second)
+    with Server() as first, Server() as second, Stage(library, [first, second], login=LOGIN) as stage:
+        add_user(first)
+        add_user(second)
 
         def refusal():
             """On a busy machine, one server may answer the first search too late."""
@@ -56,36 +54,6 @@ def refuses_servers_that_share_no_locks(library):
 
         text = wait_until("the client refuses its addresses", refusal, seconds=20, pause_s=2)
         assert all(part in text for part in (SEPARATE, first.address, second.address)), text
-
-
-def refuses_an_old_server_that_shares_no_locks(library):
-    """Its ids come from INFO, and those of the other one from HELLO."""
-    binary = releases.program(earlier.WITHOUT_IDS)
-    with Server(binary=binary) as old, Server() as new, Stage(library, [old, new]) as stage:
-        wait_until("the client refuses its addresses",
-                   lambda: SEPARATE in " ".join(stage.start().lock(stage.key()).line()), seconds=20, pause_s=2)
-
-
-def takes_the_first_of_servers_that_it_cannot_compare(library):
-    binary = releases.program(earlier.WITHOUT_IDS)
-    with (Server(binary=binary) as first, Server(binary=binary) as second,
-          Stage(library, [first, second], login=earlier.LOGIN) as stage):
-        def takes_the_first():
-            """It answers last. On a busy machine, that can be too late."""
-            driver, key = stage.driver.connect(urls(stage.nodes, earlier.LOGIN)), stage.key()
-            second.ask("ACL", "LOG", "RESET")
-            first.stop()
-            task = driver.lock(key)
-            wait_until("the second has refused INFO, or the request has ended", lambda: not task.is_quiet()
-                       or any(b"info" in row for row in second.ask("ACL", "LOG")), pause_s=0.005)
-            time.sleep(0.03)
-            first.resume()
-            task.held()
-            return first.ask("EXISTS", key)
-
-        earlier.add_user(first)
-        earlier.add_user(second)
-        wait_until("the client takes the first address", takes_the_first, seconds=30)
 
 
 def never_moves_to_a_separate_server(library):
@@ -106,4 +74,3 @@ def never_moves_to_a_separate_server(library):
 
 ALL = [prefers_the_leader_and_logs_a_move, keeps_its_login_at_the_next_node, moves_on_after_a_refused_login,
        refuses_servers_that_share_no_locks, never_moves_to_a_separate_server]
-WITH_OLD_SERVERS = [refuses_an_old_server_that_shares_no_locks, takes_the_first_of_servers_that_it_cannot_compare]

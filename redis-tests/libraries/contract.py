@@ -286,7 +286,7 @@ QUICK = [takes_and_hands_over, readers_share_and_a_writer_waits, semaphore_admit
          release_reports_a_deleted_key, refuses_bad_requests, nested_request_for_a_held_key_fails, hears_of_its_turn,
          cancellation_at_the_grant_leaves_no_lock, burst_of_tasks_gets_one_key, observer_follows_an_election]
 # These also hold on a server without QUEUE.
-BASIC = [*QUICK, gives_up_at_its_limit, signals_a_deleted_or_replaced_key, holds_and_waits_share_ten_connections]
-SHORT = [*BASIC, tasks_get_one_key_in_order, server_reports_a_nested_deadlock]
+SHORT = [*QUICK, gives_up_at_its_limit, signals_a_deleted_or_replaced_key, holds_and_waits_share_ten_connections,
+         tasks_get_one_key_in_order, server_reports_a_nested_deadlock]
 ALL = [*SHORT, renews_each_kind_of_lock, killed_client_delays_others_for_one_lease,
        frozen_client_loses_its_lock_and_waits_again, finished_program_ends_without_closing]

@@ -1,4 +1,4 @@
-"""What users of earlier releases have: the sources and README programs of the last one, and the first ACL line."""
+"""What users of the last release have: its sources and the programs of its READMEs."""
 
 import re
 import subprocess
@@ -6,18 +6,6 @@ import subprocess
 from lib import ROOT, releases
 
 RELEASE = releases.LAST
-# The last release whose HELLO has no ids.
-WITHOUT_IDS = "0.3.0"
-# The libraries need nothing that these servers lack.
-SERVERS = ("0.2.0", WITHOUT_IDS, RELEASE)
-# The ACL line in the manual of 0.2.0.
-RIGHTS = ["&holdfast_queue:*", "+lock", "+unlock", "+mlock", "+munlock", "+lockwatch", "+subscribe", "+ping", "+select"]
-LOGIN = "app:secret@"
-
-
-def add_user(server, keys="*"):
-    """Creates the user of LOGIN, with RIGHTS."""
-    server.ask("ACL", "SETUSER", "app", "on", ">secret", f"~{keys}", *RIGHTS)
 
 
 def sources(home):

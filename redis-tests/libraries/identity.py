@@ -11,6 +11,7 @@ from pathlib import Path
 from lib import BINARY
 from lib.nodes import Node
 from lib.processes import free_port
+from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 from libraries.clusters import started
 from libraries.stage import urls
@@ -38,8 +39,8 @@ def bootstrap(nodes):
 
 
 @contextlib.contextmanager
-def a_reinstalled_leader(binaries):
-    with started(binaries=binaries) as cluster:
+def a_reinstalled_leader():
+    with started() as cluster:
         nodes = sorted(cluster.nodes, key=Node.leads, reverse=True)
 
         def change():
@@ -50,9 +51,23 @@ def a_reinstalled_leader(binaries):
 
 
 @contextlib.contextmanager
-def two_reinstalled_nodes_and_a_crash(binaries):
+def redis_in_the_place_of_the_leader():
+    with started() as cluster, contextlib.ExitStack() as servers:
+        nodes = sorted(cluster.nodes, key=Node.leads, reverse=True)
+
+        def change():
+            nodes[0].kill()
+            redis = Server(binary="redis-server")
+            redis.port = nodes[0].port
+            servers.enter_context(redis)
+
+        yield nodes, change
+
+
+@contextlib.contextmanager
+def two_reinstalled_nodes_and_a_crash():
     """The two are separate servers, so they are no majority."""
-    with started(binaries=binaries) as cluster:
+    with started() as cluster:
         def change():
             cluster.nodes[2].kill()
             reinstall(cluster.nodes[1])
@@ -62,8 +77,8 @@ def two_reinstalled_nodes_and_a_crash(binaries):
 
 
 @contextlib.contextmanager
-def a_new_cluster_at_two_of_three_addresses(binaries):
-    with started(binaries=binaries) as cluster:
+def a_new_cluster_at_two_of_three_addresses():
+    with started() as cluster:
         def change():
             for node in cluster.nodes:
                 node.kill()
@@ -74,9 +89,9 @@ def a_new_cluster_at_two_of_three_addresses(binaries):
 
 
 @contextlib.contextmanager
-def a_stall_beside_a_larger_cluster(binaries):
+def a_stall_beside_a_larger_cluster():
     """The own node answers last. On an overloaded machine, that can be after the timeout of the probes."""
-    with started("--cluster-move-leader", "no", binaries=binaries) as cluster:
+    with started("--cluster-move-leader", "no") as cluster:
         own, others = cluster.followers()[0], add_spare_nodes(cluster, 2)
 
         def change():
@@ -88,9 +103,9 @@ def a_stall_beside_a_larger_cluster(binaries):
 
 
 @contextlib.contextmanager
-def the_replacement_of_all_members(binaries):
+def the_replacement_of_all_members():
     """Three of six addresses are no majority, so only the permanent id lets a client follow."""
-    with started(binaries=binaries) as cluster:
+    with started() as cluster:
         old = cluster.nodes.copy()
         new = add_spare_nodes(cluster, 3)
 
@@ -151,7 +166,8 @@ def follows_its_cluster(stage, wait_for_change):
 
 REINSTALLED = (a_reinstalled_leader, stays_with_its_cluster)
 MOVED = (the_replacement_of_all_members, follows_its_cluster)
-WITHOUT_PERMANENT_ID = [REINSTALLED, (two_reinstalled_nodes_and_a_crash, advises_a_restart),
-                        (a_new_cluster_at_two_of_three_addresses, adopts_the_cluster_and_loses_its_lock),
-                        (a_stall_beside_a_larger_cluster, stays_with_its_cluster)]
-SHORT, ALL = [REINSTALLED, MOVED], [*WITHOUT_PERMANENT_ID, MOVED]
+SHORT = [REINSTALLED, MOVED]
+ALL = [*SHORT, (redis_in_the_place_of_the_leader, stays_with_its_cluster),
+       (two_reinstalled_nodes_and_a_crash, advises_a_restart),
+       (a_new_cluster_at_two_of_three_addresses, adopts_the_cluster_and_loses_its_lock),
+       (a_stall_beside_a_larger_cluster, stays_with_its_cluster)]

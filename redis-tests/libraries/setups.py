@@ -8,8 +8,8 @@ from lib import ROOT
 from lib.processes import free_port
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
-from libraries import contract, earlier
-from libraries.stage import Stage, fields, urls
+from libraries import contract
+from libraries.stage import LOGIN, Stage, add_user, fields, urls
 
 
 def logs_in_with_tls_and_selects_the_database(library):
@@ -46,13 +46,28 @@ def waits_without_the_right_to_subscribe(library):
             contract.burst_of_tasks_gets_one_key(stage)
 
 
-def reports_a_wrong_or_missing_server(library):
-    with Server(binary="redis-server") as redis, Stage(library, [redis]) as stage:
-        stage.driver.lock("job").fails("notholdfast")
-        redis.kill()
-        driver = stage.start()
-        driver.lock("job").fails("unavailable")
-        driver.finish()
+def says_that_it_needs_holdfast(library):
+    """One address gets LOCK at once. With several, the library first asks each for its ids."""
+    with (Server(binary="redis-server") as redis, Server(binary="redis-server") as second, Server() as holdfast,
+          Stage(library, [redis]) as stage):
+        for servers in ([redis], [redis, second]):
+            text = stage.driver.connect(urls(servers)).lock("job").fails("notholdfast")
+            assert "works only with holdfast" in text, text
+
+        def refuses_the_list():
+            """On a busy machine, Redis may answer the first search too late."""
+            words = stage.driver.connect(urls([holdfast, redis])).lock(stage.key()).line()
+            return words[:2] == ["error", "notholdfast"]
+
+        wait_until("the client refuses Redis beside holdfast", refuses_the_list, seconds=20, pause_s=2)
+        assert redis.ask("DBSIZE") == second.ask("DBSIZE") == 0
+
+
+def reports_a_missing_server(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        server.kill()
+        stage.driver.lock("job").fails("unavailable")
+        stage.driver.finish()
 
 
 def only_tokens_grant_a_lock(library):
@@ -66,11 +81,11 @@ def only_tokens_grant_a_lock(library):
 
 
 def asks_only_once_for_holders_that_it_may_not_see(library):
-    with Server() as server, Stage(library, [server], login=earlier.LOGIN) as stage:
+    with Server() as server, Stage(library, [server], login=LOGIN) as stage:
         def denials():
             return sum(row["count"] for row in map(fields, server.ask("ACL", "LOG")) if row["object"] == b"locks|get")
 
-        earlier.add_user(server)
+        add_user(server)
         stage.driver.lock("first").held().release()
         stage.take("job")
         wait_until("it has asked",
@@ -93,7 +108,7 @@ def signals_a_frozen_server_before_the_lease_ends(library):
 
 def names_a_missing_right_as_the_reason(library):
     with Server() as server, Stage(library, [server], login="app:secret@") as stage:
-        earlier.add_user(server, "job")
+        add_user(server, "job")
         task = stage.driver.lock("job", ttl_s=contract.TTL_S).held()
         stage.driver.begin("holders", "job").fails("denied")
         server.ask("ACL", "SETUSER", "app", "+locks|get", "-lock")
@@ -141,8 +156,9 @@ def reports_a_failed_release_and_repeats_it(library):
         waiter.held().release()
 
 
+SHORT = [says_that_it_needs_holdfast, only_tokens_grant_a_lock]
 ALL = [logs_in_with_tls_and_selects_the_database, reports_missing_rights, waits_without_the_right_to_subscribe,
-       reports_a_wrong_or_missing_server, signals_a_frozen_server_before_the_lease_ends,
+       says_that_it_needs_holdfast, reports_a_missing_server, signals_a_frozen_server_before_the_lease_ends,
        reports_a_failed_release_and_repeats_it, names_a_missing_right_as_the_reason, is_silent_while_all_is_well,
        returns_at_its_limit_from_a_frozen_server, scoped_call_returns_its_result_after_a_failed_release,
        only_tokens_grant_a_lock, asks_only_once_for_holders_that_it_may_not_see]

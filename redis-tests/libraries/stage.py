@@ -7,6 +7,9 @@ from lib.waiting import wait_until
 from libraries.driver import Driver
 
 numbers = itertools.count(100_000)
+# The permissions that the manual requires, without the optional one.
+RIGHTS = ["&holdfast_queue:*", "+lock", "+unlock", "+mlock", "+munlock", "+lockwatch", "+subscribe", "+ping", "+select"]
+LOGIN = "app:secret@"
 
 
 class Library:
@@ -31,6 +34,11 @@ class Library:
 
 def fields(reply):
     return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
+
+
+def add_user(server, keys="*"):
+    """Creates the user of LOGIN, with RIGHTS."""
+    server.ask("ACL", "SETUSER", "app", "on", ">secret", f"~{keys}", *RIGHTS)
 
 
 def urls(nodes, login=""):

@@ -63,25 +63,32 @@ class Suite:
         self.client.side_by_side(lambda each: self.play(each, scenarios, each, "own servers"), self.libraries, at_once)
 
     def strike(self, fault, nodes, title, how="urls", scenario=faults.holds_waits_and_observes, **options):
-        """Strikes the first nodes when all libraries are ready."""
+        """Strikes the first nodes when all libraries are ready. Returns whether that has happened."""
         libraries = [each for each in self.libraries if how in each.hows and each.plays(scenario)]
         for library in libraries.copy():
             if why := library.no_failover.get((library.name, how)):
                 self.client.record(library.name, "skipped", f"{library.name}, {how}, {fault.name}: {why}")
                 libraries.remove(library)
-        ready = threading.Barrier(max(len(libraries), 1), lambda: fault.strike(nodes), timeout=120)
+        struck = threading.Event()
+
+        def hit():
+            fault.strike(nodes)
+            struck.set()
 
         def play(library):
             with (self.client.check(f"{library.name}, {title}: {words_of(scenario)} through {fault.name}"),
                   Stage(library, nodes, how=how, **options) as stage):
                 scenario(stage, ready.wait)
+                assert struck.is_set(), "the scenario has not waited for the fault"
 
+        ready = threading.Barrier(max(len(libraries), 1), hit, timeout=120)
         self.client.side_by_side(play, libraries, ready.parties)
+        return struck.is_set()
 
-    def change_servers(self, rows, title, binaries=()):
+    def change_servers(self, rows, title):
         for setting, scenario in rows:
             if self.word in scenario.__name__:
-                with setting(binaries) as (nodes, change):
+                with setting() as (nodes, change):
                     fault = SimpleNamespace(name=words_of(setting), strike=lambda _, change=change: change())
                     self.strike(fault, nodes, title, scenario=scenario)
 

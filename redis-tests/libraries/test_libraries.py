@@ -11,7 +11,7 @@ from lib.packages import BUILT, SOURCES
 from lib.server import Server
 from libraries import addresses, choice, connections, contract, earlier, faults, holds, identity, setups, stock
 from libraries.clusters import started
-from libraries.stage import Library, urls
+from libraries.stage import LOGIN, Library, add_user, urls
 from libraries.suite import HERE, Suite
 
 
@@ -61,19 +61,20 @@ def test_identity(suite):
 def test_short_leases(suite):
     for fault in faults.MINORITIES:
         with started(kind=fault.cluster) as cluster:
-            suite.strike(fault, fault.line_up(cluster), "URLs", scenario=faults.keeps_short_leases)
+            has_struck = suite.strike(fault, fault.line_up(cluster), "URLs", scenario=faults.keeps_short_leases)
+            assert has_struck, f"no library has met {fault.name}"
 
 
 @pytest.mark.gate
 def test_faults(suite):
     for fault in [faults.FROZEN_LEADER] if suite.is_short else faults.ALL:
         with started() as cluster:
-            suite.strike(fault, fault.line_up(cluster), "URLs")
+            assert suite.strike(fault, fault.line_up(cluster), "URLs"), f"no library has met {fault.name}"
 
 
 @pytest.mark.gate
 def test_setups(suite):
-    suite.play_alone([setups.only_tokens_grant_a_lock] if suite.is_short else setups.ALL, at_once=8)
+    suite.play_alone(setups.SHORT if suite.is_short else setups.ALL, at_once=8)
 
 
 @pytest.mark.gate
@@ -89,6 +90,9 @@ def test_clients(suite):
             suite.play_all(scenarios, cluster.nodes, how, how)
             nodes = faults.KILLED_LEADER.line_up(cluster)
             suite.strike(faults.KILLED_LEADER, nodes, how, how, entrances=nodes[1:] if how == "client" else nodes)
+    with Server() as server:
+        server.ask("ACL", "SETUSER", "default", "resetchannels")
+        suite.play_all(contract.QUICK, [server], "no permission for the channel", "client")
 
 
 def test_agent(suite):
@@ -101,20 +105,12 @@ def test_agent(suite):
 
 
 def test_old_server(suite):
-    suite.play_alone(choice.WITH_OLD_SERVERS, at_once=2)
-    for release in (earlier.WITHOUT_IDS, earlier.RELEASE):
-        suite.change_servers(identity.WITHOUT_PERMANENT_ID, f"nodes of {release}", 3 * [releases.program(release)])
-    for release in earlier.SERVERS:
-        with started(binaries=3 * [releases.program(release)]) as cluster:
-            nodes, title = faults.FROZEN_LEADER.line_up(cluster), f"nodes of {release}, the first ACL line"
-            earlier.add_user(nodes[0])
-            scenarios = [each for each in contract.QUICK + holds.QUICK if each is not holds.lists_the_holders]
-            suite.play_all(scenarios, nodes, title, login=earlier.LOGIN)
-            suite.strike(faults.FROZEN_LEADER, nodes, title, login=earlier.LOGIN)
-    with Server(binary=releases.program("0.1.2")) as server:
-        suite.play_all([*contract.BASIC, holds.shortest_hold_outlasts_the_release], [server], "server 0.1.2")
-    with Server("--cluster-feature-level-max", 2) as server:
-        suite.play_all(contract.QUICK, [server], "feature level 2", "client")
+    with started(binaries=3 * [releases.program()]) as cluster:
+        nodes, title = faults.FROZEN_LEADER.line_up(cluster), f"nodes of {earlier.RELEASE}, the fewest permissions"
+        add_user(nodes[0])
+        scenarios = [each for each in contract.QUICK + holds.QUICK if each is not holds.lists_the_holders]
+        suite.play_all(scenarios, nodes, title, login=LOGIN)
+        suite.strike(faults.FROZEN_LEADER, nodes, title, login=LOGIN)
 
 
 def test_together(suite):
@@ -134,7 +130,7 @@ def test_old_libraries(suite):
 
 def test_old_programs(suite):
     old, scenarios = suite.using(suite.build_old("old_drivers")), contract.SHORT + holds.QUICK
-    with Server(binary=releases.program(earlier.RELEASE)) as server:
+    with Server(binary=releases.program()) as server:
         old.play_all(scenarios, [server], f"driver and server of {earlier.RELEASE}")
     with Server() as server:
         old.play_all(scenarios, [server], f"driver of {earlier.RELEASE}")

@@ -64,6 +64,8 @@ export class ClientClosed extends LockError {
     override name = 'ClientClosed';
 }
 
+export const NOT_HOLDFAST = 'this server is not holdfast, and this library works only with holdfast';
+
 const TEMPORARY = /^(READONLY|LOADING|BUSY|CLUSTERDOWN|MASTERDOWN|TRYAGAIN|NOREPLICAS|ERR max number of clients) /;
 
 /** Errors of a program, as opposed to those of a network. */
@@ -94,7 +96,7 @@ export function translate(cause: Error, subject: string): LockError {
     if (isTemporary(cause)) return as(Unavailable, `no server: ${message}`);
     if (refusesLogin(cause) || lacksRight(cause)) return as(AccessDenied, message);
     if (isWrongType(cause)) return as(WrongType, 'the key holds data instead of a lock');
-    if (message.startsWith('ERR unknown command')) return as(NotHoldfast, 'this server is not holdfast');
+    if (message.startsWith('ERR unknown command')) return as(NotHoldfast, NOT_HOLDFAST);
     return as(LockError, message);
 }
 
@@ -126,7 +128,7 @@ export function isWrongType(error: Error): boolean {
     return error.message.startsWith('WRONGTYPE');
 }
 
-/** Whether the server is too old for QUEUE, or the user may not use its channel. */
+/** Whether the user may not use the channel of QUEUE. */
 export function refusesQueue(error: Error): boolean {
-    return /^(ERR syntax error|ERR 'queue' needs feature level|NOPERM .* channels)/.test(error.message);
+    return /^NOPERM .* channels/.test(error.message);
 }

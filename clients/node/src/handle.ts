@@ -4,7 +4,9 @@ import type { LossReason } from './errors.js';
 import type { Hold } from './hold.js';
 
 /** A held lock. The library renews it until `release`, or the end of the scope of `await using`. */
-export interface Lock extends AsyncDisposable {
+export interface HeldLock extends AsyncDisposable {
+    /** The keys on the server, with the `keyPrefix`. */
+    readonly keys: readonly string[];
     /** The name of this hold on the server. */
     readonly owner: string;
     /** The fencing token. Send it with each write, and let the storage refuse a lower one than it has seen. */
@@ -20,12 +22,6 @@ export interface Lock extends AsyncDisposable {
      * the library then keeps trying until the lease ends. Further calls have the same result.
      */
     readonly release: () => Promise<void>;
-}
-
-/** The `Lock` that a client of `connect` returns. */
-export interface HeldLock extends Lock {
-    /** The keys on the server, with the `keyPrefix`. */
-    readonly keys: readonly string[];
     /** Why the lock was lost, if it was. */
     readonly lossReason: LossReason | undefined;
 }
@@ -49,7 +45,7 @@ export class Handle implements HeldLock {
         this.#hold = hold;
     }
 
-    static holdOf(lock: Lock | null): Hold | undefined {
+    static holdOf(lock: HeldLock | null): Hold | undefined {
         return lock instanceof Handle ? lock.#hold : undefined;
     }
 
@@ -68,7 +64,7 @@ const dropped = new FinalizationRegistry<Hold>(({ isActive, session, claim }) =>
 });
 
 /** Warns once no code can release `lock`. Renewals continue: a program may guard its whole run in this way. */
-export function watchForDrop<T extends Lock>(lock: T, hold: Hold): T {
+export function watchForDrop(lock: HeldLock, hold: Hold): HeldLock {
     // A registered object survives until a full collection, which is too expensive for each short hold.
     hold.onFirstRenewal = () => dropped.register(lock.release, hold);
     return lock;

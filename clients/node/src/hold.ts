@@ -60,9 +60,9 @@ export class Hold {
         if (!this.isActive) throw this.loss ?? new LockLost(`${this.claim.subject}: it was released`);
     }
 
-    release(limitMs = RELEASE_MS): Promise<void> {
+    release(): Promise<void> {
         this.#checkDeadline(); // first, because a listener of the signal may call `release`, too
-        return (this.#released ??= this.#release(limitMs));
+        return (this.#released ??= this.#release());
     }
 
     /** Signals the loss or begins a renewal if one is due, and sets the timer for the next of them. */
@@ -166,12 +166,12 @@ export class Hold {
         holds.delete(this);
     }
 
-    async #release(limitMs: number): Promise<void> {
+    async #release(): Promise<void> {
         const { claim, session } = this;
         const isKept = this.isActive && claim.holdAtLeastMs > 0 && this.#shortestHoldRestMs() >= 1;
         if (this.isActive) this.#stop();
-        const replied = isKept ? this.#keep('FINAL') : this.#unlock();
-        const reply = await within(limitMs, replied);
+        const replied = isKept ? this.#keep() : this.#unlock();
+        const reply = await within(RELEASE_MS, replied);
 
         if (!this.loss)
             this.#end(reply && this.#wasDeleted(reply, isKept) ? lossOf(claim.subject, 'deleted') : undefined);
@@ -188,13 +188,11 @@ export class Hold {
     }
 
     /** Lets the lease end with the shortest hold. */
-    async #keep(...final: string[]): Promise<Reply> {
+    #keep(): Promise<Reply> {
         const { claim, session } = this;
-        const command = (): Words => claim.renew(Math.max(this.#shortestHoldRestMs(), 1), ...final);
+        const command = (): Words => claim.renew(Math.max(this.#shortestHoldRestMs(), 1), 'FINAL');
         const lifetimeMs = Math.max(claim.ttlMs, RELEASE_MS);
-        const reply = await session.urgent.call(command, { lifetimeMs, after: this.#renewal });
-        // A server of version 0.1 does not know FINAL.
-        return final.length > 0 && reply.error?.message.startsWith('ERR syntax error') ? this.#keep() : reply;
+        return session.urgent.call(command, { lifetimeMs, after: this.#renewal });
     }
 
     #shortestHoldRestMs(): number {

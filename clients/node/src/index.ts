@@ -9,7 +9,6 @@
  * @packageDocumentation
  */
 
-export { acquire, type AcquireOptions } from './acquire.js';
 export type { Leader } from './election.js';
 export type { RedisClient as Client } from './endpoints.js';
 export {
@@ -24,7 +23,7 @@ export {
     Unavailable,
     WrongType,
 } from './errors.js';
-export type { HeldLock, Lock } from './handle.js';
+export type { HeldLock } from './handle.js';
 export type { Holder } from './holders.js';
 export { connect, type Attempt, type Locks } from './locks.js';
 export type { AttemptOptions, ConnectOptions, LockOptions, WaitOptions } from './options.js';

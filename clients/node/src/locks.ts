@@ -9,7 +9,7 @@ import { conflictOf, parentOf, runInside } from './nesting.js';
 import { Nodes } from './nodes.js';
 import type { AttemptOptions, ConnectOptions, LockOptions, WaitOptions } from './options.js';
 import { ATTEMPT_OPTIONS, CLIENT_OPTIONS, LOCK_OPTIONS, URL_OPTIONS, WAIT_OPTIONS } from './options.js';
-import { checkAtLeast, claimOf, modeOf, waitMsOf, warnOfKeyPrefix, warnOfUnknown } from './options.js';
+import { checkAtLeast, checkKeyPrefix, checkNames, claimOf, modeOf, waitMsOf } from './options.js';
 import { newOwner } from './owner.js';
 import { Reporter } from './reporter.js';
 import { Session } from './session.js';
@@ -35,9 +35,9 @@ export function connect(servers: string | RedisClient, options: ConnectOptions =
     if (listener && typeof listener !== 'function') throw new TypeError('listener must be a function');
     const isUrls = typeof servers === 'string';
     const endpoints = isUrls ? parseAddresses(servers, options).map(endpointAt) : [endpointOf(servers)];
+    checkNames(options, isUrls ? URL_OPTIONS : CLIENT_OPTIONS);
+    if (!isUrls) checkKeyPrefix(servers, options);
     const reporter = new Reporter(logger, listener);
-    warnOfUnknown(reporter, options, isUrls ? URL_OPTIONS : CLIENT_OPTIONS);
-    if (!isUrls) warnOfKeyPrefix(reporter, servers, keyPrefix);
     return new Locks(new Session(new Nodes(endpoints, reporter, timeoutMs), reporter), keyPrefix);
 }
 
@@ -85,7 +85,7 @@ export class Locks implements AsyncDisposable {
     /** Like `lock`: the holder leads the election on `key`. Observers see `name`, such as the address of the caller. */
     async campaign(key: string, name: string, options: WaitOptions = {}): Promise<HeldLock> {
         if (typeof name !== 'string') throw new TypeError('a candidate needs a name');
-        warnOfUnknown(this.#session.reporter, options, WAIT_OPTIONS);
+        checkNames(options, WAIT_OPTIONS);
         const claim = claimOf(this.#fullKeys([key]), [], `${name}/${newOwner()}`, options);
         const wait = { waitMs: waitMsOf(options), signal: options.signal, isCampaign: true };
         return plainHandle(await this.#session.acquire(claim, wait));
@@ -96,7 +96,7 @@ export class Locks implements AsyncDisposable {
      * It can miss a leader, but never the present one. Each observer uses one connection.
      */
     observe(key: string, options: { signal?: AbortSignal } = {}): AsyncIterableIterator<Leader | null> {
-        warnOfUnknown(this.#session.reporter, options, ['signal']);
+        checkNames(options, ['signal']);
         return observe(this.#session, this.#fullKeys([key])[0]!, options.signal);
     }
 
@@ -129,12 +129,12 @@ export class Locks implements AsyncDisposable {
     }
 
     #wait(keys: Keys, options: LockOptions): Promise<Hold> {
-        warnOfUnknown(this.#session.reporter, options, LOCK_OPTIONS);
+        checkNames(options, LOCK_OPTIONS);
         return this.#acquire(keys, options, waitMsOf(options));
     }
 
     #attempt(keys: Keys, options: AttemptOptions): Promise<Hold | null> {
-        warnOfUnknown(this.#session.reporter, options, ATTEMPT_OPTIONS);
+        checkNames(options, ATTEMPT_OPTIONS);
         return this.#acquire(keys, options, 0).catch((error) => {
             if (error instanceof LockBusy) return null;
             throw error;

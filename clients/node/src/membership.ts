@@ -1,13 +1,13 @@
 import { type Connection, fieldsOf } from './connection.js';
 import type { Endpoint } from './endpoints.js';
-import { LockError, asError, isTemporary, lacksRight } from './errors.js';
+import { LockError, NOT_HOLDFAST, NotHoldfast, asError } from './errors.js';
 import type { Reporter } from './reporter.js';
 
 /** What a probe has learned. A follower forwards all requests, so each answer shows that a leader serves. */
 export interface Answer {
     readonly endpoint: Endpoint;
     readonly isLeader: boolean;
-    /** Its cluster and the members, or the run of a single server. Empty if they are unknown. */
+    /** Its cluster and the members, or the run of a single server. Empty unless the server is holdfast. */
     readonly ids: readonly string[];
 }
 
@@ -18,7 +18,6 @@ export class Membership {
     readonly #reporter: Reporter;
     readonly #warned = new Set<string>();
     #reference: Answer | undefined;
-    #mayAskForIds = true;
 
     constructor(reporter: Reporter) {
         this.#reporter = reporter;
@@ -29,19 +28,16 @@ export class Membership {
         const { role, ids } = fieldsOf(
             await connection.send(['HELLO', '2', 'WITHIDS']).catch((error) => {
                 if (!asError(error).message.startsWith('ERR Syntax error')) throw error;
-                return connection.send(['HELLO']); // a server before version 0.4
+                return []; // Redis does not know WITHIDS
             }),
         );
-        const isLeader = role === 'master';
-        return {
-            endpoint,
-            isLeader,
-            ids: typeof ids === 'string' ? ids.split(' ') : await this.#askForIds(connection),
-        };
+        return { endpoint, isLeader: role === 'master', ids: typeof ids === 'string' ? ids.split(' ') : [] };
     }
 
-    /** Takes the answers of the first search. Throws if they come from separate servers. */
+    /** Takes the answers of the first search. Throws unless they come from one cluster of holdfast. */
     establish(answers: readonly Answer[]): void {
+        const redis = answers.find(({ ids }) => ids.length === 0);
+        if (redis) throw new NotHoldfast(`${redis.endpoint.name}: ${NOT_HOLDFAST}`);
         for (const one of answers) {
             const other = answers.find((each) => areSeparate(one, each));
             if (other) throw new LockError(describe(one, other));
@@ -68,10 +64,8 @@ export class Membership {
             if (!this.#warned.has(name)) this.#reporter.warn(conflict);
             this.#warned.add(name);
             this.mismatch = new Error(`${conflict}. If the cluster was replaced on purpose, restart this client`);
-        } else if (answer.ids.length > 0) {
-            // A leader of version 0.4 omits the permanent id.
-            const kept = answer.ids.some(isPermanent) ? [] : known.ids.filter(isPermanent);
-            this.#reference = { ...answer, ids: [...answer.ids, ...kept] };
+        } else {
+            this.#reference = answer;
         }
         return this.mismatch;
     }
@@ -92,23 +86,6 @@ export class Membership {
         }
         return [];
     }
-
-    async #askForIds(connection: Connection): Promise<string[]> {
-        if (!this.#mayAskForIds) return [];
-        try {
-            const info = String(await connection.send(['INFO', 'server', 'nodes']));
-            return info.match(/(?<=^node\d+:id=)[\da-f]+/gm) ?? info.match(/(?<=^run_id:)\w+/gm) ?? [];
-        } catch (thrown) {
-            const error = asError(thrown);
-            if (isTemporary(error)) throw error;
-            if (lacksRight(error)) this.#mayAskForIds = false; // each refusal adds to ACL LOG
-            return [];
-        }
-    }
-}
-
-function isPermanent(id: string): boolean {
-    return id.startsWith('cluster:');
 }
 
 function countDistinct(endpoints: readonly Endpoint[]): number {
@@ -116,7 +93,7 @@ function countDistinct(endpoints: readonly Endpoint[]): number {
 }
 
 function areSeparate(one: Answer, other: Answer): boolean {
-    return one.ids.length > 0 && other.ids.length > 0 && !one.ids.some((id) => other.ids.includes(id));
+    return !one.ids.some((id) => other.ids.includes(id));
 }
 
 function describe(...answers: [Answer, Answer]): string {

@@ -3,7 +3,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Claim } from './claim.js';
 import { Deadlock } from './errors.js';
-import { Handle, type Lock } from './handle.js';
+import { Handle, type HeldLock } from './handle.js';
 import type { Hold } from './hold.js';
 import type { Session } from './session.js';
 
@@ -33,7 +33,7 @@ export function disableUnusedScopes(): void {
 }
 
 /** `given` is the option `parent`. */
-export function parentOf(session: Session, given: Lock | null | undefined): Parent | undefined {
+export function parentOf(session: Session, given: HeldLock | null | undefined): Parent | undefined {
     const isGuessed = given === undefined;
     const hold = isGuessed ? scopes.getStore()?.find((each) => each.session === session) : Handle.holdOf(given);
     return hold?.isActive ? { hold, isGuessed } : undefined;

@@ -3,8 +3,8 @@
 import type { Login } from './addresses.js';
 import { Claim, DEFAULT_TTL_MS } from './claim.js';
 import { type RedisClient, keyPrefixOf } from './endpoints.js';
-import type { Lock } from './handle.js';
-import type { Listener, Logger, Reporter } from './reporter.js';
+import type { HeldLock } from './handle.js';
+import type { Listener, Logger } from './reporter.js';
 
 const MIN_TTL_MS = 100;
 
@@ -12,7 +12,7 @@ const MIN_TTL_MS = 100;
 export interface ConnectOptions extends Login {
     /** How long a connection may be silent before the library replaces it. The default is 2000. */
     timeoutMs?: number;
-    /** Stands before each key on the server. The `keyPrefix` of your Redis client has no effect on locks. */
+    /** Stands before each key on the server. It is required if your Redis client has a `keyPrefix`. */
     keyPrefix?: string;
     /** Gets the warnings. By default they go to `process.emitWarning`. */
     logger?: Logger;
@@ -45,7 +45,7 @@ export interface LockOptions extends WaitOptions {
      * at once. By default the library guesses that of the enclosing `withLock`, and such a request gets `Deadlock`
      * only after `waitMs` or one lease.
      */
-    parent?: Lock | null;
+    parent?: HeldLock | null;
     /** Says which code asks. Its first 64 bytes become the end of the owner, which the dashboard shows. */
     name?: string;
 }
@@ -60,18 +60,22 @@ export const LOCK_OPTIONS: (keyof LockOptions)[] = ['waitMs', ...ATTEMPT_OPTIONS
 export const CLIENT_OPTIONS: (keyof ConnectOptions)[] = ['timeoutMs', 'keyPrefix', 'logger', 'listener'];
 export const URL_OPTIONS: (keyof ConnectOptions)[] = [...CLIENT_OPTIONS, 'username', 'password', 'tls'];
 
-export function warnOfUnknown(reporter: Reporter, options: unknown, known: readonly string[]): void {
-    const warn = (what: string) => reporter.warnOnce(`${what} is ignored; this call takes { ${known.join(', ')} }`);
-    if (typeof options !== 'object') return warn(`a ${typeof options} in place of the options`);
+/** An ignored option, such as a misspelled `keyPrefix` or `holdAtLeastMs`, could let work run twice. */
+export function checkNames(options: unknown, known: readonly string[]): void {
+    const refusal = (what: string) => new TypeError(`this call takes { ${known.join(', ')} }, not ${what}`);
+    if (typeof options !== 'object') throw refusal(`a ${typeof options}`);
     for (const [name, value] of Object.entries(options ?? {})) {
-        if (value !== undefined && !known.includes(name)) warn(`the option ${name}`);
+        if (value !== undefined && !known.includes(name)) throw refusal(`the option ${name}`);
     }
 }
 
-export function warnOfKeyPrefix(reporter: Reporter, client: RedisClient, applied: string): void {
+/** Neither default is safe: `redlock` applies the prefix of this client, and a process that uses URLs does not. */
+export function checkKeyPrefix(client: RedisClient, { keyPrefix }: ConnectOptions): void {
     const prefix = keyPrefixOf(client);
-    if (!prefix || prefix === applied) return;
-    reporter.warn(`the keyPrefix "${prefix}" of the Redis client is ignored; to apply it to locks, give it to connect`);
+    if (!prefix || keyPrefix !== undefined) return;
+    throw new TypeError(
+        `the Redis client has the keyPrefix "${prefix}"; give connect the same keyPrefix, or '' for locks without one`,
+    );
 }
 
 export function checkAtLeast(name: string, value: number, least: number): void {

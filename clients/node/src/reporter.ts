@@ -31,7 +31,6 @@ const PROCESS_WARNINGS: Logger = { warn: (message) => process.emitWarning(messag
 export class Reporter {
     readonly #logger: Logger;
     readonly #listener: Listener | undefined;
-    readonly #warned = new Set<string>();
 
     constructor(logger?: Logger, listener?: Listener) {
         this.#logger = logger ?? PROCESS_WARNINGS;
@@ -42,12 +41,6 @@ export class Reporter {
         Promise.resolve()
             .then(() => this.#logger.warn(message))
             .catch((error) => PROCESS_WARNINGS.warn(`${message} (the logger has failed: ${asError(error).message})`));
-    }
-
-    /** For mistakes in the program or its settings. The message is kept, so it must not name a key. */
-    warnOnce(message: string): void {
-        if (!this.#warned.has(message)) this.warn(message);
-        this.#warned.add(message);
     }
 
     emit(kind: LockEvent['kind'], claim: Claim, since: Moment, details?: Pick<LockEvent, 'reason' | 'error'>): void {

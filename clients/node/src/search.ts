@@ -114,12 +114,10 @@ export class Search {
 
     #choose(answers: Answer[]): Answer | undefined {
         const { current, patienceMs } = this.#nodes;
-        // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
         const own = answers.find(({ endpoint }) => endpoint === current);
         const leader = own?.isLeader ? own : answers.find(({ isLeader }) => isLeader);
-        // The first search also waits for the other addresses, because they may be separate servers. So does a later
-        // one for a leader without ids, which may be such a server.
-        if (leader && current && (leader === own || leader.ids.length > 0)) return leader;
+        // The first search also waits for the other addresses, because they may be separate servers.
+        if (leader && current) return leader;
         if (!this.#hasHeardAll() && this.#elapsedMs - this.#firstAnswerMs! < patienceMs) return undefined;
         return leader ?? own ?? answers[0];
     }

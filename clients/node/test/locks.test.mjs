@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { ClientClosed, Deadlock, LockBusy, LockLost, acquire, connect } from 'holdfast-lock';
+import { ClientClosed, Deadlock, LockBusy, LockLost, connect } from 'holdfast-lock';
 import { RESP_TYPES, createClient, createClientPool } from 'redis';
 
 const url = process.env.HOLDFAST_URL;
@@ -101,11 +101,12 @@ test('an observer uses the database that the client has selected', async (t) => 
     assert.deepEqual((await own.observe(t.name).next()).value, { name: 'me', token });
 });
 
-test('many calls of acquire share a client or a pool', async (t) => {
+test('many calls share a client or a pool', async (t) => {
     for (const client of [await newClient(t), await newClient(t, createClientPool)]) {
+        const own = connect(client);
         let count = 0;
         const increment = async () => {
-            const { release } = await acquire(client, t.name);
+            const { release } = await own.lock(t.name);
             count = await sleep(1, count + 1);
             await release();
         };
@@ -193,22 +194,21 @@ test('holders reads each form of a reply', async (t) => {
     }
 });
 
-test('the keyPrefix of a Redis client gets a warning, unless connect has it too', async (t) => {
+test('a Redis client with a keyPrefix is refused, unless connect has one too', async (t) => {
     const client = await newClient(t, createClient, { keyPrefix: 'shop:' });
+    assert.throws(() => connect(client), /TypeError.*keyPrefix "shop:"/);
     for (const keyPrefix of ['', 'shop:']) {
-        const [own, log] = connectWithLog(client, { keyPrefix });
+        const own = connect(client, { keyPrefix });
         assert.deepEqual(await own.withLock(t.name, ({ keys }) => keys), [keyPrefix + t.name]);
-        assert.match(log.join(), keyPrefix ? /^$/ : /keyPrefix "shop:"/);
     }
 });
 
-test('each unknown option gets one warning', async ({ name }) => {
-    const [own, log] = connectWithLog(url, { db: 2 });
-    for (const options of [{ wait: 0 }, { wait: 0 }, 500, { waitMs: 0 }]) await own.withLock(name, options, () => {});
-    assert.deepEqual(
-        log.map((line) => line.split(' is ')[0]),
-        ['the option db', 'the option wait', 'a number in place of the options'],
-    );
+test('an unknown option is refused before the work runs', async ({ name }) => {
+    assert.throws(() => connect(url, { keyprefix: 'shop:' }), /TypeError.*not the option keyprefix/);
+    await assert.rejects(locks.withLock(name, { wait: 0 }, assert.fail), /TypeError.*waitMs.*not the option wait$/);
+    await assert.rejects(locks.withLock(name, 500, assert.fail), /TypeError.*not a number/);
+    await assert.rejects(locks.tryWithLock(name, { holdAtLeast: 9 }, assert.fail), /not the option holdAtLeast$/);
+    assert.deepEqual(await locks.holders(name), []);
 });
 
 test('a listener that fails is logged', async ({ name }) => {

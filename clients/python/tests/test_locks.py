@@ -26,7 +26,7 @@ class LocksTest(unittest.TestCase):
     def test_single_connection_keeps_its_selected_database(self):
         with redis.Redis.from_url(self.url, single_connection_client=True) as client:
             client.select(3)
-            with holdfast_lock.Lock(client, self.key):
+            with holdfast_lock.connect(client) as locks, locks.lock(self.key):
                 self.assertEqual((client.exists(self.key), self.admin.exists(self.key)), (1, 0))
 
     def test_forked_child_has_its_own_locks(self):
@@ -112,14 +112,14 @@ class LocksTest(unittest.TestCase):
         self.assertTrue(lock.lost.wait(LIMIT_S))
         self.assertTrue(self.admin.exists(self.key))
 
-    def test_standalone_locks_need_nothing_from_the_pool(self):
+    def test_locks_need_nothing_from_the_pool_of_a_client(self):
         client = redis.Redis.from_url(self.url, max_connections=1, decode_responses=True)
 
         def increment(_):
-            with holdfast_lock.Lock(client, self.key, wait=LIMIT_S):
+            with locks.lock(self.key, wait=LIMIT_S):
                 client.set("count", int(client.get("count")) + 1)
 
-        with client, ThreadPoolExecutor(150) as pool:
+        with client, holdfast_lock.connect(client) as locks, ThreadPoolExecutor(150) as pool:
             client.set("count", 0)
             list(pool.map(increment, range(150)))
             self.assertEqual(client.get("count"), "150")

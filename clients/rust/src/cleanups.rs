@@ -49,6 +49,7 @@ impl Cleanups {
     }
 
     fn send_blocking(&self, nodes: &Nodes, command: &Command) -> Option<()> {
+        #[cfg_attr(not(feature = "sentinel"), expect(irrefutable_let_patterns, reason = "it is the only kind"))]
         let Node::Client(client) = &nodes.all[nodes.current().filter(|_| nodes.has_contact())?.index] else {
             return None;
         };

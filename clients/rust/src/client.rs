@@ -191,7 +191,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn start(nodes: Vec<Node>, runtime: Handle) -> Arc<Self> {
+    fn start(nodes: Vec<Node>, runtime: Handle) -> Arc<Self> {
         let nodes = Arc::new(Nodes::new(nodes));
         let shared = Arc::new(Self {
             main: Pipeline::new(&nodes, &runtime, Purpose::Main),

@@ -1,7 +1,8 @@
 //! [`Cluster`]: which cluster has the locks. Only ids count, because another server can take over an address.
 
-use crate::error::{is_syntax_error, is_temporary, permanent};
-use crate::node::{Connection, Node};
+use crate::error::{is_syntax_error, not_holdfast, permanent};
+use crate::node::Node;
+use redis::aio::MultiplexedConnection;
 use redis::{RedisError, RedisResult, Value};
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -11,54 +12,29 @@ use std::io;
 pub(crate) struct Answer {
     pub(crate) index: usize,
     pub(crate) is_leader: bool,
-    pub(crate) is_info_denied: bool,
-    /// Empty if unknown.
-    pub(crate) ids: HashSet<String>,
+    /// Empty unless the server is holdfast.
+    ids: HashSet<String>,
 }
 
 /// Opens a connection, and asks who answers on it.
-pub(crate) async fn probe(node: &Node, index: usize, asks_info: bool) -> RedisResult<(Answer, Connection)> {
-    let connection = node.connect().await?;
-    let hello = match ask(&connection, &["HELLO", "2", "WITHIDS"]).await {
-        // A server before version 0.4.
-        Err(error) if is_syntax_error(&error) => ask(&connection, &["HELLO"]).await,
-        reply => reply,
+pub(crate) async fn probe(node: &Node, index: usize) -> RedisResult<(Answer, MultiplexedConnection)> {
+    let mut connection = node.connect().await?;
+    let hello = match redis::cmd("HELLO").arg(2).arg("WITHIDS").query_async(&mut connection).await {
+        // Redis does not know WITHIDS.
+        Err(error) if is_syntax_error(&error) => HashMap::<String, Value>::new(),
+        reply => reply?,
     };
-    let hello: HashMap<String, Value> = redis::from_redis_value(hello?)?;
-    let is_leader = matches!(hello.get("role"), Some(Value::BulkString(role)) if role == b"master");
-    let mut answer = Answer { index, is_leader, is_info_denied: false, ids: HashSet::new() };
-    if let Some(Value::BulkString(ids)) = hello.get("ids") {
-        answer.ids = String::from_utf8_lossy(ids).split(' ').map(str::to_owned).collect();
-    } else if asks_info {
-        match ask(&connection, &["INFO", "server", "nodes"]).await {
-            Ok(info) => answer.ids = ids_in(&redis::from_redis_value::<String>(info)?),
-            Err(error) if is_temporary(&error) => return Err(error),
-            Err(error) => answer.is_info_denied = error.code() == Some("NOPERM"),
-        }
-    }
-    Ok((answer, connection))
-}
 
-async fn ask(connection: &Connection, words: &[&str]) -> RedisResult<Value> {
-    let mut commands = redis::pipe();
-    commands.cmd(words[0]).arg(&words[1..]);
-    connection.clone().exchange(commands).await?.pop().unwrap_or(Ok(Value::Nil))
-}
-
-/// Those of the members of a cluster, or else that of a single server.
-fn ids_in(info: &str) -> HashSet<String> {
-    let members = info.lines().filter_map(|line| line.strip_prefix("node")?.split_once(":id=")?.1.split(',').next());
-    let mut ids: HashSet<_> = members.map(str::to_owned).collect();
-    if ids.is_empty() {
-        ids.extend(info.lines().filter_map(|line| line.strip_prefix("run_id:")).map(str::to_owned));
-    }
-    ids
+    let text = |field: &str| match hello.get(field) {
+        Some(Value::BulkString(bytes)) => String::from_utf8_lossy(bytes),
+        _ => "".into(),
+    };
+    let ids = text("ids").split_whitespace().map(str::to_owned).collect();
+    Ok((Answer { index, is_leader: text("role") == "master", ids }, connection))
 }
 
 #[derive(Default)]
 pub(crate) struct Cluster {
-    /// Each further attempt would add to the ACL log.
-    pub(crate) is_info_denied: bool,
     /// The error of the latest check.
     pub(crate) mismatch: Option<RedisError>,
     warned: HashSet<usize>,
@@ -66,23 +42,24 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Takes the answers of the first search, and fails if they come from separate servers.
+    /// Takes the answers of the first search, and fails unless they come from one cluster of holdfast.
     pub(crate) fn learn(&mut self, nodes: &[Node], answers: &[Answer]) -> RedisResult<()> {
+        if answers.iter().any(|answer| answer.ids.is_empty()) {
+            return Err(not_holdfast());
+        }
         for a in answers {
-            if let Some(b) = answers.iter().find(|b| are_separate(&a.ids, &b.ids)) {
+            if let Some(b) = answers.iter().find(|b| a.ids.is_disjoint(&b.ids)) {
                 return Err(permanent(describe_separate(&nodes[a.index], &nodes[b.index])));
             }
         }
-        for answer in answers {
-            self.remember(answer);
-        }
+        self.known = answers[0].clone();
         Ok(())
     }
 
     /// Fails with a temporary error if `answer` comes from another cluster.
     pub(crate) fn check(&mut self, nodes: &[Node], answer: &Answer) -> RedisResult<()> {
-        if !are_separate(&self.known.ids, &answer.ids) {
-            self.remember(answer);
+        if !self.known.ids.is_disjoint(&answer.ids) {
+            (self.known, self.mismatch) = (answer.clone(), None);
             return Ok(());
         }
         let other = &nodes[answer.index];
@@ -102,7 +79,7 @@ impl Cluster {
     /// if no address reports the known cluster.
     pub(crate) fn adopt(&mut self, nodes: &[Node], strangers: &[Answer]) -> Vec<Answer> {
         for candidate in strangers {
-            let group = strangers.iter().filter(|answer| !are_separate(&candidate.ids, &answer.ids));
+            let group = strangers.iter().filter(|answer| !candidate.ids.is_disjoint(&answer.ids));
             if 2 * count_distinct(group.clone().map(|answer| &nodes[answer.index])) > count_distinct(nodes.iter()) {
                 (self.known, self.mismatch) = (candidate.clone(), None);
                 self.warned.clear();
@@ -112,28 +89,10 @@ impl Cluster {
         }
         Vec::new()
     }
-
-    fn remember(&mut self, answer: &Answer) {
-        self.is_info_denied |= answer.is_info_denied;
-        self.mismatch = None;
-        if answer.ids.is_empty() {
-            return;
-        }
-        let earlier = std::mem::replace(&mut self.known, answer.clone());
-        let is_permanent = |id: &String| id.starts_with("cluster:");
-        // A leader of version 0.4 omits the permanent id.
-        if !answer.ids.iter().any(is_permanent) {
-            self.known.ids.extend(earlier.ids.into_iter().find(is_permanent));
-        }
-    }
 }
 
 fn count_distinct<'a>(nodes: impl Iterator<Item = &'a Node>) -> usize {
     nodes.map(Node::to_string).collect::<HashSet<_>>().len()
-}
-
-fn are_separate(a: &HashSet<String>, b: &HashSet<String>) -> bool {
-    !a.is_empty() && !b.is_empty() && a.is_disjoint(b)
 }
 
 fn describe_separate(a: &Node, b: &Node) -> String {

@@ -5,6 +5,8 @@ use redis::{ErrorKind, RedisError, RedisResult};
 use std::fmt::{self, Display, Formatter};
 use std::panic::AssertUnwindSafe;
 
+const NOT_HOLDFAST: &str = "this server is not holdfast, and this library works only with holdfast";
+
 /// Why a lock was not taken, kept or released.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -45,7 +47,7 @@ impl Display for Error {
             Self::Unavailable(cause) => write!(f, "no server: {cause}"),
             Self::Denied(cause) => write!(f, "access denied: {cause}"),
             Self::WrongType => f.write_str("the key holds data"),
-            Self::NotHoldfast => f.write_str("this server is not holdfast"),
+            Self::NotHoldfast => f.write_str(NOT_HOLDFAST),
             Self::Invalid(reason) => f.write_str(reason),
             Self::Redis(cause) => cause.fmt(f),
         }
@@ -62,6 +64,7 @@ impl From<RedisError> for Error {
             ("NOPERM", _) => Self::Denied(error),
             ("WRONGTYPE", _) => Self::WrongType,
             ("ERR", text) if text.starts_with("unknown command") => Self::NotHoldfast,
+            ("", NOT_HOLDFAST) => Self::NotHoldfast,
             _ => Self::Redis(error),
         }
     }
@@ -87,15 +90,16 @@ pub(crate) fn refuses_login(error: &RedisError) -> bool {
 }
 
 pub(crate) fn is_syntax_error(error: &RedisError) -> bool {
-    matches!(reply_of(error), ("ERR", text) if text.to_ascii_lowercase().starts_with("syntax error"))
+    matches!(reply_of(error), ("ERR", text) if text.starts_with("Syntax error"))
 }
 
-/// Whether the server is too old for `QUEUE`, or the user may not use its channel.
+/// Whether the user may not use the channel of `QUEUE`.
 pub(crate) fn refuses_queue(error: &RedisError) -> bool {
-    match reply_of(error) {
-        ("ERR", text) => is_syntax_error(error) || text.starts_with("'queue' needs feature level"),
-        (code, text) => code == "NOPERM" && text.contains("channels"),
-    }
+    matches!(reply_of(error), ("NOPERM", text) if text.contains("channels"))
+}
+
+pub(crate) fn not_holdfast() -> RedisError {
+    permanent(NOT_HOLDFAST)
 }
 
 pub(crate) fn timed_out() -> RedisError {
@@ -119,4 +123,15 @@ pub(crate) fn catch_panic<T>(work: impl Future<Output = RedisResult<T>>) -> impl
             Err(permanent(text.unwrap_or("a panic").trim()))
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_of_the_connection_is_a_permanent_error_with_its_cause() {
+        let error = catch_panic::<()>(async { panic!("no provider") }).await.expect_err("no result");
+        assert!(matches!(Error::from(error), Error::Redis(cause) if cause.to_string().contains("no provider")));
+    }
 }

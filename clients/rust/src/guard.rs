@@ -8,7 +8,6 @@ use crate::release::{self, RELEASE_LIMIT};
 use crate::{Error, LossReason, enter};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout;
 
@@ -92,12 +91,9 @@ impl LockGuard {
     /// # Errors
     /// [`Error::Lost`] if the lock was lost. [`Error::Unavailable`] if no server answers for five seconds; the client
     /// then keeps trying until the lease ends.
-    pub async fn release(self) -> Result<(), Error> {
-        self.release_within(RELEASE_LIMIT).await
-    }
-
-    pub(crate) async fn release_within(mut self, limit: Duration) -> Result<(), Error> {
-        let release = timeout(limit, self.unlock().expect("only this call and the drop release")).await;
+    pub async fn release(mut self) -> Result<(), Error> {
+        let Some(release) = self.unlock() else { unreachable!("only this call and the drop release") };
+        let release = timeout(RELEASE_LIMIT, release).await;
         self.check()?;
         if let Ok(Ok(Some(result))) = release { result } else { Err(self.hold.client.unavailable()) }
     }

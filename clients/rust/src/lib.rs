@@ -21,7 +21,6 @@ mod pipeline;
 mod release;
 mod scoped;
 mod search;
-mod standalone;
 mod subscriber;
 mod urls;
 mod waiter;
@@ -35,7 +34,6 @@ pub use error::Error;
 pub use events::{Event, EventKind, LossReason};
 pub use guard::LockGuard;
 pub use holders::Holder;
-pub use standalone::{Lock, Lost};
 
 /// Locks a mutex of this crate. No code of the user runs under one, so poison carries no information.
 fn enter<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -1,30 +1,19 @@
 //! [`Node`]: one way to a server, and its connections.
 
-use crate::error::{is_temporary, permanent};
-use futures_util::future::BoxFuture;
+use crate::error::is_temporary;
 use redis::aio::{MultiplexedConnection, PubSub};
-use redis::{AsyncConnectionConfig, Client, Cmd, ErrorKind, RedisConnectionInfo, RedisResult, Value};
+use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisConnectionInfo, RedisResult};
 use std::fmt::{self, Display, Formatter};
-use std::sync::Arc;
 use std::time::Duration;
-
-pub(crate) type SendFn = Arc<dyn Fn(Cmd) -> BoxFuture<'static, RedisResult<Value>> + Send + Sync>;
-/// One result for each command.
-pub(crate) type Results = RedisResult<Vec<RedisResult<Value>>>;
 
 pub(crate) enum Node {
     Client(Box<Client>),
     #[cfg(feature = "sentinel")]
     Sentinel(Box<tokio::sync::Mutex<redis::sentinel::SentinelClient>>),
-    /// That of [`Lock::acquire`](crate::Lock::acquire).
-    Function(SendFn),
 }
 
 impl Node {
-    pub(crate) async fn connect(&self) -> RedisResult<Connection> {
-        if let Self::Function(send) = self {
-            return Ok(Connection::Function(Arc::clone(send)));
-        }
+    pub(crate) async fn connect(&self) -> RedisResult<MultiplexedConnection> {
         let info = self.client().await?.get_connection_info().clone();
         let login = info.redis_settings().clone();
         // A batch can take several writes, and the last one must not wait for the others to be acknowledged.
@@ -36,7 +25,7 @@ impl Node {
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
         let mut socket = Client::open(info)?.get_multiplexed_async_connection_with_config(&config).await?;
         log_in(&mut socket, &login).await?;
-        Ok(Connection::Socket(socket))
+        Ok(socket)
     }
 
     pub(crate) async fn subscribe(&self, channel: &str) -> RedisResult<PubSub> {
@@ -51,7 +40,6 @@ impl Node {
             Self::Client(client) => Ok(Client::clone(client)),
             #[cfg(feature = "sentinel")]
             Self::Sentinel(sentinel) => sentinel.lock().await.async_get_client().await,
-            Self::Function(_) => Err(permanent("a function opens no connections")),
         }
     }
 }
@@ -72,39 +60,10 @@ async fn log_in(socket: &mut MultiplexedConnection, login: &RedisConnectionInfo)
 
 impl Display for Node {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if let Self::Client(client) = self {
-            client.get_connection_info().addr().fmt(f)
-        } else {
-            f.write_str("the leader")
-        }
-    }
-}
-
-#[derive(Clone)]
-pub(crate) enum Connection {
-    Socket(MultiplexedConnection),
-    Function(SendFn),
-}
-
-impl Connection {
-    /// How many exchanges keep their order while they overlap. redis-rs has room for 50.
-    pub(crate) fn depth(&self) -> usize {
-        if matches!(self, Self::Socket(_)) { 32 } else { 1 }
-    }
-
-    /// The first poll sends the commands.
-    pub(crate) async fn exchange(self, mut commands: redis::Pipeline) -> Results {
         match self {
-            Self::Socket(mut socket) => {
-                tokio::task::unconstrained(commands.ignore_errors().query_async(&mut socket)).await
-            }
-            Self::Function(send) => {
-                let mut results = Vec::new();
-                for command in commands.cmd_iter() {
-                    results.push(send(command.clone()).await);
-                }
-                Ok(results)
-            }
+            Self::Client(client) => client.get_connection_info().addr().fmt(f),
+            #[cfg(feature = "sentinel")]
+            Self::Sentinel(_) => f.write_str("the leader"),
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use crate::cluster::{Cluster, probe};
 use crate::error::{catch_panic, is_temporary, refuses_login, timed_out};
-use crate::node::{Connection, Node};
+use crate::node::Node;
 use crate::search::Wanted;
 use crate::{enter, search};
+use redis::aio::MultiplexedConnection;
 use redis::{RedisError, RedisResult};
 use std::future::pending;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -104,13 +105,12 @@ impl Nodes {
     }
 
     /// Fails if another cluster answers at the address.
-    pub(crate) async fn connect(&self, index: usize) -> RedisResult<Connection> {
+    pub(crate) async fn connect(&self, index: usize) -> RedisResult<MultiplexedConnection> {
         // A single address is its own majority.
         if !self.has_choice() {
             return self.all[index].connect().await;
         }
-        let asks_info = !self.cluster().is_info_denied;
-        let (answer, connection) = probe(&self.all[index], index, asks_info).await?;
+        let (answer, connection) = probe(&self.all[index], index).await?;
         self.cluster().check(&self.all, &answer)?;
         Ok(connection)
     }

@@ -3,10 +3,10 @@
 use crate::claim::Claim;
 use crate::clock::Moment;
 use crate::error::{permanent, runtime_ended, timed_out};
-use crate::node::{Connection, Results};
 use crate::nodes::{Failure, Nodes, Purpose, Visit};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisError, RedisResult, Value};
 use std::collections::VecDeque;
 use std::future::{pending, ready};
@@ -17,6 +17,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 pub(crate) const BATCH_MAX: usize = 256;
+/// How many batches keep their order while they overlap. redis-rs has room for 50.
+const IN_FLIGHT_MAX: usize = 32;
 /// For each batch in flight after the first, new requests gather this long. So a fast server gets large batches, and a
 /// slow one hardly delays a renewal.
 const GATHER_TIME: Duration = Duration::from_millis(5);
@@ -118,7 +120,7 @@ struct Sender {
     queue: VecDeque<Request>,
     /// Oldest first.
     in_flight: VecDeque<Batch>,
-    connection: Option<(Visit, Connection)>,
+    connection: Option<(Visit, MultiplexedConnection)>,
     /// Since its last failure.
     has_replied: bool,
 }
@@ -126,7 +128,8 @@ struct Sender {
 struct Batch {
     requests: Vec<Request>,
     sent: Moment,
-    results: BoxFuture<'static, Results>,
+    /// One result for each request. The first poll sends them.
+    results: BoxFuture<'static, RedisResult<Vec<RedisResult<Value>>>>,
 }
 
 impl Sender {
@@ -213,8 +216,8 @@ impl Sender {
     }
 
     /// Sends further batches while an earlier one waits for its replies. Cancel safe.
-    async fn send_more(&mut self, connection: &Connection) -> std::convert::Infallible {
-        while self.in_flight.len() + 1 < connection.depth() && self.has_work().await {
+    async fn send_more(&mut self, connection: &MultiplexedConnection) -> std::convert::Infallible {
+        while self.in_flight.len() + 1 < IN_FLIGHT_MAX && self.has_work().await {
             if let Some(last_sent) = self.in_flight.back().map(|batch| batch.sent) {
                 let gather_time: Duration = std::iter::repeat_n(GATHER_TIME, self.in_flight.len()).sum();
                 sleep(gather_time.saturating_sub(last_sent.steady_elapsed())).await;
@@ -231,14 +234,16 @@ impl Sender {
         pending().await
     }
 
-    fn take_batch(&mut self, connection: &Connection) -> Batch {
+    fn take_batch(&mut self, connection: &MultiplexedConnection) -> Batch {
         let mut requests: Vec<_> = self.queue.drain(..self.queue.len().min(BATCH_MAX)).collect();
         let (sent, mut commands) = (Moment::now(), redis::Pipeline::with_capacity(requests.len()));
         for request in &mut requests {
             request.attempts += 1;
             commands.add_command((request.command)());
         }
-        Batch { requests, sent, results: Box::pin(connection.clone().exchange(commands)) }
+        let mut connection = connection.clone();
+        let results = async move { commands.ignore_errors().query_async(&mut connection).await };
+        Batch { requests, sent, results: Box::pin(tokio::task::unconstrained(results)) }
     }
 }
 

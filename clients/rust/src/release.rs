@@ -1,7 +1,6 @@
 //! Ends a hold on the server.
 
 use crate::cleanups::Cleanups;
-use crate::error::is_syntax_error;
 use crate::hold::Hold;
 use crate::pipeline::{Command, Reply};
 use crate::{Error, EventKind, LossReason};
@@ -17,7 +16,7 @@ pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
     let Hold { client, claim, granted, .. } = &**hold;
     let duration = hold.begin_release().then(|| granted.steady_elapsed());
     let is_early = duration.is_some_and(|duration| claim.shortest_hold.saturating_sub(duration).as_millis() > 0);
-    let command = if is_early { last_renewal(hold, Some("FINAL")) } else { claim.unlock() };
+    let command = if is_early { last_renewal(hold) } else { claim.unlock() };
     let reply = client.main.call(Arc::clone(&command), Duration::ZERO);
     let release = Release { hold: Arc::clone(hold), duration };
     let task = Cleanups::spawn(client, command, claim.ttl.max(RELEASE_LIMIT), async move {
@@ -32,9 +31,9 @@ pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
 }
 
 /// Makes the lease end with the shortest hold.
-fn last_renewal(hold: &Hold, mark: Option<&'static str>) -> Command {
+fn last_renewal(hold: &Hold) -> Command {
     let (claim, granted) = (Arc::clone(&hold.claim), hold.granted);
-    Arc::new(move || claim.renew(claim.shortest_hold.saturating_sub(granted.steady_elapsed()), mark))
+    Arc::new(move || claim.renew(claim.shortest_hold.saturating_sub(granted.steady_elapsed()), Some("FINAL")))
 }
 
 fn check_unlock(hold: &Hold, reply: Reply) -> Result<(), Error> {
@@ -47,11 +46,7 @@ fn check_unlock(hold: &Hold, reply: Reply) -> Result<(), Error> {
     }
 }
 
-async fn check_last_renewal(hold: &Hold, mut reply: Reply) -> Result<(), Error> {
-    // A server of version 0.1.
-    if reply.result.as_ref().is_err_and(is_syntax_error) {
-        reply = hold.client.main.call(last_renewal(hold, None), Duration::ZERO).await;
-    }
+async fn check_last_renewal(hold: &Hold, reply: Reply) -> Result<(), Error> {
     let may_have_expired = reply.is_repeated && hold.granted.elapsed() >= hold.claim.shortest_hold;
     match reply.tokens(&hold.claim).map_err(Error::from) {
         Ok(tokens) if tokens.as_ref() == Some(&hold.tokens) || may_have_expired => Ok(()),

@@ -21,10 +21,9 @@ pub(crate) enum Wanted {
 
 /// Returns the index of a node, or `None` if a later search may succeed. `from` is `None` in the first search.
 pub(crate) async fn find_best(nodes: &Nodes, from: Option<Visit>, wanted: Wanted) -> RedisResult<Option<usize>> {
-    let asks_info = !nodes.cluster().is_info_denied;
     let probe_after = |pause, index: usize| async move {
         sleep(pause).await;
-        (index, catch_panic(probe(&nodes.all[index], index, asks_info)).await.map(|(answer, _)| answer))
+        (index, catch_panic(probe(&nodes.all[index], index)).await.map(|(answer, _)| answer))
     };
     let mut probes: FuturesUnordered<_> =
         (0..nodes.all.len()).map(|index| probe_after(Duration::ZERO, index)).collect();
@@ -106,10 +105,7 @@ impl Search<'_> {
         if self.usable.is_empty() && self.refusal.is_none() {
             !self.nodes.has_contact() && self.has_probed_all(2)
         } else {
-            // Another address without ids may be a separate server.
-            let is_own =
-                |answer: &Answer| self.from.is_some_and(|from| from.index == answer.index || !answer.ids.is_empty());
-            self.has_probed_all(1) || self.usable.iter().any(|answer| answer.is_leader && is_own(answer))
+            self.has_probed_all(1) || self.from.is_some() && self.usable.iter().any(|answer| answer.is_leader)
         }
     }
 
@@ -119,7 +115,6 @@ impl Search<'_> {
 
     fn finish(self, wanted: Wanted) -> RedisResult<Option<usize>> {
         let current = self.from.map(|from| from.index);
-        // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
         let rank = |answer: &&Answer| (!answer.is_leader, Some(answer.index) != current, answer.index);
         if let Some(best) = self.usable.iter().min_by_key(rank) {
             if current.is_none() {

@@ -2,14 +2,15 @@
 
 use crate::Error;
 use percent_encoding::percent_decode_str;
-use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo};
+use redis::{ConnectionInfo, IntoConnectionInfo};
+
+const FORM: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS";
 
 pub(crate) fn parse(urls: &str) -> Result<Vec<ConnectionInfo>, Error> {
     let addresses: Vec<_> = urls.split(',').map(str::trim).map(Address::split).collect();
     let mut database = None;
     let read = |(address, number): (&Address<'_>, usize)| {
-        let refuse =
-            |what| Error::Invalid(format!("URL {number}: {what}; write redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]"));
+        let refuse = |what| Error::Invalid(format!("URL {number}: {what}; write {FORM}"));
         let info = address.read(&addresses[0]).map_err(refuse)?;
         let db = info.redis_settings().db();
         if *database.get_or_insert(db) == db { Ok(info) } else { Err(refuse("all URLs must name the same database")) }
@@ -34,17 +35,15 @@ fn is_unix(scheme: &str) -> bool {
 }
 
 impl<'a> Address<'a> {
+    /// The login is cut off before redis-rs reads the rest, because a password may contain `/`, `?`, `#` and `@`.
     fn split(text: &'a str) -> Self {
         let (scheme, rest) = match text.split_once("://") {
             Some((scheme, rest)) if !scheme.contains([':', '@', '?']) => (Some(scheme.to_lowercase()), rest),
             _ => (None, text),
         };
-        let at = if scheme.as_deref().is_some_and(is_unix) {
-            rest.rfind("@/").filter(|_| !rest.starts_with('/'))
-        } else {
-            without_query(rest).rfind('@')
-        };
-        Self { scheme, login: at.map(|at| &rest[..at]), location: at.map_or(rest, |at| &rest[at + 1..]) }
+        let parts = rest.rsplit_once('@').filter(|_| !rest.starts_with('/'));
+        let parts = parts.filter(|(login, _)| login.split(':').next().is_some_and(|user| !user.contains('?')));
+        Self { scheme, login: parts.map(|(login, _)| login), location: parts.map_or(rest, |(_, location)| location) }
     }
 
     /// Takes a missing scheme and login from `first`. A login for TLS never passes to TCP without TLS.
@@ -59,40 +58,19 @@ impl<'a> Address<'a> {
         if has_tls(scheme) && "rediss://host".into_connection_info().is_err() {
             return Err("TLS needs the feature `tls` or `tls-no-provider`");
         }
-        let info = url.clone().into_connection_info().ok();
-        let info = info.filter(|info| info.redis_settings().db() >= 0 && url.port() != Some(0));
-        let info = info.ok_or("the host, the port, the database or an option is invalid")?;
-        for (name, value) in url.query_pairs() {
-            check_option(&info, &name, &value)?;
-        }
+
+        // redis-rs would ignore an option that it does not know, and `db` is one of them except for a socket.
+        let ignores_option = url.query_pairs().any(|(name, _)| name != "db" || !is_unix(scheme));
+        let info = Some(url).filter(|url| !ignores_option && url.port() != Some(0));
+        let info = info.and_then(|url| url.into_connection_info().ok()).filter(|info| info.redis_settings().db() >= 0);
+        let info = info.ok_or("it is invalid, or has a query")?;
+
         let drops_tls = first_tls.is_some() && !has_tls(scheme) && !is_unix(scheme);
-        match self.login.or(first.login.filter(|_| !drops_tls && info.redis_settings().password().is_none())) {
+        match self.login.or(first.login.filter(|_| !drops_tls)) {
             Some(login) => with_login(info, login),
             None => Ok(info),
         }
     }
-}
-
-/// A `?` can also be a part of a password. It begins a query if it stands between a valid address and `NAME=`.
-fn without_query(text: &str) -> &str {
-    let is_query = |(address, query): &(&str, &str)| {
-        query.split_once('=').is_some_and(|(name, _)| !name.contains('@'))
-            && format!("redis://{address}").into_connection_info().is_ok()
-    };
-    text.split_once('?').filter(is_query).map_or(text, |(address, _)| address)
-}
-
-/// redis-rs ignores each option that it does not know.
-fn check_option(info: &ConnectionInfo, name: &str, value: &str) -> Result<(), &'static str> {
-    match (name, info.addr()) {
-        ("db", _) if value.parse() != Ok(info.redis_settings().db()) => return Err("the database belongs in the path"),
-        ("db" | "protocol", _) | ("user" | "pass", ConnectionAddr::Unix(_)) => {}
-        ("ssl" | "tls", ConnectionAddr::Tcp(..)) if !matches!(&*value.to_lowercase(), "false" | "0" | "no") => {
-            return Err("only the scheme rediss:// turns TLS on");
-        }
-        _ => tracing::warn!(node = %info.addr(), option = name, "an option of the URL is ignored"),
-    }
-    Ok(())
 }
 
 fn with_login(info: ConnectionInfo, login: &str) -> Result<ConnectionInfo, &'static str> {
@@ -111,6 +89,7 @@ fn with_login(info: ConnectionInfo, login: &str) -> Result<ConnectionInfo, &'sta
 #[cfg(test)]
 mod tests {
     use super::*;
+    use redis::ConnectionAddr;
 
     fn last_of(urls: &str) -> String {
         let info = parse(urls).expect(urls).pop().expect(urls);
@@ -123,10 +102,9 @@ mod tests {
     #[test]
     fn unusual_hosts_and_logins_are_read() {
         assert_eq!(last_of("hold_fast:7"), ": hold_fast:7/0");
-        assert_eq!(last_of("[::1]:7/2?db=2").replace(['[', ']'], ""), ": ::1:7/2");
-        assert_eq!(last_of("h?name=a@b"), ": h:6379/0");
+        assert_eq!(last_of("[::1]:7/2").replace(['[', ']'], ""), ": ::1:7/2");
         assert_eq!(last_of("u:a://b?c=%zz%2C@h"), "u:a://b?c=%zz, h:6379/0");
-        assert_eq!(last_of("u:p@h,unix:///a@/b?pass=q"), ":q /a@/b/0");
+        assert_eq!(last_of("u:p@h,unix:///a@/b"), "u:p /a@/b/0");
     }
 
     #[test]
@@ -139,7 +117,17 @@ mod tests {
 
     #[test]
     fn a_bad_url_is_refused_without_its_password() {
-        for urls in ["", "a,", "http://:secret@a", ":secret@a:x", "a:0", "a:65536", "a/1,b/2", ":secret,word@a"] {
+        for urls in [
+            "",
+            "a,",
+            "http://:secret@a",
+            ":secret@a:x",
+            "a:0",
+            "a:65536",
+            "a/1,b/2",
+            ":secret,word@a",
+            "a?pass=b@secret",
+        ] {
             assert!(matches!(parse(urls), Err(Error::Invalid(text)) if !text.contains("secret")), "{urls}");
         }
     }

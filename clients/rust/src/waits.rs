@@ -167,8 +167,7 @@ impl Waits {
     /// Ends a hold, and asks for its likely successor. If that request travels with the release, the hand-over costs
     /// one commit instead of two. Without a subscription, it could overtake places that have ended.
     pub(crate) fn vacate(&mut self, client: &Arc<Shared>, target: &Target) {
-        // No line counts a standalone `Lock`.
-        let next = self.change_line(target, |line| line.holds = line.holds.saturating_sub(1));
+        let next = self.change_line(target, |line| line.holds -= 1);
         if let Some(id) = next.filter(|_| self.is_subscribed || self.falls_back()) {
             self.ask(client, id, Priority::Urgent);
         }

@@ -1,6 +1,6 @@
 //! What only Rust has: drops, tasks and runtimes. `HOLDFAST_URL` names a server. `redis-tests/libraries` has the rest.
 
-use holdfast_lock::{Error, Lock, Locks};
+use holdfast_lock::{Error, Locks};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -62,19 +62,6 @@ fn the_end_of_its_runtime_loses_a_lock() -> Result<(), Box<dyn std::error::Error
 }
 
 #[tokio::test]
-async fn a_dropped_standalone_lock_passes_to_the_next_owner() -> Result<(), Box<dyn std::error::Error>> {
-    let connection = redis::Client::open(url())?.get_multiplexed_async_connection().await?;
-    let send = move |request: redis::Cmd| {
-        let mut connection = connection.clone();
-        async move { request.query_async(&mut connection).await }
-    };
-    let token = Lock::acquire(send.clone(), "rust:standalone", TTL, &[]).await?.token();
-    let second = timeout(SOON, Lock::acquire(send, "rust:standalone", TTL, &[])).await??;
-    assert!(second.token() > token);
-    Ok(second.release().await?)
-}
-
-#[tokio::test]
 async fn a_grant_that_has_aged_unread_waits_for_the_new_holder() -> Result<(), Error> {
     let locks = Locks::connect(&url())?;
     let mut unread = locks.lock("rust:aged").ttl(Duration::from_secs(3)).into_future();
@@ -111,12 +98,6 @@ async fn a_scoped_call_releases_after_panics_of_its_work_and_its_listener() -> R
     assert_eq!(task.await.expect_err("a panic").into_panic().downcast_ref(), Some(&"work"));
     assert_eq!(locks.holders("rust:panic").await?, []);
     Ok(())
-}
-
-#[tokio::test]
-async fn a_panic_of_the_connection_fails_the_call_with_its_cause() {
-    let error = Lock::acquire(|_| async { panic!("no provider") }, "rust:broken", TTL, &[]).await.expect_err("no lock");
-    assert!(error.to_string().contains("no provider"), "{error}");
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ SCENARIOS = {
     "first_waiter_gets_the_lock_with_the_release", "logs_in_with_tls_and_selects_the_database",
     "keeps_its_login_at_the_next_node", "moves_on_after_a_refused_login", "refuses_servers_that_share_no_locks",
     "never_moves_to_a_separate_server", "keeps_short_leases", "only_tokens_grant_a_lock",
-    "takes_the_first_of_servers_that_it_cannot_compare", "follows_its_cluster",
+    "follows_its_cluster",
     "resets_a_connection_that_has_lost_a_request", "resets_a_tls_connection_that_has_lost_a_request",
 }
 

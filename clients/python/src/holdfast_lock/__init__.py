@@ -29,7 +29,6 @@ from ._holders import Holder
 from ._locks import Locks, connect
 from ._nesting import current_lock
 from ._request import LockAttempt, LockRequest
-from ._standalone import Lock
 
 __version__ = "0.10.0"
 
@@ -40,7 +39,6 @@ __all__ = [
     "HeldLock",
     "Holder",
     "Leader",
-    "Lock",
     "LockAttempt",
     "LockBusy",
     "LockError",

@@ -85,8 +85,8 @@ def translate(cause: Exception, subject: str) -> LockError:
         error = AccessDenied(f"{subject}: {cause}")
     elif is_wrong_type(cause):
         error = WrongType(f"{subject}: the key holds data instead of a lock")
-    elif str(cause).startswith("unknown command"):
-        error = NotHoldfast(f"{subject}: this server is not holdfast")
+    elif isinstance(cause, NotHoldfast) or str(cause).startswith("unknown command"):
+        error = NotHoldfast(f"{subject}: this server is not holdfast, and this library works only with holdfast")
     else:
         error = LockError(f"{subject}: {cause}")
     error.__cause__ = cause
@@ -119,16 +119,10 @@ def is_denial(error: Exception) -> bool:
     return isinstance(error, exceptions.NoPermissionError) or is_refused_login(error)
 
 
-def is_syntax_error(error: Exception | None) -> bool:
-    return str(error).startswith("syntax error")
-
-
 def is_wrong_type(error: Exception | None) -> bool:
     return str(error).startswith("WRONGTYPE")
 
 
 def refuses_queue(error: Exception | None) -> bool:
-    """Whether the server is too old for QUEUE, or the user may not use its channel."""
-    if isinstance(error, exceptions.NoPermissionError):
-        return "channels" in str(error)
-    return is_syntax_error(error) or str(error).startswith("'queue' needs feature level")
+    """Whether the user may not use the channel of QUEUE."""
+    return isinstance(error, exceptions.NoPermissionError) and "channels" in str(error)

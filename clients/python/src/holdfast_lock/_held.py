@@ -48,12 +48,12 @@ class _Held:
             dispatcher.post(hold.lose, reason)
             raise loss(hold.claim, reason)
 
-    def _begin_release(self, limit: float = RELEASE_S) -> Outcome[LockError | None] | None:
+    def _begin_release(self) -> Outcome[LockError | None] | None:
         """Returns what the caller must wait for, if anything."""
         hold, dispatcher = self._hold, self._session.dispatcher
         if hold.caller.has_left or dispatcher.is_inherited:
             return None
-        dispatcher.post(hold.release, limit)
+        dispatcher.post(hold.release)
         hold.caller.has_left = True
         return hold.released if dispatcher.can_be_awaited else None
 

@@ -1,12 +1,11 @@
 """The lease of a granted lock: its renewals, its loss and its release."""
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from ._caller import Caller
 from ._claim import Claim
 from ._dispatcher import Timer, now
-from ._errors import LockError, LockLost, LossReason, is_denial, is_syntax_error, is_wrong_type, loss, translate
+from ._errors import LockError, LockLost, LossReason, is_denial, is_wrong_type, loss, translate
 from ._flag import Flag, Outcome
 from ._pipeline import Reply, Request
 
@@ -75,8 +74,8 @@ class Hold:
             self._tell_loss(loss(self.claim, reason))
             self.lost.set()
 
-    def release(self, limit: float = RELEASE_S) -> None:
-        """`released` gets its result within `limit` seconds. The attempts continue for one lease."""
+    def release(self) -> None:
+        """`released` gets its result within `RELEASE_S`. The attempts continue for one lease."""
         if self._is_releasing:
             return
         self._is_releasing, self._ended = True, now()
@@ -85,9 +84,9 @@ class Hold:
         stays = self.is_active and self.caller.handle and self._rest_of_shortest_hold() >= 0.001
         if self.is_active:
             self._stop()
-        self._limit.set(now() + limit, lambda: self._report(self._session.nodes.unavailable(str(self.claim))))
+        self._limit.set(now() + RELEASE_S, lambda: self._report(self._session.nodes.unavailable(str(self.claim))))
         if stays:
-            self._keep(is_final=True)
+            self._keep()
         else:
             self._session.urgent.send(Request(self.claim.unlock(), self._on_unlock, expires=now() + self.claim.ttl))
             self._session.waits.anticipate_turn(self.claim)
@@ -153,20 +152,17 @@ class Hold:
     def _rest_of_shortest_hold(self) -> float:
         return self._granted + self.claim.hold_at_least - now()
 
-    def _keep(self, is_final: bool) -> None:
+    def _keep(self) -> None:
         """Lets the lease end with the shortest hold. In the pipeline of the renewals, it overtakes none of them."""
 
         def words() -> tuple[object, ...]:
-            return self.claim.lock("XX", ttl=self._rest_of_shortest_hold()) + (("FINAL",) if is_final else ())
+            return self.claim.lock("XX", ttl=self._rest_of_shortest_hold()) + ("FINAL",)
 
-        self._session.urgent.send(Request(words, partial(self._on_kept, is_final), expires=now() + self.claim.ttl))
+        self._session.urgent.send(Request(words, self._on_kept, expires=now() + self.claim.ttl))
 
-    def _on_kept(self, was_final: bool, reply: Reply) -> None:
-        if was_final and is_syntax_error(reply.error):  # a server of version 0.1
-            self._keep(is_final=False)
-        else:
-            may_have_ended = reply.is_repeated and self._rest_of_shortest_hold() <= 0
-            self._on_release(reply.error, reply.tokens == self.tokens or may_have_ended)
+    def _on_kept(self, reply: Reply) -> None:
+        may_have_ended = reply.is_repeated and self._rest_of_shortest_hold() <= 0
+        self._on_release(reply.error, reply.tokens == self.tokens or may_have_ended)
 
     def _on_unlock(self, reply: Reply) -> None:
         # If the request was repeated, its first attempt may have released the keys.

@@ -83,7 +83,7 @@ class Link:
         try:
             connection = self.node.connection(timeout)
             connection.connect()
-            answer = identify(self.node, connection, self._membership.may_ask_info) if self._membership else None
+            answer = identify(self.node, connection) if self._membership else None
             # redis-py has no public name for the socket.
             self._dispatcher.post(self._adopt, connection, cast("socket.socket", connection._sock), answer)
         except Exception as error:  # noqa: BLE001 (the callers get it)

@@ -13,7 +13,6 @@ class Membership:
     """Only ids count, because another server can take over an address."""
 
     def __init__(self, reporter: Reporter, addresses: Sequence[Address]) -> None:
-        self.may_ask_info = True  # each refusal would add to the ACL LOG of the server
         self.mismatch: Exception | None = None  # the result of the latest check
         self._reporter = reporter
         self._names = [str(address) for address in addresses]
@@ -22,7 +21,6 @@ class Membership:
 
     def check(self, answer: Answer) -> Exception | None:
         """Returns an error if the answer comes from another cluster. The first ids decide which is the right one."""
-        self.may_ask_info &= not answer.refuses_info
         known, name = self._known or answer, str(answer.node)
         self.mismatch = None
         if conflict := known.conflict(answer):
@@ -33,9 +31,8 @@ class Membership:
                 self._reporter.warn("%s", conflict)
             advice = "If the cluster was replaced on purpose, restart this client"
             self.mismatch = redis.ConnectionError(f"{conflict}. {advice}")
-        elif answer.ids:
-            # A leader of version 0.4 omits the permanent id.
-            self._known = answer._replace(ids=answer.ids | (_permanent_id(answer) or _permanent_id(known)))
+        else:
+            self._known = answer
         return self.mismatch
 
     def adopt(self, strangers: Mapping[int, Answer]) -> dict[int, Answer]:
@@ -51,7 +48,3 @@ class Membership:
                 self._reporter.warn("using the new cluster at %s, which most addresses now report", candidate.node)
                 return group
         return {}
-
-
-def _permanent_id(answer: Answer) -> set[bytes]:
-    return {word for word in answer.ids if word.startswith(b"cluster:")}

@@ -1,7 +1,6 @@
 """Asks an address whether a leader serves through it, and to which cluster it belongs."""
 
-import re
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from redis import exceptions
 from redis.connection import AbstractConnection
@@ -14,43 +13,31 @@ from ._resp import fields
 class Answer(NamedTuple):
     node: Node
     leads: bool
-    ids: frozenset[bytes]  # of its cluster and the members, or of the single server; empty if they are unknown
-    refuses_info: bool
+    ids: frozenset[bytes]  # of its cluster and the members, or of the single server; empty unless it is holdfast
 
     def conflict(self, other: "Answer") -> str | None:
-        if self.ids and other.ids and self.ids.isdisjoint(other.ids):
+        if self.ids.isdisjoint(other.ids):
             return f"{self.node} and {other.node} are not nodes of the same cluster, so each grants its own locks"
         return None
 
 
-def probe(address: Address, timeout: float, asks_info: bool) -> Answer:
+def probe(address: Address, timeout: float) -> Answer:
     """Blocks. A follower forwards each request, so a node without a leader gives no answer."""
     node = address.resolve(timeout)
     connection = node.connection(timeout)
     try:
-        return identify(node, connection, asks_info)
+        return identify(node, connection)
     finally:
         connection.disconnect()
 
 
-def identify(node: Node, connection: AbstractConnection, asks_info: bool) -> Answer:
+def identify(node: Node, connection: AbstractConnection) -> Answer:
     """Blocks, and leaves the connection open."""
-    info = None
-    if not isinstance(hello := _call(connection, "HELLO", "2", "WITHIDS"), list):  # a server before version 0.4
-        hello = _call(connection, "HELLO")
-        info = _call(connection, "INFO", "server", "nodes") if asks_info else None
-    told = fields(hello) if isinstance(hello, list) else {}
-    ids = told.get(b"ids", b"").split()
-    if isinstance(info, bytes):
-        ids = re.findall(rb"(?m)^node\d+:id=(\w+)", info) or re.findall(rb"(?m)^run_id:(\w+)", info)
-    return Answer(node, told.get(b"role") != b"replica", frozenset(ids), isinstance(info, exceptions.NoPermissionError))
-
-
-def _call(connection: AbstractConnection, *words: str) -> Any:
-    connection.send_command(*words)
+    connection.send_command("HELLO", "2", "WITHIDS")
     try:
-        return connection.read_response()
+        told = fields(connection.read_response())
     except exceptions.ResponseError as error:
         if ends_connection(error):
             raise
-        return error
+        told = {}  # Redis does not know WITHIDS
+    return Answer(node, told.get(b"role") == b"master", frozenset(told.get(b"ids", b"").split()))

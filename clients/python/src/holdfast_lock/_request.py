@@ -23,7 +23,6 @@ _Handle = TypeVar("_Handle", bound=HeldLock | AsyncHeldLock)
 
 class _Request(Scope, Generic[_Sync, _Async]):
     _skips_if_busy: ClassVar[bool] = False
-    _refuses_deadlock: ClassVar[bool] = True
 
     def __init__(self, session: Session, claim: Claim, wait: float) -> None:
         super().__init__()
@@ -37,7 +36,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
 
     def acquire(self) -> _Sync:
         """Waits for the lock. The caller must release it."""
-        return cast("_Sync", self._acquire(HeldLock, None))
+        return cast("_Sync", self._acquire(None))
 
     async def acquire_async(self) -> _Async:
         """Like `acquire`. If the task is cancelled, the owner leaves the queue and keeps no lock."""
@@ -53,7 +52,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
         return self.acquire_async().__await__()
 
     def __enter__(self) -> _Sync:
-        return cast("_Sync", self._enter(self._acquire(HeldLock, self._entering_statement())))
+        return cast("_Sync", self._enter(self._acquire(self._entering_statement())))
 
     @tracks_statement
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
@@ -82,12 +81,12 @@ class _Request(Scope, Generic[_Sync, _Async]):
             _nesting.enter(lock._hold)
         return lock
 
-    def _acquire(self, new_handle: Callable[[Session, Hold], _Handle], statement: "Statement | None") -> _Handle | None:
+    def _acquire(self, statement: "Statement | None") -> HeldLock | None:
         caller = self._new_caller(statement, None)
         try:
             for step in self._steps(caller):
                 step.expect(self._wait + self._claim.ttl)
-            return self._result(new_handle)
+            return self._result(HeldLock)
         except BaseException:  # also from a signal handler, such as KeyboardInterrupt
             self._abandon(caller)
             raise
@@ -135,7 +134,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
         # A task that has only inherited a block may outlive it. So its wait is no deadlock, also not for the server.
         claim = claim.with_new_owner(enclosing[-1].claim.owner if enclosing and not conflicts else None)
         self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, enclosing)
-        if wait and self._refuses_deadlock and any(hold.caller.task() is caller.task() for hold in conflicts):
+        if wait and any(hold.caller.task() is caller.task() for hold in conflicts):
             error = Deadlock(f"{claim}: this thread or task already holds the lock")
             session.dispatcher.post(session.refuse, waiter, error)
         else:
@@ -145,7 +144,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
     def _begin(self, waiter: Waiter) -> None:
         if self._is_cancelled:
             self._session.refuse(waiter, WaitCancelled(str(waiter.claim)))
-        elif waiter.wait and self._refuses_deadlock and self._blocks_its_holder(waiter):
+        elif waiter.wait and self._blocks_its_holder(waiter):
             message = "a task of this event loop holds the lock, and cannot run during this wait: use `async with`"
             self._session.refuse(waiter, Deadlock(f"{waiter.claim}: {message}"))
         else:

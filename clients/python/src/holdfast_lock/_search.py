@@ -10,7 +10,7 @@ import redis
 
 from ._addresses import Node
 from ._dispatcher import Timer, now
-from ._errors import is_from_server, is_temporary
+from ._errors import NotHoldfast, is_from_server, is_temporary
 from ._probe import Answer, probe
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Search:
 
         def run() -> None:
             try:
-                answer = probe(nodes.addresses[index], timeout, nodes.membership.may_ask_info)
+                answer = probe(nodes.addresses[index], timeout)
             except Exception as error:  # noqa: BLE001 (the callers get it)
                 dispatcher.post(self._on_failure, index, error)
             else:
@@ -74,10 +74,8 @@ class Search:
             if not self._answers:
                 self._decision.set(now() + self._nodes.patience, self._decide)
             self._answers[index] = answer
-            # The first search also waits for the others, to find separate servers before any lock is granted. So does
-            # a later one for a leader without ids, which may be such a server.
-            current = self._nodes.current
-            if (answer.leads and current and (answer.ids or answer.node == current)) or self._has_heard_all():
+            # The first search also waits for the others, to find separate servers before any lock is granted.
+            if (answer.leads and self._nodes.current) or self._has_heard_all():
                 self._decide()
 
     def _on_failure(self, index: int, error: Exception, stranger: Answer | None = None) -> None:
@@ -112,11 +110,13 @@ class Search:
         if not answers:
             self.end(self._refusal or self.failure)
             return
+        if others := [answer.node for answer in answers.values() if not answer.ids]:
+            self.end(NotHoldfast(f"{others[0]} is not holdfast"))
+            return
         for first, second in combinations(sorted(answers), 2):
             if not current and (conflict := answers[first].conflict(answers[second])):
                 self.end(ValueError(conflict))
                 return
-        # The order of the list breaks a tie, so that all processes choose the same of several separate servers.
         best = max(sorted(answers), key=lambda index: (answers[index].leads, answers[index].node == current))
         for answer in answers.values():
             self._nodes.membership.check(answer)

@@ -42,15 +42,9 @@ final class Errors {
                 "ERR max number of clients");
     }
 
-    /** Whether the server is too old for QUEUE, or the user may not use its channel. */
+    /** Whether the user may not use the channel of QUEUE. */
     static boolean refusesQueue(Throwable error) {
-        return isReply(error, "ERR syntax error", "ERR 'queue' needs feature level")
-                || isReply(error, "NOPERM") && reply(error).contains("channels");
-    }
-
-    /** Whether the server is too old for NODEADLOCK. */
-    static boolean refusesNoDeadlock(Throwable error) {
-        return isReply(error, "ERR syntax error", "ERR 'nodeadlock' needs feature level");
+        return isReply(error, "NOPERM") && reply(error).contains("channels");
     }
 
     static boolean isDeadlock(Throwable error) {

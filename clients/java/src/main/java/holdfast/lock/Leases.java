@@ -113,18 +113,12 @@ final class Leases {
         Pipeline.Pending pending;
         /** Whether the latest attempt was a renewal. */
         boolean keepsLock;
-        /** Servers of 0.1 lack FINAL. */
-        boolean saysFinal = true;
 
         Release(Lease lease, long atLeastMillis) {
             this.lease = lease;
             this.atLeastMillis = atLeastMillis;
             this.timer = session.loop.after(RELEASE_MILLIS, this::timeOut);
-            send();
-        }
-
-        void send() {
-            pending = session.nodes.main.send(this::words, 0, this::replied);
+            this.pending = session.nodes.main.send(this::words, 0, this::replied);
         }
 
         long restMillis() {
@@ -137,24 +131,17 @@ final class Leases {
             List<Object> words = keepsLock ? lease.claim.renew(restMillis) : lease.claim.unlock();
             if (keepsLock) {
                 lease.request.owner().leaveToExpire(lease);
-            }
-            if (keepsLock && saysFinal) {
                 words.add("FINAL");
             }
             return words;
         }
 
         void replied(Pipeline.Reply reply) {
-            if (keepsLock && saysFinal && Errors.isReply(reply.error(), "ERR syntax error")) {
-                saysFinal = false;
-                send();
-            } else {
-                Loop.stop(timer);
-                if (!keepsLock && reply.error() == null) {
-                    lease.request.owner().settle(lease.claim.keys());
-                }
-                settle(showsLoss(reply), Errors.classify(reply.error()));
+            Loop.stop(timer);
+            if (!keepsLock && reply.error() == null) {
+                lease.request.owner().settle(lease.claim.keys());
             }
+            settle(showsLoss(reply), Errors.classify(reply.error()));
         }
 
         boolean showsLoss(Pipeline.Reply reply) {

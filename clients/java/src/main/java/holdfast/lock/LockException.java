@@ -96,7 +96,7 @@ public sealed class LockException extends RuntimeException {
 
         /** With the exception of Lettuce, or null. */
         public NotHoldfast(Throwable cause) {
-            super("this server is not holdfast", cause);
+            super("this server is not holdfast, and this library works only with holdfast", cause);
         }
     }
 

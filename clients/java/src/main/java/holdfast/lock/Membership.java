@@ -14,7 +14,7 @@ final class Membership {
 
     private final Reports reports;
     private final Set<Node> warned = new HashSet<>();
-    /** Null before the first answer with ids. */
+    /** Null before the first answer. */
     private Answer known;
     private Throwable mismatch;
 
@@ -33,13 +33,8 @@ final class Membership {
                 reports.warn(conflict);
             }
             mismatch = new RedisException(conflict + ". " + ADVICE);
-        } else if (!answer.ids().isEmpty()) {
-            Set<String> ids = new HashSet<>(answer.ids());
-            // A leader of version 0.4 omits the permanent id.
-            if (known != null && ids.stream().noneMatch(Membership::isPermanent)) {
-                known.ids().stream().filter(Membership::isPermanent).forEach(ids::add);
-            }
-            known = new Answer(answer.node(), answer.leads(), ids);
+        } else {
+            known = answer;
         }
         return mismatch;
     }
@@ -65,10 +60,6 @@ final class Membership {
             }
         }
         return List.of();
-    }
-
-    private static boolean isPermanent(String id) {
-        return id.startsWith("cluster:");
     }
 
     private static long countDistinct(Stream<Node> nodes) {

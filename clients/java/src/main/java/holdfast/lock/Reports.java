@@ -21,7 +21,7 @@ final class Reports {
     }
 
     /** Not for the loop. {@code cause} may be null. */
-    static void warnNow(String message, Throwable cause) {
+    private static void warnNow(String message, Throwable cause) {
         LOG.log(System.Logger.Level.WARNING, message, cause);
     }
 

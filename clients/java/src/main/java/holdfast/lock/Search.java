@@ -1,5 +1,6 @@
 package holdfast.lock;
 
+import io.lettuce.core.RedisException;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
@@ -71,10 +72,11 @@ final class Search {
     private void answered(Probes.Answer answer) {
         Optional<Probes.Answer> other = answers.stream().filter(answer::contradicts).findFirst();
         answers.add(answer);
-        if (current == null && other.isPresent()) {
+        if (answer.ids().isEmpty()) {
+            nodes.giveUp(new LockException.NotHoldfast(new RedisException(answer.node() + " is not holdfast")));
+        } else if (current == null && other.isPresent()) {
             nodes.giveUp(new LockException(other.get().describeContradiction(answer), null));
-        } else if (current != null && answer.leads() && (answer.node() == current || !answer.ids().isEmpty())) {
-            // Another address without ids may be a separate server.
+        } else if (current != null && answer.leads()) {
             decide();
         } else if (answers.size() == 1) {
             loop.after(nodes.timeouts.patienceMillis(), this::decide);
@@ -99,7 +101,6 @@ final class Search {
             return;
         }
         if (!answers.isEmpty()) {
-            // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
             Probes.Answer best = Collections.max(answers, Comparator.comparing(Probes.Answer::leads)
                     .thenComparing(answer -> answer.node() == current)
                     .thenComparing(answer -> -all.indexOf(answer.node())));

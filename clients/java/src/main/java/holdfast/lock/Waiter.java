@@ -34,7 +34,6 @@ final class Waiter {
     private Future<?> limit;
     private Future<?> repetition;
     private Future<?> suspicion;
-    private boolean refusesDeadlock;
     private boolean wasSent;
     private boolean wasRefused;
     private boolean hasBlocked;
@@ -63,7 +62,6 @@ final class Waiter {
         Hold companion = request.options().companion;
         this.enclosing = position.innermost() == null && companion != null ? companion.lease : position.innermost();
         this.claim = request.claim();
-        this.refusesDeadlock = request.refusesDeadlock();
     }
 
     void start() {
@@ -159,7 +157,7 @@ final class Waiter {
             case QUEUE -> claim.lock("QUEUE", Waits.PLACE_MILLIS, waits.subscriber.channel);
             case BLOCK, POLL -> claim.lock("BLOCK", blockMillis);
         };
-        if (refusesDeadlock && !request.owner().hasExpiringLock()) {
+        if (request.refusesDeadlock() && !request.owner().hasExpiringLock()) {
             words.add("NODEADLOCK");
         }
         return words;
@@ -194,9 +192,6 @@ final class Waiter {
         wasRefused = reply.error() == null && reply.values().isEmpty();
         if (method == Method.QUEUE && Errors.refusesQueue(reply.error())) {
             waits.fallBack();
-            ask(Priority.ORDINARY);
-        } else if (refusesDeadlock && Errors.refusesNoDeadlock(reply.error())) {
-            refusesDeadlock = false;
             ask(Priority.ORDINARY);
         } else if (Errors.isDeadlock(reply.error()) && request.owner().settle(claim.keys())) {
             refuse(Errors.classify(reply.error()));
