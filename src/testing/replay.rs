@@ -162,15 +162,15 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
         }
         let before = generator.stage.copy_of_state();
         let format = if seed % 3 == 0 { KeyFormat::Commands } else { KeyFormat::Packed };
-        let mut packer = Packer::begin(&generator.stage.engine.replica.state, BEGINNING).with_format(format);
-        generator.stage.engine.replica.state.begin_snapshot_scan();
+        let mut packer = Packer::begin(generator.stage.engine.state(), BEGINNING).with_format(format);
+        generator.stage.engine.state_mut().begin_snapshot_scan();
         let (mut entries, mut garbage, mut more) = (Vec::new(), Vec::new(), true);
         while more {
             for _ in 0..generator.random.random_range(0..5) {
                 generator.step();
             }
             let mut captured = Vec::new();
-            more = generator.stage.engine.replica.state.scan_snapshot(1, &mut captured, &mut garbage);
+            more = generator.stage.engine.state_mut().scan_snapshot(1, &mut captured, &mut garbage);
             for key in &captured {
                 packer.add(key.db, &key.key, &key.value, key.deadline, key.token, |entry| entries.push(entry));
             }
@@ -186,14 +186,14 @@ fn count_of_growth_follows_each_request() {
     for seed in seeds(100) {
         let mut generator = Generator::new(seed);
         for _ in 0..400 {
-            let state = &mut generator.stage.engine.replica.state;
+            let state = generator.stage.engine.state_mut();
             state.count_growth(true);
             let before_bytes = sum(state);
             let request = generator.request();
             generator.send("A", request.clone());
 
             // A flush is not counted, and the timer ends a count that the quota does not need.
-            let state = &generator.stage.engine.replica.state;
+            let state = generator.stage.engine.state();
             let shown = request.join(&b' ').escape_ascii().to_string();
             if let Some(grown_bytes) = state.grown_bytes().filter(|_| !shown.contains("FLUSH")) {
                 assert_eq!(grown_bytes, sum(state) - before_bytes, "{shown} with seed {seed}");
@@ -217,10 +217,10 @@ fn no_request_adds_more_data_than_its_cost_says() {
                 generator.send("A", request);
                 continue;
             };
-            let bytes_before = data_bytes_in(KeyFormat::Commands, &generator.stage.engine.replica.state);
+            let bytes_before = data_bytes_in(KeyFormat::Commands, generator.stage.engine.state());
             generator.stage.send("A", request.clone());
             let added_bytes =
-                data_bytes_in(KeyFormat::Commands, &generator.stage.engine.replica.state).saturating_sub(bytes_before);
+                data_bytes_in(KeyFormat::Commands, generator.stage.engine.state()).saturating_sub(bytes_before);
             let is_number = WRITE_NUMBERS.iter().any(|name| name.as_bytes() == argv[0]);
             let bytes_max = match cost.added {
                 Added::Nothing if is_number && cost.purpose != Purpose::Growth => NUMBER_BYTES_MAX,

@@ -155,22 +155,21 @@ impl Stage {
 
     /// Makes the server behave as a new leader of a cluster that has no other nodes.
     pub(crate) fn lead_cluster(&mut self) {
-        self.engine.replica.step_down();
-        self.engine.replica.promote(1);
+        self.engine.lead_cluster();
     }
 
     /// Applies the journal's entries to an empty State and compares.
     pub(crate) fn assert_replays(&mut self) {
         let entries = self.engine.recovered();
         let replayed = state_of(&entries);
-        assert_eq!(replayed, self.engine.replica.state, "replaying {entries:?}");
+        assert_eq!(replayed, *self.engine.state(), "replaying {entries:?}");
         self.assert_origins(&replayed);
     }
 
     /// Asserts that the snapshot of the server's State rebuilds an equal one, in both formats of keys.
     pub(crate) fn assert_reloads(&mut self) {
-        for copy in [self.copy_of_state(), self.engine.replica.copy_state().expect("valid entries")] {
-            assert_eq!(copy, self.engine.replica.state);
+        for copy in [self.copy_of_state(), self.engine.copy_state()] {
+            assert_eq!(copy, *self.engine.state());
             self.assert_origins(&copy);
         }
     }
@@ -178,14 +177,14 @@ impl Stage {
     /// States are equal whatever the origins of their keys, because files of Redis have none.
     fn assert_origins(&self, copy: &State) {
         for (db, key, ..) in copy.all() {
-            assert_eq!(copy.origin(db, key), self.engine.replica.state.origin(db, key), "{}", key.escape_ascii());
+            assert_eq!(copy.origin(db, key), self.engine.state().origin(db, key), "{}", key.escape_ascii());
         }
     }
 
     /// The State that the snapshot of the server's State rebuilds.
     pub(crate) fn copy_of_state(&self) -> State {
         let mut entries = Vec::new();
-        crate::database::command::snapshot(&self.engine.replica.state, BEGINNING, |entry| entries.push(entry));
+        crate::database::command::snapshot(self.engine.state(), BEGINNING, |entry| entries.push(entry));
         state_of(&entries)
     }
 

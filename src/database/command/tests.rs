@@ -75,7 +75,7 @@ fn measured_no_command_looks_at_more_elements_than_requested() {
 fn snapshot_does_not_repeat_a_long_key_many_times() {
     let mut stage = Stage::new();
     stage.play(&format!("A: RPUSH {}{}\nA= :50000", "k".repeat(100_000), " 1".repeat(50_000)));
-    let (replica, mut bytes) = (&stage.engine.replica, 0);
-    super::snapshot(&replica.state, replica.now, |entry| bytes += entry.effects.as_bytes().len());
+    let mut bytes = 0;
+    super::snapshot(stage.engine.state(), stage.engine.now(), |entry| bytes += entry.effects.as_bytes().len());
     assert!(bytes < 1_000_000, "{bytes}");
 }

@@ -66,7 +66,7 @@ fn snapshot_does_not_change_lexicographic_ranges_of_members_with_different_score
             stage.next_reply("A")
         };
         let counts: Vec<_> = (0..500).step_by(25).map(count).collect();
-        stage.engine.replica.state = stage.engine.replica.copy_state().expect("valid entries");
+        *stage.engine.state_mut() = stage.engine.copy_state();
         counts
     });
     assert_eq!(before, after);

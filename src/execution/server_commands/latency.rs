@@ -114,10 +114,10 @@ impl LatencyMonitor {
 
     /// Records an event if it took at least `latency-monitor-threshold`.
     fn add(&mut self, engine: &Engine, event: &'static str, elapsed_us: i64) {
-        if elapsed_us < self.calls_from_us(&engine.local.config) {
+        if elapsed_us < self.calls_from_us(engine.config()) {
             return;
         }
-        let at_s = engine.replica.clock.wall_us().div_euclid(1_000_000);
+        let at_s = engine.clock().wall_us().div_euclid(1_000_000);
         self.events.entry(event).or_default().add(at_s, elapsed_us as u64 / 1000);
     }
 }
@@ -140,7 +140,7 @@ impl Observer for LatencyMonitor {
 }
 
 fn latest(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let events = &cx.engine.local.observer::<LatencyMonitor>().events;
+    let events = &cx.engine.observer::<LatencyMonitor>().events;
     out.array(events.len());
     for (name, series) in events {
         let (at_s, elapsed_ms) = series.samples.back().copied().unwrap_or_default();
@@ -154,7 +154,7 @@ fn latest(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let Some(series) = cx.engine.local.observer::<LatencyMonitor>().series(cx.args[2]) else {
+    let Some(series) = cx.engine.observer::<LatencyMonitor>().series(cx.args[2]) else {
         out.array(0);
         return Ok(Flow::Next);
     };
@@ -169,7 +169,7 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn reset(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let names = &cx.args[2..];
-    let events = &mut cx.engine.local.observer::<LatencyMonitor>().events;
+    let events = &mut cx.engine.observer::<LatencyMonitor>().events;
     let before = events.len();
     events.retain(|event, _| !names.is_empty() && !names.contains(&event.as_bytes()));
     out.int((before - events.len()) as i64);
@@ -178,8 +178,8 @@ fn reset(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn graph(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let event = cx.args[2];
-    let now_s = cx.engine.replica.clock.wall_us().div_euclid(1_000_000);
-    let Some(series) = cx.engine.local.observer::<LatencyMonitor>().series(event) else {
+    let now_s = cx.engine.clock().wall_us().div_euclid(1_000_000);
+    let Some(series) = cx.engine.observer::<LatencyMonitor>().series(event) else {
         return Err(CommandError::quoting(&[b"ERR No samples available for event '", event, b"'"]));
     };
     out.verbatim(b"txt", draw(&String::from_utf8_lossy(event), series, now_s).as_bytes());
@@ -227,8 +227,8 @@ fn age(seconds: i64) -> String {
 }
 
 fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let threshold_ms = cx.engine.local.config.latency_monitor_threshold_ms;
-    let events = &cx.engine.local.observer::<LatencyMonitor>().events;
+    let threshold_ms = cx.engine.config().latency_monitor_threshold_ms;
+    let events = &cx.engine.observer::<LatencyMonitor>().events;
     let mut report = String::new();
     if threshold_ms == 0 {
         report
@@ -255,15 +255,15 @@ fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// The name of a container command selects all its subcommands. The reply skips commands without calls and unknown
 /// names.
 fn histogram(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let local = &cx.engine.local;
+    let (commands, stats) = (cx.engine.commands(), cx.engine.stats());
     let mut rows = Vec::new();
     let mut add = |row: &'static RegisteredCommand| rows.push(row);
     if cx.args.len() == 2 {
-        each_row(local.commands.rows(), &mut add);
+        each_row(commands.rows(), &mut add);
     }
     for name in &cx.args[2..] {
         let mut words = name.splitn(2, |byte| *byte == b'|');
-        let row = words.next().and_then(|word| local.commands.find(word));
+        let row = words.next().and_then(|word| commands.find(word));
         match (row, words.next()) {
             (Some(row), None) => each_row(std::slice::from_ref(row), &mut add),
             (Some(row), Some(word)) => row.subcommand(word).into_iter().for_each(&mut add),
@@ -274,7 +274,7 @@ fn histogram(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let mut histograms = AHashMap::new();
     for row in &rows {
         histograms.entry(row.id).or_insert_with(|| {
-            let durations = local.stats.durations(row.id)?;
+            let durations = stats.durations(row.id)?;
             Some((durations.len() as i64, cumulative(&durations)))
         });
     }

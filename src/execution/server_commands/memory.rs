@@ -6,8 +6,7 @@
 use super::info::client_buffers;
 use crate::base::platform::process::resident_bytes;
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec, args};
-use crate::execution::engine::Engine;
-use crate::execution::engine::{Flow, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::Sink;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[MEMORY];
@@ -104,8 +103,8 @@ fn usage(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         }
         rest = more;
     }
-    let mut keys = cx.engine.replica.db_handle(cx.client.db);
-    match keys.memory_usage(cx.args[2]) {
+    let key = cx.args[2];
+    match cx.keys().memory_usage(key) {
         Some(bytes) => out.int(bytes as i64),
         None => out.nil(),
     }
@@ -113,10 +112,10 @@ fn usage(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let limit = cx.engine.local.config.effective_maxmemory_bytes();
+    let limit = cx.engine.config().effective_maxmemory_bytes();
     let figures = memory_figures(cx.engine);
     let mut findings = Vec::new();
-    if limit > 0 && figures.used.saturating_sub(cx.engine.journal.memory_bytes()) > limit / 10 * 9 {
+    if limit > 0 && figures.used.saturating_sub(cx.engine.journal_memory_bytes()) > limit / 10 * 9 {
         findings.push("more than 90 % of maxmemory is used; above maxmemory the server refuses writes");
     }
     if figures.peak > figures.used / 2 * 3 {
@@ -163,24 +162,23 @@ impl Figures {
 pub(super) fn memory_figures(engine: &mut Engine) -> Figures {
     let used = engine.used_memory();
     let clients = client_buffers(engine).total as u64;
-    let tables: usize =
-        (0..engine.replica.state.databases()).map(|index| engine.replica.state.db(index).overhead()).sum();
-    let startup = engine.local.quota.memory.startup_bytes.min(used);
+    let tables: usize = (0..engine.state().databases()).map(|index| engine.state().db(index).overhead()).sum();
+    let (startup, peak) = engine.startup_and_peak_bytes();
+    let startup = startup.min(used);
     let overhead = (startup + clients + tables as u64).min(used);
-    let peak = engine.local.quota.memory.peak_bytes;
     Figures { used, resident: resident_bytes(), peak, startup, clients, overhead, dataset: used - overhead }
 }
 
 fn reply_memory_stats(engine: &mut Engine, out: &mut dyn Sink) {
     let figures = memory_figures(engine);
-    let databases: Vec<(String, usize)> = (0..engine.replica.state.databases())
-        .filter(|index| !engine.replica.state.db(*index).is_empty())
-        .map(|index| (format!("db.{index}"), engine.replica.state.db(index).overhead()))
+    let databases: Vec<(String, usize)> = (0..engine.state().databases())
+        .filter(|index| !engine.state().db(*index).is_empty())
+        .map(|index| (format!("db.{index}"), engine.state().db(index).overhead()))
         .collect();
-    let keys = engine.replica.state.key_count();
+    let keys = engine.state().key_count();
     let net = figures.used - figures.startup;
     let per_key = if keys == 0 { 0 } else { net / keys as u64 };
-    let scripts = engine.local.scripts.memory();
+    let scripts = engine.script_memory();
     let before: [(&str, u64); 10] = [
         ("peak.allocated", figures.peak),
         ("total.allocated", figures.used),

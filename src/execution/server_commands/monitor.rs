@@ -38,7 +38,7 @@ fn monitor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     // Redis sends no reply to a second MONITOR.
     if !session.has(SessionFlags::MONITOR) {
         session.set_flags(SessionFlags::MONITOR);
-        cx.engine.local.observer::<Monitors>().sessions.push(Arc::clone(session));
+        cx.engine.observer::<Monitors>().sessions.push(Arc::clone(session));
         out.status("OK");
     }
     Ok(Flow::Next)
@@ -56,7 +56,7 @@ impl Monitors {
             return;
         }
         let line = line(engine, call);
-        engine.local.clients.send_to_monitors(&self.sessions, &line);
+        engine.send_to_monitors(&self.sessions, &line);
     }
 }
 
@@ -83,7 +83,7 @@ impl Observer for Monitors {
 
 fn line(engine: &Engine, call: Call<'_>) -> String {
     let Call { client, row, argv, context } = call;
-    let wall_us = engine.replica.clock.wall_us();
+    let wall_us = engine.clock().wall_us();
     let source = match context {
         Context::Script => "lua".to_owned(),
         Context::Direct | Context::Exec => {

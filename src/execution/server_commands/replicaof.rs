@@ -70,7 +70,7 @@ pub(super) fn write_role(engine: &Engine, source: &Source, out: &mut dyn Sink) {
     out.bulk(b"slave");
     out.bulk(source.host.as_bytes());
     out.int(source.port.into());
-    out.bulk(match (engine.local.following.status().last_batch, engine.committed_source_offset()) {
+    out.bulk(match (engine.source_link().last_batch, engine.committed_source_offset()) {
         (None, _) => b"connect",
         (Some(_), None) => b"sync",
         (Some(_), Some(_)) => b"connected",
@@ -80,8 +80,8 @@ pub(super) fn write_role(engine: &Engine, source: &Source, out: &mut dyn Sink) {
 
 /// `None` unless this server follows a source. Only the leader knows the lag and the errors of the link.
 pub(super) fn source_status(engine: &Engine) -> Option<SourceStatus> {
-    let Source { host, port, progress } = engine.replica.state.source.as_ref()?;
-    let link = Some(engine.local.following.status()).filter(|_| engine.leads());
+    let Source { host, port, progress } = engine.state().source.as_ref()?;
+    let link = Some(engine.source_link()).filter(|_| engine.leads());
     let state = match progress {
         SourceProgress::Stopped { .. } => "stopped",
         _ if link.is_some_and(|link| link.error.is_some()) => "interrupted",
@@ -91,13 +91,13 @@ pub(super) fn source_status(engine: &Engine) -> Option<SourceStatus> {
     Some(SourceStatus {
         address: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
         state: state.to_owned(),
-        lag_ms: link.and_then(|link| link.last_stored).map(|at| engine.replica.clock.now().since(at).max(0)),
+        lag_ms: link.and_then(|link| link.last_stored).map(|at| engine.clock().now().since(at).max(0)),
     })
 }
 
 /// Writes the first lines of INFO replication.
 pub(super) fn write_info(engine: &Engine, source: &Source, page: &mut Page) {
-    let (status, is_complete) = (engine.local.following.status(), engine.committed_source_offset().is_some());
+    let (status, is_complete) = (engine.source_link(), engine.committed_source_offset().is_some());
     let (state, error) = match &source.progress {
         SourceProgress::Stopped { why } => ("stopped", Some(why)),
         _ if is_complete => ("following", status.error.as_ref()),
@@ -107,7 +107,7 @@ pub(super) fn write_info(engine: &Engine, source: &Source, page: &mut Page) {
     page.line("master_host", &source.host);
     page.line("master_port", source.port);
     page.line("master_link_status", if status.last_batch.is_some() && is_complete { "up" } else { "down" });
-    page.line("master_last_io_seconds_ago", status.last_batch.map_or(-1, |at| engine.replica.now.since(at) / 1000));
+    page.line("master_last_io_seconds_ago", status.last_batch.map_or(-1, |at| engine.now().since(at) / 1000));
     page.line("master_sync_in_progress", u8::from(state == "loading"));
     page.line("slave_repl_offset", shown_offset(engine));
     // Sentinels that watch the source neither promote this server nor name it to clients that read from replicas.

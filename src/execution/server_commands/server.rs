@@ -22,7 +22,7 @@ const TIME: ServerCommand = ServerCommand::engine(
 
 /// The time advances even inside a script (Redis 7.0).
 fn time(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let wall_us = cx.engine.replica.clock.wall_us();
+    let wall_us = cx.engine.clock().wall_us();
     out.array(2);
     out.bulk(wall_us.div_euclid(1_000_000).to_string().as_bytes());
     out.bulk(wall_us.rem_euclid(1_000_000).to_string().as_bytes());
@@ -46,16 +46,16 @@ const ROLE: ServerCommand = ServerCommand::engine(
 
 /// The role of the node that the client is connected to. With a source, all nodes are replicas of that.
 fn role(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    if let Some(source) = &cx.engine.replica.state.source {
+    if let Some(source) = &cx.engine.state().source {
         replicaof::write_role(cx.engine, source, out);
         return Ok(Flow::Next);
     }
     let offset = cx.engine.journal_offset() as i64;
-    if let Some(leader) = cx.engine.local.atomics.shown_master(&cx.client.session) {
+    if let Some(leader) = cx.engine.atomics().shown_master(&cx.client.session) {
         out.array(5);
         out.bulk(b"slave");
         out.bulk(leader.to_string().as_bytes());
-        out.int(cx.engine.local.config.main_port().into());
+        out.int(cx.engine.config().main_port().into());
         out.bulk(b"connected");
         out.int(offset);
         return Ok(Flow::Next);
@@ -85,7 +85,7 @@ const FAILOVER: ServerCommand = ServerCommand::engine(
 );
 
 fn failover(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
-    Err(CommandError::Text(if cx.engine.local.config.is_clustered() {
+    Err(CommandError::Text(if cx.engine.config().is_clustered() {
         "ERR Send FAILOVER to the Sentinel port of any node"
     } else {
         "ERR FAILOVER requires connected replicas."

@@ -43,7 +43,7 @@ const SLOWLOG: ServerCommand = Command {
                 ..Spec::new("len", 2, Group::Server, FLAGS)
             },
             |cx, out| {
-                out.int(cx.engine.local.observer::<SlowLog>().entries.len() as i64);
+                out.int(cx.engine.observer::<SlowLog>().entries.len() as i64);
                 Ok(Flow::Next)
             },
         ),
@@ -56,7 +56,7 @@ const SLOWLOG: ServerCommand = Command {
                 ..Spec::new("reset", 2, Group::Server, FLAGS)
             },
             |cx, out| {
-                cx.engine.local.observer::<SlowLog>().entries.clear();
+                cx.engine.observer::<SlowLog>().entries.clear();
                 out.status("OK");
                 Ok(Flow::Next)
             },
@@ -80,7 +80,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             .ok_or(CommandError::Text("ERR count should be greater than or equal to -1"))?,
         _ => return Err(cx.subcommand_syntax()),
     };
-    let entries = &cx.engine.local.observer::<SlowLog>().entries;
+    let entries = &cx.engine.observer::<SlowLog>().entries;
     let count = usize::try_from(count).map_or(entries.len(), |count| count.min(entries.len()));
     out.array(count);
     for slow in entries.iter().take(count) {
@@ -124,7 +124,7 @@ impl Observer for SlowLog {
     /// a script ran, and one for the whole script; it has none for EXEC, for blocked and for refused commands.
     fn command_ended(&mut self, engine: &mut Engine, call: Call<'_>, elapsed_us: i64, blocked: bool) {
         let Call { client, row, argv, context } = call;
-        let config = &engine.local.config;
+        let config = engine.config();
         if blocked || elapsed_us < self.calls_from_us(config) || row.is(Flags::SKIP_SLOWLOG) {
             return;
         }
@@ -141,7 +141,7 @@ impl Observer for SlowLog {
         };
         self.entries.push_front(SlowCommand {
             id: self.next_id,
-            at_s: engine.replica.clock.wall_us() / 1_000_000,
+            at_s: engine.clock().wall_us() / 1_000_000,
             elapsed_us,
             args: shorten(&redacted(row, argv)),
             addr,

@@ -78,7 +78,7 @@ impl Cluster {
         shared: &Arc<SharedServer>,
     ) -> io::Result<()> {
         let Some(committed) = receive::<Option<u64>>(&mut stream).await? else {
-            let last_save_s = until(shared, |engine| Some(engine.local.persistence.saves().last_save_s)).await;
+            let last_save_s = until(shared, |engine| Some(engine.persistence().saves().last_save_s)).await;
             return send(&mut stream, &SaveOutcome::Ok(last_save_s)).await;
         };
 
@@ -93,7 +93,7 @@ impl Cluster {
         send(&mut stream, &began).await?;
 
         if began.is_ok() {
-            let ended = until(shared, |engine| engine.local.persistence.background_save_outcome()).await;
+            let ended = until(shared, |engine| engine.persistence().background_save_outcome()).await;
             self.publish_save_status(shared).await;
             send(&mut stream, &ended).await?;
         }

@@ -14,7 +14,7 @@ impl Cluster {
         let cluster = Arc::clone(self);
         describe_nodes_with(engine, move || cluster.status());
         let cluster = Arc::clone(self);
-        engine.local.links.describe_cluster_with(move || {
+        engine.describe_cluster_to_agents(move || {
             let Shard { id, leader, followers } = cluster.shard()?;
             let members = followers.into_iter().chain([leader]).map(|node| (node.address.host, node.address.port));
             Some((id as u64, members.collect()))

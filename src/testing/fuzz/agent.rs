@@ -15,7 +15,7 @@ const LOST: &str = "INCR n; EXEC; XREAD BLOCK 9 STREAMS s $";
 fn after_a_fault() -> (Stage, AgentClient) {
     let (mut stage, mut client) =
         (Stage::with_journal(Config::default(), Box::new(Memory::keeping())), AgentClient::new(1));
-    stage.engine.local.links.describe_cluster_with(|| Some((1, vec![("node".to_owned(), 6379)])));
+    stage.engine.describe_cluster_to_agents(|| Some((1, vec![("node".to_owned(), 6379)])));
     client.send(ANSWERED);
     client.exchange(&mut stage);
     client.send(LOST);
@@ -80,7 +80,7 @@ pub(super) fn agent_frames() -> Target {
 pub(super) fn receipts() -> Target {
     const HEAD_BYTES: usize = 40;
     let mut samples = Vec::new();
-    after_a_fault().0.engine.replica.state.receipts.log_all(|effect| samples.push(effect[1..].concat()));
+    after_a_fault().0.engine.state().receipts.log_all(|effect| samples.push(effect[1..].concat()));
     Target::new(samples.clone(), move |input| {
         let (mut receipts, mut copy) = (Receipts::default(), Receipts::default());
         let is_accepted =

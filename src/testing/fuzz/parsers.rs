@@ -138,7 +138,7 @@ pub(super) fn hyperloglog() -> Target {
     let samples = [0, 3, 200, 3000].map(|count| {
         let elements: Vec<_> = (0..count).map(|element: u32| element.to_le_bytes()).collect();
         send(&mut stage, "PFADD k", &elements.iter().map(|element| &element[..]).collect::<Vec<_>>());
-        let Some(crate::data_types::value::Value::String(sketch)) = stage.engine.replica.state.value(0, b"k") else {
+        let Some(crate::data_types::value::Value::String(sketch)) = stage.engine.state().value(0, b"k") else {
             panic!("PFADD creates a string");
         };
         sketch.scalar().to_vec()

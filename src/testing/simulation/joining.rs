@@ -56,6 +56,6 @@ fn a_node_joins_although_a_snapshot_replaces_the_files_that_it_reads() {
         }
         assert!(!disk.segments().contains(&first_segment), "the snapshot has replaced the log");
         engine.recover_if_lost();
-        assert_eq!(engine.replica.state.key_count(), 1);
+        assert_eq!(engine.state().key_count(), 1);
     }
 }

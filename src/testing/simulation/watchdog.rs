@@ -67,7 +67,7 @@ fn take_locks(world: &mut World) -> Vec<Bounds> {
             if leaves {
                 stage.close(&key);
             }
-            stage.engine.replica.state.deadline_of(0, key.as_bytes())
+            stage.engine.state().deadline_of(0, key.as_bytes())
         });
         let lease_end = deadline.flatten().expect("the lock is held").at.0;
         let latest_end = lease_end + MAXIMUM_MS;
@@ -81,7 +81,7 @@ fn check(world: &mut World, leader: u64, locks: &[Bounds]) -> bool {
     let checked = world.on_node(leader, |stage| {
         let now = stage.clock.now();
         for Bounds { key, earliest_end, latest_end } in locks.iter().filter(|_| stage.engine.leads()) {
-            let is_held = stage.engine.replica.state.live_value(0, key.as_bytes(), now).is_some();
+            let is_held = stage.engine.state().live_value(0, key.as_bytes(), now).is_some();
             assert!(is_held || now.0 > *earliest_end, "{key} has ended early");
             assert!(!is_held || now.0 <= *latest_end, "{key} outlasts its maximum");
         }

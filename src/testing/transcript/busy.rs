@@ -5,6 +5,7 @@
 
 use super::connections::{Connections, request_of};
 use super::{Stage, split};
+use crate::execution::engine::commands::operations::DebugSwitch;
 use crate::execution::engine::{BusyHandler, Environment};
 use crate::storage::journal::Ticket;
 use std::cell::RefCell;
@@ -68,13 +69,13 @@ impl Stage {
         let committed = self.engine.committed_ticket();
         SCENE.set(Some(Scene { busy_handler: self.engine.busy_handler(), connections, committed, lines }));
         let play = || SCENE.with_borrow_mut(|scene| scene.iter_mut().for_each(Scene::play));
-        self.engine.local.env = Arc::new(WhenSlow(play));
-        let calls_all = std::mem::replace(&mut self.engine.local.debug.scripts_call_all, true);
+        self.engine.set_environment(Arc::new(WhenSlow(play)));
+        let calls_all = self.engine.set_debug_switch(DebugSwitch::ScriptsCallAll, true);
         let argv = split(request);
         let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
         self.engine.execute(&mut runner.client, &argv);
         self.engine.finish_turn(&mut runner.client);
-        self.engine.local.debug.scripts_call_all = calls_all;
+        self.engine.set_debug_switch(DebugSwitch::ScriptsCallAll, calls_all);
         let scene = SCENE.take().expect("put there above");
         assert!(scene.lines.is_empty(), "line {number}: this runs no slow script: {line}");
         self.connections = scene.connections;

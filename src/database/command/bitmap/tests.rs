@@ -118,7 +118,7 @@ fn a_far_offset_counts_as_growth() {
         let cost = stage.engine.cost_after_change(&[b"SETBIT", b"k", offset, b"1"]);
         assert_eq!(cost.map(|cost| cost.added), Some(added));
     }
-    let mut keys = stage.engine.replica.db_handle(0);
+    let mut keys = stage.engine.keys(0);
     keys.recorder.unlogged_bytes_max = 1 << 20;
     assert!(super::modify(&mut keys, b"k", 2 << 20, |_| true).is_err());
     assert_eq!(keys.peek(b"k").map(|value| value.len()), Some(3));

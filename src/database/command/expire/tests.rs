@@ -176,10 +176,9 @@ fn mass_expiry_does_not_delay_other_databases() {
     stage.play("A: SELECT 1\nA= +OK\nA: SET lock 1 PX 10\nA= +OK");
     for _ in 0..2 {
         stage.clock.advance_us(20_000);
-        stage.engine.replica.read_clock();
-        assert!(stage.engine.replica.expire_one());
+        assert!(stage.engine.expire_next());
     }
-    assert!(stage.engine.replica.state.db(1).is_empty());
+    assert!(stage.engine.state().db(1).is_empty());
 }
 
 #[test]

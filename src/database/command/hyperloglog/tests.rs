@@ -1,6 +1,7 @@
 //! Transcripts of the HyperLogLog commands. `redis-tests/compare` compares counts and bytes with Redis.
 
 use crate::config::Config;
+use crate::execution::engine::commands::operations::DebugSwitch;
 use crate::storage::journal::{Simulated, WriteClass};
 use crate::testing::transcript::{Stage, check, replay, replay_with};
 
@@ -70,19 +71,19 @@ fn invalid_strings_get_an_error() {
 fn count_needs_no_space_on_a_full_disk() {
     let disk = Simulated::default();
     let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(256 << 10).expect("a new log")));
-    stage.engine.local.debug.tick_paused = true;
+    stage.engine.set_debug_switch(DebugSwitch::PauseTick, true);
     let ask = |stage: &mut Stage, request: &str| {
         stage.play(&format!("A: {request}"));
-        assert!(stage.engine.journal.wait_until_durable());
+        assert!(stage.engine.journal_mut().wait_until_durable());
         stage.next_reply("A").expect("a reply")
     };
     let key = "k".repeat(1000);
     assert_eq!(ask(&mut stage, &format!("PFADD {key} x y")), ":1");
     disk.set_capacity(Some(disk.used()));
-    while stage.engine.journal.check_space(WriteClass::Expiry).is_ok() {
+    while stage.engine.journal_mut().check_space(WriteClass::Expiry).is_ok() {
         assert_eq!(ask(&mut stage, &format!("PEXPIRE {key} 1000000")), ":1");
     }
-    let last = stage.engine.journal.last();
+    let last = stage.engine.last_position();
     assert_eq!(ask(&mut stage, &format!("PFCOUNT {key}")), ":2");
-    assert_eq!(stage.engine.journal.last(), last);
+    assert_eq!(stage.engine.last_position(), last);
 }

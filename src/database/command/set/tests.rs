@@ -340,10 +340,7 @@ fn encoding_depends_on_the_history_of_the_set() {
 }
 
 fn encoding_of(stage: &mut Stage, key: &str) -> &'static str {
-    let now = stage.clock.now();
-    let engine = &mut stage.engine;
-    let database = engine.replica.state.db_handle(&mut engine.replica.recorder, 0, now);
-    database.peek(key.as_bytes()).expect("a key").encoding()
+    stage.engine.keys(0).peek(key.as_bytes()).expect("a key").encoding()
 }
 
 #[test]

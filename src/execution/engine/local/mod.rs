@@ -2,6 +2,7 @@
 
 pub(super) mod config_check;
 pub(super) mod environment;
+mod inspection;
 pub(super) mod settings;
 pub(super) mod shared_atomics;
 pub(super) mod stats;

@@ -76,6 +76,13 @@ impl SharedAtomics {
         }
     }
 
+    /// CONFIG RESETSTAT.
+    pub(in crate::execution::engine) fn reset_counters(&self) {
+        let connections = [&self.connections_received, &self.rejected_connections, &self.query_buffer_kills];
+        let traffic = [&self.reads, &self.writes, &self.input_bytes, &self.output_bytes, &self.rounds, &self.round_us];
+        connections.into_iter().chain(traffic).for_each(|counter| counter.store(0, Ordering::Relaxed));
+    }
+
     pub(crate) fn certificate_expiry_s(&self) -> Option<i64> {
         Some(self.certificate_expiry_s.load(Ordering::Relaxed)).filter(|unix_s| *unix_s != 0)
     }

@@ -20,6 +20,7 @@ mod stream;
 pub(crate) use directory::{DirectoryGuard, DirectoryLocks};
 pub(crate) use image::unfinished_image;
 pub(crate) use opening::{EarlierData, open_journal, open_member_log};
+pub(super) use snapshot::WriteSnapshot;
 
 pub(super) use snapshot::SLICE_US;
 pub(crate) use snapshot::SnapshotKind;

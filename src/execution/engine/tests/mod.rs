@@ -4,6 +4,7 @@
 mod delayed_replies;
 mod expired_on_full_disk;
 mod full_journal;
+mod probes;
 
 use crate::config::Config;
 use crate::storage::journal::WriteClass;

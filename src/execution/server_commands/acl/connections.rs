@@ -11,9 +11,9 @@ impl ServerContext<'_> {
     /// Replaces all users. Closes the connections of removed users, and connections that are subscribed to channels
     /// which their user may no longer read; [`Flow::Close`] if this connection is one of them.
     pub(crate) fn replace_users(&mut self, users: Users) -> Flow {
-        let before = Arc::clone(&self.engine.local.permissions.users);
+        let before = Arc::clone(self.engine.users());
         self.engine.set_users(users);
-        let now = Arc::clone(&self.engine.local.permissions.users);
+        let now = Arc::clone(self.engine.users());
         let removed = self.close_users(|name| name.is_some_and(|name| now.find(name).is_none()));
         let unsubscribed = self.close_forbidden_subscribers(&before, &now);
         if removed == Flow::Close { removed } else { unsubscribed }
@@ -27,7 +27,7 @@ impl ServerContext<'_> {
     }
 
     fn close_forbidden_subscribers(&mut self, before: &Users, now: &Users) -> Flow {
-        let pubsub = self.engine.local.clients.pubsub();
+        let pubsub = self.engine.clients().pubsub();
         let mut keeps_channels = BTreeMap::new();
         let mut is_forbidden = |session: &Session| {
             let name = session.info.lock().user.clone();

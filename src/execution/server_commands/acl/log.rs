@@ -23,16 +23,16 @@ fn log(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let count = match cx.args[2..] {
         [] => DEFAULT_COUNT,
         [word] if args::is(word, "RESET") => {
-            cx.engine.local.permissions.log.clear();
+            cx.engine.clear_acl_log();
             out.status("OK");
             return Ok(Flow::Next);
         }
         [count] => usize::try_from(args::int(count)?).unwrap_or(0),
         _ => return Err(cx.subcommand_syntax()),
     };
-    let now = cx.engine.replica.now;
-    let wall_offset_ms = cx.engine.replica.state.wall_offset_ms();
-    let entries = cx.engine.local.permissions.log.newest_entries(count);
+    let now = cx.engine.now();
+    let wall_offset_ms = cx.engine.state().wall_offset_ms();
+    let entries = cx.engine.acl_log().newest_entries(count);
     out.array(entries.len());
     for entry in entries {
         let record = &entry.record;

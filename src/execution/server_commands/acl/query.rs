@@ -28,7 +28,7 @@ fn cat(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         [name] => {
             let unknown = || CommandError::quoting(&[b"ERR Unknown category '", clip_word(name), b"'"]);
             let category = Categories::parse_name(name).ok_or_else(unknown)?;
-            cx.engine.local.permissions.users.catalog().names_in(category)
+            cx.engine.users().catalog().names_in(category)
         }
         _ => return Err(cx.subcommand_syntax()),
     };
@@ -51,9 +51,9 @@ pub(super) const DRYRUN: ServerCommand = ServerCommand::engine(
 fn dryrun(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (name, argv) = (cx.args[2], &cx.args[3..]);
     let unknown = |what: &[u8], name: &[u8]| CommandError::quoting(&[b"ERR ", what, b" '", name, b"' not found"]);
-    let users = Arc::clone(&cx.engine.local.permissions.users);
+    let users = Arc::clone(cx.engine.users());
     let user = users.find(name).ok_or_else(|| unknown(b"User", name))?;
-    let row = cx.engine.local.commands.resolve(argv).ok_or_else(|| unknown(b"Command", argv[0]))?;
+    let row = cx.engine.commands().resolve(argv).ok_or_else(|| unknown(b"Command", argv[0]))?;
     cx.engine.lookup(argv)?;
     match user.check(&AclRequest::new(row.id, row.spec, argv)) {
         Ok(()) => out.status("OK"),
@@ -109,7 +109,7 @@ pub(super) const GETUSER: ServerCommand = ServerCommand::engine(
 );
 
 fn getuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let users = &cx.engine.local.permissions.users;
+    let users = cx.engine.users();
     let Some(user) = users.find(cx.args[2]) else {
         out.nil();
         return Ok(Flow::Next);
@@ -150,7 +150,7 @@ pub(super) const LIST: ServerCommand = ServerCommand::engine(
         ..Spec::new("list", 2, Group::Server, ADMIN)
     },
     |cx, out| {
-        let lines = cx.engine.local.permissions.users.lines();
+        let lines = cx.engine.users().lines();
         out.array(lines.len());
         lines.iter().for_each(|line| out.bulk(line));
         Ok(Flow::Next)
@@ -165,7 +165,7 @@ pub(super) const USERS: ServerCommand = ServerCommand::engine(
         ..Spec::new("users", 2, Group::Server, ADMIN)
     },
     |cx, out| {
-        let names = cx.engine.local.permissions.users.names();
+        let names = cx.engine.users().names();
         out.array(names.len());
         names.for_each(|name| out.bulk(name));
         Ok(Flow::Next)

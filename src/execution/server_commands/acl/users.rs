@@ -2,7 +2,7 @@
 
 use super::ADMIN;
 use crate::database::command::{CommandError, Group, Spec};
-use crate::execution::acl::DEFAULT;
+use crate::execution::acl::{DEFAULT, Users};
 use crate::execution::engine::{ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::Sink;
 
@@ -22,8 +22,8 @@ pub(super) const SETUSER: ServerCommand = ServerCommand::engine(
 );
 
 fn setuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let mut users = (*cx.engine.local.permissions.users).clone();
-    let all_channels = cx.engine.local.config.acl_pubsub_default_all_channels;
+    let mut users = Users::clone(cx.engine.users());
+    let all_channels = cx.engine.config().acl_pubsub_default_all_channels;
     users.change(cx.args[2], &cx.args[3..], all_channels)?;
     cx.engine.check_users(&users)?;
     let flow = cx.replace_users(users);
@@ -47,7 +47,7 @@ fn deluser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if names.contains(&DEFAULT) {
         return Err(CommandError::Text("ERR The 'default' user cannot be removed"));
     }
-    let mut users = (*cx.engine.local.permissions.users).clone();
+    let mut users = Users::clone(cx.engine.users());
     let removed = names.iter().filter(|name| users.remove(name)).count();
     cx.engine.check_users(&users)?;
     let flow = cx.replace_users(users);

@@ -99,11 +99,11 @@ fn kill(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let by_address = cx.args.len() == 3;
     let filter = match cx.args[2..] {
         [addr] => Filter { addr: Some(addr), own: true, ..Filter::default() },
-        ref words => Filter::parse(words, &cx.engine.local.permissions.users)?,
+        ref words => Filter::parse(words, cx.engine.users())?,
     };
     let own = cx.client.session.id;
     let mut sessions = cx.engine.open_sessions();
-    sessions.retain(|session| filter.matches(session, own, cx.engine.replica.now));
+    sessions.retain(|session| filter.matches(session, own, cx.engine.now()));
     if by_address && sessions.is_empty() {
         return Err(CommandError::Text("ERR No such client"));
     }

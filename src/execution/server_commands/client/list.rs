@@ -78,7 +78,7 @@ fn sessions_by_id(engine: &Engine, ids: Argv<'_>) -> Result<Vec<Arc<Session>>, C
     let mut sessions = Vec::new();
     for id in ids {
         let id = number::parse_int(id).ok_or(CommandError::Text("ERR Invalid client ID"))?;
-        let known = engine.local.clients.sessions().get(&(id as u64)).map(|session| Arc::clone(&session));
+        let known = engine.clients().sessions().get(&(id as u64)).map(|session| Arc::clone(&session));
         sessions.extend(known.filter(|session| !session.has(SessionFlags::KILLED)));
     }
     Ok(sessions)

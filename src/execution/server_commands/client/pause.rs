@@ -32,11 +32,9 @@ fn pause(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if ttl_ms < 0 {
         return Err(CommandError::Text("ERR timeout is negative"));
     }
-    let now = cx.engine.replica.now;
     // A timeout that overflows starts no pause (Redis 7.0.15).
-    if let Some(until) = now.checked_add(ttl_ms) {
-        cx.engine.local.pause.start(mode, until, now);
-        cx.engine.local.timer.request(until);
+    if let Some(until) = cx.engine.now().checked_add(ttl_ms) {
+        cx.engine.pause_clients(mode, until);
     }
     out.status("OK");
     Ok(Flow::Next)
@@ -51,9 +49,6 @@ pub(super) const UNPAUSE: ServerCommand = ServerCommand::engine(
     },
     |cx, out| {
         cx.engine.end_pause();
-        // The timer deletes the keys that expired during the pause.
-        let now = cx.engine.replica.now;
-        cx.engine.local.timer.request(now);
         out.status("OK");
         Ok(Flow::Next)
     },

@@ -289,8 +289,7 @@ fn pause_all_delays_every_command_and_is_never_shortened() {
 fn nothing_expires_during_a_pause() {
     let mut stage = Stage::new();
     stage.play("A: WATCH w\nA= +OK");
-    let state = &mut stage.engine.replica.state;
-    let mut database = state.db_handle(&mut stage.engine.replica.recorder, 0, crate::testing::transcript::BEGINNING);
+    let mut database = stage.engine.keys(0);
     let value = crate::data_types::value::Value::String(crate::data_types::value::StringValue::new(b"v"));
     let deadline = crate::base::time::Deadline {
         at: crate::base::time::Millis(crate::testing::transcript::BEGINNING.0 + 50),
@@ -299,9 +298,9 @@ fn nothing_expires_during_a_pause() {
     database.put(b"k", value, crate::database::keyspace::NewDeadline::None);
     database.set_deadline(b"k", deadline);
     stage.play("A: CLIENT PAUSE 100 WRITE\nA= +OK\nadvance 99\nA: MULTI\nA= +OK\nA: EXEC\nA= []");
-    assert_eq!(stage.engine.replica.state.all().count(), 1);
+    assert_eq!(stage.engine.state().all().count(), 1);
     stage.play("advance 1");
-    assert_eq!(stage.engine.replica.state.all().count(), 0);
+    assert_eq!(stage.engine.state().all().count(), 0);
 }
 
 #[test]

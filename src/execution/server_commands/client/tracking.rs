@@ -26,13 +26,13 @@ fn tracking(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let client = cx.client.session.id;
     match cx.args[2] {
         word if args::is(word, "ON") => {
-            let options = options.check(cx.engine.local.clients.tracking().tracker(client))?;
-            cx.engine.local.clients.tracking_mut().start(client, &options).map_err(refused)?;
+            let options = options.check(cx.engine.clients().tracking().tracker(client))?;
+            cx.engine.start_tracking(client, &options).map_err(refused)?;
         }
-        word if args::is(word, "OFF") => cx.engine.local.clients.tracking_mut().stop(client),
+        word if args::is(word, "OFF") => cx.engine.stop_tracking(client),
         _ => return Err(CommandError::Syntax),
     }
-    let prefixes = cx.engine.local.clients.tracking().tracker(client).map_or(0, |tracker| tracker.prefixes.len());
+    let prefixes = cx.engine.clients().tracking().tracker(client).map_or(0, |tracker| tracker.prefixes.len());
     cx.client.session.info.lock().prefixes = prefixes;
     out.status("OK");
     Ok(Flow::Next)
@@ -111,7 +111,7 @@ impl ServerContext<'_> {
     fn open_client(&self, id: i64) -> Result<ClientId, CommandError> {
         let id = id as ClientId;
         let is_open =
-            self.engine.local.clients.sessions().get(&id).is_some_and(|session| !session.has(SessionFlags::KILLED));
+            self.engine.clients().sessions().get(&id).is_some_and(|session| !session.has(SessionFlags::KILLED));
         if is_open { Ok(id) } else { Err(CommandError::Text("ERR The client ID you want redirect to does not exist")) }
     }
 }
@@ -128,8 +128,7 @@ pub(super) const CACHING: ServerCommand = ServerCommand::engine(
 
 fn caching(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let client = cx.client.session.id;
-    let tracking = cx.engine.local.clients.tracking_mut();
-    if tracking.tracker(client).is_none() {
+    if cx.engine.clients().tracking().tracker(client).is_none() {
         return Err(refused(TrackingError::NotTracking));
     }
     let yes = match cx.args[2] {
@@ -137,7 +136,7 @@ fn caching(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         word if args::is(word, "NO") => false,
         _ => return Err(CommandError::Syntax),
     };
-    tracking.cache_next(client, yes).map_err(refused)?;
+    cx.engine.track_next_command(client, yes).map_err(refused)?;
     out.status("OK");
     Ok(Flow::Next)
 }
@@ -150,7 +149,7 @@ pub(super) const GETREDIR: ServerCommand = ServerCommand::engine(
         ..Spec::new("getredir", 2, Group::Connection, OWN)
     },
     |cx, out| {
-        out.int(redirection(cx.engine.local.clients.tracking().tracker(cx.client.session.id)));
+        out.int(redirection(cx.engine.clients().tracking().tracker(cx.client.session.id)));
         Ok(Flow::Next)
     },
 );
@@ -165,7 +164,7 @@ pub(super) const TRACKINGINFO: ServerCommand = ServerCommand::engine(
 );
 
 fn trackinginfo(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let tracker = cx.engine.local.clients.tracking().tracker(cx.client.session.id);
+    let tracker = cx.engine.clients().tracking().tracker(cx.client.session.id);
     let flags = tracker.map_or_else(|| vec!["off"], flags);
     out.map(3);
     out.bulk(b"flags");

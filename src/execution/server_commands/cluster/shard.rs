@@ -58,8 +58,8 @@ struct View {
 
 impl View {
     fn of(cx: &mut ServerContext<'_>) -> Result<Self, CommandError> {
-        let described = cx.engine.local.observer::<ClusterMode>().describe.as_ref().map(|describe| describe());
-        let (config, info) = (&cx.engine.local.config, cx.client.session.info.lock());
+        let described = cx.engine.observer::<ClusterMode>().describe.as_ref().map(|describe| describe());
+        let (config, info) = (cx.engine.config(), cx.client.session.info.lock());
         let mut shard = match described {
             Some(shard) => shard.ok_or(CommandError::Text("CLUSTERDOWN The cluster is down"))?,
             None => Shard::single(config, &info.laddr),
@@ -76,7 +76,7 @@ impl View {
         let myself = info.forwarded_by.unwrap_or(shard.leader.id);
         // It has just forwarded this request.
         shard.followers.iter_mut().for_each(|node| node.is_online |= node.id == myself);
-        Ok(Self { shard, myself, epoch: cx.engine.replica.term(), is_tls })
+        Ok(Self { shard, myself, epoch: cx.engine.term(), is_tls })
     }
 
     /// The leader, then the followers.

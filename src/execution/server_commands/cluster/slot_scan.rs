@@ -33,12 +33,11 @@ enum Found {
 impl SlotScan {
     /// Scans for about `slice_us`. Returns true when the scan is complete.
     fn advance(&mut self, engine: &Engine, slice_us: i64) -> bool {
-        let (replica, start_us) = (&engine.replica, engine.replica.clock.now_us());
+        let (state, now, clock) = (engine.state(), engine.now(), engine.clock());
+        let start_us = clock.now_us();
         loop {
             self.cursor =
-                replica.state.scan_keys(self.db, self.cursor, KEYS_PER_CLOCK_READ, replica.now, |key| match &mut self
-                    .found
-                {
+                state.scan_keys(self.db, self.cursor, KEYS_PER_CLOCK_READ, now, |key| match &mut self.found {
                     _ if key_slot(key) != self.slot => {}
                     Found::Count(count) => *count += 1,
                     Found::Keys { keys, max } if keys.len() < *max => keys.push(Reply::Bulk(key.to_vec())),
@@ -47,7 +46,7 @@ impl SlotScan {
             if self.cursor == 0 || matches!(&self.found, Found::Keys { keys, max } if keys.len() == *max) {
                 return true;
             }
-            if replica.clock.now_us() - start_us >= slice_us {
+            if clock.now_us() - start_us >= slice_us {
                 return false;
             }
         }
@@ -81,15 +80,15 @@ pub(super) fn getkeysinslot(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> S
 /// Replies after the first slice if the scan is complete. Scripts and transactions cannot wait, so they scan all keys.
 fn scan(cx: &mut ServerContext<'_>, slot: u16, found: Found, out: &mut dyn Sink) -> ServerResult {
     // The reply depends on all keys.
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let mut scan = SlotScan { db: cx.client.db, slot, cursor: 0, found };
     if scan.advance(cx.engine, if cx.context == Context::Direct { SLICE_US } else { i64::MAX }) {
         scan.into_reply().replay(out);
         return Ok(Flow::Next);
     }
-    let (wait, now) = (cx.wait_for_reply(Reply::NilArray), cx.engine.replica.now);
-    cx.engine.local.observer::<ClusterMode>().add_scan(wait, scan, now);
-    cx.engine.local.timer.request(now);
+    let (wait, now) = (cx.wait_for_reply(Reply::NilArray), cx.engine.now());
+    cx.engine.observer::<ClusterMode>().add_scan(wait, scan, now);
+    cx.engine.request_timer(now);
     Ok(Flow::Blocked)
 }
 
@@ -103,13 +102,13 @@ impl ClusterMode {
 impl Observer for ClusterMode {
     /// Continues the oldest scan.
     fn timers_run(&mut self, engine: &mut Engine) {
-        let now = engine.replica.now;
+        let now = engine.now();
         let Some((_, scan)) = self.scans.front_mut().filter(|_| self.next_slice <= now) else { return };
         self.next_slice = Millis(now.0 + PAUSE_MS);
         if scan.advance(engine, SLICE_US)
             && let Some((wait, scan)) = self.scans.pop_front()
         {
-            engine.replica.recorder.touch_all();
+            engine.depend_on_all_keys();
             engine.reply_to_blocked_client(wait, &scan.into_reply());
         }
     }

@@ -9,7 +9,7 @@ use crate::protocol::reply::Sink;
 impl ServerContext<'_> {
     pub(super) fn reply_docs(&mut self, out: &mut dyn Sink) -> ServerResult {
         let names = &self.args[2..];
-        let commands = self.engine.local.commands;
+        let commands = self.engine.commands();
         let rows: Vec<&RegisteredCommand> = if names.is_empty() {
             commands.available().collect()
         } else {

@@ -154,7 +154,7 @@ fn reply_row(row: &RegisteredCommand, out: &mut dyn Sink) {
 
 impl ServerContext<'_> {
     pub(super) fn reply_all_infos(&mut self, out: &mut dyn Sink) -> ServerResult {
-        let rows: Vec<&RegisteredCommand> = self.engine.local.commands.available().collect();
+        let rows: Vec<&RegisteredCommand> = self.engine.commands().available().collect();
         out.array(rows.len());
         rows.iter().for_each(|row| reply_row(row, out));
         Ok(Flow::Next)
@@ -170,7 +170,7 @@ impl ServerContext<'_> {
             if out.overflows() {
                 break;
             }
-            match self.engine.local.commands.by_full_name(name) {
+            match self.engine.commands().by_full_name(name) {
                 Some(row) => reply_row(row, out),
                 None => out.nil(),
             }

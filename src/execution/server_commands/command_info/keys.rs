@@ -9,7 +9,7 @@ impl ServerContext<'_> {
     pub(super) fn reply_keys(&mut self, with_flags: bool, out: &mut dyn Sink) -> ServerResult {
         let argv = &self.args[2..];
         let invalid = CommandError::Text("ERR Invalid command specified");
-        let row = self.engine.local.commands.resolve(argv).ok_or(invalid)?;
+        let row = self.engine.commands().resolve(argv).ok_or(invalid)?;
         if !row.spec.keys.iter().any(|keys| !keys.access.contains(Access::NOT_KEY)) {
             return Err(CommandError::Text("ERR The command has no key arguments"));
         }

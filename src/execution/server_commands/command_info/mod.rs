@@ -33,7 +33,7 @@ const COMMAND: ServerCommand = Command {
                 ..Spec::new("count", 2, Group::Server, FLAGS)
             },
             |cx, out| {
-                out.int(cx.engine.local.commands.available().count() as i64);
+                out.int(cx.engine.commands().available().count() as i64);
                 Ok(Flow::Next)
             },
         ),
@@ -141,7 +141,7 @@ impl ServerContext<'_> {
             _ => return Err(CommandError::Syntax),
         };
         let mut names = Vec::new();
-        for row in self.engine.local.commands.available() {
+        for row in self.engine.commands().available() {
             names.push(row);
             names.extend(&row.subcommands);
         }

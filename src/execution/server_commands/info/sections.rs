@@ -2,8 +2,7 @@
 
 use super::{Page, client_buffers, human};
 use crate::base::platform::process::{THREAD_USAGE, kernel_name, machine_memory_bytes};
-use crate::config::Config;
-use crate::config::SentinelPort;
+use crate::config::{Config, SentinelPort};
 use crate::database::keyspace::Source;
 use crate::execution::engine::persistence::follower_saves::SaveStatus;
 use crate::execution::engine::{Engine, ScriptMemory, SnapshotKind};
@@ -17,14 +16,14 @@ use nix::sys::time::TimeVal;
 use std::sync::OnceLock;
 
 pub(super) fn server(engine: &mut Engine, page: &mut Page) {
-    let (local, now) = (&engine.local, engine.replica.clock.now());
-    let uptime_s = now.since(local.identity.started) / 1000;
+    let now = engine.clock().now();
+    let uptime_s = now.since(engine.identity().started) / 1000;
     page.line("redis_version", page.redis_version);
     page.constants(&[
         ("redis_git_sha1", "00000000"),
         ("redis_git_dirty", "0"),
         ("redis_build_id", "0"),
-        ("redis_mode", local.config.mode()),
+        ("redis_mode", engine.config().mode()),
         ("server_name", "holdfast"),
         ("holdfast_version", VERSION),
     ]);
@@ -37,10 +36,10 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
         ("gcc_version", "0.0.0"),
     ]);
     page.line("process_id", std::process::id());
-    page.line("process_supervised", if local.config.is_supervised { "systemd" } else { "no" });
-    page.line("run_id", &local.identity.run_id);
-    page.line("tcp_port", local.config.main_port());
-    page.line("server_time_usec", engine.replica.clock.wall_us());
+    page.line("process_supervised", if engine.config().is_supervised { "systemd" } else { "no" });
+    page.line("run_id", &engine.identity().run_id);
+    page.line("tcp_port", engine.config().main_port());
+    page.line("server_time_usec", engine.clock().wall_us());
     page.line("uptime_in_seconds", uptime_s);
     page.line("uptime_in_days", uptime_s / 86_400);
     let hz = setting(engine, b"hz");
@@ -48,9 +47,9 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
     page.line("configured_hz", &hz);
     page.line("lru_clock", now.seconds() & 0x00ff_ffff);
     page.line("executable", path_text(std::env::current_exe().ok()));
-    page.line("config_file", path_text(engine.local.config.file().map(ToOwned::to_owned)));
-    page.line("io_threads_active", u8::from(engine.local.config.io_threads > 1));
-    listeners(&engine.local.config, page);
+    page.line("config_file", path_text(engine.config().file().map(ToOwned::to_owned)));
+    page.line("io_threads_active", u8::from(engine.config().io_threads > 1));
+    listeners(engine.config(), page);
 }
 
 /// As in Redis 7.2, each kind of listener has a fixed number.
@@ -67,7 +66,7 @@ fn listeners(config: &Config, page: &mut Page) {
 
 /// The value of a setting that [`Config`] has no typed field for.
 fn setting(engine: &Engine, name: &[u8]) -> String {
-    let found = engine.local.config.query(&[name]);
+    let found = engine.config().query(&[name]);
     found.first().map_or(String::new(), |(_, value)| String::from_utf8_lossy(value).into_owned())
 }
 
@@ -83,16 +82,16 @@ fn operating_system() -> &'static str {
 
 pub(super) fn clients(engine: &mut Engine, page: &mut Page) {
     let buffers = client_buffers(engine);
-    page.line("connected_clients", engine.local.clients.sessions().len());
+    page.line("connected_clients", engine.clients().sessions().len());
     page.line("cluster_connections", 0);
-    page.line("maxclients", engine.local.config.maxclients);
+    page.line("maxclients", engine.config().maxclients);
     page.line("client_recent_max_input_buffer", buffers.largest_input);
     page.line("client_recent_max_output_buffer", buffers.largest_output);
     // Redis 7.0 counts clients paused by CLIENT PAUSE too.
-    page.line("blocked_clients", engine.local.waiters.len() + engine.local.pause.client_count());
-    page.line("tracking_clients", engine.local.clients.tracking().len());
-    page.line("clients_in_timeout_table", engine.local.waiters.with_timeout());
-    let (keys, keys_that_must_exist) = engine.local.waiters.key_counts();
+    page.line("blocked_clients", engine.waiters().len() + engine.paused_client_count());
+    page.line("tracking_clients", engine.clients().tracking().len());
+    page.line("clients_in_timeout_table", engine.waiters().with_timeout());
+    let (keys, keys_that_must_exist) = engine.waiters().key_counts();
     page.line("total_blocking_keys", keys);
     page.line("total_blocking_keys_on_nokey", keys_that_must_exist);
 }
@@ -112,9 +111,9 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
     page.line("allocator_active", figures.resident);
     page.line("allocator_resident", figures.resident);
     page.bytes("total_system_memory", total);
-    scripting(engine.local.scripts.memory(), page);
-    page.bytes("maxmemory", engine.local.config.effective_maxmemory_bytes());
-    page.line("maxmemory_policy", engine.local.config.private().eviction_policy.name());
+    scripting(engine.script_memory(), page);
+    page.bytes("maxmemory", engine.config().effective_maxmemory_bytes());
+    page.line("maxmemory_policy", engine.config().private().eviction_policy.name());
     page.constants(&[
         ("allocator_rss_ratio", "1.00"),
         ("allocator_rss_bytes", "0"),
@@ -126,7 +125,7 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
         page.line(&format!("{name}_ratio"), format_args!("{:.2}", figures.fragmentation()));
         page.line(&format!("{name}_bytes"), figures.unused());
     }
-    page.line("mem_not_counted_for_evict", engine.journal.memory_bytes());
+    page.line("mem_not_counted_for_evict", engine.journal_memory_bytes());
     page.constants(&[
         ("mem_replication_backlog", "0"),
         ("mem_total_replication_buffers", "0"),
@@ -170,20 +169,20 @@ fn total_system_memory() -> u64 {
 }
 
 pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
-    let copied_bytes = engine.local.persistence.running_snapshot().map_or(0, |_| engine.transient_bytes());
-    let (now, saves) = (engine.replica.clock.now(), engine.local.persistence.saves());
-    let progress = engine.local.persistence.snapshot_progress();
+    let copied_bytes = engine.persistence().running_snapshot().map_or(0, |_| engine.transient_bytes());
+    let (now, saves) = (engine.clock().now(), engine.persistence().saves());
+    let progress = engine.persistence().snapshot_progress();
     let image = progress.filter(|(purpose, ..)| *purpose == SnapshotKind::Image);
     let (passed, keys) = progress.map_or((0, 0), |(_, _, passed, keys)| (passed, keys));
     let own_save =
-        SaveStatus { is_running: engine.local.persistence.is_saving(), has_failed: saves.failed, last_save_s: None };
+        SaveStatus { is_running: engine.persistence().is_saving(), has_failed: saves.failed, last_save_s: None };
     let save = page.follower_save.unwrap_or(own_save);
     page.constants(&[("loading", "0"), ("async_loading", "0"), ("current_cow_peak", "0")]);
     page.line("current_cow_size", copied_bytes);
     page.constants(&[("current_cow_size_age", "0"), ("current_fork_perc", "0.00")]);
     page.line("current_save_keys_processed", passed);
     page.line("current_save_keys_total", keys);
-    page.line("rdb_changes_since_last_save", saves.unsaved_changes(&engine.replica.recorder));
+    page.line("rdb_changes_since_last_save", engine.unsaved_changes());
     page.line("rdb_bgsave_in_progress", u8::from(save.is_running));
     // As in Redis, this is the start time until the server saves.
     page.line("rdb_last_save_time", save.last_save_s.unwrap_or(saves.last_save_s));
@@ -194,11 +193,11 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     page.constants(&[("rdb_last_cow_size", "0")]);
     page.line("rdb_last_load_keys_expired", saves.expired);
     page.line("rdb_last_load_keys_loaded", saves.loaded);
-    let (log, compactions) = (engine.journal.status(), engine.local.persistence.compactions());
+    let (log, compactions) = (engine.journal_status(), engine.persistence().compactions());
     let compaction = progress.filter(|(purpose, ..)| *purpose == SnapshotKind::Journal);
     let write_error = log.as_ref().is_some_and(|log| log.write_error.is_some());
-    page.line("aof_enabled", u8::from(engine.local.config.appendonly));
-    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.local.persistence.is_starting_log()));
+    page.line("aof_enabled", u8::from(engine.config().appendonly));
+    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.persistence().is_starting_log()));
     page.line("aof_rewrite_scheduled", u8::from(compactions.scheduled));
     page.line("aof_last_rewrite_time_sec", compactions.duration_s.unwrap_or(-1));
     page.line("aof_current_rewrite_time_sec", compaction.map_or(-1, |(_, began, ..)| now.since(began) / 1000));
@@ -217,19 +216,19 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
         page.line("aof_fsyncs", log.syncs);
     }
     // Unlike `rdb_changes_since_last_save`, a save does not reset it.
-    page.line("total_changes", engine.replica.recorder.dirty);
+    page.line("total_changes", engine.change_count());
     page.line("quota_disk_level", engine.quota_levels().disk.name());
 }
 
 /// The role of the node that the client is connected to, without a source.
 fn role(engine: &Engine, page: &mut Page) {
-    let client = engine.local.clients.sessions().get(&engine.local.clients.running());
-    let leader = client.and_then(|session| engine.local.atomics.shown_master(&session));
+    let client = engine.clients().sessions().get(&engine.clients().running());
+    let leader = client.and_then(|session| engine.atomics().shown_master(&session));
     page.line("role", if leader.is_some() { "slave" } else { "master" });
     if let Some(leader) = leader {
         // The client is connected to another node.
         page.line("master_host", leader);
-        page.line("master_port", engine.local.config.main_port());
+        page.line("master_port", engine.config().main_port());
         page.constants(&[("master_link_status", "up"), ("master_last_io_seconds_ago", "0")]);
         page.constants(&[("master_sync_in_progress", "0"), ("slave_read_only", "0")]);
         page.line("slave_repl_offset", engine.journal_offset());
@@ -237,25 +236,25 @@ fn role(engine: &Engine, page: &mut Page) {
 }
 
 pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
-    match &engine.replica.state.source {
+    match &engine.state().source {
         Some(source) => replicaof::write_info(engine, source, page),
         None => role(engine, page),
     }
     let replicas = SyncStreams::replicas(engine);
     page.line("connected_slaves", replicas.len());
-    if engine.replica.term() > 0 {
-        page.line("cluster_term", engine.replica.term());
-        page.line("cluster_feature_level", engine.replica.state.feature_level);
+    if engine.term() > 0 {
+        page.line("cluster_term", engine.term());
+        page.line("cluster_feature_level", engine.state().feature_level);
         if let Some(why) = engine.levels().obstacle() {
             page.line("cluster_feature_level_held", why);
         }
-        let peers = engine.journal.status().map_or(Vec::new(), |status| status.peers);
+        let peers = engine.journal_status().map_or(Vec::new(), |status| status.peers);
         for (n, peer) in peers.iter().enumerate() {
             let state = if peer.is_online() { "online" } else { "offline" };
             page.line(&format!("cluster_peer{n}"), format!("id={:016x},state={state},lag={}", peer.node, peer.lag));
         }
     }
-    if engine.local.config.requires_replicas() {
+    if engine.config().requires_replicas() {
         page.line("min_slaves_good_slaves", engine.good_replicas());
     }
     let offset = engine.journal_offset();
@@ -264,10 +263,10 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
     }
     page.constants(&[("master_failover_state", "no-failover")]);
     // As on a replica of Redis, these are the id and the offset of the source.
-    let (replid, offset) = match engine.replica.state.source.as_ref().map(Source::position) {
+    let (replid, offset) = match engine.state().source.as_ref().map(Source::position) {
         Some(Some(position)) => (&position.id, replicaof::shown_offset(engine)),
-        Some(None) => (&engine.local.identity.replid, -1),
-        None => (&engine.local.identity.replid, offset as i64),
+        Some(None) => (&engine.identity().replid, -1),
+        None => (&engine.identity().replid, offset as i64),
     };
     page.line("master_replid", replid);
     page.line("master_replid2", "0".repeat(40));
@@ -295,26 +294,26 @@ fn seconds(time: Option<TimeVal>) -> String {
 }
 
 pub(super) fn cluster(engine: &mut Engine, page: &mut Page) {
-    let is_enabled = engine.local.atomics.is_cluster_enabled();
+    let is_enabled = engine.atomics().is_cluster_enabled();
     page.line("cluster_enabled", u8::from(is_enabled));
     if is_enabled {
-        page.line("cluster_cross_slot_requests", engine.local.stats.cross_slot_requests);
+        page.line("cluster_cross_slot_requests", engine.stats().cross_slot_requests);
     }
 }
 
 pub(super) fn nodes(engine: &mut Engine, page: &mut Page) {
     page.put(format_args!("{}", status(engine).to_info()));
-    if engine.local.config.is_clustered() {
-        page.put(format_args!("{}", SentinelPort::of(&engine.local.config).to_info()));
+    if engine.config().is_clustered() {
+        page.put(format_args!("{}", SentinelPort::of(engine.config()).to_info()));
     }
 }
 
 pub(super) fn keyspace(engine: &mut Engine, page: &mut Page) {
-    let now = engine.replica.clock.now();
-    for index in 0..engine.replica.state.databases() {
-        let db = engine.replica.state.db(index);
+    let now = engine.clock().now();
+    for index in 0..engine.state().databases() {
+        let db = engine.state().db(index);
         if !db.is_empty() {
-            let ttl_ms = engine.replica.state.mean_ttl_ms(index, now);
+            let ttl_ms = engine.state().mean_ttl_ms(index, now);
             page.line(
                 &format!("db{index}"),
                 format_args!("keys={},expires={},avg_ttl={ttl_ms}", db.len(), db.volatile()),

@@ -8,11 +8,10 @@ use crate::execution::server_commands::latency;
 use std::sync::atomic::Ordering;
 
 pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
-    let totals = engine.local.stats.totals(&engine.local.atomics);
-    let [ops, input, output, rounds, round_us] =
-        engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
-    engine.local.stats.sample_rates(&engine.local.atomics, engine.replica.clock.now_us());
-    let (stats, atomics, keys) = (&engine.local.stats, &engine.local.atomics, &engine.replica.recorder.stats);
+    let totals = engine.stats().totals(&engine.atomics());
+    let [ops, input, output, rounds, round_us] = engine.stats().rates.per_second(engine.clock().now_us(), totals);
+    engine.sample_rates();
+    let (stats, atomics, keys) = (engine.stats(), &engine.atomics(), engine.keyspace_stats());
     page.line("total_connections_received", atomics.connections_received.load(Ordering::Relaxed));
     page.line("total_commands_processed", totals[0]);
     page.line("instantaneous_ops_per_sec", ops.round() as u64);
@@ -26,19 +25,19 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     page.constants(&[("sync_full", "0"), ("sync_partial_ok", "0"), ("sync_partial_err", "0")]);
     page.line("expired_keys", keys.expired);
     page.constants(EXPIRY_CYCLES);
-    page.line("evicted_keys", engine.local.quota.eviction.evicted_keys);
+    page.line("evicted_keys", engine.evicted_keys());
     page.constants(&[("total_eviction_exceeded_time", "0"), ("current_eviction_exceeded_time", "0")]);
-    page.line("evicted_clients", engine.local.clients.closed().evicted);
+    page.line("evicted_clients", engine.clients().closed().evicted);
     page.line("keyspace_hits", keys.hits);
     page.line("keyspace_misses", keys.misses);
-    page.line("pubsub_channels", engine.local.clients.pubsub().active_count(Kind::Channel));
-    page.line("pubsub_patterns", engine.local.clients.pubsub().active_count(Kind::Pattern));
-    page.line("pubsubshard_channels", engine.local.clients.pubsub().active_count(Kind::Shard));
-    page.line("total_forks", engine.local.persistence.background_jobs());
+    page.line("pubsub_channels", engine.clients().pubsub().active_count(Kind::Channel));
+    page.line("pubsub_patterns", engine.clients().pubsub().active_count(Kind::Pattern));
+    page.line("pubsubshard_channels", engine.clients().pubsub().active_count(Kind::Shard));
+    page.line("total_forks", engine.persistence().background_jobs());
     page.constants(FORKS_AND_DEFRAGMENTATION);
-    page.line("tracking_total_keys", engine.local.clients.tracking().keys());
-    page.line("tracking_total_items", engine.local.clients.tracking().items());
-    page.line("tracking_total_prefixes", engine.local.clients.tracking().prefixes());
+    page.line("tracking_total_keys", engine.clients().tracking().keys());
+    page.line("tracking_total_items", engine.clients().tracking().items());
+    page.line("tracking_total_prefixes", engine.clients().tracking().prefixes());
     page.line("unexpected_error_replies", 0);
     page.line("total_error_replies", stats.error_replies);
     page.constants(&[("dump_payload_sanitizations", "0")]);
@@ -51,7 +50,7 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
         ("reply_buffer_expands", "0"),
     ]);
     page.line("client_query_buffer_limit_disconnections", atomics.query_buffer_kills.load(Ordering::Relaxed));
-    page.line("client_output_buffer_limit_disconnections", engine.local.clients.closed().for_output);
+    page.line("client_output_buffer_limit_disconnections", engine.clients().closed().for_output);
     page.line("eventloop_cycles", totals[3]);
     page.line("eventloop_duration_sum", totals[4]);
     page.line("eventloop_duration_cmd_sum", stats.command_us);
@@ -94,8 +93,8 @@ pub(in crate::execution::server_commands) fn each_row<'a>(
 }
 
 pub(super) fn commandstats(engine: &mut Engine, page: &mut Page) {
-    let stats = &engine.local.stats;
-    each_row(engine.local.commands.rows(), &mut |row| {
+    let stats = engine.stats();
+    each_row(engine.commands().rows(), &mut |row| {
         let calls = stats.calls[row.id];
         if calls.any() {
             let mean_us = if calls.calls == 0 { 0.0 } else { calls.total_us as f64 / calls.calls as f64 };
@@ -111,7 +110,7 @@ pub(super) fn commandstats(engine: &mut Engine, page: &mut Page) {
 }
 
 pub(super) fn errorstats(engine: &mut Engine, page: &mut Page) {
-    for (code, count) in &engine.local.stats.errors {
+    for (code, count) in &engine.stats().errors {
         // A script can return an error code with characters that break the format. Redis 7.0 replaces the same ones.
         let safe = |byte: &u8| if b"#:\n\r".contains(byte) { b'_' } else { *byte };
         let name: Vec<u8> = b"errorstat_".iter().chain(code).map(safe).collect();
@@ -120,12 +119,12 @@ pub(super) fn errorstats(engine: &mut Engine, page: &mut Page) {
 }
 
 pub(super) fn latencystats(engine: &mut Engine, page: &mut Page) {
-    if !engine.local.config.latency_tracking {
+    if !engine.config().latency_tracking {
         return;
     }
-    let percentiles = &engine.local.config.latency_tracking_info_percentiles;
-    let stats = &engine.local.stats;
-    each_row(engine.local.commands.rows(), &mut |row| {
+    let percentiles = &engine.config().latency_tracking_info_percentiles;
+    let stats = engine.stats();
+    each_row(engine.commands().rows(), &mut |row| {
         if let Some(durations) = stats.durations(row.id) {
             let text = latency::percentiles(&durations, percentiles);
             page.line(&format!("latency_percentiles_usec_{}", row.full_name), text);
@@ -145,7 +144,7 @@ pub(in crate::execution::server_commands) struct Buffers {
 /// O(clients).
 pub(in crate::execution::server_commands) fn client_buffers(engine: &Engine) -> Buffers {
     let mut buffers = Buffers::default();
-    for session in engine.local.clients.sessions().iter() {
+    for session in engine.clients().sessions().iter() {
         let input = session.query_buffer_bytes();
         let (output, output_buffer) = {
             let outbox = session.outbox.lock();

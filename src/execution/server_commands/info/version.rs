@@ -13,9 +13,7 @@ const VERSION_WITH_DELEX: &str = "8.4.0";
 pub(super) fn version_for(engine: &Engine, client: &Client) -> &'static str {
     // Frameworks append their own names.
     let is_stack_exchange = client.session.info.lock().lib_name.starts_with(b"SE.Redis");
-    let may_run = |name: &[u8]| {
-        engine.local.commands.find(name).is_some_and(|row| engine.local.permissions.is_allowed(client, row, &[name]))
-    };
+    let may_run = |name: &[u8]| engine.commands().find(name).is_some_and(|row| engine.is_allowed(client, row, &[name]));
     if is_stack_exchange && may_run(b"delex") && may_run(b"set") { VERSION_WITH_DELEX } else { REDIS_VERSION }
 }
 

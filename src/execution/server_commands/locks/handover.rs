@@ -14,7 +14,7 @@ impl LockView<'_> {
     /// The holds of each client. A lock with waiters can occur twice.
     pub(super) fn export_holds(self) -> Vec<HandedHolds> {
         let Self { engine, clients } = self;
-        let state = &engine.replica.state;
+        let state = engine.state();
         let awaited = self.maybe_awaited().into_iter().filter_map(|(db, key)| state.lock(db, &key));
         let holds = awaited.chain(state.holds_among_first(HANDOVER_SEARCHED_KEYS_MAX));
         let (mut by_client, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
@@ -32,8 +32,8 @@ impl LockView<'_> {
 impl LockMonitor {
     pub(super) fn import_client(&mut self, engine: &mut Engine, HandedHolds { client, keys }: &HandedHolds) {
         let id = client.as_ref().map_or(0, |client| client.id);
-        keys.iter().for_each(|(db, key)| engine.replica.state.set_client(*db, key, id));
-        if let Some(client) = client.as_ref().filter(|_| !engine.local.clients.sessions().contains_key(&id)) {
+        keys.iter().for_each(|(db, key)| engine.note_client_of_hold(*db, key, id));
+        if let Some(client) = client.as_ref().filter(|_| !engine.clients().sessions().contains_key(&id)) {
             self.clients.remember(client.clone());
         }
     }

@@ -24,7 +24,7 @@ pub(super) fn reply(
     only_overlaps: bool,
     may_read: impl Fn(&[u8]) -> bool,
 ) -> Reply {
-    let found = engine.replica.recorder.observed().past_holds(count, only_overlaps, |found| {
+    let found = engine.lock_observation().past_holds(count, only_overlaps, |found| {
         search.matches_key(found.key)
             && may_read(found.key)
             && search.matches_holder(found.owner, || participants(found, engine, clients).holder)
@@ -43,7 +43,7 @@ fn participants(found: &PastHold<'_>, engine: &Engine, clients: &ClientLabels) -
 fn describe(found: &PastHold<'_>, engine: &Engine, clients: &ClientLabels) -> Reply {
     let PastHold { key, owner, hold, data } = found;
     let Participants { holder, ended_by } = participants(found, engine, clients);
-    let ended_at = hold.ended.0.saturating_add(engine.replica.state.wall_offset_ms());
+    let ended_at = hold.ended.0.saturating_add(engine.state().wall_offset_ms());
     let mut fields = vec![
         ("key", Reply::Bulk(key.to_vec())),
         ("db", Reply::Int(hold.db as i64)),

@@ -19,14 +19,14 @@ impl ReadableKeys {
 
     /// Returns whether a selector of the user allows both the subcommand and reading a key.
     pub(super) fn filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8]) -> bool + use<'a> {
-        let user = engine.local.permissions.users.of(self.user.as_deref());
-        let id = engine.local.commands.by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
+        let user = engine.users().of(self.user.as_deref());
+        let id = engine.commands().by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
         move |key| user.zip(id).is_some_and(|(user, id)| user.may_read(id, key))
     }
 
     /// Returns whether the user may see the owner of a key. It may be data.
     pub(super) fn owner_filter<'a>(&self, engine: &'a Engine) -> impl ShowsOwner + use<'a> {
-        let (may_read, names) = (self.filter(engine), &engine.replica.recorder.locks.names);
+        let (may_read, names) = (self.filter(engine), &engine.lock_activity().names);
         move |key: &[u8], owner: &[u8], source: OwnerSource| source.is_public(key, owner, names) || may_read(key)
     }
 }

@@ -119,7 +119,7 @@ impl Environment for Target {
 fn start_migrate() -> (Stage, Flaky, Arc<Target>) {
     let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
     let target = Arc::<Target>::default();
-    stage.engine.local.env = Arc::<Target>::clone(&target);
+    stage.engine.set_environment(Arc::<Target>::clone(&target));
     stage.play("A: SET k v\nA: MIGRATE h 1 k 0 100\nB: SET j 1\nadvance 5");
     (stage, journal, target)
 }
@@ -173,7 +173,7 @@ impl Environment for SilentTarget {
 fn clients_can_renew_locks_after_two_seconds_of_migrate() {
     let (_end, ended) = channel();
     let mut stage = Stage::new();
-    stage.engine.local.env = Arc::new(SilentTarget(Mutex::new(ended)));
+    stage.engine.set_environment(Arc::new(SilentTarget(Mutex::new(ended))));
     stage.play(
         r#"
         A: SET lock token PX 30000
@@ -200,7 +200,7 @@ fn node_of_a_cluster_refuses_to_migrate() {
 #[test]
 fn sync_stream_gets_the_deletion_of_a_migrated_key() {
     let (mut stage, mut stream) = (Stage::new(), Vec::new());
-    stage.engine.local.env = Arc::<Target>::default();
+    stage.engine.set_environment(Arc::<Target>::default());
     stage.play("A: SET k v\nA= +OK\nF: SYNC");
     while stream.is_empty() {
         stage.advance(1);

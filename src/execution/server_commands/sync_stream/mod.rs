@@ -18,7 +18,7 @@ use crate::database::exchange::ImageFile;
 use crate::database::keyspace::LibraryChange;
 use crate::execution::engine::persistence::SnapshotStream;
 use crate::execution::engine::{
-    Context, Engine, Flow, Observer, ServerCommand, ServerContext, ServerResult, SnapshotKind, request_bytes,
+    Context, Engine, Flow, Observer, ServerCommand, ServerContext, ServerResult, request_bytes,
 };
 use crate::execution::session::{Download, Session, SessionFlags, SyncOptions};
 use crate::protocol::reply::Sink;
@@ -96,7 +96,7 @@ impl SyncStreams {
     /// The IP address of each connection. They count as replicas on a single server only: Redisson waits for the
     /// replicas of a cluster with WAIT, which is not necessary here.
     pub(super) fn replicas(engine: &mut Engine) -> Vec<String> {
-        if engine.replica.term() > 0 { Vec::new() } else { engine.local.observer::<Self>().addresses() }
+        if engine.term() > 0 { Vec::new() } else { engine.observer::<Self>().addresses() }
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -117,20 +117,20 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     if session.has(SessionFlags::SYNC_STREAM) {
         return Ok(Flow::Next);
     }
-    if cx.engine.replica.state.is_loading_source() {
+    if cx.engine.state().is_loading_source() {
         return Err(CommandError::Text("ERR The full sync from the source is not complete. Send SYNC after it"));
     }
     session.set_flags(SessionFlags::SYNC_STREAM);
-    let may_run = |name| cx.engine.local.busy_handler.check_permission(cx.client, name).is_ok();
-    let has_settings = cx.engine.replica.term() > 0 && may_run("acl|list") && may_run("config|get");
-    if !has_settings && cx.engine.replica.state.cluster_settings.changes().next().is_some() {
+    let may_run = |name| cx.engine.busy_handler().check_permission(cx.client, name).is_ok();
+    let has_settings = cx.engine.term() > 0 && may_run("acl|list") && may_run("config|get");
+    if !has_settings && cx.engine.state().cluster_settings.changes().next().is_some() {
         tracing::warn!(limited = true, "SYNC omits users and settings: its user may not run ACL LIST and CONFIG GET");
     }
-    let now = cx.engine.replica.now;
-    let streams = cx.engine.local.observer::<SyncStreams>();
+    let now = cx.engine.now();
+    let streams = cx.engine.observer::<SyncStreams>();
     streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_settings }));
     streams.next_poll = Some(now);
-    cx.engine.local.timer.request(now);
+    cx.engine.request_timer(now);
     Ok(Flow::Next)
 }
 
@@ -155,7 +155,7 @@ impl SyncStreams {
     fn start_image(&mut self, engine: &mut Engine) {
         let Some(&(_, content)) = self.waiting.first() else { return };
         // Only one snapshot runs at a time. The first one of a log is more urgent.
-        if engine.local.persistence.is_starting_log() || engine.local.persistence.running_snapshot().is_some() {
+        if engine.persistence().is_starting_log() || engine.persistence().running_snapshot().is_some() {
             return;
         }
         let (sender, image) = channel();
@@ -166,12 +166,12 @@ impl SyncStreams {
             Ok(())
         };
         // If no thread can be started, the next poll tries again.
-        if matches!(engine.storage().begin_snapshot(SnapshotKind::SyncStream, Box::new(write)), Ok(true)) {
+        if matches!(engine.begin_sync_snapshot(Box::new(write)), Ok(true)) {
             let sessions = self.waiting.extract_if(.., |(_, other)| *other == content).map(|(session, _)| session);
             self.started = Some(StartedImage { sessions: sessions.collect(), content, image, changes: Vec::new() });
             self.db = None;
             if !content.options.snapshot_only {
-                engine.replica.recorder.set_recording(true);
+                engine.start_recording();
             }
         }
     }
@@ -187,7 +187,7 @@ impl SyncStreams {
     /// During a full sync of REPLICAOF, closes all connections that need more than an image that has begun: its
     /// effects are those of a snapshot, which Redis does not know.
     fn close_during_full_sync(&mut self, engine: &mut Engine) {
-        if !engine.replica.state.is_loading_source() {
+        if !engine.state().is_loading_source() {
             return;
         }
         if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
@@ -217,7 +217,7 @@ impl SyncStreams {
 
     /// Sends an empty line to each connection that waits for its image, if that is due.
     fn send_newlines(&mut self, engine: &mut Engine) {
-        let now = engine.replica.now;
+        let now = engine.now();
         // The clock can go back.
         if now.since(*self.silent_since.get_or_insert(now)).abs() < NEWLINE_INTERVAL_MS {
             return;
@@ -233,7 +233,7 @@ impl SyncStreams {
 
     /// Adds a PING to each stream, if that is due.
     fn send_pings(&mut self, engine: &mut Engine) {
-        let now = engine.replica.now;
+        let now = engine.now();
         if self.next_ping.take_if(|due| *due <= now).is_some() {
             for session in &self.sessions {
                 session.outbox.lock().push(b"*1\r\n$4\r\nPING\r\n", None);
@@ -248,8 +248,7 @@ impl SyncStreams {
 
     /// Sends the image, and the changes since it began.
     fn send_image(&mut self, engine: &mut Engine, started: StartedImage, mut image: Image) {
-        engine.replica.recorder.touch_all();
-        let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
+        let ticket = engine.ticket_for_all_keys();
         let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
         let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().buffered_len()).sum();
 
@@ -282,7 +281,7 @@ fn push_image(engine: &Engine, session: &Arc<Session>, image: Image, ticket: Opt
         Image::File(spooled) => {
             let (download, reader) = Download::new(session, spooled.len);
             session.outbox.lock().push_spooled_image(download, ticket);
-            if let Err(error) = engine.local.env.run_in_background(Box::new(move || reader.read(spooled.file()))) {
+            if let Err(error) = engine.environment().run_in_background(Box::new(move || reader.read(spooled.file()))) {
                 tracing::warn!(limited = true, "Closing SYNC client {}: cannot start a thread: {error}", session.id);
                 session.interrupt();
             }
@@ -292,9 +291,7 @@ fn push_image(engine: &Engine, session: &Arc<Session>, image: Image, ticket: Opt
 
 fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
     tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
-    engine.local.clients.count_output_kill();
-    session.interrupt();
-    engine.wake(session);
+    engine.close_for_output(session);
 }
 
 impl Observer for SyncStreams {
@@ -307,11 +304,7 @@ impl Observer for SyncStreams {
             match started.image.try_recv() {
                 Ok(image) => self.send_image(engine, started, image),
                 // Nobody wants the image any more, and it would delay other snapshots.
-                Err(TryRecvError::Empty) if started.sessions.is_empty() => {
-                    if engine.local.persistence.running_snapshot() == Some(SnapshotKind::SyncStream) {
-                        engine.storage().cancel_snapshot();
-                    }
-                }
+                Err(TryRecvError::Empty) if started.sessions.is_empty() => engine.cancel_sync_snapshot(),
                 Err(TryRecvError::Empty) => self.started = Some(started),
                 // The snapshot was cancelled.
                 Err(TryRecvError::Disconnected) => {
@@ -330,7 +323,7 @@ impl Observer for SyncStreams {
         } else {
             self.silent_since = None;
         }
-        self.next_poll = is_busy.then(|| Millis(engine.replica.now.0 + POLL_INTERVAL_MS));
+        self.next_poll = is_busy.then(|| Millis(engine.now().0 + POLL_INTERVAL_MS));
         self.send_pings(engine);
     }
 
@@ -359,8 +352,7 @@ impl Observer for SyncStreams {
         if !self.wants_entries() {
             return;
         }
-        let state = &engine.replica.state;
-        let wall_offset_ms = state.wall_offset_ms();
+        let wall_offset_ms = engine.state().wall_offset_ms();
         let is_split = entry.is_some_and(|entry| entry.effects.borrowed().any(|(_, argv)| argv[0] == b"HSETEX"));
         let transaction = transaction || is_split || messages.peek().is_some();
         let mut logged = entry.iter().flat_map(|entry| entry.effects.iter()).enumerate().peekable();
@@ -373,11 +365,10 @@ impl Observer for SyncStreams {
             }
         };
         let requests = std::iter::from_fn(next_effect).flatten();
-        let mut effects = requests.flat_map(|request| hsetex::split(request, state)).peekable();
-        let Some(first) = effects.next() else { return };
-        let transaction = transaction && effects.peek().is_some();
-        let pending = engine.local.clients.messages_mut();
-        let text = pending.write(false, |out| {
+        let text = engine.send_after_commit(&self.sessions, |state, out| {
+            let mut effects = requests.flat_map(|request| hsetex::split(request, state)).peekable();
+            let Some(first) = effects.next() else { return };
+            let transaction = transaction && effects.peek().is_some();
             for (nth, effect) in std::iter::once(first).chain(effects).enumerate() {
                 if self.db != Some(effect.db) {
                     self.db = Some(effect.db);
@@ -392,11 +383,8 @@ impl Observer for SyncStreams {
                 out.request(&[b"EXEC"]);
             }
         });
-        for session in &self.sessions {
-            pending.address(session, text.clone());
-        }
         if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
-            started.changes.extend_from_slice(pending.text(text));
+            started.changes.extend_from_slice(text);
             if started.changes.len() > SYNC_UNREAD_BYTES_MAX {
                 started.changes = Vec::new();
                 started.sessions.drain(..).for_each(|session| close_stream(engine, &session));

@@ -97,15 +97,15 @@ pub(super) struct Spool {
 impl Spool {
     /// Does not use the disk yet.
     pub(super) fn new(engine: &Engine) -> Self {
-        let config = &engine.local.config;
+        let config = engine.config();
         Self {
             dir: config.dir.clone(),
-            name: format!("temp-{}-{}.spool", std::process::id(), engine.replica.clock.wall_us()),
+            name: format!("temp-{}-{}.spool", std::process::id(), engine.clock().wall_us()),
             // The journal keeps space for two snapshots, so each byte of the file lowers its limit by at most half a
             // byte. A file of this length therefore leaves half of the space by which the data may still grow.
-            file_bytes_max: engine.journal.growth_bytes_max().saturating_sub(MARGIN_BYTES),
+            file_bytes_max: engine.growth_bytes_max().saturating_sub(MARGIN_BYTES),
             has_save_points: !config.save.is_empty(),
-            env: Arc::clone(&engine.local.env),
+            env: Arc::clone(engine.environment()),
             file: None,
             pieces: Vec::new(),
             piece: Vec::new(),

@@ -87,7 +87,7 @@ fn commands_run_while_the_image_is_written() {
     let mut stage = Stage::with_options(&["--enable-debug-command", "yes"]);
     stage.play("A: DEBUG POPULATE 20000\nA= +OK\nF: SYNC\nG: SYNC");
     stage.engine.run_timers(0);
-    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(SnapshotKind::SyncStream));
+    assert_eq!(stage.engine.persistence().running_snapshot(), Some(SnapshotKind::SyncStream));
     assert!(stage.take_bytes("F").is_empty());
     stage.play("A: SET key:5 new\nA= +OK\nA: SELECT 1\nA= +OK\nA: SET other new\nA= +OK");
     let sent = next_bytes(&mut stage);
@@ -186,7 +186,7 @@ fn effects_are_sent_as_redis_propagates_them() {
         A= +OK
         "#,
     );
-    assert!(!stage.engine.replica.recorder.is_recording());
+    assert!(!stage.engine.is_recording());
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn script_that_publishes_too_much_closes_the_stream() {
     for (count, closed) in [(9, 0), (9, 0), (20, 1)] {
         let script = format!("for i = 1, {count} do redis.call('PUBLISH', 'c', ('x'):rep(100000)) end");
         stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
-        assert_eq!(stage.engine.local.clients.closed().for_output, closed);
+        assert_eq!(stage.engine.clients().closed().for_output, closed);
         assert_eq!(stage.take_bytes("F").is_empty(), closed == 1);
     }
 }
@@ -286,7 +286,7 @@ fn script_that_writes_too_much_closes_the_stream() {
     let mut stage = Stage::new();
     start_sync(&mut stage);
     stage.play("A: EVAL \"for i = 1, 20 do redis.call('SET', 'k', ('x'):rep(100000)) end\" 0\nA= nil");
-    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
+    assert_eq!(stage.engine.clients().closed().for_output, 1);
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn copies_of_an_image_are_limited() {
     stage.play("A: EVAL \"for i = 1, 15000 do redis.call('RPUSH', 'l', redis.sha1hex(i)) end\" 0\nA= nil");
     ["F", "G", "H"].into_iter().for_each(|client| stage.send(client, split("SYNC")));
     next_bytes(&mut stage);
-    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
+    assert_eq!(stage.engine.clients().closed().for_output, 1);
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn copies_of_changes_are_limited() {
     let unread = vec![0; 600_000];
     stage.engine.open_sessions().iter().for_each(|session| session.outbox.lock().push(&unread, None));
     stage.play("A: SET k v\nA= +OK");
-    assert_eq!(stage.engine.local.clients.closed().for_output, 2);
+    assert_eq!(stage.engine.clients().closed().for_output, 2);
 }
 
 #[test]
@@ -317,10 +317,10 @@ fn changes_that_wait_for_an_image_are_limited() {
     let (sessions, options) = (stage.engine.open_sessions(), Default::default());
     let content = super::Content { options, has_settings: false };
     let started = super::StartedImage { sessions, content, image, changes: Vec::new() };
-    stage.engine.local.observer::<super::SyncStreams>().started = Some(started);
-    stage.engine.replica.recorder.set_recording(true);
+    stage.engine.observer::<super::SyncStreams>().started = Some(started);
+    stage.engine.start_recording();
     (0..2).for_each(|_| stage.play(&format!("A: SET k {}\nA= +OK", "x".repeat(600_000))));
-    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
+    assert_eq!(stage.engine.clients().closed().for_output, 1);
 }
 
 /// The snapshot stays unfinished, because no thread takes its keys.
@@ -335,9 +335,9 @@ fn stage_with_endless_image() -> Stage {
     }
 
     let mut stage = Stage::new();
-    stage.engine.local.env = std::sync::Arc::new(HungThreads::default());
+    stage.engine.set_environment(std::sync::Arc::new(HungThreads::default()));
     stage.play("F: SYNC\nadvance 1");
-    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(SnapshotKind::SyncStream));
+    assert_eq!(stage.engine.persistence().running_snapshot(), Some(SnapshotKind::SyncStream));
     stage
 }
 
@@ -359,7 +359,7 @@ fn clients_get_a_newline_each_second_until_their_image_is_complete() {
 fn snapshot_ends_when_its_last_client_leaves() {
     let mut stage = stage_with_endless_image();
     stage.play("F.close\nadvance 2");
-    assert_eq!(stage.engine.local.persistence.running_snapshot(), None);
+    assert_eq!(stage.engine.persistence().running_snapshot(), None);
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn clients_share_a_spooled_image_and_get_the_changes_after_it() {
     stage.play("B: DEL 0\nB= :1");
 
     let changes = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*2\r\n$3\r\nDEL\r\n$1\r\n0\r\n";
-    assert_eq!(stage.engine.local.clients.closed().for_output, 0);
+    assert_eq!(stage.engine.clients().closed().for_output, 0);
     for (client, mut sent) in clients.into_iter().zip([first_bytes, Vec::new(), Vec::new()]) {
         while !sent.ends_with(b"DEL\r\n$1\r\n0\r\n") {
             sent.extend(stage.take_bytes(client));

@@ -149,16 +149,16 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
     Figures {
         server: lock_metrics(engine),
         by_name: lock_totals(engine),
-        extensions: engine.replica.recorder.observed().ended_extensions().clone(),
+        extensions: engine.lock_observation().ended_extensions().clone(),
         levels: engine.quota_levels(),
         refused_writes: engine.refused_writes(),
         evicts: engine.evicts(),
-        evicted_keys: engine.local.quota.eviction.evicted_keys,
-        evicted_idle_s: engine.local.quota.eviction.scan.evicted_idle_s,
+        evicted_keys: engine.evicted_keys(),
+        evicted_idle_s: engine.evicted_idle_s(),
         deadlocks: deadlock_counts(engine),
         dropped_handovers: engine.dropped_handovers(),
         own: own_status(engine),
-        used_bytes: engine.used_memory().saturating_sub(engine.journal.memory_bytes()),
+        used_bytes: engine.used_memory().saturating_sub(engine.journal_memory_bytes()),
         maxmemory_bytes: engine.config().effective_maxmemory_bytes(),
         ..Figures::default()
     }
@@ -210,7 +210,7 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
 /// Like [`ready`], but also fails while the server follows a Redis. The response names no address: it needs no login.
 async fn writable(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpResponse, HttpResponse> {
     ready(peer, acceptor).await?;
-    if read_engine(acceptor, |engine| engine.replica.state.has_source())? {
+    if read_engine(acceptor, |engine| engine.state().has_source())? {
         let reason = "This server follows a Redis, and refuses all locks until REPLICAOF NO ONE";
         return Err(plain(StatusCode::SERVICE_UNAVAILABLE, reason));
     }

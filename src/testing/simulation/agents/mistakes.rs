@@ -5,6 +5,7 @@
 
 use super::{forget_receipts, upgrade};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
+use crate::execution::engine::commands::operations::DebugSwitch;
 use crate::execution::planned_failover::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::mistake::{Mistake, make};
@@ -334,7 +335,7 @@ fn a_change_breaks_the_watch_of_a_connection_that_has_not_arrived() {
 fn an_expiry_that_the_old_leader_has_left_breaks_a_watch() {
     reveals(Mistake::ExpireBeforeWatch, ["*nil; *nil", "[:0]; [:0]"], |it| {
         it.watch();
-        it.world.on_node(it.node, |stage| stage.engine.local.debug.active_expire = false);
+        it.world.on_node(it.node, |stage| stage.engine.set_debug_switch(DebugSwitch::ActiveExpire, false));
         it.world.pass(6000);
         it.fail_over().release()
     });

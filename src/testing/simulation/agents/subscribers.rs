@@ -72,7 +72,7 @@ fn disturb(world: &mut World, subscribers: &mut [Subscriber], has_faults: bool) 
         16..20 => {
             world.on_node(leader, |Stage { engine, .. }| {
                 let links = engine.open_sessions().into_iter().filter(|it| it.is_link());
-                engine.drain(links.map(|it| (it, false)), engine.replica.now)
+                engine.drain(links.map(|it| (it, false)), engine.now())
             });
         }
         20..30 if has_faults => drop(client.cut()),

@@ -59,7 +59,7 @@ fn disturb(world: &mut World, watchers: &mut [Watcher]) {
         5..7 => {
             world.on_node(leader, |Stage { engine, .. }| {
                 let links = engine.open_sessions().into_iter().filter(|it| it.is_link() && it.can_move_link());
-                engine.drain(links.map(|it| (it, false)), engine.replica.now)
+                engine.drain(links.map(|it| (it, false)), engine.now())
             });
         }
         7..10 if watcher.key == SHARED => drop(watcher.agent.as_mut().map(AgentClient::cut)),

@@ -266,8 +266,7 @@ impl Workload {
         assert!(!self.finished.is_empty(), "no client has finished");
         self.world.on_node(leader, |stage| {
             for (db, key) in self.finished.iter().flat_map(|id| [0, 1].map(|db| (db, format!("k{id}")))) {
-                let [found, expected] =
-                    [&*stage, &self.oracle].map(|it| it.engine.replica.state.value(db, key.as_bytes()));
+                let [found, expected] = [&*stage, &self.oracle].map(|it| it.engine.state().value(db, key.as_bytes()));
                 assert_eq!(found, expected, "{key} in database {db}");
             }
         });

@@ -128,7 +128,7 @@ impl World {
     /// Makes a node compact its log with its next tick.
     pub(in crate::testing::simulation) fn compact(&mut self, id: NodeId) {
         let server = self.server(id);
-        server.stage.engine.local.persistence.schedule_compaction();
+        server.stage.engine.schedule_compaction();
     }
 
     /// The engine of a node appends the entry of a command that it began long ago.
@@ -138,7 +138,7 @@ impl World {
         let mut entry = Entry { at: engine.clock().now(), ..Entry::default() };
         let argv = split(text);
         entry.effects.push(0, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        engine.journal.append(&entry);
+        engine.journal_mut().append(&entry);
         engine.journal_flush().expect("it has a log")();
     }
 
@@ -326,7 +326,7 @@ impl World {
         for (id, node) in &self.nodes {
             let server = node.server.as_ref().unwrap_or_else(|| panic!("node {id} does not run"));
             assert_eq!(server.stepper.status().committed, self.committed.len() as u64, "node {id} is behind");
-            states.push(&server.stage.engine.replica.state);
+            states.push(server.stage.engine.state());
         }
         assert!(states.windows(2).all(|pair| pair[0] == pair[1]), "the nodes have different States");
     }

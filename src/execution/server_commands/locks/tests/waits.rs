@@ -131,7 +131,7 @@ fn a_channel_counts_until_its_last_subscriber_of_either_kind_leaves() {
     let mut stage = Stage::new();
     stage.play("B: SUBSCRIBE redisson_sc:{permits} news\nC: SSUBSCRIBE redisson_sc:{permits}\nB.close");
     assert_eq!(listed(&mut stage, "LOCKS LIST"), ["permits"]);
-    assert_eq!(stage.engine.local.clients.pubsub().awaited().iter().count(), 1);
+    assert_eq!(stage.engine.clients().pubsub().awaited().iter().count(), 1);
     stage.play("C.close");
-    assert_eq!(stage.engine.local.clients.pubsub().awaited().iter().count(), 0);
+    assert_eq!(stage.engine.clients().pubsub().awaited().iter().count(), 0);
 }

@@ -1,0 +1,52 @@
+//! Lets the tests of other modules set up situations that no client can cause.
+
+use crate::database::keyspace::{DbHandle, State};
+use crate::execution::engine::{Engine, Environment};
+use crate::storage::journal::Journal;
+use std::sync::Arc;
+
+impl Engine {
+    pub(crate) fn keys(&mut self, db: usize) -> DbHandle<'_> {
+        self.replica.db_handle(db)
+    }
+
+    pub(crate) fn state_mut(&mut self) -> &mut State {
+        &mut self.replica.state
+    }
+
+    pub(crate) fn copy_state(&self) -> State {
+        self.replica.copy_state().expect("valid entries")
+    }
+
+    pub(crate) fn journal_mut(&mut self) -> &mut dyn Journal {
+        &mut *self.journal
+    }
+
+    pub(crate) fn is_recording(&self) -> bool {
+        self.replica.recorder.is_recording()
+    }
+
+    pub(crate) fn is_transferring(&self) -> bool {
+        self.local.pause.is_transferring()
+    }
+
+    pub(crate) fn set_environment(&mut self, env: Arc<dyn Environment>) {
+        self.local.env = env;
+    }
+
+    pub(crate) fn schedule_compaction(&mut self) {
+        self.local.persistence.schedule_compaction();
+    }
+
+    /// Makes the server behave as a new leader of a cluster that has no other nodes.
+    pub(crate) fn lead_cluster(&mut self) {
+        self.replica.step_down();
+        self.replica.promote(1);
+    }
+
+    /// Deletes one expired key as the timer does, but runs no other timer.
+    pub(crate) fn expire_next(&mut self) -> bool {
+        self.replica.read_clock();
+        self.replica.expire_one()
+    }
+}
