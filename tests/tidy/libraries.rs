@@ -29,7 +29,7 @@ const EXCEPTIONS_MAX: usize = 10;
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("src/agent_protocol/relay/library.rs", "chooses the error after which each version of Redisson retries safely"),
     ("src/config/effective/locks.rs", "the help of two options says which libraries they concern"),
-    ("src/database/keyspace/locks/fencing.rs", "`lock-shared-tokens` makes INCR of Redisson's counter draw a token"),
+    ("src/database/keyspace/locks/fencing.rs", "keeps Redisson's counter in one order with the tokens of LOCK"),
     ("src/execution/engine/following/takeover.rs", "a warning tells the operator whose locks are at risk"),
     ("src/execution/planned_failover/libraries.rs", "the one table of how clients follow a planned failover"),
     ("src/execution/planned_failover/timeouts.rs", "asserts that the default timeouts suit the least patient library"),

@@ -23,8 +23,8 @@ pub(crate) const EVENTS_PER_COMMAND_MAX: usize = 1000;
 /// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then others
 /// may take it, because these owners may be gone.
 pub(crate) const LOCK_PLACE_AWAITED_MS: i64 = 2000;
-/// With `lock-shared-tokens`, a counter of `RFencedLock` above this does not raise the tokens of the server. Tokens
-/// pass through Lua, which is exact up to 2^53.
+/// A counter of `RFencedLock` above this does not raise the tokens of the server. Tokens pass through Lua, which is
+/// exact up to 2^53.
 pub(crate) const SHARED_TOKEN_MAX: u64 = 1 << 52;
 /// A nested owner. The search for deadlocks treats a longer one as not nested, because it copies each enclosing owner.
 pub(crate) const NESTED_OWNER_BYTES_MAX: usize = KB;

@@ -41,8 +41,8 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         .needs_level(1)
         .private(|s, v| s.lock_shared_tokens = v.bool())
         .about(
-            "`LOCK` and Redisson's `RFencedLock` draw their fencing tokens from one counter. This applies to every \
-         `RFencedLock`, so your storage needs 64 bits for a token. Only in holdfast.",
+            "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep growing \
+         even after a restore. Your storage then needs 64 bits for a token. Only in holdfast.",
         ),
 ];
 

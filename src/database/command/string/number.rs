@@ -28,22 +28,18 @@ pub(super) const INCR: DataCommand = Command::new(
         syntax: "key",
         ..Spec::new("incr", 2, Group::String, WRITE_FAST)
     },
-    |cx, out| if cx.keys.check_token_counter(cx.args[1]) { draw_token(cx, out) } else { increment(cx, out, 1) },
+    |cx, out| if cx.keys.draws_token(cx.args[1]) { draw_token(cx, out) } else { increment(cx, out, 1) },
 );
 
-/// INCR of the counter of an `RFencedLock` with `lock-shared-tokens`. The entry contains the result, so it does not
-/// depend on the setting.
+/// INCR of the counter of an `RFencedLock`, if that takes the next token of the server.
 fn draw_token(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     const TOO_LARGE: CommandError = CommandError::Text("ERR the counter is too large for lock-shared-tokens");
     let key = cx.args[1];
     let count = cx.keys.write_as::<StringValue>(key)?.map_or(Some(0), |count| count.as_int());
     let token = cx.keys.token_after(count.ok_or(CommandError::NotInteger)?).ok_or(TOO_LARGE)?;
     cx.keys.state.raise_last_token(token);
-    cx.keys.put(key, Value::String(StringValue::from(token as i64)), NewDeadline::Unchanged);
-    cx.keys.changed(key, INCREMENTED);
-    let text = token.to_string();
-    cx.keys.log(&[b"SET", key, text.as_bytes(), b"KEEPTTL"]);
-    cx.keys.log(&[b"TOKEN", text.as_bytes()]);
+    cx.keys.set_token_counter(key, token);
+    cx.keys.log(&[b"TOKEN", token.to_string().as_bytes()]);
     out.int(token as i64);
     Ok(())
 }

@@ -1,13 +1,16 @@
 //! How commands and the journal read and set fencing tokens.
 
+use crate::base::event::EventClasses;
 use crate::base::time::Millis;
-use crate::data_types::value::Value;
-use crate::database::keyspace::{DbHandle, RecorderMode, State, Token};
+use crate::data_types::value::{StringValue, Value};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode, State, Token};
 use crate::lock::HoldId;
 use crate::lock::format::readers::is_hold_key;
 use crate::lock::format::redisson::{is_token_counter, token_counter};
 use crate::lock::libraries::token_sharing::shared_token;
 use crate::lock::tokens::next_token;
+
+const COUNTER_RAISED: Event = Event::new(EventClasses::STRING, "incrby");
 
 impl State {
     /// The largest fencing token so far.
@@ -96,40 +99,34 @@ impl DbHandle<'_> {
         }
     }
 
-    /// Identifies the counter with this hash among those of all databases.
-    fn counter_id(&self, hash: u64) -> u64 {
-        hash ^ self.db as u64
-    }
-
-    /// The token for a new owner that takes the lock `key` with LOCK.
+    /// The token for a new owner that takes the lock `key` with LOCK. Raises Redisson's counter for that lock to it.
     pub(crate) fn next_lock_token(&mut self, key: &[u8]) -> u64 {
         let counter = token_counter(key);
-        let (hash, db) = (self.state.hash(&counter), &self.state.dbs[self.db]);
-        let count = db.find(hash, &counter).and_then(|handle| match &db.items[handle].value {
-            Value::String(count) => count.as_int(),
-            _ => None,
-        });
         let next = self.state.next_token(self.now);
-        if self.recorder.settings.shares_tokens {
-            return count.and_then(|count| shared_token(next, count)).unwrap_or(next);
-        }
-        let id = self.counter_id(hash);
-        if let Some(observation) = &mut self.recorder.observation {
-            observation.token_issued(id, count.map(|_| &counter[..]));
-        }
-        next
+        let Some(token) = self.count_of(&counter).and_then(|count| shared_token(next, count)) else { return next };
+        self.set_token_counter(&counter, token);
+        token
     }
 
-    /// Whether INCR must set `key` to a token of the server. Warns if `key` counts tokens that LOCK does not share.
-    pub(crate) fn check_token_counter(&mut self, key: &[u8]) -> bool {
+    /// The number in a counter. Most locks have none, so they pay for one lookup only.
+    fn count_of(&mut self, counter: &[u8]) -> Option<i64> {
+        self.state.dbs[self.db].find(self.state.hash(counter), counter)?;
+        self.write_as::<StringValue>(counter).ok()??.as_int()
+    }
+
+    /// Whether INCR must set `key` to a token of the server.
+    pub(crate) fn draws_token(&mut self, key: &[u8]) -> bool {
         if !is_token_counter(key) || self.recorder.mode == RecorderMode::Applying {
             return false;
         }
-        if !self.recorder.settings.shares_tokens {
-            let id = self.counter_id(self.state.hash(key));
-            self.recorder.observed_mut().token_counter_incremented(id, key);
-        }
-        self.recorder.settings.shares_tokens
+        self.recorder.settings.shares_tokens || self.state.last_token > 0 && self.count_of(key).is_none()
+    }
+
+    /// Gives a counter a token of the server. The entry contains the result, so it depends on no setting or clock.
+    pub(crate) fn set_token_counter(&mut self, counter: &[u8], token: u64) {
+        self.put(counter, Value::String(StringValue::from(token as i64)), NewDeadline::Unchanged);
+        self.changed(counter, COUNTER_RAISED);
+        self.log(&[b"SET", counter, token.to_string().as_bytes(), b"KEEPTTL"]);
     }
 
     /// The next token of the server that is greater than `count`; `None` if `count` is too large.
@@ -185,7 +182,33 @@ mod tests {
     }
 
     #[test]
-    fn redisson_counts_from_one_by_default() {
-        check("A: LOCK l a PX 100\nA~ :\nA: INCR redisson_lock_token:{l}\nA= :1");
+    fn redisson_counts_from_one_until_the_first_lock_command() {
+        check("A: INCR redisson_lock_token:{l}\nA= :1\nA: INCR redisson_lock_token:{l}\nA= :2");
+    }
+
+    #[test]
+    fn tokens_of_one_key_grow_whoever_takes_it() {
+        let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
+        let first = stage.engine.replica.state.next_token(stage.engine.replica.now);
+        let increment = |key| format!(r#"EVAL "return redis.call('incr', KEYS[1])" 1 redisson_lock_token:{{{key}}}"#);
+        for (request, reply) in [
+            (increment("old"), 1),
+            (increment("other"), 1),
+            // LOCK raises a counter that exists, and continues above it.
+            ("LOCK old a PX 100".to_owned(), first),
+            ("UNLOCK old a".to_owned(), 1),
+            (increment("old"), first + 1),
+            ("LOCK old a PX 100 SHARED".to_owned(), first + 2),
+            (increment("old"), first + 3),
+            // It creates none, and a new one starts from its tokens.
+            ("LOCK new a PX 100".to_owned(), first + 3),
+            ("EXISTS redisson_lock_token:{new}".to_owned(), 0),
+            (increment("new"), first + 4),
+            (increment("other"), 2),
+        ] {
+            stage.play(&format!("A: {request}\nA= :{reply}"));
+        }
+        stage.assert_replays();
+        stage.assert_reloads();
     }
 }

@@ -24,7 +24,6 @@ use crate::lock::deadlock::Cycle;
 use crate::lock::format::recognition::{is_declared, is_short_string};
 use crate::lock::format::registry::is_registry_lock;
 use crate::lock::format::{HeldLock, Keys};
-use crate::lock::libraries::token_sharing::MixedTokens;
 use crate::lock::overlap::{LateHolder, LostHolds};
 use crate::lock::usage::{Evidence, Usage, Use};
 use crate::lock::watchdog::ExtensionEnd;
@@ -45,7 +44,6 @@ pub(crate) struct Observation {
     extensions: ExtensionCounts,
     names: LearnedNames,
     scripts: LearnedScripts,
-    mixed_tokens: MixedTokens,
     lost_holds: LostHolds<Grantee>,
     ended_count: u64,
     leads_since: Millis,
@@ -113,20 +111,6 @@ impl Observation {
     /// A hold that the watchdog had extended has ended. `name` becomes a label of the metrics.
     pub(crate) fn extension_ended(&mut self, name: &[u8], end: ExtensionEnd) {
         self.extensions.count(name, end);
-    }
-
-    /// LOCK has issued a fencing token. `counter` is the key of Redisson's own tokens for that lock, if it exists.
-    #[inline]
-    pub(crate) fn token_issued(&mut self, counter_id: u64, counter: Option<&[u8]>) {
-        self.mixed_tokens.remember(counter_id);
-        if let Some(counter) = counter {
-            self.mixed_tokens.warn_if_mixed(counter_id, counter);
-        }
-    }
-
-    /// Redisson has issued a fencing token of its own.
-    pub(crate) fn token_counter_incremented(&mut self, counter_id: u64, counter: &[u8]) {
-        self.mixed_tokens.warn_if_mixed(counter_id, counter);
     }
 }
 
