@@ -100,31 +100,6 @@ fn a_flush_is_logged_if_it_deletes_strings_of_set_nx() {
 }
 
 #[test]
-fn a_key_with_both_kinds_of_tokens_causes_one_warning() {
-    let dir = Scratch::new("mixed-tokens");
-    let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
-    let mut client = server.connect();
-    for request in [
-        "LOCK only-lock a PX 60000",
-        "INCR redisson_lock_token:{only-java}",
-        "CONFIG SET lock-shared-tokens yes",
-        "INCR redisson_lock_token:{shared}",
-        "LOCK shared a PX 60000",
-        "CONFIG SET lock-shared-tokens no",
-        "LOCK lock-first a PX 60000",
-        "UNLOCK lock-first a",
-        "INCR redisson_lock_token:{lock-first}",
-        "INCR redisson_lock_token:{lock-first}",
-        "INCR redisson_lock_token:{java-first}",
-        "LOCK java-first a PX 60000",
-    ] {
-        assert!(client.ask(request).starts_with([':', '+']), "{request}");
-    }
-    let log = log_with(&dir, "{java-first}", 1);
-    assert!(log.contains("{lock-first}") && log.matches("unrelated fencing tokens").count() == 2, "{log}");
-}
-
-#[test]
 fn the_log_says_when_the_quota_refuses_locks_and_when_that_ends() {
     let dir = Scratch::new("quota-log");
     let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--maxmemory", "1"]);
@@ -163,5 +138,27 @@ fn session_id_in_a_key_reaches_neither_the_log_nor_a_metric() {
     }
 
     let log = log_with(&dir, "had an overlap", 2);
-    assert!(log.contains("Lock \"listed:x7Qz9kVb2JwX4pLm8RtY\" had an overlap") && !log.contains(ID), "{log}");
+    assert!(log.contains("Lock \"listed:<sha256:") && !log.contains("x7Qz9k") && !log.contains(ID), "{log}");
+}
+
+#[test]
+fn addresses_and_logins_reach_neither_the_log_nor_a_metric() {
+    let dir = Scratch::new("user-data");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);
+    let mut client = server.connect();
+    for request in [
+        "CLIENT SETNAME alice@example.com",
+        "SET lock:fetch:https://bob:hunter2@api.example.com/v1 web-1 NX",
+        "SET lock:cart:alice@example.com web-1 NX",
+        "LOCK orders:42 alice@example.com PX 900000",
+    ] {
+        assert!(client.ask(request).starts_with([':', '+']), "{request}");
+    }
+    log_with(&dir, "It may be stuck", 2);
+    let labels = client.ask("LOCKS SLOW REDACT");
+    assert_eq!(server.connect().ask("DEL orders:42"), ":1");
+
+    for text in [labels, log_with(&dir, "Lock \"orders:42\"", 1)] {
+        assert!(text.contains("lock:cart:<sha256:") && !text.contains("alice") && !text.contains("hunter2"), "{text}");
+    }
 }

@@ -1,97 +1,141 @@
-//! Finds the parts of a key that may be a secret, so that they stay out of the log and of metric labels.
+//! Shows only those parts of a key that are known to be harmless, in the log and in metric labels.
 //!
-//! PHP locks `PHPREDIS_SESSION:<cookie>_LOCK`, and whoever reads that cookie can log in as its visitor. The server
-//! cannot tell such a token from a harmless id, so it hides each random word that is long enough to be one.
+//! A key can contain anything: a session cookie, an e-mail address, or a URL with a login. No list of such forms is
+//! complete, so this module knows only what a programmer writes, which is words and small numbers. It shows a key as
+//! far as that goes, and hides all the rest, because a later part of a secret can look like a word.
 //!
-//! A token may contain symbols, as a UUID or base64 does. So the search takes each *run* of letters, digits and these
-//! symbols, splits it into *parts* at the symbols, and leaves out the words at both ends, such as `LOCK`.
+//! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
 use sha2::{Digest, Sha256};
-use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A shorter word is no secret.
-const SECRET_BYTES_MIN: usize = 20;
-/// So many bytes of a secret are not in words. Fewer leave a name such as `eu1_order_processing_v2` as it is.
-const RANDOM_BYTES_MIN: usize = 14;
+/// Java serializes a string as this mark, its length and its text. Spring's `RedisTemplate` does so to keys by default.
+pub(crate) const JAVA_STRING_MARK: &[u8] = b"\xac\xed\x00\x05t";
+/// The digits in one segment. This is enough for a date, but not for the number of a phone or a card.
+const DIGITS_MAX: usize = 8;
 
-/// The key with `<sha256:1a2b3c4d>` in place of each random word. The hash has no salt, so that a series of a metric
-/// continues after a failover, and an operator who knows the word can find its lines.
+/// The setting `hide-user-data-from-log`. One process has one log.
+static HIDES_ALL: AtomicBool = AtomicBool::new(false);
+
+/// Makes the log hide even words and small numbers.
+pub(crate) fn hide_all_user_data(hides: bool) {
+    HIDES_ALL.store(hides, Ordering::Relaxed);
+}
+
+/// A key for the log: its harmless start, and a hash such as `<sha256:1a2b3c4d>` for the rest.
 pub(crate) fn hash_secrets(key: &[u8]) -> Vec<u8> {
-    replace_secrets(key, |secret| {
-        let start = Sha256::digest(secret)[..4].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
-        format!("<sha256:{start:08x}>")
-    })
+    hash_from(key, shown_start(key).len())
 }
 
-/// The key with the result of `replace` in place of each random word.
-pub(crate) fn replace_secrets(key: &[u8], replace: impl Fn(&[u8]) -> String) -> Vec<u8> {
-    let mut shown = Vec::with_capacity(key.len());
-    for run in key.chunk_by(|one, other| is_in_token(*one) && is_in_token(*other)) {
-        match find_secret(run) {
-            Some(at) => shown.extend([&run[..at.start], replace(&run[at.clone()]).as_bytes(), &run[at.end..]].concat()),
-            None => shown.extend(run),
+/// The start of `key` that the log may show.
+pub(crate) fn shown_start(key: &[u8]) -> &[u8] {
+    if HIDES_ALL.load(Ordering::Relaxed) { &[] } else { harmless_start(key) }
+}
+
+/// Like [`hash_secrets`], for a name that stands for many keys in the metrics. It always keeps its harmless start.
+pub(crate) fn hash_secrets_of_label(name: &[u8]) -> Vec<u8> {
+    hash_from(name, harmless_start(name).len())
+}
+
+/// Like [`hash_secrets`], for the name of a process. That often has a generated host name, such as `web-7d9f8-x2x9z`.
+pub(crate) fn hash_unless_host_name(name: &[u8]) -> Vec<u8> {
+    let is_host_name = name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(byte));
+    if is_host_name && !HIDES_ALL.load(Ordering::Relaxed) { name.to_vec() } else { hash_secrets(name) }
+}
+
+/// The hash has no salt, so that a series of a metric continues after a failover, and an operator who knows the key can
+/// find its lines.
+fn hash_from(key: &[u8], at: usize) -> Vec<u8> {
+    let (shown, hidden) = key.split_at(at);
+    if hidden.is_empty() {
+        return shown.to_vec();
+    }
+    let start = Sha256::digest(hidden)[..4].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
+    [shown, format!("<sha256:{start:08x}>").as_bytes()].concat()
+}
+
+/// The longest start of `key` that has only words and small numbers.
+fn harmless_start(key: &[u8]) -> &[u8] {
+    let header = if key.starts_with(JAVA_STRING_MARK) { JAVA_STRING_MARK.len() + size_of::<u16>() } else { 0 };
+    let mut at = header.min(key.len());
+    while at < key.len() {
+        // What follows the scheme of a URL is neither chosen by a programmer nor free of logins.
+        if key[..at].ends_with(b":") && key[at..].starts_with(b"//") {
+            return &key[..at + 2];
         }
+
+        let segment = key[at..].split(|byte| b":/|#=,{}".contains(byte)).next().unwrap_or_default();
+        if let Some(doubt) = first_doubt(segment, at == header) {
+            return &key[..at + doubt];
+        }
+        at += segment.len() + 1;
     }
-    shown
+    key
 }
 
-/// The symbols are those of UUIDs, base64, JWT, URL encoding and PHP's session ids.
-fn is_in_token(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"-_+/.%,".contains(&byte)
-}
+/// Where the first part of `segment` begins that is not known to be harmless.
+fn first_doubt(segment: &[u8], begins_key: bool) -> Option<usize> {
+    let ends_word = |byte: &u8| b"-_. *".contains(byte);
+    let is_known = |char: char| char.is_alphanumeric() || !char.is_ascii() || ends_word(&(char as u8));
 
-/// All from the first part of `run` that is no word to the last, if that is long and random enough.
-fn find_secret(run: &[u8]) -> Option<Range<usize>> {
-    if run.len() < SECRET_BYTES_MIN {
-        return None;
+    // Any other symbol can make data of the words before it, as `@` does in `alice.smith@example.com`.
+    if !str::from_utf8(segment).is_ok_and(|text| text.chars().all(is_known)) {
+        return Some(0);
     }
 
-    let mut span: Option<Range<usize>> = None;
-    let mut random_bytes = 0;
-    let mut has_random_part = false;
+    let has_small_numbers = segment.iter().filter(|byte| byte.is_ascii_digit()).count() <= DIGITS_MAX;
     let mut at = 0;
-    for part in run.split(|byte| !byte.is_ascii_alphanumeric()) {
-        if !is_word(part) {
-            span = Some(span.map_or(at, |span| span.start)..at + part.len());
-            random_bytes += part.len();
-            has_random_part |= !is_ordinary(part);
+    for word in segment.split(ends_word) {
+        let has_digits = word.iter().any(u8::is_ascii_digit);
+        let is_harmless =
+            if has_digits { has_small_numbers && is_numbered(word, begins_key && at == 0) } else { is_word(word) };
+        if !is_harmless {
+            return Some(at);
         }
-        at += part.len() + 1;
+        at += word.len() + 1;
     }
-    let span = span.filter(|_| random_bytes >= RANDOM_BYTES_MIN && has_random_part)?;
-
-    // An end of a token in base64 can look like a word by chance, and the rest is then too short.
-    let has = |is_case: fn(&u8) -> bool| run[span.clone()].iter().any(is_case);
-    let may_be_cut = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
-    (span.len() >= SECRET_BYTES_MIN || may_be_cut).then_some(span)
+    None
 }
 
-/// Whether a part that is no word is still no sign of a token: an abbreviation, a number, or a time such as
-/// `20270104T0930Z`.
-fn is_ordinary(part: &[u8]) -> bool {
-    let is_number = part.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'T' | b'Z'));
-    part.len() <= 5 || is_number && part.len() < SECRET_BYTES_MIN
+/// Whether a word with digits is a number or an abbreviation such as `v2`. A longer one could be a password such as
+/// `hunter2`, unless it begins the key, as in `orderLock42` and `lock4j`.
+fn is_numbered(word: &[u8], begins_key: bool) -> bool {
+    const ABBREVIATION_BYTES_MAX: usize = 4;
+    let letters: Vec<_> = word.split(u8::is_ascii_digit).filter(|letters| !letters.is_empty()).collect();
+    match letters[..] {
+        [] => true,
+        _ if word.len() <= ABBREVIATION_BYTES_MAX => true,
+        [name] | [name, [_]] => begins_key && word.starts_with(name) && is_word(name) && !is_hex(word),
+        _ => false,
+    }
 }
 
-/// Whether a programmer has probably written this part, such as `LOCK`, `orders` or `syncInventory42`.
-fn is_word(part: &[u8]) -> bool {
-    const LETTERS_MIN: usize = 4;
+/// Whether a programmer has probably written these letters, such as `LOCK`, `sftp` or `syncInventory`.
+fn is_word(letters: &[u8]) -> bool {
+    const SHORT_BYTES_MAX: usize = 8;
     const CONSONANTS_IN_A_ROW_MAX: usize = 5;
-    let (letters, number) = part.split_at(part.iter().take_while(|byte| byte.is_ascii_alphabetic()).count());
-    if letters.len() < LETTERS_MIN || number.len() >= SECRET_BYTES_MIN || !number.iter().all(u8::is_ascii_digit) {
+    if letters.len() >= SHORT_BYTES_MAX && is_hex(letters) {
         return false;
     }
 
-    let count = |set: &[u8]| letters.iter().filter(|byte| set.contains(&byte.to_ascii_lowercase())).count();
-    let is_vowel = |byte: &u8| b"aeiouy".contains(&byte.to_ascii_lowercase());
+    // Tokens are in ASCII, and a short one cannot be told from an abbreviation.
     let capitals = letters.iter().filter(|byte| byte.is_ascii_uppercase()).count();
+    let is_short = letters.len() <= SHORT_BYTES_MAX && (capitals <= 2 || capitals == letters.len());
+    if is_short || !letters.is_ascii() {
+        return true;
+    }
 
     // Random letters mix more capitals in than names do, have fewer vowels, and have more rare letters.
+    let count = |set: &[u8]| letters.iter().filter(|byte| set.contains(&byte.to_ascii_lowercase())).count();
+    let is_vowel = |byte: &u8| b"aeiouy".contains(&byte.to_ascii_lowercase());
     (capitals == letters.len() || 4 * capitals <= letters.len())
         && 4 * count(b"aeiouy") + 2 >= letters.len()
         && 3 * count(b"jqxz") + count(b"bfhkvwy") <= count(b"aeio") + 3
         && letters.split(is_vowel).all(|consonants| consonants.len() <= CONSONANTS_IN_A_ROW_MAX)
-        && !letters.iter().all(u8::is_ascii_hexdigit)
+}
+
+fn is_hex(word: &[u8]) -> bool {
+    word.iter().all(u8::is_ascii_hexdigit)
 }
 
 #[cfg(test)]
@@ -101,47 +145,69 @@ mod tests {
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
 
-    fn starred(key: &str) -> String {
-        String::from_utf8(replace_secrets(key.as_bytes(), |_| "*".to_owned())).expect("text")
+    fn shown(key: &str) -> &str {
+        &key[..harmless_start(key.as_bytes()).len()]
     }
 
     #[test]
-    fn long_random_words_are_replaced() {
-        for (key, shown) in [
-            ("PHPREDIS_SESSION:b777fcab1e8a5c0369565a0aae_LOCK", "PHPREDIS_SESSION:*_LOCK"),
-            ("PHPREDIS_SESSION:Xq,3k-9ZtR0b,LmW2-7cVy5HdP_LOCK", "PHPREDIS_SESSION:*_LOCK"),
-            ("lock:session-550e8400-e29b-41d4-a716-446655440000", "lock:session-*"),
-            ("{carts}:q3Zk/VbNw+xTfLpRjHc0uA==:lock", "{carts}:*==:lock"),
-            ("lock:qzjxkvbwmfhgtrplcndsqw:01ARZ3NDEKTSV4RRFFQ69G5FAV", "lock:*:*"),
-            ("lock:34028236692093846346", "lock:*"),
+    fn key_ends_where_it_is_not_known_to_be_harmless() {
+        for (start, rest) in [
+            ("PHPREDIS_SESSION:", "b777fcab1e8a5c0369565a0aae_LOCK"),
+            ("PHPREDIS_SESSION:Xq,3k-", "9ZtR0b,LmW2-7cVy5HdP_LOCK"),
+            ("lock:session-", "55018400-e29b-41d4-a716-446655440000"),
+            ("{carts}:", "q3Zk+VbNw/xTfLpRjHc0uA==:lock"),
+            ("lock:", "qzjxkvbwmfhgtrplcndsqw:orders"),
+            ("lock:", "b777fcab1e8a"),
+            ("lock:fetch:https://", "bob:swordfish@api.example.com/v1"),
+            ("lock:fetch:https://", "example.com/reset/swordfish"),
+            ("lock:api/", "orders?password=swordfish"),
+            ("lock:cart:", "alice.smith@example.com"),
+            ("lock:cart:", "alice%40example.com"),
+            ("lock:login:bob:", "hunter2"),
+            ("lock:sms:", "+15551234567"),
+            ("lock:card-", "4111 1111 1111 1111"),
+            ("lock:tax:", "078-05-1120"),
+            ("", "s3cr3tpw"),
         ] {
-            assert_eq!(starred(key), shown);
+            assert_eq!(shown(&format!("{start}{rest}")), start, "{rest}");
         }
+        assert_eq!(harmless_start(b"lock:a\xff"), b"lock:");
     }
 
     #[test]
-    fn names_numbers_and_short_ids_stay() {
+    fn words_and_small_numbers_stay() {
         for key in [
+            "",
             "lock:orders:42",
-            "lock:b777fcab1e8a5c03695",
-            "lock_order_1234567890123456789",
+            "lock_order_12345678",
+            "{user:7}:cart",
+            "lock:order-*:*",
+            "orderLock42",
+            "lock4j:pay#7",
             "lock:syncInventoryWithWarehouses",
             "lock:com.example.shop.OrderPaymentProcessingService.run",
-            "lock:nightly-report-eu-west-1-2027-01-04T09-30-00Z",
+            "lock:nightly-report-eu-west:2027-01-04",
             "lock:eu1_order_processing_v2",
             "celery-task-lock-app.tasks.sync_xml_to_sftp_v2",
             "shedlock:default:recalculatecustomerbalances",
             "订单:库存扣减分布式锁:42",
         ] {
-            assert_eq!(starred(key), key);
+            assert_eq!(shown(key), key);
         }
+        let java = b"\xac\xed\x00\x05t\x00\x0corderLock:17";
+        assert_eq!(harmless_start(java), java);
+        assert_eq!(harmless_start(&java[..6]), &java[..6]);
     }
 
     #[test]
-    fn hash_is_the_start_of_the_sha256_of_the_word() {
-        let shown = hash_secrets(b"a:b777fcab1e8a5c0369565a0aae_LOCK");
-        assert_eq!(shown.escape_ascii().to_string(), "a:<sha256:8c5c3297>_LOCK");
-        assert_eq!(hash_secrets(&shown), shown);
+    fn hash_is_the_start_of_the_sha256_of_the_rest() {
+        assert_eq!(hash_secrets(b"a:b777fcab1e8a5c0369565a0aae"), b"a:<sha256:8c5c3297>");
+    }
+
+    #[test]
+    fn name_of_a_process_may_have_a_generated_host_name() {
+        assert_eq!(hash_unless_host_name(b"web-7d9f8b6c5-x2x9z:1"), b"web-7d9f8b6c5-x2x9z:1");
+        assert!(hash_unless_host_name(b"alice@example.com").starts_with(b"<sha256:"));
     }
 
     #[test]
@@ -150,10 +216,10 @@ mod tests {
         let letters = format!("{LOWER}{}", LOWER.to_uppercase());
         let mut random = SmallRng::seed_from_u64(1);
         for (alphabet, len, missed_max) in [
-            ("0123456789abcdef".to_owned(), 20, 0),
+            ("0123456789abcdef".to_owned(), 12, 0),
             (format!("0123456789{}", &LOWER[..22]), 26, 2),
-            (format!("0123456789{letters},-"), 26, 10),
-            (format!("0123456789{letters}-_"), 22, 25),
+            (format!("0123456789{letters},-"), 26, 0),
+            (format!("0123456789{letters}-_"), 22, 2),
             (format!("0123456789{letters}"), 20, 2),
             (letters.clone(), 20, 30),
             (LOWER.to_owned(), 32, 100),
@@ -162,7 +228,7 @@ mod tests {
                 (0..len).map(|_| char::from(*alphabet.as_bytes().choose(random).expect("a letter"))).collect()
             };
             let keys = (0..5000).map(|_| format!("lock:{}_LOCK", token(&mut random)));
-            let missed: Vec<_> = keys.filter(|key| starred(key) == *key).collect();
+            let missed: Vec<_> = keys.filter(|key| shown(key) == key).collect();
             assert!(missed.len() <= missed_max, "{} of {alphabet}: {:?}", missed.len(), &missed[..missed.len().min(5)]);
         }
     }

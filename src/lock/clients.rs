@@ -1,5 +1,6 @@
 //! The clients that hold locks. A leader passes these types to its successor, which may have another version.
 
+use crate::base::secrets::hash_unless_host_name;
 use crate::lock::LockName;
 use crate::lock::quoted;
 use crate::protocol::request::ClientId;
@@ -32,7 +33,7 @@ impl ClientLabel {
 /// For the log.
 impl fmt::Display for ClientLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client {} {}", self.addr, quoted(&self.name))
+        write!(f, "client {} {}", self.addr, quoted(&hash_unless_host_name(&self.name)))
     }
 }
 

@@ -123,7 +123,7 @@ impl LockNames {
     }
 
     /// Whether a pattern other than `*lock*` matches `key`.
-    pub(crate) fn lists(&self, key: &[u8]) -> bool {
+    fn lists(&self, key: &[u8]) -> bool {
         self.matches(key, || false)
     }
 

@@ -6,6 +6,7 @@ mod base64;
 pub(super) mod shape_cache;
 
 use crate::base::limits::STATS_NAME_BYTES_MAX;
+use crate::base::secrets::JAVA_STRING_MARK;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -14,8 +15,6 @@ pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
 /// The name of the keys that have no other.
 pub(super) const ANY: &[u8] = b"*";
 const UUID_BYTES: usize = 36;
-/// Java serializes a string as this mark, its length and its text. Spring's `RedisTemplate` does so to keys by default.
-const JAVA_STRING_MARK: &[u8] = b"\xac\xed\x00\x05t";
 
 fn ends_segment(byte: u8) -> bool {
     matches!(byte, b':' | b'/' | b'|' | b'#' | b'=' | b',' | b' ' | b'{' | b'}')

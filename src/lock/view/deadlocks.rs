@@ -5,6 +5,7 @@ use crate::base::secrets::hash_secrets;
 use crate::base::time::Millis;
 use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::{Cycle, Edge, describe};
+use crate::lock::quoting::logged_owner;
 use crate::protocol::request::ClientId;
 use std::collections::VecDeque;
 
@@ -88,7 +89,11 @@ impl DeadlockLog {
 }
 
 fn describe_for_log(cycle: &Cycle) -> String {
-    describe(cycle, |key| Some(hash_secrets(key)))
+    let mut cycle = cycle.clone();
+    for name in cycle.iter_mut().flat_map(|edge| [&mut edge.owner, &mut edge.holder]) {
+        *name = logged_owner(name).as_slice().into();
+    }
+    describe(&cycle, |key| Some(hash_secrets(key)))
 }
 
 /// For the metrics. Only logged deadlocks count.

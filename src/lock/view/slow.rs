@@ -8,6 +8,7 @@ use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
 use crate::lock::clients::ClientLabel;
+use crate::lock::quoting::logged_owner;
 use crate::lock::usage::Evidence;
 use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;
@@ -36,8 +37,8 @@ impl Owner {
 
     /// The name for the log and for metrics, which must not contain the value of a key.
     pub(crate) fn redacted(&self) -> Vec<u8> {
-        let is_harmless = self.source == OwnerSource::Lock || self.name.is_empty();
-        if is_harmless { self.name.clone() } else { digest(&self.name).into_bytes() }
+        let is_value = self.source != OwnerSource::Lock && !self.name.is_empty();
+        if is_value { digest(&self.name).into_bytes() } else { logged_owner(&self.name) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Rules`]: the option `lock-watchdog`, and the command that adds a lock to it.
 
 use crate::base::glob;
-use crate::base::secrets::replace_secrets;
+use crate::base::secrets::shown_start;
 use crate::lock::naming::name_of;
 
 /// The sentence that goes with each offer of the option.
@@ -81,8 +81,10 @@ impl Rules {
         }
 
         // The key comes from a client, so each character that means something to a shell, a glob or a terminal
-        // becomes a wildcard. So does each secret, because the log shows the command.
-        let name = name_of(&replace_secrets(key, |_| "*".to_owned()));
+        // becomes a wildcard. So does all that may be a secret, because the log shows the command.
+        let name = name_of(key);
+        let shown = shown_start(&name);
+        let name = if *shown == *name { name.to_vec() } else { [shown, b"*"].concat() };
         let mut pattern = String::new();
         for char in String::from_utf8_lossy(&name).chars() {
             match char {
@@ -108,11 +110,11 @@ mod tests {
     #[test]
     fn offered_command_keeps_the_rules_and_is_safe_in_a_shell() {
         let rules = Rules::new(&[(b"it's:*".to_vec(), 1500, true)]);
-        for (key, added) in [("orders:42", "orders:* 2m"), ("a'; rm $(x)\n[y]", "a???rm?* 2m")] {
+        for (key, added) in [("orders:42", "orders:* 2m"), ("a|b,c:'; rm $(x)\n[y]", "a?b?c:* 2m")] {
             let expected = format!(r"redis-cli CONFIG SET lock-watchdog 'it'\''s:* 1500ms connection {added}'");
             assert_eq!(rules.command_to_add(key.as_bytes(), 45_000), Some(expected));
         }
-        assert!(rules.command_to_add(b"qzjxkvbwmfhgtrplcndsqw_lock", 1).is_some_and(|it| it.ends_with(" *_lock 1m'")));
+        assert!(rules.command_to_add(b"lock_qzjxkvbwmfhgtrplcndsqw", 1).is_some_and(|it| it.ends_with(" lock_* 1m'")));
         assert_eq!(rules.command_to_add(b"it's:1", 1), None);
         assert_eq!(rules.command_to_add(b"12345", 1), None);
     }

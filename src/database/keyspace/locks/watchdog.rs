@@ -17,7 +17,7 @@
 //! After a failover, the holder is unknown, and the lock is *in doubt*. The first client that then changes it becomes
 //! its *claimant* (`claim`), and becomes its holder if it also names the owner (`confirm_claim`).
 
-use crate::base::secrets::hash_secrets;
+use crate::base::secrets::hash_secrets_of_label;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
@@ -328,7 +328,7 @@ impl DbHandle<'_> {
         // A key that is not certainly a lock may be a secret, so only the operator's pattern names it.
         let evidence = self.state.evidence(self.db, key, self.recorder);
         let is_named = evidence.is_certain() && pattern.starts_with(b"*");
-        let name = if is_named { hash_secrets(&shorten_key(key)) } else { pattern.to_vec() };
+        let name = if is_named { hash_secrets_of_label(&shorten_key(key)) } else { pattern.to_vec() };
         self.recorder.observed_mut().extension_ended(&name, end);
 
         if end == ExtensionEnd::MaximumReached {

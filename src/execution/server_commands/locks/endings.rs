@@ -163,7 +163,7 @@ impl LockMonitor {
             let evidence = Evidence::of(is_declared, engine.replica.recorder.observed().usage_of(&key));
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, evidence, &self.names, &engine.replica.watchdog);
+            report.log(&key, evidence, &engine.replica.watchdog);
             engine.replica.recorder.observed_mut().late_holder_confirmed(db, &key, report);
         }
     }

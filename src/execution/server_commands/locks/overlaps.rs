@@ -4,10 +4,10 @@ use super::fields::text;
 use crate::base::secrets::hash_secrets;
 use crate::execution::engine::Engine;
 use crate::lock::clients::ClientLabel;
+use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::history::LateReport;
 use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
-use crate::lock::{LockNames, quoted};
 use crate::protocol::reply::Reply;
 
 impl LateReport {
@@ -58,11 +58,10 @@ impl LateReport {
     }
 
     /// The line has no owners, because the value of a string may be secret.
-    pub(super) fn log(&self, key: &[u8], evidence: Evidence, names: &LockNames, rules: &Rules) {
+    pub(super) fn log(&self, key: &[u8], evidence: Evidence, rules: &Rules) {
         let command = self.watchdog_command(key, rules);
         let key = match self.late.successor {
-            // The operator must know which data to check, and gets the whole key by listing its pattern.
-            Some(_) if names.lists(key) => quoted(key),
+            // The operator must know which data to check.
             Some(_) => quoted(&hash_secrets(key)),
             None if evidence.is_certain() => quoted(&evidence.logged_key(key)),
             None => return,

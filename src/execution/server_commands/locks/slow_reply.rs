@@ -3,6 +3,7 @@
 use super::fields::{client_fields, text};
 use super::readable::ShowsOwner;
 use super::waits::LockView;
+use crate::base::secrets::hash_unless_host_name;
 use crate::lock::view::slow::{SlowEntry, SlowKind};
 use crate::protocol::reply::Reply;
 
@@ -25,8 +26,13 @@ pub(super) fn reply(view: LockView<'_>, count: usize, redacts: bool, shows_owner
 }
 
 impl SlowEntry {
-    fn reply(&self, view: LockView<'_>, shortens_key: bool, hides_owner: bool) -> Reply {
-        let key = if shortens_key { self.evidence.logged_key(&self.key) } else { self.key.to_vec() };
+    fn reply(&self, view: LockView<'_>, redacts: bool, hides_owner: bool) -> Reply {
+        let key = if redacts { self.evidence.logged_key(&self.key) } else { self.key.to_vec() };
+        let mut client = self.client.clone();
+        if let Some(client) = client.as_mut().filter(|_| redacts) {
+            client.name = hash_unless_host_name(&client.name);
+        }
+
         let is_stuck = self.kind == SlowKind::Hold && self.end.is_none() && view.stuck(self.db, &self.key).is_some();
         let marks = [("likely", !self.evidence.is_certain()), ("stuck", is_stuck)];
         let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
@@ -40,7 +46,7 @@ impl SlowEntry {
             ("ms", Reply::Int(self.ms(view.engine.replica.now))),
             ("state", text(self.end.map_or("lasts", |(_, end)| end))),
         ];
-        let fields = fields.into_iter().chain(client_fields(self.client.clone())).chain(marks);
+        let fields = fields.into_iter().chain(client_fields(client)).chain(marks);
         Reply::Map(fields.map(|(name, value)| (text(name), value)).collect())
     }
 }

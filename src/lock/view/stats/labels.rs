@@ -2,7 +2,7 @@
 
 use super::row::{Counts, NameStats};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
-use crate::base::secrets::hash_secrets;
+use crate::base::secrets::hash_secrets_of_label;
 use crate::lock::naming::{ANY, label_of, readable};
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl LabelTotals {
         let short = label_of(name);
         let is_whole = row.is_pattern || *short == *ANY;
         let label = if is_whole { name.into() } else { short };
-        let text = if row.is_pattern { label_text(&label) } else { label_text(&hash_secrets(&label)) };
+        let text = if row.is_pattern { label_text(&label) } else { label_text(&hash_secrets_of_label(&label)) };
         let deserves_label =
             || row.is_pattern || counts.overlaps > 0 || !is_whole && row.callers() >= STATS_LABEL_CALLERS_MIN;
         let has_label = self.by_label.contains_key(&text)

@@ -196,7 +196,18 @@ impl Error {
                 format!("the client {client} uses Redis without the proxy ({write})")
             }
             Self::Cancelled(cause, pause) => format!("{} (after a pause of {})", cause.for_log(), shown_time(*pause)),
-            _ => String::from_utf8_lossy(&hash_secrets(self.to_string().as_bytes())).into_owned(),
+            Self::CannotStore { key, why } => {
+                Self::CannotStore { key: shown(&hash_secrets(key.as_bytes())), why: why.clone() }.to_string()
+            }
+            Self::EventsMissing { channel, letters } => {
+                let channel = shown(&hash_secrets(channel.as_bytes()));
+                Self::EventsMissing { channel, letters: letters.clone() }.to_string()
+            }
+            // The reply names the key or channel.
+            Self::RequestDenied { user, command, .. } => {
+                format!("holdfast would refuse {command} of the user '{user}'")
+            }
+            _ => self.to_string(),
         }
     }
 }
