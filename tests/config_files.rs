@@ -50,12 +50,71 @@ fn start_and_check_list_the_same_errors() {
 }
 
 #[test]
-fn replaced_password_gets_a_warning() {
+fn requirepass_beside_an_acl_file_applies_or_is_refused() {
     let dir = Scratch::new("replaced-password");
-    let report = |users| check(&["--requirepass", "secret", "--aclfile", &write(&dir, "users.acl", users)]).1;
-    assert!(report("user app on >a").contains("the ACL file determines the user `default`. Clients need no password"));
-    assert!(report("user default on >other").contains("That user cannot log in with this password"));
-    assert_eq!(report("user default on >secret"), "The settings are valid\n");
+    for users in ["user app on >a", "user default on nopass ~* +@all", "user default on >secret ~* +@all"] {
+        let server = Server::start(&["--requirepass", "secret", "--aclfile", &write(&dir, "users.acl", users)]);
+        assert!(server.connect().ask("GET a").starts_with("-NOAUTH"), "{users}");
+        let mut client = server.connect();
+        assert_eq!([client.ask("AUTH secret"), client.ask("ACL LOAD")], ["+OK", "+OK"]);
+        assert!(server.connect().ask("GET a").starts_with("-NOAUTH"), "{users}");
+    }
+    let users = write(&dir, "users.acl", "user default on >other");
+    let (status, _, errors) = check(&["--requirepass", "secret", "--aclfile", &users]);
+    assert!(status == Some(1) && errors.contains("the ACL file gives the user `default` other passwords"), "{errors}");
+}
+
+#[test]
+fn rewritten_file_is_valid_after_acl_has_replaced_the_password() {
+    let dir = Scratch::new("rewritten-password");
+    let (port, file) = (free_port(), write(&dir, "a.conf", &format!("dir {}\nrequirepass old\n", dir.text())));
+    let server = Server::spawn(port, command().args([&file, "--port", &port.to_string()]));
+    let mut client = server.connect();
+    for request in ["AUTH old", "ACL SETUSER default resetpass >new", "CONFIG REWRITE"] {
+        assert_eq!(client.ask(request), "+OK");
+    }
+    assert_eq!(check(&[&file]).1, "The settings are valid\n");
+}
+
+#[test]
+fn errors_repeat_no_secret() {
+    let dir = Scratch::new("secret-errors");
+    for line in [
+        "requirepass s3cr3tpw two",
+        "requirepass \"s3cr3tpw",
+        "requirepas s3cr3tpw",
+        "requirepass=s3cr3tpw",
+        "PRIMARYAUTH s3cr3tpw two",
+        "port 7000 masterauth s3cr3tpw",
+        "s3cr3tpw",
+        "user app on s3cr3tpw",
+        "user app on >s3cr3tpw +nosuch",
+        "user app on > s3cr3tpw",
+        "rename-command NOSUCH s3cr3tpw",
+    ] {
+        let (status, _, errors) = check(&[&write(&dir, "a.conf", line)]);
+        assert!(status == Some(1) && errors.contains("line 1") && !errors.contains("s3cr"), "{line}: {errors}");
+    }
+    assert!(!check(&["--requirepass", "s3cr3tpw", "two"]).2.contains("s3cr"));
+}
+
+#[test]
+fn protection_that_would_be_missing_stops_the_start() {
+    let node = ["--cluster-nodes", "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"];
+    for (options, error) in [
+        ("--requirepass a", Some("masterauth-alternate nopass")),
+        ("--user app on >a", Some("masterauth-alternate nopass")),
+        ("--requirepass a --masterauth b", None),
+        ("--requirepass a --masterauth-alternate nopass", None),
+        ("--tls-replication yes", Some("needs `tls-cluster yes`")),
+        ("--tls-replication yes --tls-cluster yes", None),
+        ("--tls-ciphers HIGH", Some("cannot restrict its ciphers")),
+        ("--tls-ciphersuites TLS_AES_256_GCM_SHA384", Some("cannot restrict its ciphers")),
+        ("--cluster-enabled yes", None),
+    ] {
+        let (status, _, errors) = check(&Vec::from_iter(node.into_iter().chain(options.split(' '))));
+        assert!(status == Some(error.is_some().into()) && errors.contains(error.unwrap_or("")), "{options}: {errors}");
+    }
 }
 
 #[test]

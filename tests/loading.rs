@@ -9,7 +9,12 @@ use std::time::{Duration, Instant};
 /// A cluster whose nodes need seconds to load, on a machine of any speed: the log has as many slow writes as the leader
 /// has run in that time. Its stored password is `new`, and that of its files is `old`.
 fn with_slow_log(name: &str) -> (Cluster, usize) {
-    let mut cluster = Cluster::start(name, Vec::new());
+    let cluster = Cluster::start(name, vec!["--requirepass".to_owned(), "old".to_owned()]);
+    wait_for("the password is removed", || {
+        let mut client = Connection::to(cluster.ports[0].0);
+        ask(&mut client, "AUTH old");
+        ask(&mut client, "CONFIG SET requirepass \"\"").as_deref() == Some("+OK")
+    });
     let leader = cluster.leader();
     let (mut client, mut busy) = (Connection::to(cluster.ports[leader].0), Duration::ZERO);
     let fill = "EVAL \"for n = 1, 20000 do redis.call('sadd', 'set', 'm' .. n) end\" 0";
@@ -25,7 +30,6 @@ fn with_slow_log(name: &str) -> (Cluster, usize) {
     }
     // Each node stores with this entry that the one before is committed.
     assert_eq!([client.ask("SET key value"), client.ask("WAIT 2 0")], ["+OK", ":2"]);
-    cluster.options = vec!["--requirepass".to_owned(), "old".to_owned()];
     (cluster, leader)
 }
 

@@ -142,6 +142,18 @@ fn session_id_in_a_key_reaches_neither_the_log_nor_a_metric() {
 }
 
 #[test]
+fn the_log_can_hide_even_words() {
+    let dir = Scratch::new("hidden-words");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--hide-user-data-from-log", "yes"]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("CLIENT SETNAME checkout"), "+OK");
+    assert!(client.ask("LOCK cart:alice worker PX 900000").starts_with(':'));
+    assert_eq!(server.connect().ask("DEL cart:alice"), ":1");
+    let log = log_with(&dir, "Lock \"<sha256:", 1);
+    assert!(["alice", "worker", "checkout"].iter().all(|word| !log.contains(word)), "{log}");
+}
+
+#[test]
 fn addresses_and_logins_reach_neither_the_log_nor_a_metric() {
     let dir = Scratch::new("user-data");
     let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);

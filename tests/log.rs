@@ -73,12 +73,14 @@ fn unauthenticated_clients_cause_few_log_lines() {
     let server = Server::start(&[&options, &tls.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat());
     wait_for_listener(tls_port);
     let mut client = server.connect();
+    assert!(client.ask("AUTH default guess").starts_with("-WRONGPASS"));
     for _ in 0..50 {
         assert!(client.ask("AUTH \"eve\\r\\nfake line\" guess").starts_with("-WRONGPASS"));
     }
-    let log = log_with(&dir, "Failed login");
+    let log = log_with(&dir, "Failed login as an unknown user");
     let addr = client.socket.local_addr().expect("connected");
-    assert!(log.contains(&format!("# Failed login as \"eve\\r\\nfake line\" from {addr}\n")), "{log}");
+    assert!(log.contains(&format!("# Failed login as \"default\" from {addr}\n")), "{log}");
+    assert!(!log.contains("fake line"), "a name that is no user may be a password: {log}");
     let attacks: [(u16, &[u8], &str); 2] =
         [(server.port, b"POST / HTTP/1.1\r\n", "SECURITY ATTACK"), (tls_port, b"PING\r\n", "Error accepting")];
     for (port, bytes, text) in attacks {

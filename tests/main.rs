@@ -31,6 +31,7 @@ mod members;
 mod memory;
 mod migration;
 mod node_failures;
+mod passwords;
 mod planned_failovers;
 mod process;
 mod queued_waits;

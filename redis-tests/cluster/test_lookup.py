@@ -47,7 +47,7 @@ def test_open_lookup():
         empty, other = (node for node in cluster.nodes if node is not leader)
         empty.kill()
         empty.lose_files()
-        empty.options += ["--requirepass", PASSWORD]
+        empty.options += ["--requirepass", PASSWORD, "--masterauth-alternate", "nopass"]
         empty.start(cluster.nodes)
         wait_until("the empty node knows no leader", lambda: leader_of(empty) is None)
         commands = {name: command for name, command in commands.items() if name not in ASK_ONE_SENTINEL}

@@ -27,7 +27,7 @@ def test_file_with_all_settings(binary, tmp_path):
     file.touch()
     with ConfiguredServer(binary, file, "--enable-debug-command", "yes") as server:
         server.ask("DEBUG", "CONFIG-REWRITE-FORCE-ALL")
-    starts_and_rewrites(file, "hide-user-data-from-log")
+    starts_and_rewrites(file, "max-new-connections-per-cycle")
 
 
 def test_acl_file_with_all_commands(binary, tmp_path):

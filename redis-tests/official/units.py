@@ -133,7 +133,7 @@ def patch_suite(suite):
     path = suite / "tests" / "unit" / "introspection.tcl"
     names = ("cluster-nodes sentinel-port sentinel-master-name sentinel-open-lookup tls-sentinel cluster-always-master "
              "masterauth-alternate tls-cluster-optional cluster-feature-level-max cluster-election-timeout "
-             "requirepass-alternate cluster-bootstrap cluster-rejoin")
+             "requirepass-alternate cluster-bootstrap cluster-rejoin hide-user-data-from-log")
     immutable = f"set skip_configs {{ {names}\n"
     path.write_text(re.sub(r"set skip_configs \{.*\n", immutable, path.read_text()))
 

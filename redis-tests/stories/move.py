@@ -45,7 +45,8 @@ class Servers(contextlib.ExitStack):
         addresses = ",".join(f"127.0.0.1:{port}@{cluster_port}" for port, cluster_port in nodes.items())
         for port, cluster_port in nodes.items():
             self.start(BINARY, port, "--cluster-nodes", addresses, "--cluster-port", cluster_port,
-                       "--sentinel-port", 0, "--requirepass", self.password, "--source-password", self.password)
+                       "--sentinel-port", 0, "--requirepass", self.password, "--masterauth", "cluster-secret",
+                       "--source-password", self.password)
         wait_until("the nodes agree",
                    lambda: all(self.replication(port).get("cluster_feature_level") for port in nodes))
         return sorted(nodes, key=lambda port: self.replication(port).get("role") != "master")

@@ -14,7 +14,7 @@ pub(super) const SENTINEL_PORT_OFFSET: u16 = 20_000;
 const REQUIRED: [(&str, &[u8]); 2] = [("appendonly", b"yes"), ("appendfsync", b"always")];
 
 /// What CONFIG SET cannot change on a node of a cluster: other nodes know it, or safety depends on it.
-pub(super) const FIXED: [&str; 10] = [
+pub(super) const FIXED: [&str; 11] = [
     "appendonly",
     "appendfsync",
     "bind",
@@ -25,6 +25,7 @@ pub(super) const FIXED: [&str; 10] = [
     "cluster-announce-port",
     "cluster-announce-bus-port",
     "tls-cluster",
+    "tls-replication",
 ];
 
 /// The settings `cluster-..`, `masterauth` and `tls-cluster`.
@@ -156,6 +157,10 @@ impl Config {
         }
         if self.sentinel_uses_tls() && self.port != 0 && self.tls.port == 0 {
             return Err(ConfigError::Other("`tls-sentinel yes` needs `tls-port`: clients continue there".to_owned()));
+        }
+        if self.private.tls_replication && !self.cluster.tls {
+            let why = "`tls-replication yes` needs `tls-cluster yes`, because the nodes replicate on the cluster port";
+            return Err(ConfigError::Other(why.to_owned()));
         }
         for (name, value) in REQUIRED {
             self.replace(name, value);

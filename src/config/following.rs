@@ -4,7 +4,7 @@
 //! settings belong to each node, so that no journal and no backup contains the password.
 
 use super::Config;
-use super::table::{SettingSpec, one_of, text};
+use super::table::{SettingSpec, one_of, text, yes_no};
 
 pub(super) const SOURCE: &[SettingSpec] = &[
     text("source-user", "").private(|s, v| s.source_user = v.text().to_vec()).about(
@@ -23,6 +23,10 @@ pub(super) const SOURCE: &[SettingSpec] = &[
          `tls-ca-cert-file` and `tls-ca-cert-dir`. If neither is set, `yes` uses the system's CAs. The server presents \
          `tls-cert-file` if it has one. Only in holdfast.",
         ),
+    yes_no("tls-replication", "no").private(|s, v| s.tls_replication = v.bool()).about(
+        "Replication must use TLS. It turns `source-tls no` into `any-name`, and a node of a cluster then needs \
+         `tls-cluster yes`.",
+    ),
 ];
 
 /// The setting `source-tls`.
@@ -62,8 +66,20 @@ impl Config {
         SourceLogin {
             user: self.private.source_user.clone(),
             password: self.private.source_password.clone(),
-            uses_tls: tls != SourceTls::No,
-            checks_name: tls != SourceTls::AnyName,
+            uses_tls: tls != SourceTls::No || self.private.tls_replication,
+            checks_name: tls == SourceTls::Yes,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::transcript::config_of;
+
+    #[test]
+    fn tls_replication_encrypts_the_connection_to_the_source() {
+        let login = config_of(&["--tls-replication", "yes"]).source_login();
+        assert!(login.uses_tls && !login.checks_name);
+        assert!(config_of(&["--tls-replication", "yes", "--source-tls", "yes"]).source_login().checks_name);
     }
 }

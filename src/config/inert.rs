@@ -1,5 +1,8 @@
 //! Settings that have no effect. They are checked, and CONFIG GET returns them. Some allow only one value, because
 //! holdfast does not have the feature. Ranges, defaults and flags are those of Redis 7.0.15.
+//!
+//! A setting that asks for protection must not be ignored: it gets an effect, or allows only its default. Those that
+//! remain here ask for what holdfast always does, such as `sanitize-dump-payload`.
 
 use super::effective::PERMISSIONS;
 use super::table::{I32, I64, SettingSpec, U32, checked, int, memory, one_of, row, text, yes_no};
@@ -8,6 +11,8 @@ use super::value::Kind;
 pub(super) static INERT: &[SettingSpec] = &[
     // Features that holdfast does not have: only one value is allowed
     row("replicaof", "", Kind::ReplicaOf).alias("slaveof").immutable().only("", NO_REPLICA),
+    text("tls-ciphers", "").only("", FIXED_CIPHERS),
+    text("tls-ciphersuites", "").only("", FIXED_CIPHERS),
     // Persistence
     yes_no("aof-disable-auto-gc", "no"),
     yes_no("aof-load-truncated", "yes"),
@@ -55,17 +60,13 @@ pub(super) static INERT: &[SettingSpec] = &[
     int("cluster-replica-validity-factor", "10", 0, I32).alias("cluster-slave-validity-factor"),
     yes_no("cluster-require-full-coverage", "yes"),
     // TLS
-    text("tls-ciphers", ""),
-    text("tls-ciphersuites", ""),
     text("tls-client-cert-file", ""),
     text("tls-client-key-file", ""),
     text("tls-client-key-file-pass", "").sensitive(),
     text("tls-dh-params-file", ""),
     yes_no("tls-prefer-server-ciphers", "no"),
-    yes_no("tls-replication", "no"),
     int("tls-session-cache-size", "20480", 0, I32),
     int("tls-session-cache-timeout", "300", 0, I32),
-    yes_no("tls-session-caching", "yes"),
     // Memory and values
     int("active-defrag-cycle-max", "25", 1, 99),
     int("active-defrag-cycle-min", "1", 1, 99),
@@ -123,6 +124,8 @@ pub(super) static INERT: &[SettingSpec] = &[
 
 const NO_REPLICA: &str =
     "send the command REPLICAOF instead: with this setting, a restart would make the server a replica again";
+const FIXED_CIPHERS: &str = "holdfast cannot restrict its ciphers, which are AES-GCM and ChaCha20-Poly1305 with \
+                             forward secrecy. Remove this option";
 
 fn appendfilename(name: &[u8]) -> Result<(), &'static str> {
     if name.is_empty() {

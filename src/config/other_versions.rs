@@ -43,7 +43,6 @@ pub(super) const IGNORED: &[&str] = &[
     "bio-cpulist",
     "cluster-ping-interval",
     "cluster-slot-stats-enabled",
-    "hide-user-data-from-log",
     "max-new-connections-per-cycle",
     "max-new-tls-connections-per-cycle",
     "prefetch-batch-max-size",

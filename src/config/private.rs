@@ -30,6 +30,8 @@ pub(crate) struct PrivateSettings {
     pub(crate) source_user: Vec<u8>,
     pub(crate) source_password: Vec<u8>,
     pub(crate) source_tls: SourceTls,
+    pub(crate) tls_replication: bool,
+    pub(crate) hide_user_data_from_log: bool,
     pub(crate) lock_queue_durable: bool,
     pub(crate) lock_shared_tokens: bool,
     pub(crate) lock_memory_reserve: bool,

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use super::error::reason;
 use super::source::Loader;
 use super::table::{self, SettingSpec};
-use super::{Config, ConfigError, text};
+use super::{Config, ConfigError, other_versions, text};
 use crate::base::limits::SECRET_FILE_BYTES_MAX;
 
 const SUFFIX: &str = "-file";
 const ALTERNATE_PASSWORD: &str = "requirepass-alternate";
 const EMPTY: &str = "it is empty";
+const HIDDEN: &str = "...";
 
 /// A file that the loader reads at its end, when `dir` is known.
 pub(super) struct SecretFile {
@@ -34,6 +35,39 @@ pub(super) fn file_option(row: &SettingSpec) -> String {
 pub(super) fn of_file_option(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     let (index, row, _) = table::find(name.to_ascii_lowercase().strip_suffix(SUFFIX.as_bytes())?)?;
     row.sensitive.then_some((index, row))
+}
+
+/// What an error may quote of a line: the values of a setting only if they are known to be no secret.
+pub(super) fn shown_line(line: &str) -> String {
+    let is_in_name = |char: char| char.is_ascii_alphabetic() || "-_.".contains(char);
+    let (name, values) = line.split_at(line.find(|char| !is_in_name(char)).unwrap_or(line.len()));
+    let lower = name.trim_start_matches('-').to_ascii_lowercase();
+
+    // A forgotten `--` or line break makes a secret setting a part of this one.
+    let has_secret = values.split(|char| !is_in_name(char)).any(|word| Config::is_sensitive(word.as_bytes()));
+    if values.is_empty() || has_public_values(&lower) && !has_secret {
+        return line.to_owned();
+    }
+
+    // Such a word is no name. It may be a secret that has slipped into a line of its own.
+    if name.is_empty() || values.starts_with(|char: char| char.is_ascii_graphic() && !"=:".contains(char)) {
+        return HIDDEN.to_owned();
+    }
+
+    // These lines name a user or a command before their secrets.
+    let mut words = values.split_ascii_whitespace().peekable();
+    let has_subject = matches!(&*lower, "user" | "rename-command");
+    let subject = words.next_if(|word| has_subject && word.trim_matches('"').chars().all(is_in_name));
+    Vec::from_iter([Some(name), subject, words.next().map(|_| HIDDEN)].into_iter().flatten()).join(" ")
+}
+
+/// Whether this setting, or the one that a misspelt name probably means, never has a secret as its value.
+fn has_public_values(name: &str) -> bool {
+    let meant = table::find(name.as_bytes()).map(|(_, row, _)| row.name).or_else(|| table::nearest(name));
+    meant.is_some_and(|meant| !Config::is_sensitive(meant.as_bytes()))
+        || of_file_option(name.as_bytes()).is_some()
+        || other_versions::check(name.as_bytes(), &[]).is_some()
+        || matches!(name, "include" | "loadmodule")
 }
 
 /// The secret in the text of a file or a variable: its only line.
@@ -101,6 +135,13 @@ impl Config {
     pub(crate) fn external_passwords(&self) -> Vec<&[u8]> {
         let is_external = self.has_external_password() && !self.requirepass.is_empty();
         std::iter::once(&self.requirepass[..]).chain(self.alternate_password()).filter(|_| is_external).collect()
+    }
+
+    /// Empties `requirepass`, unless a variable or a secret file has given it.
+    pub(crate) fn forget_password(&mut self) {
+        if !self.has_external_password() {
+            self.replace("requirepass", b"");
+        }
     }
 
     fn alternate_password(&self) -> Option<&[u8]> {

@@ -235,6 +235,8 @@ pub(crate) struct Tls {
     pub(crate) auth_clients: ClientCerts,
     /// Versions of the protocol, as `TLSv1.2 TLSv1.3`; empty means both.
     pub(crate) protocols: String,
+    /// `tls-session-caching no`.
+    pub(crate) forgets_sessions: bool,
 }
 
 /// Whether clients must send a certificate.

@@ -54,7 +54,7 @@ impl Source<'_> {
             Self::CommandLine => self.name(),
             _ => format!("{}, line {number}", self.name()),
         };
-        SourceLine { place, text: String::from_utf8_lossy(text).into_owned() }
+        SourceLine { place, text: secrets::shown_line(&String::from_utf8_lossy(text)) }
     }
 }
 
@@ -92,6 +92,7 @@ impl<'a> Loader<'a> {
     /// Reads the secret files, checks the eviction policy, and returns all errors.
     pub(super) fn finish(mut self) -> Vec<ConfigError> {
         self.load_secret_files();
+        self.check_ignored_password();
         self.config.ignore_idle_policy(self.eviction_line.take());
         self.errors
     }

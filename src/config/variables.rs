@@ -1,7 +1,7 @@
 //! Settings in environment variables: `HOLDFAST_HTTP_PORT=9121` is `http-port 9121`.
 //!
-//! Other programs set variables with this prefix, too. So a name that is no setting never stops the start, and no
-//! message shows the value of such a variable.
+//! Other programs set variables with this prefix, too. So a name that is no setting stops the start only if it is
+//! probably the password that the server lacks, and no message shows the value of such a variable.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -40,15 +40,23 @@ impl Config {
 
     /// A line for each variable that looks like a setting, but has no effect.
     pub(crate) fn variable_warnings(&self) -> Vec<String> {
-        let has_password = !self.requirepass.is_empty() || self.aclfile.is_some() || !self.users.is_empty();
-        let password = self.variables.ignored_password.as_ref().filter(|_| !has_password).map(|name| {
-            format!("The server has no password. It does not read {name}: set HOLDFAST_REQUIREPASS or its _FILE")
-        });
-        self.variables.warnings.iter().cloned().chain(password).collect()
+        self.variables.warnings.clone()
     }
 }
 
 impl Loader<'_> {
+    /// Refuses to run without a password if a variable was probably meant to give one.
+    pub(super) fn check_ignored_password(&mut self) {
+        let config = &self.config;
+        let has_password = !config.requirepass.is_empty() || config.aclfile.is_some() || !config.users.is_empty();
+        if let Some(name) = config.variables.ignored_password.as_ref().filter(|_| !has_password) {
+            self.refuse(ConfigError::Other(format!(
+                "The server would have no password, because it does not read {name}. Set HOLDFAST_REQUIREPASS or \
+                 HOLDFAST_REQUIREPASS_FILE, or unset {name}"
+            )));
+        }
+    }
+
     /// Loads the variables, except those whose settings occur in `options`, the lines of the command line. A script may
     /// pass such a variable as an option, and a relative `dir` must not apply twice.
     pub(super) fn load_variables(&mut self, variables: &[Variable], options: &[u8]) {

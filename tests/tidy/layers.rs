@@ -190,6 +190,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "agent_protocol",
             "command",
             "status",
+            "acl",
             "session",
             "planned_failover",
             "engine",
@@ -200,6 +201,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "secrets",
             "platform",
             "time",
             "reply",

@@ -1,7 +1,7 @@
 //! The settings for passwords and permissions.
 
 use crate::config::settings::Permission;
-use crate::config::table::{SettingSpec, int, one_of, text};
+use crate::config::table::{SettingSpec, int, one_of, text, yes_no};
 use crate::config::value::Value;
 
 pub(super) const ACCESS: &[SettingSpec] = &[
@@ -30,6 +30,10 @@ pub(super) const ACCESS: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.acl_pubsub_default_all_channels = v.choice() == "allchannels")
         .about("Whether a new user may use all channels or none."),
+    yes_no("hide-user-data-from-log", "no").immutable().private(|s, v| s.hide_user_data_from_log = v.bool()).about(
+        "The log and the metrics of slow locks show only hashes of keys, owners and client names, instead of \
+         [their words and small numbers](lock-tracking.md#which-keys-count-as-locks). As in Redis 8 and Valkey.",
+    ),
     one_of("enable-debug-command", "no", PERMISSIONS)
         .immutable()
         .effect(|s, v| s.enable_debug_command = permission(v))

@@ -88,7 +88,7 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
     ),
     text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()).about(
         "The shared secret with which nodes authenticate each other. Without it, a node accepts any process at a \
-         listed address.",
+         listed address. So a node whose clients need a password must have this option or `masterauth-alternate`.",
     ),
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
         "The nodes encrypt their connections with the certificates of `tls-cert-file`, which must be valid for clients \

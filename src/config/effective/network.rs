@@ -99,6 +99,9 @@ pub(super) const TLS: &[SettingSpec] = &[
         "`yes`: a client needs a certificate (X.509 version 3); `optional`: it is checked if the client sends one; \
          `no`: it is ignored.",
     ),
+    yes_no("tls-session-caching", "yes")
+        .effect(|s, v| s.tls.forgets_sessions = !v.bool())
+        .about("Clients may resume a TLS session, which shortens the handshake."),
     text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()).about(
         "The allowed TLS versions. The default is `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 \
          and AES-GCM, the server closes a connection after about 16 million replies.",

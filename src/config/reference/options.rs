@@ -25,8 +25,8 @@ const CHANGES: [[&str; 2]; 5] = [
 
 const WITHOUT_EFFECT: &str = "\
 holdfast accepts these options so that an existing `redis.conf` works unchanged, and `CONFIG GET` returns them. At
-startup, it logs those that differ from their defaults. `tls-ciphers` and `tls-ciphersuites` are among them, because
-holdfast offers only strong ciphers.";
+startup, it logs those that differ from their defaults. An option that asks for protection is never ignored: it
+has its effect, or the server refuses it.";
 
 const OF_OTHER_VERSIONS: &str = "\
 Config files and the command line may also contain the following options of Valkey and of other Redis versions. holdfast

@@ -197,7 +197,7 @@ fn rename_command_keeps_its_line() {
     assert_eq!(renames, [(&b"CONFIG"[..], &b""[..]), (b"get", b"fetch")]);
     assert_eq!(
         config.renames()[1].line.refused(Rename::NO_SUCH_COMMAND).to_string(),
-        "Standard input, line 3: 'rename-command get fetch': No such command in rename-command"
+        "Standard input, line 3: 'rename-command get ...': No such command in rename-command"
     );
 }
 
@@ -211,7 +211,6 @@ fn error_names_an_invalid_line_and_the_reason() {
         ("--port 63", "there is no such setting. Only the command line has dashes before a name"),
         ("port\u{a0}63", "there is no such setting. The line contains the invisible character U+00A0"),
         ("port\"63\"", "there is no such setting"),
-        ("\"\" 3", "there is no such setting"),
         ("include", "wrong number of arguments"),
         ("rename-command GET", "wrong number of arguments"),
         ("list-max-ziplist-entries 2 3", "wrong number of arguments"),
@@ -231,6 +230,8 @@ fn error_names_an_invalid_line_and_the_reason() {
         let text = from_text(line).expect_err(line).to_string();
         assert_eq!(text, format!("Standard input, line 1: '{line}': {why}"));
     }
+    let nameless = from_text("\"\" 3").expect_err("no name").to_string();
+    assert_eq!(nameless, "Standard input, line 1: '...': there is no such setting");
     from_text("lua-replicate-commands yes\nlist-max-ziplist-value 3\noom-score-adj-values \"1 2 3\"").expect("valid");
 }
 

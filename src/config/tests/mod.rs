@@ -102,6 +102,7 @@ mod table_rows {
             "http-port",
             "http-bind",
             "requirepass-alternate",
+            "hide-user-data-from-log",
             "cache-names",
             "lock-memory-reserve",
             "auto-aof-rewrite-min-interval",

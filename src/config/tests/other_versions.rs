@@ -14,9 +14,9 @@ fn no_name_hides_a_setting() {
 
 #[test]
 fn settings_without_effect_are_named_once_and_survive_a_rewrite() {
-    let text = "array-slice-size 4096\nHide-User-Data-From-Log yes\narray-slice-size 8\nhz 5\nrdma-bind a b\n";
+    let text = "array-slice-size 4096\nLog-Format json\narray-slice-size 8\nhz 5\nrdma-bind a b\n";
     let config = from_text(text).expect("valid");
-    assert_eq!(config.ineffective(), ["hz", "array-slice-size", "hide-user-data-from-log", "rdma-bind"]);
+    assert_eq!(config.ineffective(), ["hz", "array-slice-size", "log-format", "rdma-bind"]);
     assert!(config.rewritten(text.as_bytes(), false, &[]).starts_with(text.as_bytes()));
     assert!(config.query(&[b"array-*", b"array-slice-size"]).is_empty());
 }

@@ -100,8 +100,8 @@ fn values_need_not_be_utf_8() {
 
 #[test]
 fn error_quotes_only_the_start_of_a_long_line() {
-    let error = from_text(&"ä".repeat(300_000)).expect_err("unknown").to_string();
-    assert_eq!(error, format!("Standard input, line 1: '{}...': there is no such setting", "ä".repeat(500)));
+    let error = from_text(&format!("hz 1 {}", "ä".repeat(300_000))).expect_err("two values").to_string();
+    assert_eq!(error, format!("Standard input, line 1: 'hz 1 {}...': wrong number of arguments", "ä".repeat(495)));
 }
 
 #[test]

@@ -109,17 +109,25 @@ fn variables_of_kubernetes_and_of_the_subcommands_have_no_effect() {
 #[test]
 fn misspelt_variables_get_a_warning_without_their_value() {
     assert_eq!(
-        from_variables(&[("HOLDFAST_REQUIRE_PASS", "secret"), ("HOLDFAST_PROT", "1")]).variable_warnings(),
+        load("requirepass a", &[("HOLDFAST_REQUIRE_PASS", "secret"), ("HOLDFAST_PROT", "1")], &[])
+            .expect("valid")
+            .variable_warnings(),
         [
             "The environment variable HOLDFAST_PROT is ignored: there is no such setting",
             "The environment variable HOLDFAST_REQUIRE_PASS is ignored: there is no such setting. Did you mean \
              HOLDFAST_REQUIREPASS?",
-            "The server has no password. It does not read HOLDFAST_REQUIRE_PASS: set HOLDFAST_REQUIREPASS or its _FILE"
         ]
     );
-    let foreign = [("REDIS_PASSWORD", "secret")];
-    assert!(from_variables(&foreign).variable_warnings()[0].contains("It does not read REDIS_PASSWORD"));
-    assert_eq!(load("requirepass a", &foreign, &[]).expect("valid").variable_warnings(), [""; 0]);
+}
+
+#[test]
+fn password_in_a_variable_that_is_not_read_stops_an_open_server() {
+    for name in ["REDIS_PASSWORD", "HOLDFAST_REQUIRE_PASS"] {
+        let error = load("", &[(name, "secret")], &[]).expect_err("no password").to_string();
+        assert!(error.contains(&format!("it does not read {name}")) && !error.contains("secret"), "{error}");
+    }
+    let with_own = load("requirepass a", &[("REDIS_PASSWORD", "secret")], &[]);
+    assert_eq!(with_own.expect("valid").variable_warnings(), [""; 0]);
 }
 
 #[test]

@@ -3,7 +3,9 @@
 
 use super::{Flags, Spec, find};
 use crate::data_types::rdb;
-use crate::database::keyspace::{CACHED_EFFECT, FORGET_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT, State};
+use crate::database::keyspace::{
+    CACHED_EFFECT, FORGET_EFFECT, OVERRIDE_USER_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT, State,
+};
 use crate::lock::claim::PLACE_EFFECT;
 use crate::storage::journal::Entry;
 use crate::storage::replication::FeatureLevel;
@@ -29,6 +31,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (super::packed_keys::RESERVE_EFFECT, FeatureLevel::THREE),
     (SCRIPTED_EFFECT, FeatureLevel::SEVEN),
     (CACHED_EFFECT, FeatureLevel::EIGHT),
+    (OVERRIDE_USER_EFFECT, FeatureLevel::TEN),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.

@@ -5,6 +5,8 @@ use crate::database::keyspace::{ClusterSettings, SettingChange};
 /// The value of both notes is a name, a space, and the value of the setting or the rules of the user.
 const SETTING_NOTE: &[u8] = b"holdfast-setting";
 const USER_NOTE: &[u8] = b"holdfast-user";
+/// Like these, but without rules for a deleted user.
+const OVERRIDE_NOTE: &[u8] = b"holdfast-user-override";
 
 /// The names and values of the notes. They contain the hashes of passwords.
 pub(crate) struct SettingNotes(pub(super) Vec<(&'static [u8], Vec<u8>)>);
@@ -14,6 +16,9 @@ impl SettingNotes {
         let mut notes = Vec::new();
         for (note, texts) in [(SETTING_NOTE, &settings.values), (USER_NOTE, &settings.users)] {
             notes.extend(texts.iter().map(|(name, text)| (note, [&**name, &**text].join(&b' '))));
+        }
+        for (name, rules) in &settings.overrides {
+            notes.push((OVERRIDE_NOTE, [&**name, rules.as_deref().unwrap_or_default()].join(&b' ')));
         }
         Self(notes)
     }
@@ -26,6 +31,7 @@ pub(super) fn parse_note<'a>(note: &[u8], value: &'a [u8]) -> Option<SettingChan
     match note {
         SETTING_NOTE => Some(SettingChange::Set { name, value: text }),
         USER_NOTE => Some(SettingChange::SetUser { name, rules: text }),
+        OVERRIDE_NOTE => Some(SettingChange::OverrideUser { name, rules: Some(text).filter(|it| !it.is_empty()) }),
         _ => None,
     }
 }

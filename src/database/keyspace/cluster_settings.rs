@@ -14,19 +14,28 @@ pub(crate) enum SettingChange<'a> {
         /// Its value, in the format of CONFIG GET.
         value: &'a [u8],
     },
-    /// Adds a user, or replaces the one with the same name.
+    /// Adds a user to the complete set, or replaces the one with the same name.
     SetUser {
         /// Its name.
         name: &'a [u8],
         /// The rules that create it. Passwords are hashes.
         rules: &'a [u8],
     },
-    /// Deletes a user.
+    /// Deletes a user from the complete set.
     DeleteUser(&'a [u8]),
+    /// Overrides one user of each node's own files.
+    OverrideUser {
+        /// Its name.
+        name: &'a [u8],
+        /// As in [`SettingChange::SetUser`]; `None` deletes the user.
+        rules: Option<&'a [u8]>,
+    },
 }
 
 const CONFIG: &[u8] = b"CONFIG";
 const ACL: &[u8] = b"ACL";
+/// The name of the effect of [`SettingChange::OverrideUser`].
+pub(crate) const OVERRIDE_USER_EFFECT: &[u8] = b"OVERRIDE-USER";
 
 impl<'a> SettingChange<'a> {
     /// The journal effect for this change. No data command has this name.
@@ -35,6 +44,7 @@ impl<'a> SettingChange<'a> {
             Self::Set { name, value } => vec![CONFIG, &b"SET"[..], name, value],
             Self::SetUser { name, rules } => vec![ACL, &b"SETUSER"[..], name, rules],
             Self::DeleteUser(name) => vec![ACL, &b"DELUSER"[..], name],
+            Self::OverrideUser { name, rules } => [OVERRIDE_USER_EFFECT, name].into_iter().chain(rules).collect(),
         }
     }
 
@@ -44,6 +54,8 @@ impl<'a> SettingChange<'a> {
             [CONFIG, b"SET", name, value] => Some(Self::Set { name, value }),
             [ACL, b"SETUSER", name, rules] => Some(Self::SetUser { name, rules }),
             [ACL, b"DELUSER", name] => Some(Self::DeleteUser(name)),
+            [OVERRIDE_USER_EFFECT, name] => Some(Self::OverrideUser { name, rules: None }),
+            [OVERRIDE_USER_EFFECT, name, rules] => Some(Self::OverrideUser { name, rules: Some(rules) }),
             _ => None,
         }
     }
@@ -57,15 +69,17 @@ pub(crate) type Texts = BTreeMap<Box<[u8]>, Box<[u8]>>;
 pub(crate) struct ClusterSettings {
     /// The values of changed settings.
     pub(crate) values: Texts,
-    /// The rules of all users; empty if the users of each node's own files apply.
+    /// The rules of a *complete set* of users, which replaces those of each node's own files. Usually empty.
     pub(crate) users: Texts,
+    /// The rules of the users that differ from those files; `None` for a deleted one. Empty beside a complete set.
+    pub(crate) overrides: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     /// Rises with each change.
     pub(crate) revision: u64,
 }
 
 impl PartialEq for ClusterSettings {
     fn eq(&self, other: &Self) -> bool {
-        self.values == other.values && self.users == other.users
+        self.values == other.values && self.users == other.users && self.overrides == other.overrides
     }
 }
 
@@ -75,8 +89,14 @@ impl ClusterSettings {
         self.revision += 1;
         match change {
             SettingChange::Set { name, value } => drop(self.values.insert(name.into(), value.into())),
-            SettingChange::SetUser { name, rules } => drop(self.users.insert(name.into(), rules.into())),
+            SettingChange::SetUser { name, rules } => {
+                self.overrides.clear();
+                self.users.insert(name.into(), rules.into());
+            }
             SettingChange::DeleteUser(name) => drop(self.users.remove(name)),
+            SettingChange::OverrideUser { name, rules } => {
+                drop(self.overrides.insert(name.into(), rules.map(Box::from)))
+            }
         }
         recorder.log(0, &change.to_effect());
     }
@@ -84,6 +104,9 @@ impl ClusterSettings {
     /// The changes that make these settings from none.
     pub(crate) fn changes(&self) -> impl Iterator<Item = SettingChange<'_>> {
         let values = self.values.iter().map(|(name, value)| SettingChange::Set { name, value });
-        values.chain(self.users.iter().map(|(name, rules)| SettingChange::SetUser { name, rules }))
+        let users = self.users.iter().map(|(name, rules)| SettingChange::SetUser { name, rules });
+        let overrides =
+            self.overrides.iter().map(|(name, rules)| SettingChange::OverrideUser { name, rules: rules.as_deref() });
+        values.chain(users).chain(overrides)
     }
 }

@@ -35,7 +35,7 @@ pub(crate) use crate::lock::lease_info::LeaseInfo;
 pub(crate) use crate::lock::marks::HoldEnd;
 pub(crate) use crate::lock::tokens::Token;
 pub(crate) use crate::lock::view::activity::LockEvent;
-pub(crate) use cluster_settings::{ClusterSettings, SettingChange};
+pub(crate) use cluster_settings::{ClusterSettings, OVERRIDE_USER_EFFECT, SettingChange};
 pub(crate) use db::Db;
 pub(crate) use db_handle::{DbHandle, NewDeadline};
 pub(crate) use defragmentation::DefragmentationScan;

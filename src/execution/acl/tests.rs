@@ -19,15 +19,17 @@ fn ask(stage: &mut Stage, argv: &[&str]) -> String {
 /// The users of another node that adopts these.
 fn copy(users: &Users) -> (Users, Vec<String>) {
     let changes = users.changes_since(None);
-    users.adopted(changes.iter().map(|(name, rules)| (&**name, rules.as_deref().expect("no user was removed"))))
+    let mut copy = users.initial();
+    let errors = copy.adopt(changes.iter().map(|(name, rules)| (&**name, rules.as_deref())));
+    (copy, errors)
 }
 
 #[test]
 fn user_with_unknown_rules_has_no_permissions() {
     let mut stage = Stage::new();
     assert_eq!(ask(&mut stage, &["ACL", "SETUSER", "a", "on", "nopass", "+@all"]), "+OK");
-    let users = &stage.engine.local.permissions.users;
-    let (copy, errors) = users.adopted([(&b"a"[..], &b"on nopass +@all +command-of-tomorrow"[..])].into_iter());
+    let mut copy = stage.engine.users().clone();
+    let errors = copy.adopt([(&b"a"[..], Some(&b"on nopass +@all +command-of-tomorrow"[..]))].into_iter());
     assert!(!copy.authenticate(b"a", b"") && copy.authenticate(b"default", b""));
     assert!(errors.len() == 1 && errors[0].starts_with("user a: ERR Error in ACL SETUSER modifier"), "{errors:?}");
 }
@@ -141,7 +143,10 @@ fn duplicate_declaration_is_refused() {
         error(users.declare(b"a", &[], &[&b"a"[..]].into(), false)),
         "Error in user declaration 'a': Duplicate user found. A user can only be defined once in config files"
     );
-    assert_eq!(error(users.declare(b"b", &[b"x"], &[].into(), false)), "Error in user declaration 'x': Syntax error");
+    assert_eq!(
+        error(users.declare(b"b", &[b"onn"], &[].into(), false)),
+        "Error in user declaration 'onn': Syntax error"
+    );
     assert!(users.declare(b"default", &[b"on", b"+@all"], &[].into(), false).is_ok());
     assert!(users.asks_for_password() && !users.default_is_unrestricted());
 }

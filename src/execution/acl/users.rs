@@ -4,6 +4,7 @@ use super::catalog::Catalog;
 use super::error::RuleError;
 use super::selector::has_spaces;
 use super::user::User;
+use super::wrong_word::{may_quote, without_password};
 use crate::protocol::reply::quoting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ impl Users {
     }
 
     /// Only the default user, as in [`Users::new`].
-    pub(super) fn initial(&self) -> Self {
+    pub(crate) fn initial(&self) -> Self {
         Self::with_default_user(Arc::clone(&self.catalog))
     }
 
@@ -126,19 +127,30 @@ impl Users {
         changed.chain(removed.map(|name| (name.clone(), None))).collect()
     }
 
-    /// Creates users from the rules that [`Users::changes_since`] has returned, maybe on a server of another version.
-    /// A user with an invalid rule gets no permissions and cannot log in. Also returns a text for each such user.
-    pub(crate) fn adopted<'a>(&self, rules: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> (Self, Vec<String>) {
-        let mut users = self.initial();
+    /// Applies what [`Users::changes_since`] has returned, maybe on a server of another version. A user with an invalid
+    /// rule gets no permissions and cannot log in. Returns a text for each such user.
+    pub(crate) fn adopt<'a>(&mut self, changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Vec<String> {
         let mut errors = Vec::new();
-        for (name, rules) in rules {
-            users.put(name, User::new(&self.catalog, false));
+        for (name, rules) in changes {
+            let Some(rules) = rules else {
+                self.remove(name);
+                continue;
+            };
+            self.put(name, User::new(&self.catalog, false));
             let rules: Vec<&[u8]> = rules.split(|byte| *byte == b' ').collect();
-            if let Err(error) = users.change(name, &rules, false) {
+            if let Err(error) = self.change(name, &rules, false) {
                 errors.push(format!("user {}: {}", to_text(name), to_text(&error)));
             }
         }
-        (users, errors)
+        errors
+    }
+
+    /// Each way to log in: the name of an enabled user, and the hash of a password, or `None` if it needs none.
+    pub(crate) fn logins(&self) -> impl Iterator<Item = (&[u8], Option<String>)> {
+        self.by_name.iter().filter(|(_, user)| user.is_enabled()).flat_map(|(name, user)| {
+            let passwords = user.passwords().map(Some).chain(user.has_no_password().then_some(None));
+            passwords.map(|password| (&**name, password))
+        })
     }
 
     /// ACL SETUSER: changes or creates a user. Applies all rules or none.
@@ -188,7 +200,7 @@ impl Users {
     /// Applies a `user` line of a config file; `earlier` are the names in the lines before it.
     ///
     /// # Errors
-    /// The invalid word and the reason.
+    /// The reason, and the invalid word unless it may be a password.
     pub(crate) fn declare(
         &mut self,
         name: &[u8],
@@ -198,21 +210,31 @@ impl Users {
     ) -> Result<(), String> {
         let describe_error =
             |word: &[u8], error: &str| format!("Error in user declaration '{}': {error}", to_text(word));
+        let shown_name = without_password(name, b"");
         if has_spaces(name) {
-            return Err(describe_error(name, "Spaces not allowed in ACL usernames"));
+            return Err(describe_error(&shown_name, "Spaces not allowed in ACL usernames"));
         }
         if earlier.contains(&name) {
-            return Err(describe_error(name, &RuleError::Duplicate.to_string()));
+            return Err(describe_error(&shown_name, &RuleError::Duplicate.to_string()));
         }
-        let rules = merge_selectors(rules)
-            .map_err(|word| describe_error(word, "Unmatched parenthesis in selector definition"))?;
+        let rules = merge_selectors(rules).map_err(|word| {
+            describe_error(&without_password(word, b""), "Unmatched parenthesis in selector definition")
+        })?;
         let mut user = User::new(&self.catalog, all_channels);
         if name == DEFAULT {
             user.apply(&self.catalog, all_channels, b"reset").expect("a rule");
         }
-        for rule in rules {
-            user.apply(&self.catalog, all_channels, &rule)
-                .map_err(|error| describe_error(&rule, &error.to_string()))?;
+        for (at, rule) in rules.iter().enumerate() {
+            let Err(error) = user.apply(&self.catalog, all_channels, rule) else { continue };
+            let previous = rules[..at].last().map_or(&[][..], Vec::as_slice);
+            return Err(if str::from_utf8(rule).is_ok_and(|rule| may_quote(rule, previous, &self.catalog)) {
+                describe_error(rule, &error.to_string())
+            } else {
+                format!(
+                    "Error in rule {} of the user, which is not shown because it may be a password: {error}",
+                    at + 1
+                )
+            });
         }
         self.put(name, user);
         Ok(())

@@ -1,4 +1,4 @@
-//! What an error may quote from an ACL file.
+//! What an error may quote from an ACL file or a `user` line.
 //!
 //! Errors reach the log, and a wrong word is often a password that lacks its `>` or contains a space. So a word is
 //! quoted only if it is recognizably meant as a rule. Any other word is named by its position.
@@ -38,7 +38,7 @@ fn is_lone_mark(word: &[u8]) -> bool {
     matches!(word, [byte] if is_mark(byte))
 }
 
-fn may_quote(word: &str, previous: &[u8], catalog: &Catalog) -> bool {
+pub(super) fn may_quote(word: &str, previous: &[u8], catalog: &Catalog) -> bool {
     if is_lone_mark(previous) || word.bytes().any(|byte| is_mark(&byte) || !byte.is_ascii_graphic()) {
         return false;
     }

@@ -3,6 +3,7 @@
 use crate::config::{Config, ConfigError};
 use crate::database::command::{Command, CommandError, Flags, Group, Spec};
 use crate::database::keyspace::KeyspaceStats;
+use crate::execution::acl::DEFAULT;
 use crate::execution::engine::{DirectoryGuard, Engine, Flow, ListenError, ServerCommand, ServerContext, ServerResult};
 use crate::execution::session::SessionFlags;
 use crate::protocol::reply::Sink;
@@ -130,13 +131,23 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
     if config.file().is_none() {
         return Err(CommandError::Text("ERR The server is running without a config file"));
     }
-    config.rewrite_file(all, &cx.engine.local.permissions.users.lines_for_file()).map_err(|why| {
+
+    // ACL may have replaced the password, and a server does not start with a `requirepass` that contradicts its users.
+    let (users, mut written) = (cx.engine.users(), Config::clone(config));
+    if users.default_user().has_no_password() || !users.authenticate(DEFAULT, &config.requirepass) {
+        written.forget_password();
+    }
+
+    written.rewrite_file(all, &users.lines_for_file()).map_err(|why| {
         tracing::warn!("CONFIG REWRITE failed: {why}");
         CommandError::Owned(format!("ERR Rewriting config file: {why}"))
     })?;
     tracing::info!("CONFIG REWRITE executed with success.");
     for name in config.unwritten_changes() {
         tracing::warn!("CONFIG REWRITE has not written `{name}`: change its variable or secret file, too");
+    }
+    if config.aclfile.is_none() {
+        cx.engine.note_users_in_files();
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub(super) struct Formation {
     /// The setting `cluster-rejoin`.
     pub(super) rejoins: bool,
     /// `--restore-users`.
-    restores_users: bool,
+    pub(super) restores_users: bool,
 }
 
 impl Formation {

@@ -4,6 +4,7 @@ use super::bootstrap::Statement;
 use super::formation::first_statement;
 use super::node_file::NodeFile;
 use crate::config::Config;
+use crate::execution::acl::Users;
 use crate::storage::replication::Members;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
@@ -18,6 +19,8 @@ pub(super) struct MemberState {
     pub(super) logged_members: Mutex<Arc<Members>>,
     /// A committed entry as of which this node is a member, once it knows one.
     pub(super) since_entry: OnceLock<u64>,
+    /// The users of this node's files, once their logins need no further check.
+    pub(super) own_users: Mutex<Option<Arc<Users>>>,
     /// Notified when this node must stop for good.
     pub(super) retirement: Notify,
 }
@@ -29,6 +32,7 @@ impl MemberState {
             since_entry: file.member_at.map(OnceLock::from).unwrap_or_default(),
             file: Mutex::new(file),
             logged_members: Mutex::default(),
+            own_users: Mutex::default(),
             retirement: Notify::new(),
         }
     }

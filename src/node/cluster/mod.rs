@@ -22,7 +22,7 @@
 //! - `shard.rs` describes the members to clients of Redis Cluster.
 //! - `levels.rs` tells the engine which feature level the members allow. `saves.rs` lets a follower save its own file.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
-//!   helps if no user may do it any more.
+//!   helps if no user may do it any more. `own_logins.rs` stops a node whose new password would have no effect.
 //!
 //! None of this runs on an I/O thread, because heartbeats must arrive while a slow script or a burst of requests
 //! occupies these. `threads.rs` lists the threads.
@@ -51,6 +51,7 @@ mod network;
 mod node_file;
 mod opening;
 mod operations;
+mod own_logins;
 mod peers;
 mod planned_failover;
 mod processes;
@@ -241,6 +242,7 @@ impl Cluster {
     pub(crate) fn follow_journal(self: &Arc<Self>, engine: &mut Engine) {
         self.follow_members();
         self.follow_level(engine);
+        self.follow_own_logins(engine);
         self.follow(engine);
 
         // An entry may have changed `maxmemory`.

@@ -2,11 +2,13 @@
 
 use super::bootstrap::{Membership, read_id, value};
 use super::names::LaggingNames;
+use super::own_logins::Fingerprint;
 use super::retirement::{HOW_TO_REPLACE, Retirement};
 use crate::config::{Config, NodeAddress, replace_file};
 use crate::storage::journal::{NodeId, Wal, WalReader};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -39,6 +41,8 @@ pub(super) struct NodeFile {
     pub(super) lagging_names: LaggingNames,
     /// The [`NodeFile::current_directory`] in which the addresses were stored; `None` before version 0.6.0.
     pub(super) directory: Option<String>,
+    /// The logins in this node's own settings when they last took effect; `None` if they are unknown.
+    pub(super) logins: Option<BTreeSet<Fingerprint>>,
 }
 
 /// Refuses to start a single server in the directory of a member. It would grant locks that the cluster has granted to
@@ -119,6 +123,7 @@ impl NodeFile {
             listed: String::new(),
             lagging_names: LaggingNames::new(),
             directory: None,
+            logins: None,
         }
     }
 
@@ -137,7 +142,8 @@ impl NodeFile {
         let node = new_id()?;
         let membership =
             Membership { nodes: [(node, address)].into(), initial_members: [node].into(), seed: node, databases };
-        Ok(Self { node, membership: Some(membership), former: Some(self.node), member_at: None, ..self.clone() })
+        let (membership, former) = (Some(membership), Some(self.node));
+        Ok(Self { node, membership, former, member_at: None, logins: None, ..self.clone() })
     }
 
     /// The file of a new node in the place of this retired one.
@@ -202,6 +208,10 @@ impl NodeFile {
             if let Some(directory) = &self.directory {
                 let _ = writeln!(text, "directory {directory}");
             }
+            if let Some(logins) = &self.logins {
+                let words = Vec::from_iter(logins.iter().map(|login| format!("{login:08x}")));
+                let _ = writeln!(text, "logins {}", words.join(" "));
+            }
             for (node, name) in self.lagging_names.iter().filter(|(node, _)| membership.nodes.contains_key(node)) {
                 let _ = writeln!(text, "name {node:016x} {name}");
             }
@@ -232,7 +242,9 @@ impl NodeFile {
         let names = text.lines().filter_map(|line| line.strip_prefix("name ")?.split_once(' '));
         let lagging_names = names.map(|(node, name)| Some((read_id(node)?, name.to_owned()))).collect::<Option<_>>()?;
         let directory = value(text, "directory").map(str::to_owned);
-        let (membership, empty) = (Some(membership), Self::new(path, node));
+        let read_logins = |line: &str| line.split_whitespace().map(|it| u32::from_str_radix(it, 16).ok()).collect();
+        let logins = value(text, "logins").map(read_logins).map_or(Some(None), |logins: Option<_>| logins.map(Some))?;
+        let (membership, empty) = (Some(membership), Self { logins, ..Self::new(path, node) });
         Some(Self { membership, has_log, retirement, member_at, former, listed, lagging_names, directory, ..empty })
     }
 }
@@ -260,6 +272,7 @@ mod tests {
         let nodes = [(file.node, address(1)), (8, address(2))].into();
         file.membership = Some(Membership { nodes, initial_members: [file.node, 7].into(), seed: 7, databases: 4 });
         file.former = Some(9);
+        file.logins = Some([7, u32::MAX].into());
         file.directory = Some(file.current_directory().expect("it exists"));
         file.lagging_names.insert(8, "node-8".to_owned());
         (file.has_log, file.member_at, file.listed) = (true, Some(12), "host:1@10001 host:2@10002".to_owned());

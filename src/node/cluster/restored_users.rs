@@ -22,7 +22,7 @@ impl Cluster {
     /// Gives all nodes the users of this node's files, as soon as a node leads.
     pub(super) async fn restore_users(self: &Arc<Self>, shared: &Arc<SharedServer>) {
         let mut users = Vec::new();
-        while !shared.try_with_engine(|engine| users = engine.file_users()) {
+        while !shared.try_with_engine(|engine| users = engine.file_users().lines_for_file().join(&b'\n')) {
             sleep(PAUSE).await;
         }
         let argv: [&[u8]; 3] = [b"ACL", b"RESTORE", &users];

@@ -52,9 +52,7 @@ pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
         )
     });
     let no_writes = (config.requires_replicas() && !config.is_clustered()).then(|| NO_REPLICAS.to_owned());
-    let password = engine::password_warning(config, FAMILIES);
-    let warnings =
-        [ineffective, config.eviction_warning(), password, config.bind_warning(), alone, no_writes, slow_release];
+    let warnings = [ineffective, config.eviction_warning(), config.bind_warning(), alone, no_writes, slow_release];
     config
         .variable_warnings()
         .into_iter()

@@ -34,7 +34,7 @@ const IDLE_BUFFER_MS: i64 = 2000;
 /// process was stopped, and has not read the requests that have arrived meanwhile.
 const STANDSTILL_MS: i64 = 200;
 
-/// Starts the tasks on the current tokio runtime.
+/// Starts the tasks on the current tokio runtime, unless the users of its cluster forbid the start of this node.
 pub(super) fn start(
     shared: &Arc<SharedServer>,
     cluster: Option<Arc<Cluster>>,
@@ -42,7 +42,12 @@ pub(super) fn start(
 ) -> io::Result<()> {
     if let Some(cluster) = &cluster {
         // No script can hold the engine yet, because only the tasks below let this node lead.
-        shared.with_engine(|engine| engine.set_followers(cluster.followers(shared)));
+        let mut logins = Ok(());
+        shared.with_engine(|engine| {
+            engine.set_followers(cluster.followers(shared));
+            logins = cluster.check_own_logins(engine);
+        });
+        logins.map_err(io::Error::other)?;
     }
 
     let watch = shared.timer.watch()?;
@@ -130,6 +135,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                 let counts = engine.counts_silent_connections();
                 shared.counts_silent_connections.send_if_modified(|known| std::mem::replace(known, counts) != counts);
                 cluster.follow_level(engine);
+                cluster.follow_own_logins(engine);
                 cluster.follow_saves(engine);
                 cluster.follow_settings(engine.config());
                 cluster.set_own_status(own_status(engine));

@@ -4,14 +4,19 @@
 //! whole cluster, or ACL changes a user, the leader adds the change to State. Every node then adopts it, also one that
 //! was away. So the values of the cluster replace those of the files, even after a restart of all nodes.
 //!
+//! The cluster stores only the users that a command has changed, so the files still decide on the others, and a new
+//! password there takes effect. Below feature level 10, and for `--restore-users`, it stores a complete set instead.
+//! Such a set stays complete, because no node can tell which of its users a command has changed.
+//!
 //! A single server does none of this: its files decide.
 
 use super::feature_level::common_level;
 use crate::config::Config;
 use crate::database::command::{CommandError, LEVEL_EFFECT};
 use crate::database::keyspace::SettingChange;
-use crate::execution::acl::{UserChange, Users};
+use crate::execution::acl::{DEFAULT, UserChange, Users};
 use crate::execution::engine::Engine;
+use crate::execution::engine::request::permissions::with_external_passwords;
 use crate::storage::journal::{NodeId, Position, WriteClass};
 use crate::storage::replication::{FeatureLevel, LevelSupport};
 use std::collections::BTreeSet;
@@ -20,6 +25,7 @@ use std::sync::Arc;
 /// The settings and users of this node's own files.
 pub(crate) struct NodeSettings {
     config: Config,
+    /// As of the start, or of the last command that has read or written their file.
     users: Arc<Users>,
     /// The [revision](crate::database::keyspace::ClusterSettings::revision) that this node uses; `None` after State was
     /// replaced.
@@ -66,7 +72,10 @@ impl Engine {
         if self.replica.term() == 0 {
             return Ok(());
         }
-        let changes = self.user_changes(users);
+        self.check_user_changes(&self.user_changes(users, self.stores_all_users()))
+    }
+
+    fn check_user_changes(&self, changes: &[UserChange]) -> Result<(), CommandError> {
         changes
             .iter()
             .filter_map(|(_, rules)| rules.as_ref())
@@ -75,9 +84,15 @@ impl Engine {
         self.check_cluster_settings(|| changes.iter().map(bytes).sum())
     }
 
+    /// Whether a change of a user belongs to a complete set.
+    fn stores_all_users(&self) -> bool {
+        let state = &self.replica.state;
+        state.feature_level < FeatureLevel::TEN || !state.cluster_settings.users.is_empty()
+    }
+
     /// What the journal must store if `users` replace the present ones.
-    fn user_changes(&self, users: &Users) -> Vec<UserChange> {
-        let is_first = self.replica.state.cluster_settings.users.is_empty();
+    fn user_changes(&self, users: &Users, is_complete: bool) -> Vec<UserChange> {
+        let is_first = is_complete && self.replica.state.cluster_settings.users.is_empty();
         users.changes_since(Some(&*self.local.permissions.users).filter(|_| !is_first))
     }
 
@@ -104,9 +119,14 @@ impl Engine {
 
     /// Replaces all users, on the leader of a cluster those of all nodes.
     pub(crate) fn set_users(&mut self, users: Users) {
+        self.store_users(users, self.stores_all_users());
+    }
+
+    fn store_users(&mut self, users: Users, is_complete: bool) {
         if self.replica.term() > 0 {
-            for (name, rules) in self.user_changes(&users) {
-                self.change_cluster_settings(match &rules {
+            for (name, rules) in self.user_changes(&users, is_complete) {
+                self.change_cluster_settings(match rules.as_deref() {
+                    rules if !is_complete => SettingChange::OverrideUser { name: &name, rules },
                     Some(rules) => SettingChange::SetUser { name: &name, rules },
                     None => SettingChange::DeleteUser(&name),
                 });
@@ -116,9 +136,20 @@ impl Engine {
         self.end_forbidden_waits();
     }
 
-    /// The users of this node's own files, in the format of an ACL file.
-    pub(crate) fn file_users(&self) -> Vec<u8> {
-        self.local.node_settings.users.lines_for_file().join(&b'\n')
+    /// The users that apply.
+    pub(crate) fn users(&self) -> &Users {
+        &self.local.permissions.users
+    }
+
+    /// The users of this node's own files.
+    pub(crate) fn file_users(&self) -> &Arc<Users> {
+        &self.local.node_settings.users
+    }
+
+    /// A command has written the present users to this node's files, or has read them from there.
+    pub(crate) fn note_users_in_files(&mut self) {
+        let users = with_external_passwords(self.users().clone(), &self.local.node_settings.config);
+        self.local.node_settings.users = Arc::new(users);
     }
 
     /// Replaces the users of all nodes by those in `text`, which has the format of an ACL file. Closes all connections,
@@ -132,9 +163,9 @@ impl Engine {
         }
         let users = self.local.permissions.users.loaded("users", text, false);
         let users = users.map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
-        self.check_users(&users)?;
+        self.check_user_changes(&self.user_changes(&users, true))?;
         self.replica.read_clock();
-        self.set_users(users);
+        self.store_users(users, true);
         self.finish_command();
         for session in self.open_sessions() {
             session.interrupt();
@@ -159,16 +190,14 @@ impl Engine {
         }
         let mut config = self.local.config.clone();
         let (changed, mut errors) = config.adopt(&node.config, &stored.values);
-        let users = if stored.users.is_empty() {
-            Arc::clone(&node.users)
-        } else {
-            let (users, refused) = node.users.adopted(stored.users.iter().map(|(name, rules)| (&**name, &**rules)));
-            errors.extend(refused);
-            Arc::new(users)
-        };
-        let changes_users = *users != *self.local.permissions.users;
+
+        let mut users = if stored.users.is_empty() { (*node.users).clone() } else { node.users.initial() };
+        errors.extend(users.adopt(stored.users.iter().map(|(name, rules)| (&**name, Some(&**rules)))));
+        errors.extend(users.adopt(stored.overrides.iter().map(|(name, rules)| (&**name, rules.as_deref()))));
+        let changes_users = users != *self.local.permissions.users;
+
         if changes_users {
-            self.local.set_users(users);
+            self.local.set_users(Arc::new(users));
             if let Some(warning) = self.password_warning() {
                 tracing::warn!("{warning}");
             }
@@ -189,28 +218,29 @@ impl Engine {
 
     /// Tells if the stored user `default` has other passwords than this node's secret files or environment variables.
     pub(crate) fn password_warning(&self) -> Option<&'static str> {
-        let node = &self.local.node_settings;
-        if self.replica.state.cluster_settings.users.is_empty() || node.config.external_passwords().is_empty() {
+        let (node, stored) = (&self.local.node_settings, &self.replica.state.cluster_settings);
+        let is_stored = stored.users.contains_key(DEFAULT) || stored.overrides.contains_key(DEFAULT);
+        if !is_stored || node.config.external_passwords().is_empty() {
             return None;
         }
         let [given, stored] = [&node.users, &self.local.permissions.users]
             .map(|it| it.default_user().passwords().collect::<BTreeSet<_>>());
         if !given.is_subset(&stored) {
             return Some(
-                "A password from a node's files or environment has no effect, because the cluster stores its users. \
+                "A password from a node's files or environment has no effect, because the cluster stores that user. \
                  Change the passwords with `ACL SETUSER default`",
             );
         }
         (given != stored).then_some(
-            "A password that is not in a node's files or environment still logs in, because the cluster stores its \
-             users. Change the passwords with `ACL SETUSER default`",
+            "A password that is not in a node's files or environment still logs in, because the cluster stores that \
+             user. Change the passwords with `ACL SETUSER default`",
         )
     }
 
     /// Checks that all members can apply CONFIG SET of this setting.
     pub(crate) fn check_setting_level(&self, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
         if name.eq_ignore_ascii_case(b"requirepass") {
-            // The first change of a user stores all users of the files.
+            // The first change of a complete set stores all users of the files.
             self.check_users(&self.local.permissions.users)?;
         }
         if Config::follows_connection(name, value) {

@@ -56,6 +56,11 @@ impl Engine {
     /// Ends the server, because State could not be rebuilt. No command runs before that.
     pub(in crate::execution::engine) fn end_without_data(&mut self, error: &str) {
         tracing::error!("Cannot rebuild the data set from the journal: {error}");
+        self.halt();
+    }
+
+    /// Ends the server with an error. No command runs before that.
+    pub(crate) fn halt(&mut self) {
         self.halted = true;
         self.shut_down(1);
     }

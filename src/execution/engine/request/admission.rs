@@ -4,6 +4,7 @@
 //! and disk space.
 
 use super::permissions::{self, Denial};
+use crate::base::secrets::hash_unless_host_name;
 use crate::database::command::spec::matches_arity;
 use crate::database::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::execution::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
@@ -15,6 +16,7 @@ use crate::execution::engine::leadership::planned_failover::NODE_STOPS;
 use crate::execution::engine::scripts::ScriptCache;
 use crate::execution::engine::{Engine, ServerContext};
 use crate::execution::session::{Client, SessionFlags};
+use crate::lock::quoted;
 use crate::protocol::reply::{Sink, quoting};
 use crate::protocol::request::Argv;
 use crate::storage::journal::WriteClass;
@@ -231,10 +233,12 @@ impl Engine {
         let Denial { reason, origin, object, user, session } = denial;
         let username = user.as_deref().unwrap_or(DEFAULT).to_vec();
         if reason == Reason::Auth {
-            // Quoted, because a line end in the name would let the client write its own line into the log.
-            let name = String::from_utf8_lossy(clip_word(&username));
-            let name = name.escape_debug();
-            tracing::warn!(limited = true, "Failed login as \"{name}\" from {}", session.info.lock().addr);
+            // Any other name may be a password, for example if the client has swapped the two.
+            let name = match self.local.permissions.users.find(&username) {
+                Some(_) => quoted(&hash_unless_host_name(&username)),
+                None => "an unknown user".to_owned(),
+            };
+            tracing::warn!(limited = true, "Failed login as {name} from {}", session.info.lock().addr);
         }
         let mut client_info = self.describe_session(&session, own);
         client_info.pop();

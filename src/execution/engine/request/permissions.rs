@@ -180,10 +180,19 @@ const TWO_SOURCES: &str = "Configuring Redis with users defined in redis.conf an
 pub(crate) fn read_acl_file(config: &Config, users: &Users) -> Result<Users, Vec<u8>> {
     let (path, text) = config.read_acl_file().map_err(String::into_bytes)?;
     let users = users.loaded(&path, &text, config.acl_pubsub_default_all_channels)?;
-    Ok(with_external_passwords(users, config))
+    Ok(with_passwords(users, config))
 }
 
-fn with_external_passwords(mut users: Users, config: &Config) -> Users {
+/// Gives the user `default` the passwords of the settings. Redis ignores `requirepass` beside an ACL file or a line
+/// `user default`, and so can run without the password that it was given.
+fn with_passwords(mut users: Users, config: &Config) -> Users {
+    if users.default_user().has_no_password() && !config.requirepass.is_empty() {
+        users.set_default_password(&config.requirepass);
+    }
+    with_external_passwords(users, config)
+}
+
+pub(in crate::execution::engine) fn with_external_passwords(mut users: Users, config: &Config) -> Users {
     let passwords = config.external_passwords();
     if !passwords.is_empty() {
         users.set_default_passwords(&passwords);
@@ -213,7 +222,7 @@ pub(in crate::execution::engine) fn initial_users(commands: &Commands, config: &
         }
         declared.insert(&user.name[..]);
     }
-    if errors.is_empty() { Ok(with_external_passwords(users, config)) } else { Err(errors.join("\n")) }
+    if errors.is_empty() { Ok(with_passwords(users, config)) } else { Err(errors.join("\n")) }
 }
 
 /// Names and categories of all commands, in the order of their ids.

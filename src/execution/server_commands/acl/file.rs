@@ -40,6 +40,7 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if cx.replace_users(users) == Flow::Close {
         flow = Flow::Close;
     }
+    cx.engine.note_users_in_files();
     out.status("OK");
     Ok(flow)
 }
@@ -65,6 +66,7 @@ fn save(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         )
     })?;
+    cx.engine.note_users_in_files();
     out.status("OK");
     Ok(Flow::Next)
 }

@@ -212,7 +212,7 @@ fn users_are_loaded_from_options_and_files() {
     let path = std::env::temp_dir().join(format!("holdfast-{}.acl", std::process::id()));
     std::fs::write(&path, "user a on nopass +@all ~*\n").expect("written");
     let name = path.to_str().expect("text");
-    let mut stage = crate::testing::transcript::Stage::with_options(&["--aclfile", name, "--requirepass", "x"]);
+    let mut stage = crate::testing::transcript::Stage::with_options(&["--aclfile", name]);
     stage.play(
         r#"
         A: ACL LIST
@@ -254,8 +254,8 @@ fn server_does_not_start_with_invalid_users() {
         let journal = Box::new(crate::storage::journal::Memory::new());
         Engine::new(config, clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES).err().expect("a refusal")
     };
-    let error = start(&["--port", "1", "--user", "foo", "bar"]);
-    assert_eq!(error, "Command line: 'user \"foo\" \"bar\"': Error in user declaration 'bar': Syntax error");
+    let error = start(&["--port", "1", "--user", "foo", "onn"]);
+    assert_eq!(error, "Command line: 'user \"foo\" ...': Error in user declaration 'onn': Syntax error");
     assert!(start(&["--user", "foo", "--user", "foo"]).contains("Duplicate user found"));
     assert!(start(&["--user", "foo", "--aclfile", "x"]).contains("but not both"));
     assert!(

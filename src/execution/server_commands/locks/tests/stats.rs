@@ -130,8 +130,8 @@ fn a_revoked_lock_keeps_its_client_and_its_age() {
 #[test]
 fn binary_names_that_look_alike_share_a_label() {
     let mut stage = Stage::new();
-    send(&mut stage, "A", &[r#"LOCK "k\xff:1" a PX 9"#, r#"LOCK "k\x7f:1" a PX 9"#]);
-    for key in [b"k\xff:1", b"k\x7f:1"].repeat(9) {
+    send(&mut stage, "A", &[r#"LOCK "k\xc2\x80:1" a PX 9"#, r#"LOCK "k\xc2\x81:1" a PX 9"#]);
+    for key in [b"k\xc2\x80:1", b"k\xc2\x81:1"].repeat(9) {
         stage.engine.replica.db_handle(0).report(|events| events.joined(key));
     }
     let observation = stage.engine.replica.recorder.observed_mut();
