@@ -2,9 +2,10 @@
 //! and writes the one of Redis 7.4 for large hashes.
 
 use super::listpack;
+use super::object::DUPLICATE_FIELD;
 use super::read::{Error, Reader};
 use super::write::{Strings, write_length, write_string};
-use crate::data_types::value::{EncodingLimits, FieldDeadline, Hash, IntBuffer, Scalar};
+use crate::data_types::value::{EncodingLimits, FieldDeadline, FieldRow, Hash, IntBuffer, Scalar};
 use std::io::{self, Read, Write};
 
 /// In Valkey: each pair is followed by its deadline, or by -1.
@@ -25,8 +26,8 @@ pub(super) fn write_hash(out: &mut impl Write, hash: &Hash, strings: Strings, wa
     let first_ms = hash.deadlines().map(|(_, deadline)| unix_ms(deadline)).min().unwrap_or_default();
     out.write_all(&first_ms.to_le_bytes())?;
     write_length(out, hash.len() as u64)?;
-    hash.iter().try_for_each(|(field, value)| {
-        write_length(out, hash.deadline(field).map_or(0, |deadline| (unix_ms(deadline) - first_ms + 1) as u64))?;
+    hash.rows().try_for_each(|FieldRow { field, value, deadline }| {
+        write_length(out, deadline.map_or(0, |deadline| (unix_ms(deadline) - first_ms + 1) as u64))?;
         write_string(out, field, strings)?;
         write_string(out, value.bytes(&mut IntBuffer::new()), strings)
     })
@@ -35,16 +36,13 @@ pub(super) fn write_hash(out: &mut impl Write, hash: &Hash, strings: Strings, wa
 /// Reads the data that follow a type byte of [`TYPES`].
 pub(super) fn read_hash<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimits) -> Result<Hash, Error> {
     let mut hash = Hash::new();
+    let mut filler = hash.filler(limits);
     let mut add = |field: &[u8], value: &[u8], deadline_ms: Option<i64>| {
-        if !hash.insert(field, value, limits) {
-            return Err(Error::Corrupt("duplicate field in a hash"));
+        if deadline_ms.is_some_and(i64::is_negative) {
+            return Err(INVALID_DEADLINE);
         }
-        match deadline_ms {
-            Some(..0) => return Err(INVALID_DEADLINE),
-            Some(at_ms) => drop(hash.set_deadline(field, FieldDeadline::new(at_ms, true))),
-            None => {}
-        }
-        Ok(())
+        let is_new = filler.insert(field, value, deadline_ms.map(|at_ms| FieldDeadline::new(at_ms, true)));
+        if is_new { Ok(()) } else { Err(DUPLICATE_FIELD) }
     };
     match (kind, from.format.is_valkey()) {
         (VALKEY_TABLE, true) => {

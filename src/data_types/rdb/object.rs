@@ -10,7 +10,8 @@ use super::write::{IN_MEMORY, Strings, write_length, write_string};
 use super::ziplist::{self, Zipmap};
 use crate::base::number::{format_double, parse_double};
 use crate::data_types::value::{
-    EncodingLimits, Hash, Inserted, IntBuffer, List, Scalar, Set, SortedSet, StringValue, Value,
+    EncodingLimits, Hash, HashFiller, Inserted, IntBuffer, List, Scalar, Set, SetFiller, SortedSet, SortedSetFiller,
+    StringValue, Value,
 };
 use std::io::{self, Read, Write};
 
@@ -39,7 +40,7 @@ const NODE: usize = 8 << 10;
 /// Redis stores larger data in no listpack.
 const LISTPACK_MAX: usize = 1 << 30;
 
-const DUPLICATE_FIELD: Error = Error::Corrupt("duplicate field in a hash");
+pub(super) const DUPLICATE_FIELD: Error = Error::Corrupt("duplicate field in a hash");
 
 /// Whether a type byte stands for a string, a list, a set, a sorted set, or a hash without deadlines. All versions of
 /// holdfast read these.
@@ -197,32 +198,29 @@ pub(crate) fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &Encod
         STRING => Ok(Value::String(StringValue::new(&from.string()?))),
         LIST => read_elements(from, List::new(), |list, from| push_back(list, Scalar::Bytes(&from.string()?)))
             .map(Value::List),
-        SET => read_elements(from, Set::new(), |set, from| add(set, Scalar::Bytes(&from.string()?), limits))
-            .map(Value::Set),
-        HASH => read_elements(from, Hash::new(), |hash, from| {
-            let (field, value) = (from.string()?, from.string()?);
-            put(hash, Scalar::Bytes(&field), Scalar::Bytes(&value), limits)
-        })
-        .map(Value::Hash),
-        SORTED_SET | SORTED_SET_TEXT => read_elements(from, SortedSet::new(), |set, from| {
-            let member = from.string()?;
-            let score = if kind == SORTED_SET { f64::from_le_bytes(from.array()?) } else { read_score_text(from)? };
-            add_scored(set, Scalar::Bytes(&member), score, limits)
-        })
-        .map(Value::SortedSet),
+        SET => fill_set(limits, |set| (0..from.length()?).try_for_each(|_| add(set, Scalar::Bytes(&from.string()?)))),
+        HASH => fill_hash(limits, |hash| {
+            (0..from.length()?).try_for_each(|_| {
+                let (field, value) = (from.string()?, from.string()?);
+                put(hash, Scalar::Bytes(&field), Scalar::Bytes(&value))
+            })
+        }),
+        SORTED_SET | SORTED_SET_TEXT => fill_sorted_set(limits, |set| {
+            (0..from.length()?).try_for_each(|_| {
+                let member = from.string()?;
+                let score = if kind == SORTED_SET { f64::from_le_bytes(from.array()?) } else { read_score_text(from)? };
+                add_scored(set, Scalar::Bytes(&member), score)
+            })
+        }),
         QUICKLIST | QUICKLIST2 => quicklist(from, kind == QUICKLIST2).map(Value::List),
         LIST_ZIPLIST => {
             let mut list = List::new();
             push_all(&mut list, ziplist::Elements::new(&from.string()?)?, from)?;
             Ok(Value::List(list))
         }
-        SET_INTSET => read_intset(&from.string()?, limits).map(Value::Set),
+        SET_INTSET => fill_set(limits, |set| read_intset(&from.string()?, set)),
         SET_LISTPACK => {
-            let mut set = Set::new();
-            for member in listpack::Elements::new(&from.string()?)? {
-                add(&mut set, member?, limits)?;
-            }
-            Ok(Value::Set(set))
+            fill_set(limits, |set| listpack::Elements::new(&from.string()?)?.try_for_each(|member| add(set, member?)))
         }
         HASH_ZIPMAP => read_hash(Zipmap::new(&from.string()?)?, limits),
         HASH_ZIPLIST => read_hash(ziplist::Elements::new(&from.string()?)?, limits),
@@ -278,21 +276,48 @@ fn push_back(list: &mut List, element: Scalar<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn add(set: &mut Set, member: Scalar<'_>, limits: &EncodingLimits) -> Result<(), Error> {
-    let new = set.insert(member.bytes(&mut IntBuffer::new()), limits);
-    if new { Ok(()) } else { Err(Error::Corrupt("duplicate member in a set")) }
+fn fill_set(
+    limits: &EncodingLimits,
+    fill: impl FnOnce(&mut SetFiller<'_>) -> Result<(), Error>,
+) -> Result<Value, Error> {
+    let mut set = Set::new();
+    fill(&mut set.filler(limits))?;
+    Ok(Value::Set(set))
 }
 
-fn put(hash: &mut Hash, field: Scalar<'_>, value: Scalar<'_>, limits: &EncodingLimits) -> Result<(), Error> {
-    let new = hash.insert(field.bytes(&mut IntBuffer::new()), value.bytes(&mut IntBuffer::new()), limits);
-    if new { Ok(()) } else { Err(DUPLICATE_FIELD) }
+fn add(set: &mut SetFiller<'_>, member: Scalar<'_>) -> Result<(), Error> {
+    let is_new = set.insert(member.bytes(&mut IntBuffer::new()));
+    if is_new { Ok(()) } else { Err(Error::Corrupt("duplicate member in a set")) }
 }
 
-fn add_scored(set: &mut SortedSet, member: Scalar<'_>, score: f64, limits: &EncodingLimits) -> Result<(), Error> {
+fn fill_hash(
+    limits: &EncodingLimits,
+    fill: impl FnOnce(&mut HashFiller<'_>) -> Result<(), Error>,
+) -> Result<Value, Error> {
+    let mut hash = Hash::new();
+    fill(&mut hash.filler(limits))?;
+    Ok(Value::Hash(hash))
+}
+
+fn put(hash: &mut HashFiller<'_>, field: Scalar<'_>, value: Scalar<'_>) -> Result<(), Error> {
+    let is_new = hash.insert(field.bytes(&mut IntBuffer::new()), value.bytes(&mut IntBuffer::new()), None);
+    if is_new { Ok(()) } else { Err(DUPLICATE_FIELD) }
+}
+
+fn fill_sorted_set(
+    limits: &EncodingLimits,
+    fill: impl FnOnce(&mut SortedSetFiller<'_>) -> Result<(), Error>,
+) -> Result<Value, Error> {
+    let mut set = SortedSet::new();
+    set.fill(limits, fill)?;
+    Ok(Value::SortedSet(set))
+}
+
+fn add_scored(set: &mut SortedSetFiller<'_>, member: Scalar<'_>, score: f64) -> Result<(), Error> {
     if score.is_nan() {
         return Err(Error::Corrupt("a score is not a number"));
     }
-    match set.insert(member.bytes(&mut IntBuffer::new()), score, limits) {
+    match set.insert(member.bytes(&mut IntBuffer::new()), score) {
         Inserted::Added => Ok(()),
         Inserted::Updated | Inserted::Unchanged => Err(Error::Corrupt("duplicate member in a sorted set")),
     }
@@ -302,35 +327,28 @@ fn read_hash<'a>(
     mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
     limits: &EncodingLimits,
 ) -> Result<Value, Error> {
-    /// A hash within the default limits is one batch. The copies of a huge one must not all exist at once.
-    const BATCH_PAIRS: usize = 512;
-    let mut hash = Hash::new();
-    loop {
-        let pairs = std::iter::from_fn(|| pair(&mut elements).transpose()).take(BATCH_PAIRS);
-        let batch: Vec<_> =
-            pairs.map(|pair| pair.map(|(field, value)| [field.to_vec(), value.to_vec()])).collect::<Result<_, _>>()?;
-        if hash.insert_all(&batch, limits) < batch.len() {
-            return Err(DUPLICATE_FIELD);
+    fill_hash(limits, |hash| {
+        while let Some((field, value)) = pair(&mut elements)? {
+            put(hash, field, value)?;
         }
-        if batch.len() < BATCH_PAIRS {
-            return Ok(Value::Hash(hash));
-        }
-    }
+        Ok(())
+    })
 }
 
 fn read_sorted_set<'a>(
     mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
     limits: &EncodingLimits,
 ) -> Result<Value, Error> {
-    let mut set = SortedSet::new();
-    while let Some((member, score)) = pair(&mut elements)? {
-        let score = match score {
-            Scalar::Int(int) => int as f64,
-            Scalar::Bytes(text) => parse_double(text).ok_or(Error::Corrupt("a score is not a number"))?,
-        };
-        add_scored(&mut set, member, score, limits)?;
-    }
-    Ok(Value::SortedSet(set))
+    fill_sorted_set(limits, |set| {
+        while let Some((member, score)) = pair(&mut elements)? {
+            let score = match score {
+                Scalar::Int(int) => int as f64,
+                Scalar::Bytes(text) => parse_double(text).ok_or(Error::Corrupt("a score is not a number"))?,
+            };
+            add_scored(set, member, score)?;
+        }
+        Ok(())
+    })
 }
 
 fn pair<'a>(
@@ -341,22 +359,21 @@ fn pair<'a>(
     Ok(Some((first, second?)))
 }
 
-fn read_intset(bytes: &[u8], limits: &EncodingLimits) -> Result<Set, Error> {
+fn read_intset(bytes: &[u8], set: &mut SetFiller<'_>) -> Result<(), Error> {
     let mut rest = Reader::new(bytes);
     let (width, count) = (u32::from_le_bytes(rest.array()?), u32::from_le_bytes(rest.array()?));
     if !matches!(width, 2 | 4 | 8) || rest.remaining() as u64 != u64::from(width) * u64::from(count) {
         return Err(Error::Corrupt("wrong size of an intset"));
     }
-    let mut set = Set::new();
     for _ in 0..count {
         let int = match width {
             2 => i16::from_le_bytes(rest.array()?).into(),
             4 => i32::from_le_bytes(rest.array()?).into(),
             _ => i64::from_le_bytes(rest.array()?),
         };
-        add(&mut set, Scalar::Int(int), limits)?;
+        add(set, Scalar::Int(int))?;
     }
-    Ok(set)
+    Ok(())
 }
 
 /// A score in the format up to version 7: a byte with the length of a text, or a byte for a special value.

@@ -1,12 +1,12 @@
 //! The hash type. A Redisson lock is a hash from owner to hold count. It has no clock and no replies.
 
 mod deadlines;
+mod filler;
 mod hash_table;
 mod packed;
 
 use std::fmt;
 
-use ahash::AHashSet;
 use rand::Rng;
 
 use super::EncodingLimits;
@@ -14,7 +14,9 @@ use super::byte_string::{CowBox, UnalignedBox};
 use super::scalar::Scalar;
 use deadlines::Hiding;
 pub(crate) use deadlines::{FieldDeadline, FieldTime};
+pub(crate) use filler::HashFiller;
 use hash_table::{HashTable, TablePairs};
+pub(crate) use packed::FieldRow;
 use packed::{PackedHash, PackedPairs};
 
 /// A map from strings to strings. Within the limits of the encoding `listpack`, it is packed into one heap block, in
@@ -87,24 +89,6 @@ impl Hash {
             self.remove_deadline(field);
         }
         self.insert_keeping_deadline(field, value, limits)
-    }
-
-    /// [`Hash::insert`] for each field and value; returns the number of new fields.
-    ///
-    /// A new hash of many fields is packed at once, because a search for each field would make loading it O(n²).
-    pub(crate) fn insert_all<T: AsRef<[u8]>>(&mut self, pairs: &[[T; 2]], limits: &EncodingLimits) -> usize {
-        const MANY: usize = 32;
-        let pairs = pairs.iter().map(|[field, value]| (field.as_ref(), value.as_ref()));
-        let packs_at_once = (MANY..=limits.hash_max_listpack_entries).contains(&pairs.len())
-            && matches!(&self.0, Encoding::Packed(packed) if packed.is_empty())
-            && pairs.clone().all(|(field, value)| field.len().max(value.len()) <= limits.hash_max_listpack_value)
-            && pairs.clone().map(|(field, _)| field).collect::<AHashSet<_>>().len() == pairs.len();
-
-        if packs_at_once {
-            self.0 = Encoding::Packed(PackedHash::of(pairs.clone().map(|(field, value)| (field, Scalar::of(value)))));
-            return pairs.len();
-        }
-        pairs.filter(|(field, value)| self.insert(field, value, limits)).count()
     }
 
     /// Like [`Hash::insert`], but the field keeps its deadline.
@@ -182,6 +166,12 @@ impl Hash {
             (Stored::Packed(packed), hidden_at) => packed.pairs(hidden_at).nth(index),
             (Stored::Table(table), hidden_at) => table.nth(index, hidden_at),
         }
+    }
+
+    /// [`Hash::nth`] for many calls, each in O(1) also for a packed hash. The index must exist.
+    pub(crate) fn by_index<'a>(&'a self) -> impl Fn(usize) -> (&'a [u8], Scalar<'a>) {
+        let listed = matches!(self.stored(), Stored::Packed(_)).then(|| Vec::from_iter(self.iter()));
+        move |index| listed.as_ref().map_or_else(|| self.nth(index).expect("the index exists"), |pairs| pairs[index])
     }
 
     /// A random pair, each equally likely; `None` if the hash is empty. O(1) for a large hash.

@@ -55,7 +55,7 @@ impl List {
     /// The number of elements.
     pub(crate) fn len(&self) -> usize {
         match &self.0 {
-            Encoding::Packed(packed) => packed.elements().count(),
+            Encoding::Packed(packed) => packed.len(),
             Encoding::Pages(pages) => pages.len(),
         }
     }
@@ -89,7 +89,7 @@ impl List {
     /// Removes and returns the last element.
     pub(crate) fn pop_back(&mut self) -> Option<StringValue> {
         match &mut self.0 {
-            Encoding::Packed(packed) => packed.take(packed.elements().count().checked_sub(1)?),
+            Encoding::Packed(packed) => packed.take(packed.len().checked_sub(1)?),
             Encoding::Pages(pages) => pages.pop(End::Back),
         }
     }
@@ -120,7 +120,7 @@ impl List {
         let len = self.len();
         assert!(index <= len, "an element is inserted next to another one");
         match self.with_room(len + 1, element) {
-            Encoding::Packed(packed) => packed.insert(packed.elements().after(index).offset(), [Scalar::of(element)]),
+            Encoding::Packed(packed) => packed.splice(packed.offsets_of(index..index), [Scalar::of(element)]),
             Encoding::Pages(pages) if index == len => pages.push(End::Back, StringValue::new(element)),
             Encoding::Pages(pages) if index == 0 => pages.push(End::Front, StringValue::new(element)),
             Encoding::Pages(pages) => pages.insert(index, StringValue::new(element)),

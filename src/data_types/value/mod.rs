@@ -26,12 +26,12 @@ pub(crate) mod stream;
 mod string;
 mod table;
 
-pub(crate) use hash::{FieldDeadline, FieldTime};
-pub(crate) use hash::{Hash, IncrementError};
+pub(crate) use hash::{FieldDeadline, FieldRow, FieldTime};
+pub(crate) use hash::{Hash, HashFiller, IncrementError};
 pub(crate) use list::List;
 pub(crate) use scalar::{IntBuffer, Scalar};
-pub(crate) use set::Set;
-pub(crate) use sorted_set::{Inserted, LexBound, SortedSet};
+pub(crate) use set::{Set, SetFiller};
+pub(crate) use sorted_set::{Inserted, LexBound, SortedSet, SortedSetFiller};
 pub(crate) use stream::Stream;
 pub(crate) use string::StringValue;
 use table::TableValue;
@@ -106,9 +106,8 @@ impl Value {
         match self {
             Value::Hash(hash) if hash.first_deadline(false).is_some() => {
                 let mut copy = hash.clone();
-                for (field, deadline) in hash.deadlines() {
-                    copy.set_deadline(field, deadline.to_unix(wall_offset_ms));
-                }
+                let deadlines = hash.deadlines().map(|(field, deadline)| (field, deadline.to_unix(wall_offset_ms)));
+                copy.set_deadlines(&Vec::from_iter(deadlines));
                 Cow::Owned(Value::Hash(copy))
             }
             _ => Cow::Borrowed(self),

@@ -11,8 +11,10 @@
 //! | 254 | a longer string, after an integer element with its length |
 //! | 255 | none: the rest of the block is unused |
 //!
-//! There is no header, so a lock, `{38-byte owner -> 1}`, takes 40 bytes, which is a block size. In return, counting
-//! the elements is O(n), like a search.
+//! There is no header, so a lock, `{38-byte owner -> 1}`, takes 40 bytes, which is a block size. In return, a small
+//! block is walked to count its elements or to find their end. A [`Large`] one notes both.
+
+mod names;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 use super::byte_string::{ARC_COUNTER_BYTES, Block, UnalignedBox};
 use super::scalar::Scalar;
 use super::string::StringValue;
+pub(super) use names::Names;
 
 const STRING: u8 = 128;
 const INT: u8 = 246;
@@ -30,8 +33,18 @@ const END: u8 = 255;
 #[derive(Clone)]
 pub(super) enum Packed {
     Block(Block),
-    /// More than [`Block::MAX_LEN`] bytes. Clones share them, so a snapshot copies none.
-    Large(UnalignedBox<Arc<[u8]>>),
+    Large(UnalignedBox<Large>),
+}
+
+/// A block of more than [`Block::MAX_LEN`] bytes.
+#[derive(Clone)]
+pub(super) struct Large {
+    /// Clones share them, so a snapshot copies none.
+    bytes: Arc<[u8]>,
+    /// The number of elements.
+    len: usize,
+    /// The offset after the last element.
+    end: usize,
 }
 
 impl Packed {
@@ -42,6 +55,15 @@ impl Packed {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         matches!(self, Packed::Block(Block::Empty))
+    }
+
+    /// The number of elements.
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Packed::Block(_) => self.elements().count(),
+            Packed::Large(large) => large.len,
+        }
     }
 
     /// All elements, from the first.
@@ -58,27 +80,32 @@ impl Packed {
 
     /// The offsets of the elements at `indexes`, which may extend beyond the end.
     pub(super) fn offsets_of(&self, indexes: Range<usize>) -> Range<usize> {
-        let from = self.elements().after(indexes.start);
-        from.offset()..from.after(indexes.len()).offset()
+        match self {
+            Packed::Large(large) if indexes.start >= large.len => large.end..large.end,
+            _ => {
+                let from = self.elements().after(indexes.start);
+                from.offset()..from.after(indexes.len()).offset()
+            }
+        }
     }
 
     /// Heap bytes.
     pub(super) fn memory_usage(&self) -> usize {
         match self {
             Packed::Block(block) => block.as_slice().len(),
-            Packed::Large(bytes) => size_of::<Arc<[u8]>>() + ARC_COUNTER_BYTES + bytes.len(),
+            Packed::Large(large) => size_of::<Large>() + ARC_COUNTER_BYTES + large.bytes.len(),
         }
     }
 
-    /// The bytes of the elements, which is the offset after the last one. O(n).
+    /// The bytes of the elements, which is the offset after the last one.
     pub(super) fn data_bytes(&self) -> usize {
-        self.elements().end_offset()
+        self.end_after(0)
     }
 
     /// Copies the bytes if a clone may share them.
     pub(super) fn unshare(&mut self) {
-        if let Packed::Large(bytes) = self {
-            *bytes = UnalignedBox::new(Arc::from(&bytes[..]));
+        if let Packed::Large(large) = self {
+            large.bytes = Arc::from(&large.bytes[..]);
         }
     }
 
@@ -87,7 +114,7 @@ impl Packed {
     #[inline]
     pub(super) fn splice<const N: usize>(&mut self, old: Range<usize>, elements: [Scalar<'_>; N]) {
         let size = elements.iter().map(|element| size_of_element(*element)).sum();
-        let mut gap = self.resize(old, size);
+        let mut gap = self.resize(old, size, N);
         for element in elements {
             gap = write_element(gap, element);
         }
@@ -103,7 +130,7 @@ impl Packed {
     #[inline]
     pub(super) fn remove(&mut self, offsets: Range<usize>) {
         if !offsets.is_empty() {
-            self.move_tail(offsets, 0);
+            self.move_tail(offsets, 0, 0);
         }
     }
 
@@ -121,55 +148,79 @@ impl Packed {
         Some(taken)
     }
 
-    /// Replaces the bytes at `old` by a gap of `size` bytes, and returns that. The caller must fill it.
+    /// Replaces the bytes at `old` by a gap of `size` bytes, and returns that. The caller must fill it with `count`
+    /// elements.
     #[inline(always)]
-    fn resize(&mut self, old: Range<usize>, size: usize) -> &mut [u8] {
+    fn resize(&mut self, old: Range<usize>, size: usize, count: usize) -> &mut [u8] {
         if self.is_empty() {
-            *self = Packed::with_room(size);
-        } else if size != old.len() {
-            self.move_tail(old.clone(), size);
+            *self = Packed::with_room(size, count);
+        } else if size != old.len() || matches!(self, Packed::Large(_)) {
+            self.move_tail(old.clone(), size, count);
         }
         &mut self.bytes_mut()[old.start..old.start + size]
     }
 
-    /// Moves the elements after `old`, so that this range has `size` bytes.
-    fn move_tail(&mut self, old: Range<usize>, size: usize) {
+    /// Moves the elements after `old`, so that this range has `size` bytes for `count` elements.
+    fn move_tail(&mut self, old: Range<usize>, size: usize, count: usize) {
         let from = self.bytes();
-        let tail = old.end..Elements { bytes: from, offset: old.end }.end_offset();
+        let tail = old.end..self.end_after(old.end);
         let tail_start = old.start + size;
         let total = tail_start + tail.len();
-
         if total == 0 {
             *self = Packed::new();
-        } else if total > from.len() || room_for(total) * 2 <= from.len() {
-            let mut resized = Packed::with_room(total);
+            return;
+        }
+
+        // Only a large block notes its length, so a lock pays for no count.
+        let may_be_large = total.max(from.len()) > Block::MAX_LEN;
+        let replaced = || Elements { bytes: &from[..old.end], offset: old.start }.count();
+        let len = if may_be_large { self.len() - replaced() + count } else { 0 };
+
+        if total > from.len() || room_for(total) * 2 <= from.len() {
+            let mut resized = Packed::with_room(total, len);
             let bytes = resized.bytes_mut();
             bytes[..old.start].copy_from_slice(&from[..old.start]);
             bytes[tail_start..total].copy_from_slice(&from[tail]);
             *self = resized;
-        } else {
+            return;
+        }
+
+        if total != tail.end {
             let bytes = self.bytes_mut();
             bytes.copy_within(tail.clone(), tail_start);
             bytes[total..tail.end.max(total)].fill(END);
         }
+        if let Packed::Large(large) = self {
+            (large.len, large.end) = (len, total);
+        }
     }
 
-    /// A block without elements that has room for `size` bytes.
+    /// The offset after the last element. A small block looks for it from `offset` on.
+    #[inline]
+    fn end_after(&self, offset: usize) -> usize {
+        match self {
+            Packed::Block(_) => self.elements_from(offset).end_offset(),
+            Packed::Large(large) => large.end,
+        }
+    }
+
+    /// A block that the caller must fill with `len` elements of `size` bytes in all.
     #[inline(always)]
-    fn with_room(size: usize) -> Packed {
-        if size <= Block::MAX_LEN { Packed::Block(Block::filled(size, END)) } else { Packed::large(size) }
+    fn with_room(size: usize, len: usize) -> Packed {
+        if size <= Block::MAX_LEN { Packed::Block(Block::filled(size, END)) } else { Packed::large(size, len) }
     }
 
     #[inline(never)]
-    fn large(size: usize) -> Packed {
-        Packed::Large(UnalignedBox::new(std::iter::repeat_n(END, room_for(size)).collect()))
+    fn large(size: usize, len: usize) -> Packed {
+        let bytes = std::iter::repeat_n(END, room_for(size)).collect();
+        Packed::Large(UnalignedBox::new(Large { bytes, len, end: size }))
     }
 
     #[inline(always)]
     fn bytes(&self) -> &[u8] {
         match self {
             Packed::Block(block) => block.as_slice(),
-            Packed::Large(bytes) => bytes,
+            Packed::Large(large) => &large.bytes,
         }
     }
 
@@ -177,7 +228,7 @@ impl Packed {
     fn bytes_mut(&mut self) -> &mut [u8] {
         match self {
             Packed::Block(block) => block.as_mut_slice(),
-            Packed::Large(bytes) => Arc::make_mut(bytes),
+            Packed::Large(large) => Arc::make_mut(&mut large.bytes),
         }
     }
 }
@@ -185,7 +236,7 @@ impl Packed {
 impl<'a> FromIterator<Scalar<'a>> for Packed {
     fn from_iter<I: IntoIterator<Item = Scalar<'a>>>(elements: I) -> Packed {
         let elements: Vec<_> = elements.into_iter().collect();
-        let mut packed = Packed::with_room(elements.iter().copied().map(size_of_element).sum());
+        let mut packed = Packed::with_room(elements.iter().copied().map(size_of_element).sum(), elements.len());
         elements.into_iter().fold(packed.bytes_mut(), write_element);
         packed
     }

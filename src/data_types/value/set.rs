@@ -7,7 +7,7 @@ use rand::Rng;
 
 use super::EncodingLimits;
 use super::byte_string::{ByteString, CowBox, UnalignedBox};
-use super::packed::{Packed, is_same};
+use super::packed::{Names, Packed, is_same};
 use super::scalar::{IntBuffer, Scalar};
 use super::string::StringValue;
 use super::table::{self, Table};
@@ -44,7 +44,7 @@ impl Set {
     pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Encoding::Ints(ints) => ints.len(),
-            Encoding::Packed(packed) => packed.elements().count(),
+            Encoding::Packed(packed) => packed.len(),
             Encoding::Table(table) => table.len(),
         }
     }
@@ -94,6 +94,11 @@ impl Set {
         is_new
     }
 
+    /// Begins to add many members.
+    pub(crate) fn filler<'a>(&'a mut self, limits: &'a EncodingLimits) -> SetFiller<'a> {
+        SetFiller { set: self, limits, names: Names::default() }
+    }
+
     /// Removes a member; returns true if the set contained it.
     pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
@@ -123,6 +128,12 @@ impl Set {
             Encoding::Packed(packed) => packed.elements().nth(index),
             Encoding::Table(table) => table.entry_at(index).map(|(member, ())| Scalar::Bytes(member.as_slice())),
         }
+    }
+
+    /// [`Set::nth`] for many calls, each in O(1) also for a packed set. The index must exist.
+    pub(crate) fn by_index<'a>(&'a self) -> impl Fn(usize) -> Scalar<'a> {
+        let listed = matches!(self.0, Encoding::Packed(_)).then(|| Vec::from_iter(self.iter()));
+        move |index| listed.as_ref().map_or_else(|| self.nth(index).expect("the index exists"), |all| all[index])
     }
 
     /// A random member, each equally likely; `None` if the set is empty. O(1) for a large set.
@@ -236,6 +247,34 @@ impl Set {
             Encoding::Table(table) => table.unshare(),
         }
     }
+}
+
+/// Adds many members to a set in O(1) for each new one, also while the set is packed.
+pub(crate) struct SetFiller<'a> {
+    set: &'a mut Set,
+    limits: &'a EncodingLimits,
+    names: Names,
+}
+
+impl SetFiller<'_> {
+    /// Has the effect and the result of [`Set::insert`].
+    #[inline]
+    pub(crate) fn insert(&mut self, member: &[u8]) -> bool {
+        if let Encoding::Packed(packed) = &mut self.set.0
+            && self.names.is_new(member, || packed.elements().map(text_of))
+            && packed.len() < PACKED_LEN_MAX
+            && member.len() <= PACKED_MEMBER_BYTES_MAX
+        {
+            packed.insert(packed.data_bytes(), [Scalar::Bytes(member)]);
+            return true;
+        }
+        self.set.insert(member, self.limits)
+    }
+}
+
+fn text_of(member: Scalar<'_>) -> &[u8] {
+    let Scalar::Bytes(text) = member else { unreachable!("a packed member is stored as bytes") };
+    text
 }
 
 /// The offsets of a member. If it is missing, the error is the number of members, and the offset after them.

@@ -5,6 +5,7 @@
 //! n), and their `len()` is the number of members; [`SortedSet::range`] iterates and [`SortedSet::remove_range`]
 //! removes.
 
+mod filler;
 mod packed;
 
 use std::fmt;
@@ -18,6 +19,7 @@ use super::packed::{Packed, Rows};
 use super::rank_tree::{RankTree, RankTreeIter};
 use super::string::StringValue;
 use super::table;
+pub(crate) use filler::SortedSetFiller;
 use packed::{PackedSortedSet, next_entry};
 
 /// Members with scores, ordered by score and then by the bytes of the member. Scores are never NaN.
@@ -62,6 +64,14 @@ impl SortedSet {
     /// An empty sorted set with encoding `listpack`.
     pub(crate) fn new() -> SortedSet {
         SortedSet(Encoding::Packed(PackedSortedSet(Packed::new())))
+    }
+
+    /// A set of distinct members in any order, with the encoding that fits them. So only a result that is packed loses
+    /// the sign of zero, as that of ZUNIONSTORE does in Redis 7.0.
+    pub(crate) fn of(entries: Vec<(&[u8], f64)>, limits: &EncodingLimits) -> SortedSet {
+        let fits = entries.len() <= limits.zset_max_listpack_entries
+            && entries.iter().all(|(member, _)| member.len() <= limits.zset_max_listpack_value);
+        SortedSet(if fits { Encoding::Packed(PackedSortedSet::of(entries)) } else { tree_of(entries.into_iter()) })
     }
 
     /// The number of members.
@@ -147,14 +157,15 @@ impl SortedSet {
         self.rank(member).map(|rank| self.len() - 1 - rank)
     }
 
-    /// Removes and returns the member with the lowest score.
-    pub(crate) fn pop_min(&mut self) -> Option<(StringValue, f64)> {
-        self.pop(0)
-    }
-
-    /// Removes and returns the member with the highest score.
-    pub(crate) fn pop_max(&mut self) -> Option<(StringValue, f64)> {
-        self.pop(self.len().checked_sub(1)?)
+    /// Removes and returns the members at `ranks`, which must exist, in ascending order.
+    pub(crate) fn take_range<T: FromIterator<(StringValue, f64)>>(&mut self, ranks: Range<usize>) -> T {
+        let owned = |(member, score)| (StringValue::from_byte_string(member), score);
+        if let Encoding::Tree(tree) = &mut self.0 {
+            return ranks.clone().filter_map(|_| tree.pop(ranks.start)).map(owned).collect();
+        }
+        let taken = self.range(ranks.clone()).map(|(member, score)| owned((ByteString::from(member), score))).collect();
+        self.remove_range(ranks);
+        taken
     }
 
     /// The ranks of the members whose scores are within the bounds; empty if the bounds are in the wrong order. O(log
@@ -218,10 +229,19 @@ impl SortedSet {
     }
 
     /// The member at `index` in an order that stays the same until the next write; for random choices. O(1).
-    pub(crate) fn nth_unordered(&self, index: usize) -> Option<(&[u8], f64)> {
+    fn nth_unordered(&self, index: usize) -> Option<(&[u8], f64)> {
         match &self.0 {
             Encoding::Packed(packed) => packed.entry(index),
             Encoding::Tree(tree) => tree.entry(index),
+        }
+    }
+
+    /// Finds many members by an index, each in O(1) also in a packed set; for random choices. The index must exist.
+    pub(crate) fn by_index<'a>(&'a self) -> impl Fn(usize) -> (&'a [u8], f64) {
+        let listed = matches!(self.0, Encoding::Packed(_)).then(|| Vec::from_iter(self.iter()));
+        move |index| match &listed {
+            Some(entries) => entries[index],
+            None => self.nth_unordered(index).expect("the index exists"),
         }
     }
 
@@ -249,24 +269,6 @@ impl SortedSet {
         }
     }
 
-    /// Chooses the encoding by the current content, as ZUNIONSTORE, ZINTERSTORE and ZDIFFSTORE of Redis 7.0 do for
-    /// their result.
-    pub(crate) fn choose_encoding(&mut self, limits: &EncodingLimits) {
-        let fits = self.len() <= limits.zset_max_listpack_entries
-            && self.iter().all(|(member, _)| member.len() <= limits.zset_max_listpack_value);
-        match &self.0 {
-            Encoding::Tree(_) if fits => {
-                let mut packed = PackedSortedSet(Packed::new());
-                self.iter().rev().for_each(|(member, score)| packed.add(member, score));
-                self.0 = Encoding::Packed(packed);
-            }
-            Encoding::Packed(_) if !fits => {
-                self.make_tree();
-            }
-            _ => {}
-        }
-    }
-
     /// The reply of OBJECT ENCODING in Redis 7.0: `listpack` or `skiplist`.
     pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
@@ -288,18 +290,6 @@ impl SortedSet {
             Encoding::Packed(packed) => packed.0.data_bytes(),
             Encoding::Tree(tree) => tree.data_bytes(),
         }
-    }
-
-    fn pop(&mut self, rank: usize) -> Option<(StringValue, f64)> {
-        let (member, score) = match &mut self.0 {
-            Encoding::Packed(packed) => {
-                let popped = packed.entry(rank).map(|(member, score)| (ByteString::from(member), score))?;
-                packed.remove_ranks(rank..rank + 1);
-                popped
-            }
-            Encoding::Tree(tree) => tree.pop(rank)?,
-        };
-        Some((StringValue::from_byte_string(member), score))
     }
 
     fn partition_point(&self, before: impl FnMut(&[u8], f64) -> bool) -> usize {
@@ -335,12 +325,8 @@ impl SortedSet {
 
     /// Converts to a tree if necessary, and returns it.
     fn make_tree(&mut self) -> &mut RankTree {
-        if let Encoding::Packed(_) = &self.0 {
-            let mut tree = RankTree::new();
-            for (member, score) in self.iter() {
-                tree.add(ByteString::from(member), score);
-            }
-            self.0 = Encoding::Tree(CowBox::new(tree));
+        if let Encoding::Packed(packed) = &self.0 {
+            self.0 = tree_of(packed.entries());
         }
         match &mut self.0 {
             Encoding::Tree(tree) => tree,
@@ -361,6 +347,13 @@ impl SortedSet {
             Encoding::Tree(tree) => tree.unshare(),
         }
     }
+}
+
+/// The members must be distinct.
+fn tree_of<'a>(entries: impl Iterator<Item = (&'a [u8], f64)>) -> Encoding {
+    let mut tree = RankTree::new();
+    entries.for_each(|(member, score)| tree.add(ByteString::from(member), score));
+    Encoding::Tree(CowBox::new(tree))
 }
 
 /// Members of a [`SortedSet`] with their scores, from either end.

@@ -14,25 +14,23 @@ pub(super) const LEASES_NOTE: &[u8] = b"holdfast-field-leases";
 pub(super) fn leases_note(value: &Value) -> Option<Vec<u8>> {
     let Value::Hash(hash) = value else { return None };
     hash.first_deadline(false)?;
-    Some(hash.iter().map(|(field, _)| u8::from(hash.deadline(field).is_some_and(|it| !it.is_unix()))).collect())
+    Some(hash.rows().map(|row| u8::from(row.deadline.is_some_and(|it| !it.is_unix()))).collect())
 }
 
 /// Converts the deadlines that `note` marks back to server time, which is ahead of the image's time by `lead_ms`.
 pub(super) fn restore_leases(hash: &mut Hash, note: &[u8], lead_ms: i64) {
-    let marked = hash.iter().zip(note).filter(|(_, mark)| **mark == 1);
-    let leases: Vec<_> = marked.filter_map(|((field, _), _)| Some((field.to_vec(), hash.deadline(field)?))).collect();
-    for (field, deadline) in leases {
-        hash.set_deadline(&field, FieldDeadline::new(deadline.at_ms().saturating_add(lead_ms), false));
-    }
+    let marked = hash.rows().zip(note).filter(|(_, mark)| **mark == 1);
+    let lease = |deadline: FieldDeadline| FieldDeadline::new(deadline.at_ms().saturating_add(lead_ms), false);
+    let leases = Vec::from_iter(marked.filter_map(|(row, _)| Some((row.field.to_vec(), lease(row.deadline?)))));
+    hash.set_deadlines(&leases);
 }
 
 /// Converts the Unix times of a hash from an image, which are those of `clock`, to server time.
 pub(super) fn convert_to_server_time(value: &mut Value, clock: UnixClock) {
     let Value::Hash(hash) = value else { return };
-    let deadlines: Vec<_> = hash.deadlines().map(|(field, deadline)| (field.to_vec(), deadline.at_ms())).collect();
-    for (field, unix_ms) in deadlines {
-        hash.set_deadline(&field, FieldDeadline::new(clock.deadline(unix_ms).at.0, false));
-    }
+    let convert = |deadline: FieldDeadline| FieldDeadline::new(clock.deadline(deadline.at_ms()).at.0, false);
+    let deadlines = Vec::from_iter(hash.deadlines().map(|(field, deadline)| (field.to_vec(), convert(deadline))));
+    hash.set_deadlines(&deadlines);
 }
 
 /// The commands that set the deadlines of the fields in a payload of RESTORE again, in the same Unix time.

@@ -146,9 +146,7 @@ impl DbHandle<'_> {
     /// Removes the expired fields from a value that is not stored yet. Returns false if they were all that it had.
     pub(crate) fn prune_fields(&self, value: &mut Value) -> bool {
         let Some(hash) = expiring_hash_mut(value) else { return true };
-        for field in hash.expired_fields(self.field_time(), usize::MAX) {
-            hash.remove(&field);
-        }
+        hash.remove_expired(self.field_time());
         !hash.is_empty()
     }
 

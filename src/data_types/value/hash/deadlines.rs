@@ -1,8 +1,10 @@
 //! The deadlines of hash fields. A hash only stores them, and hides fields on request: the keyspace has the clock, and
 //! decides when an expired field is deleted.
 
+use ahash::AHashMap;
+
 use super::packed::PackedHash;
-use super::{Encoding, Hash, Stored};
+use super::{Encoding, FieldRow, Hash, Stored};
 use crate::data_types::value::byte_string::{CowBox, UnalignedBox};
 use crate::data_types::value::scalar::Scalar;
 
@@ -118,6 +120,17 @@ impl Hash {
         deadline.filter(|deadline| self.shows(*deadline))
     }
 
+    /// All fields with their values and deadlines, in the order of [`Hash::iter`].
+    pub(crate) fn rows(&self) -> impl Iterator<Item = FieldRow<'_>> {
+        let (packed, pairs) = match self.stored() {
+            Stored::Packed(packed) => (Some(packed.rows()), None),
+            Stored::Table(_) => (None, Some(self.iter())),
+        };
+        let is_shown = |row: &FieldRow<'_>| row.deadline.is_none_or(|deadline| self.shows(deadline));
+        let row_of = |(field, value)| FieldRow { field, value, deadline: self.deadline(field) };
+        packed.into_iter().flatten().filter(is_shown).chain(pairs.into_iter().flatten().map(row_of))
+    }
+
     /// The fields that have a deadline, in no defined order.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = (&[u8], FieldDeadline)> {
         let (packed, table) = match self.stored() {
@@ -131,28 +144,31 @@ impl Hash {
     /// Sets the deadline of a field; returns false if the field is missing. O(log n) for a large hash.
     pub(crate) fn set_deadline(&mut self, field: &[u8], deadline: FieldDeadline) -> bool {
         match &mut self.0 {
-            Encoding::Packed(packed) => {
-                let exists = packed.find(field).is_ok();
-                if exists {
-                    packed.set_deadline(field, Some(deadline));
-                }
-                exists
-            }
+            Encoding::Packed(packed) => packed.set_deadline(field, deadline),
             Encoding::Table(table) => table.set_deadline(field, deadline),
             Encoding::Hiding(_) => self.stored_mut(field).set_deadline(field, deadline),
         }
     }
 
+    /// [`Hash::set_deadline`] for many fields; returns false if one is missing. A packed hash is rewritten once.
+    pub(crate) fn set_deadlines(&mut self, deadlines: &[(impl AsRef<[u8]>, FieldDeadline)]) -> bool {
+        let deadlines = deadlines.iter().map(|(field, deadline)| (field.as_ref(), *deadline));
+        let packed = match &mut self.0 {
+            Encoding::Packed(packed) if deadlines.len() > 1 => packed,
+            _ => return deadlines.filter(|(field, deadline)| !self.set_deadline(field, *deadline)).count() == 0,
+        };
+
+        let mut unused: AHashMap<_, _> = deadlines.collect();
+        let rows = packed.rows().map(|row| FieldRow { deadline: unused.remove(row.field).or(row.deadline), ..row });
+        *packed = PackedHash::with_deadlines(rows);
+        packed.drop_unused_deadlines();
+        unused.is_empty()
+    }
+
     /// Makes a field persistent; returns false if it had no deadline. O(log n) for a large hash.
     pub(crate) fn remove_deadline(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
-            Encoding::Packed(packed) => {
-                let had_deadline = packed.deadline(field).is_some();
-                if had_deadline {
-                    packed.set_deadline(field, None);
-                }
-                had_deadline
-            }
+            Encoding::Packed(packed) => packed.remove_deadline(field),
             Encoding::Table(table) => table.remove_deadline(field),
             Encoding::Hiding(_) => self.stored_mut(field).remove_deadline(field),
         }
@@ -193,6 +209,22 @@ impl Hash {
                 expired.take(count_max).map(|row| row.field.to_vec()).collect()
             }
             Stored::Table(table) => table.expired_fields(now).take(count_max).map(<[u8]>::to_vec).collect(),
+        }
+    }
+
+    /// Removes the fields that [`Hash::expired_len`] counts. A packed hash is rewritten once.
+    pub(crate) fn remove_expired(&mut self, now: FieldTime) {
+        match &mut self.0 {
+            Encoding::Packed(packed) if packed.rows().any(|row| now.is_after(row.deadline)) => {
+                *packed = PackedHash::with_deadlines(packed.rows().filter(|row| !now.is_after(row.deadline)));
+                packed.drop_unused_deadlines();
+            }
+            Encoding::Packed(_) => {}
+            Encoding::Table(_) | Encoding::Hiding(_) => {
+                for field in self.expired_fields(now, usize::MAX) {
+                    self.remove(&field);
+                }
+            }
         }
     }
 
@@ -266,6 +298,9 @@ mod tests {
         assert_eq!((hash.len(), hash.iter().count(), hash.is_empty()), (twin.len(), twin.len(), twin.is_empty()));
         assert_eq!(&hash.iter().map(|(field, value)| entry(field, value)).collect::<Twin>(), twin);
         assert!(hash.iter().eq((0..).map_while(|index| hash.nth(index))));
+        assert!(hash.iter().eq((0..hash.len()).map(hash.by_index())));
+        let rows = hash.iter().map(|(field, value)| (field, value, hash.deadline(field)));
+        assert!(rows.eq(hash.rows().map(|row| (row.field, row.value, row.deadline))));
         assert!((0..=u8::MAX).all(|field| hash.contains(&[field]) == twin.contains_key(&[field][..])));
 
         let mut scanned = Twin::new();
@@ -331,6 +366,10 @@ mod tests {
 
                 hash.reveal();
                 assert_reads(&hash, &twin);
+                let mut pruned = hash.clone();
+                pruned.remove_expired(now);
+                assert_reads(&pruned, &visible);
+                prop_assert_eq!(pruned.has_deadlines(), visible.values().any(|(_, deadline)| deadline.is_some()));
                 let deadlines = || twin.values().filter_map(|(_, deadline)| *deadline);
                 prop_assert_eq!(hash.has_deadlines(), deadlines().next().is_some());
                 prop_assert_eq!(hash.first_deadline(is_unix), deadlines().filter(|it| it.is_unix() == is_unix).min());

@@ -15,10 +15,10 @@ const NO_DEADLINE: Scalar<'_> = Scalar::Int(0);
 pub(super) struct PackedHash(pub(super) Packed);
 
 /// A field with all that belongs to it.
-pub(super) struct FieldRow<'a> {
-    pub(super) field: &'a [u8],
-    pub(super) value: Scalar<'a>,
-    pub(super) deadline: Option<FieldDeadline>,
+pub(crate) struct FieldRow<'a> {
+    pub(crate) field: &'a [u8],
+    pub(crate) value: Scalar<'a>,
+    pub(crate) deadline: Option<FieldDeadline>,
 }
 
 /// The offsets of a row; valid until the next write.
@@ -47,15 +47,14 @@ impl PackedHash {
         PackedHash(pairs.flat_map(|(field, value)| [Scalar::Bytes(field), value]).collect())
     }
 
+    /// A hash in the form with deadlines. The fields must be distinct.
+    pub(super) fn with_deadlines<'a>(rows: impl Iterator<Item = FieldRow<'a>>) -> PackedHash {
+        PackedHash(rows.flat_map(|row| [element_of(row.deadline), Scalar::Bytes(row.field), row.value]).collect())
+    }
+
     #[inline]
     pub(super) fn len(&self) -> usize {
-        let mut elements = self.0.elements();
-        let mut len = 0;
-        while next_name(&mut elements).is_some() {
-            elements.pass();
-            len += 1;
-        }
-        len
+        if self.has_deadlines() { self.0.len() / 3 } else { self.0.len() / 2 }
     }
 
     #[inline]
@@ -109,6 +108,17 @@ impl PackedHash {
         }
     }
 
+    /// Adds a field that must be absent.
+    pub(super) fn push_row(&mut self, FieldRow { field, value, deadline }: FieldRow<'_>) {
+        if deadline.is_none() && !self.has_deadlines() {
+            return self.0.insert(self.0.data_bytes(), [Scalar::Bytes(field), value]);
+        }
+        if !self.has_deadlines() {
+            *self = PackedHash::with_deadlines(self.rows());
+        }
+        self.0.insert(self.0.data_bytes(), [element_of(deadline), Scalar::Bytes(field), value]);
+    }
+
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {
         let Ok(found) = self.find(field) else { return false };
         self.0.remove(found.start..found.end);
@@ -123,19 +133,32 @@ impl PackedHash {
         next_row(&mut self.0.elements_from(found.start))?.deadline
     }
 
-    /// Gives a field that must exist a deadline, or none.
-    pub(super) fn set_deadline(&mut self, field: &[u8], deadline: Option<FieldDeadline>) {
-        if !self.has_deadlines() {
-            self.0 = self.rows().flat_map(|row| [NO_DEADLINE, Scalar::Bytes(row.field), row.value]).collect();
+    /// Returns false if the field is missing.
+    pub(super) fn set_deadline(&mut self, field: &[u8], deadline: FieldDeadline) -> bool {
+        if !self.has_deadlines() && self.find(field).is_ok() {
+            *self = PackedHash::with_deadlines(self.rows());
         }
-
-        let Ok(Found { start, .. }) = self.find(field) else { unreachable!("the field exists") };
-        let end = self.0.elements_from(start).after(1).offset();
-        self.0.splice(start..end, [deadline.map_or(NO_DEADLINE, |deadline| Scalar::Int(deadline.to_bits()))]);
-        self.drop_unused_deadlines();
+        self.find(field).map(|found| self.replace_deadline(found, Some(deadline))).is_ok()
     }
 
-    fn drop_unused_deadlines(&mut self) {
+    /// Returns false if the field has no deadline.
+    pub(super) fn remove_deadline(&mut self, field: &[u8]) -> bool {
+        let Some(found) = self.has_deadlines().then(|| self.find(field).ok()).flatten() else { return false };
+        let had_deadline = self.0.elements_from(found.start).next() != Some(NO_DEADLINE);
+        if had_deadline {
+            self.replace_deadline(found, None);
+            self.drop_unused_deadlines();
+        }
+        had_deadline
+    }
+
+    /// The hash must have the form with deadlines.
+    fn replace_deadline(&mut self, Found { start, .. }: Found, deadline: Option<FieldDeadline>) {
+        let end = self.0.elements_from(start).after(1).offset();
+        self.0.splice(start..end, [element_of(deadline)]);
+    }
+
+    pub(super) fn drop_unused_deadlines(&mut self) {
         if self.rows().all(|row| row.deadline.is_none()) {
             *self = self.without_deadlines();
         }
@@ -155,6 +178,10 @@ impl PackedHash {
     pub(super) fn pairs<'a>(&'a self, hidden_at: Option<&'a FieldTime>) -> PackedPairs<'a> {
         PackedPairs { elements: self.0.elements(), hidden_at }
     }
+}
+
+fn element_of(deadline: Option<FieldDeadline>) -> Scalar<'static> {
+    deadline.map_or(NO_DEADLINE, |deadline| Scalar::Int(deadline.to_bits()))
 }
 
 /// Reads a row up to its value.

@@ -154,16 +154,29 @@ fn step(hash: &mut Hash, model: &mut Model, op: Op, limits: &EncodingLimits) -> 
 
 proptest! {
     #[test]
-    fn many_pairs_at_once_give_the_same_hash_as_one_by_one(
-        pairs in prop::collection::vec(["[a-z]{2}", "[0-9]{1,3}"], 25..50),
-        (hash_max_listpack_entries, hash_max_listpack_value) in (35usize..60, 2usize..8),
+    fn many_fields_at_once_give_the_same_hash_as_one_by_one(
+        rows in prop::collection::vec(("[a-k]{2}", "[0-9]{1,3}", prop::option::weighted(0.05, 1i64..99)), 0..120),
+        later in prop::collection::vec(("[a-k]{2}", 1i64..99), 0..4),
+        (hash_max_listpack_entries, hash_max_listpack_value) in (35usize..120, 2usize..8),
     ) {
         let limits = EncodingLimits { hash_max_listpack_entries, hash_max_listpack_value, ..Default::default() };
         let (mut at_once, mut one_by_one) = (Hash::new(), Hash::new());
-        let new = pairs.iter().filter(|[field, value]| one_by_one.insert(field.as_bytes(), value.as_bytes(), &limits));
-        prop_assert_eq!(at_once.insert_all(&pairs, &limits), new.count());
-        prop_assert!(at_once.iter().eq(one_by_one.iter()) && at_once.encoding() == one_by_one.encoding());
-        prop_assert_eq!(at_once.insert_all(&pairs, &limits), 0);
+        for part in rows.chunks(70) {
+            let mut filler = at_once.filler(&limits);
+            for (field, value, at_ms) in part {
+                let (field, value) = (field.as_bytes(), value.as_bytes());
+                let deadline = at_ms.map(|at_ms| FieldDeadline::new(at_ms, false));
+                prop_assert_eq!(filler.insert(field, value, deadline), one_by_one.insert(field, value, &limits));
+                deadline.map(|deadline| one_by_one.set_deadline(field, deadline));
+            }
+        }
+        prop_assert_eq!((&at_once, at_once.encoding()), (&one_by_one, one_by_one.encoding()));
+
+        let later = Vec::from_iter(later.iter().map(|(field, at_ms)| (field, FieldDeadline::new(*at_ms, true))));
+        let found = later.iter().filter(|(field, deadline)| one_by_one.set_deadline(field.as_bytes(), *deadline));
+        prop_assert_eq!(at_once.set_deadlines(&later), found.count() == later.len());
+        prop_assert_eq!((&at_once, at_once.encoding()), (&one_by_one, one_by_one.encoding()));
+        prop_assert!(at_once.iter().eq(one_by_one.iter()));
     }
 
     #[test]

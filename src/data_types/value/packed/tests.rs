@@ -72,6 +72,7 @@ proptest! {
             let start = start % (model.len() + 1);
             let end = model.len().min(start + count);
             let [from, to] = [start, end].map(|index| packed.elements().after(index).offset());
+            prop_assert_eq!(packed.offsets_of(start..start + count), from..to);
             match action {
                 0..3 => {
                     packed.insert(from, [first.scalar(), second.scalar()]);
@@ -90,6 +91,7 @@ proptest! {
             }
             prop_assert_eq!(&content(&packed), &model);
             prop_assert_eq!((packed.elements().count(), packed.is_empty()), (model.len(), model.is_empty()));
+            prop_assert_eq!((packed.len(), packed.data_bytes()), (model.len(), packed.elements().end_offset()));
             prop_assert!(packed.bytes().len() <= 2 * room_for(packed.data_bytes()));
         }
         prop_assert!(clones.iter().all(|(clone, model)| content(clone) == *model));

@@ -143,3 +143,21 @@ proptest! {
         prop_assert!(stayed.is_subset(&visited));
     }
 }
+
+proptest! {
+    #[test]
+    fn many_members_at_once_give_the_same_set_as_one_by_one(
+        repeated in 0usize..40,
+        members in prop::collection::vec(prop_oneof![20 => "[a-c0-2]{0,3}", 1 => "a{65}"], 0..40),
+    ) {
+        let limits = EncodingLimits::default();
+        let (mut at_once, mut one_by_one) = (Set::new(), Set::new());
+        let mut filler = at_once.filler(&limits);
+        // The repetitions use up the searches while the set is still packed.
+        for member in std::iter::repeat_n(&b"x"[..], repeated).chain(members.iter().map(String::as_bytes)) {
+            prop_assert_eq!(filler.insert(member), one_by_one.insert(member, &limits));
+        }
+        prop_assert_eq!(at_once.memory_usage(), one_by_one.memory_usage());
+        prop_assert!((0..at_once.len()).map(at_once.by_index()).eq(one_by_one.iter()));
+    }
+}

@@ -1,5 +1,6 @@
 //! [`PackedSortedSet`]: a sorted set with the encoding `listpack`. It applies no limits.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use crate::data_types::value::packed::{Elements, Packed, Rows, is_same};
@@ -19,8 +20,16 @@ pub(super) struct Found {
 }
 
 impl PackedSortedSet {
+    /// A set of distinct members in any order.
+    pub(super) fn of(mut entries: Vec<(&[u8], f64)>) -> PackedSortedSet {
+        entries.sort_unstable_by(order);
+        let scores = Vec::from_iter(entries.iter().map(|(_, score)| score.to_le_bytes()));
+        let rows = entries.iter().zip(&scores).flat_map(|((member, _), score)| row_of(member, score));
+        PackedSortedSet(rows.collect())
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.0.elements().count() / 2
+        self.0.len() / 2
     }
 
     /// Looks for a member. If it is missing, the error is the number of members.
@@ -42,11 +51,23 @@ impl PackedSortedSet {
     /// Adds a member that must be absent.
     pub(super) fn add(&mut self, member: &[u8], score: f64) {
         let (_, offset) = self.seek(|other, other_score| compare((other_score, other), (score, member)).is_lt());
+        self.0.insert(offset, row_of(member, &score.to_le_bytes()));
+    }
 
-        // A listpack of Redis also stores an integral score as an integer, and so loses the sign of zero.
-        let (int, bytes) = (score as i64, score.to_le_bytes());
-        let score = if int as f64 == score { Scalar::Int(int) } else { Scalar::Bytes(&bytes) };
-        self.0.insert(offset, [Scalar::Bytes(member), score]);
+    /// Adds a member that must be absent, at the end. Until [`PackedSortedSet::sort`], ranks may be wrong.
+    pub(super) fn push(&mut self, member: &[u8], score: f64) {
+        self.0.insert(self.0.data_bytes(), row_of(member, &score.to_le_bytes()));
+    }
+
+    pub(super) fn sort(&mut self) {
+        if !self.entries().is_sorted_by(|a, b| order(a, b).is_le()) {
+            *self = PackedSortedSet::of(self.entries().collect());
+        }
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
+        let mut elements = self.0.elements();
+        std::iter::from_fn(move || next_entry(&mut elements))
     }
 
     /// The number of members for which `before` returns true; these must be the first in the order.
@@ -80,6 +101,18 @@ impl PackedSortedSet {
     pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
         self.0.remove_at(2 * ranks.start..2 * ranks.end);
     }
+}
+
+fn order(a: &(&[u8], f64), b: &(&[u8], f64)) -> Ordering {
+    compare((a.1, a.0), (b.1, b.0))
+}
+
+/// The elements for a member and the bytes of its score.
+fn row_of<'a>(member: &'a [u8], bytes: &'a [u8; 8]) -> [Scalar<'a>; 2] {
+    // A listpack of Redis also stores an integral score as an integer, and so loses the sign of zero.
+    let score = f64::from_le_bytes(*bytes);
+    let int = score as i64;
+    [Scalar::Bytes(member), if int as f64 == score { Scalar::Int(int) } else { Scalar::Bytes(bytes) }]
 }
 
 /// Reads a member and its score.

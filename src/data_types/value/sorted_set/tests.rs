@@ -27,6 +27,10 @@ fn owned<'a>(entries: impl Iterator<Item = (&'a [u8], f64)>) -> Vec<(Vec<u8>, f6
     entries.map(|(member, score)| (member.to_vec(), score)).collect()
 }
 
+fn take(set: &mut SortedSet, ranks: Range<usize>) -> Vec<(Vec<u8>, f64)> {
+    set.take_range::<Vec<_>>(ranks).into_iter().map(|(member, score)| (member.to_vec(), score)).collect()
+}
+
 #[test]
 fn infinite_scores_are_at_the_ends() {
     for entries in [0, 128] {
@@ -37,8 +41,8 @@ fn infinite_scores_are_at_the_ends() {
         assert_eq!(set.score(b"high"), Some(f64::INFINITY));
         let finite = set.ranks_by_score(Bound::Excluded(f64::NEG_INFINITY), Bound::Excluded(f64::INFINITY));
         assert_eq!(owned(set.range(finite)), [(b"mid".to_vec(), 0.0)]);
-        assert_eq!(set.pop_max().map(|(member, _)| member.to_vec()), Some(b"high".to_vec()));
-        assert_eq!(set.pop_min().map(|(member, _)| member.to_vec()), Some(b"low".to_vec()));
+        assert_eq!(take(&mut set, 2..3), [(b"high".to_vec(), f64::INFINITY)]);
+        assert_eq!(take(&mut set, 0..1), [(b"low".to_vec(), f64::NEG_INFINITY)]);
     }
 }
 
@@ -64,25 +68,20 @@ fn packed_scores_are_exact() {
 }
 
 #[test]
-fn choose_encoding_depends_on_the_content() {
-    let mut set = SortedSet::new();
-    set.insert(&[b'm'; 65], 1.0, &limits(128));
-    set.insert(b"short", 2.0, &limits(128));
-    set.choose_encoding(&limits(128));
-    assert_eq!(set.encoding(), "skiplist");
-    set.remove(&[b'm'; 65]);
-    assert_eq!(set.encoding(), "skiplist");
-    set.choose_encoding(&limits(128));
-    assert_eq!((set.encoding(), set.score(b"short")), ("listpack", Some(2.0)));
-    set.choose_encoding(&limits(0));
-    assert_eq!((set.encoding(), set.score(b"short")), ("skiplist", Some(2.0)));
+fn encoding_of_a_result_depends_on_its_content() {
+    for (member, entries, encoding) in [(64, 128, "listpack"), (65, 128, "skiplist"), (64, 1, "skiplist")] {
+        let member = vec![b'm'; member];
+        let set = SortedSet::of(vec![(b"short", 2.5), (&member, 1.0)], &limits(entries));
+        assert_eq!(set.encoding(), encoding);
+        assert_eq!(owned(set.iter()), [(member, 1.0), (b"short".to_vec(), 2.5)]);
+    }
 }
 
 #[derive(Debug, Clone)]
 enum Op {
     Insert(Vec<u8>, f64),
     Remove(Vec<u8>),
-    Pop(bool),
+    Pop(bool, usize),
     RemoveRange(usize, usize),
     RemoveScores(f64, f64),
 }
@@ -94,7 +93,7 @@ fn op() -> impl Strategy<Value = Op> {
         10 => (member(), score()).prop_map(|(member, score)| Op::Insert(member, score)),
 
         3 => member().prop_map(Op::Remove),
-        1 => any::<bool>().prop_map(Op::Pop),
+        1 => (any::<bool>(), 0usize..4).prop_map(|(min, count)| Op::Pop(min, count)),
         1 => (0usize..40, 0usize..5).prop_map(|(start, len)| Op::RemoveRange(start, start + len)),
         1 => (score(), 0i8..2).prop_map(|(min, span)| Op::RemoveScores(min, min + f64::from(span) / 2.0)),
     ]
@@ -112,12 +111,11 @@ fn step(set: &mut SortedSet, model: &mut Model, op: Op, limits: &EncodingLimits)
             assert_eq!(set.insert(&member, score, limits), expected);
         }
         Op::Remove(member) => assert_eq!(set.remove(&member), model.remove(&member).is_some()),
-        Op::Pop(min) => {
-            let popped = if min { set.pop_min() } else { set.pop_max() };
-            let order = in_order(model);
-            let expected = if min { order.first() } else { order.last() };
-            assert_eq!(popped.map(|(member, score)| (member.to_vec(), score)).as_ref(), expected);
-            if let Some((member, _)) = expected {
+        Op::Pop(min, count) => {
+            let (order, count) = (in_order(model), count.min(model.len()));
+            let ranks = if min { 0..count } else { order.len() - count..order.len() };
+            assert_eq!(take(set, ranks.clone()), order[ranks.clone()]);
+            for (member, _) in &order[ranks] {
                 model.remove(member);
             }
         }
@@ -180,12 +178,30 @@ proptest! {
             let expected: Vec<_> = order.iter().filter(within).cloned().collect();
             prop_assert_eq!(owned(set.range(set.ranks_by_score(bounds.0, bounds.1))), expected);
         }
-        let unordered: BTreeSet<_> = (0..set.len()).filter_map(|index| Some(set.nth_unordered(index)?.0)).collect();
+        let unordered: BTreeSet<_> = (0..set.len()).map(set.by_index()).map(|(member, _)| member).collect();
         prop_assert_eq!(unordered.len(), model.len());
         prop_assert_eq!(set.random(&mut SmallRng::seed_from_u64(seed)).is_some(), !model.is_empty());
         prop_assert!(set == set.clone());
         order.reverse();
         prop_assert_eq!(owned(set.iter().rev()), order);
+    }
+
+    #[test]
+    fn many_members_at_once_give_the_same_set_as_one_by_one(
+        entries in prop::collection::vec(("[a-k]{2}", prop_oneof![Just(-0.0), Just(0.5), -9.0..9.0]), 0..120),
+        entries_max in 35usize..120,
+    ) {
+        let (mut at_once, mut one_by_one, limits) = (SortedSet::new(), SortedSet::new(), limits(entries_max));
+        for part in entries.chunks(70) {
+            at_once.fill(&limits, |filler| {
+                for (member, score) in part.iter().map(|(member, score)| (member.as_bytes(), *score)) {
+                    assert_eq!(filler.score(member), one_by_one.score(member));
+                    assert_eq!(filler.insert(member, score), one_by_one.insert(member, score, &limits));
+                }
+            });
+        }
+        let exact = |set: &SortedSet| format!("{} {set:?}", set.encoding());
+        prop_assert_eq!(exact(&at_once), exact(&one_by_one));
     }
 
     #[test]

@@ -190,7 +190,7 @@ fn load(value: Option<&Value>, places: Range<usize>, reversed: bool) -> Result<V
     let mut elements: Vec<Vec<u8>> = match value {
         None => Vec::new(),
         Some(Value::List(list)) => list.range(range).map(Scalar::to_vec).collect(),
-        Some(Value::Set(set)) => range.filter_map(|index| set.nth(index)).map(Scalar::to_vec).collect(),
+        Some(Value::Set(set)) => range.map(set.by_index()).map(Scalar::to_vec).collect(),
         Some(Value::SortedSet(set)) => set.range(range).map(|(member, _)| member.to_vec()).collect(),
         Some(Value::String(_) | Value::Hash(_) | Value::Stream(_)) => return Err(CommandError::WrongType),
     };

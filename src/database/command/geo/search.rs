@@ -187,9 +187,11 @@ fn search(cx: &mut DataContext<'_>, spec: &Spec, form: Form, out: &mut dyn Sink)
         return Err(CommandError::Syntax);
     }
     let mut result = SortedSet::new();
-    for one in &found {
-        result.insert(one.member, if query.options.stores_distance { one.distance } else { one.score }, cx.limits);
-    }
+    result.fill(cx.limits, |result| {
+        for one in &found {
+            result.insert(one.member, if query.options.stores_distance { one.distance } else { one.score });
+        }
+    });
     out.int(result.len() as i64);
     let event_name = if form == Form::SearchAndStore { "geosearchstore" } else { "georadiusstore" };
     store(&mut cx.keys, cx.args[destination_at], Value::SortedSet(result), event_name);

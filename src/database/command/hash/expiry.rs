@@ -178,10 +178,10 @@ fn write_deadlines(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit)
     let fields = only_fields(cx.args)?;
     out.array(fields.len());
     for field in fields {
-        out.int(match hash.filter(|hash| hash.contains(field)).map(|hash| hash.deadline(field)) {
+        out.int(match hash.and_then(|hash| hash.deadline(field)) {
+            None if hash.is_some_and(|hash| hash.contains(field)) => NO_DEADLINE,
             None => NO_FIELD,
-            Some(None) => NO_DEADLINE,
-            Some(Some(deadline)) => ((deadline.server_ms(offset_ms) - zero_ms).max(0) + unit_ms - 1) / unit_ms,
+            Some(deadline) => ((deadline.server_ms(offset_ms) - zero_ms).max(0) + unit_ms - 1) / unit_ms,
         });
     }
     Ok(())

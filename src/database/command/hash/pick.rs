@@ -64,26 +64,23 @@ fn hrandfield(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     };
     let (count, with_values) = args::random_count(count, &cx.args[3..], "WITHVALUES")?;
-    let pairs = match cx.keys.read_as::<Hash>(cx.args[1])? {
-        Some(hash) if count != 0 => Pairs { hash, with_values },
-        _ => {
-            out.array(0);
-            return Ok(());
-        }
+    let Some(hash) = cx.keys.read_as::<Hash>(cx.args[1])?.filter(|_| count != 0) else {
+        out.array(0);
+        return Ok(());
     };
-    let len = pairs.hash.len();
-    let wanted = count.unsigned_abs() as usize;
+    let (pairs, pair_at) = (Pairs { with_values }, hash.by_index());
+    let (len, wanted) = (hash.len(), count.unsigned_abs() as usize);
     if count < 0 {
         pairs.write_header(wanted, out);
         for _ in 0..wanted {
-            pairs.write_at(cx.random.random_range(0..len), out);
+            pairs.write(pair_at(cx.random.random_range(0..len)), out);
             if out.overflows() {
                 break;
             }
         }
     } else if wanted >= len {
         pairs.write_header(len, out);
-        pairs.hash.iter().for_each(|pair| pairs.write(pair, out));
+        hash.iter().for_each(|pair| pairs.write(pair, out));
     } else {
         pairs.write_header(wanted, out);
         // Floyd's algorithm for distinct random numbers: every selection is equally likely, and it uses only as many
@@ -93,26 +90,21 @@ fn hrandfield(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             let at = cx.random.random_range(0..=last);
             let at = if drawn.insert(at) { at } else { last };
             drawn.insert(at);
-            pairs.write_at(at, out);
+            pairs.write(pair_at(at), out);
         }
     }
     Ok(())
 }
 
 /// The reply of HRANDFIELD: with values a flat list in RESP2, and a list of pairs in RESP3.
-struct Pairs<'a> {
-    hash: &'a Hash,
+struct Pairs {
     with_values: bool,
 }
 
-impl Pairs<'_> {
+impl Pairs {
     fn write_header(&self, count: usize, out: &mut dyn Sink) {
         let flat = self.with_values && !out.resp3();
         out.array(if flat { count * 2 } else { count });
-    }
-
-    fn write_at(&self, index: usize, out: &mut dyn Sink) {
-        self.write(self.hash.nth(index).expect("an index below the length"), out);
     }
 
     fn write(&self, (field, value): (&[u8], Scalar<'_>), out: &mut dyn Sink) {

@@ -23,10 +23,11 @@ pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [
 /// Applies the effect with these words after the key; `None` if they are invalid.
 pub(in crate::database::command) fn apply(mut keys: DbHandle<'_>, key: &[u8], words: &[&[u8]]) -> Option<()> {
     let (hash, (pairs, [])) = (keys.write_as::<Hash>(key).ok()??, words.as_chunks()) else { return None };
-    let outcome = pairs.iter().try_for_each(|[field, time]| {
+    let deadlines = pairs.iter().map(|[field, time]| {
         let unix = time.strip_prefix(UNIX);
-        hash.set_deadline(field, FieldDeadline::new(parse_int(unix.unwrap_or(time))?, unix.is_some())).then_some(())
+        Some((field, FieldDeadline::new(parse_int(unix.unwrap_or(time))?, unix.is_some())))
     });
+    let has_all = hash.set_deadlines(&deadlines.collect::<Option<Vec<_>>>()?);
     keys.field_deadlines_set(key);
-    outcome
+    has_all.then_some(())
 }

@@ -63,8 +63,8 @@ fn set_fields(cx: &mut DataContext<'_>, spec: &Spec) -> Result<i64, CommandError
         return Err(args::arity(spec));
     };
     expire_named_fields(cx);
-    let hash = cx.keys.write_or_create::<Hash>(cx.args[1])?;
-    let created = hash.insert_all(pairs, cx.limits) as i64;
+    let mut hash = cx.keys.write_or_create::<Hash>(cx.args[1])?.filler(cx.limits);
+    let created = pairs.iter().filter(|[field, value]| hash.insert(field, value, None)).count() as i64;
     cx.keys.changed_by(cx.args[1], Some(event("hset")), pairs.len() as u64);
     Ok(created)
 }

@@ -2,7 +2,7 @@
 
 use super::{End, key};
 use crate::base::number;
-use crate::data_types::value::{IntBuffer, List, StringValue};
+use crate::data_types::value::{IntBuffer, List, Scalar, StringValue};
 use crate::database::command::cost::{DeclaredCost, growth_if_key_exists};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
@@ -158,10 +158,15 @@ fn pop_and_write(
     let Some(list) = keys.write_as::<List>(key)? else {
         return Ok(0);
     };
-    let popped = count.min(list.len());
+    let (len, popped) = (list.len(), count.min(list.len()));
     out.array(popped);
-    for element in (0..popped).map_while(|_| end.pop(list)) {
-        out.bulk(element.bytes(&mut IntBuffer::new()));
+    let write = |element: Scalar<'_>| out.bulk(element.bytes(&mut IntBuffer::new()));
+    if end == End::Left {
+        list.range(0..popped).for_each(write);
+        list.trim(popped..len);
+    } else {
+        list.range(len - popped..len).rev().for_each(write);
+        list.trim(0..len - popped);
     }
     keys.changed_by(key, Some(end.popped()), popped as u64);
     keys.remove_if_empty(key);

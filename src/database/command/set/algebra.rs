@@ -63,10 +63,7 @@ pub(super) const SINTERSTORE: DataCommand = Command::new(
 
 fn sinterstore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let common = intersection(sets(&mut cx.keys, &cx.args[2..])?, usize::MAX);
-    let mut result = Set::new();
-    for member in common {
-        result.insert(member.bytes(&mut IntBuffer::new()), cx.limits);
-    }
+    let result = set_of(common, cx.limits);
     store(&mut cx.keys, cx.args[1], Value::Set(result), event("sinterstore"), out)
 }
 
@@ -160,20 +157,18 @@ pub(super) const SUNIONSTORE: DataCommand = Command::new(
 );
 
 fn union(sets: &[Option<&Set>], limits: &EncodingLimits) -> Set {
-    let mut sets = sets.iter().flatten().copied().collect();
+    let mut sets: Vec<&Set> = sets.iter().flatten().copied().collect();
     remove_repetitions(&mut sets);
-    let mut result = Set::new();
-    for set in sets {
-        add_all(&mut result, set, limits);
-    }
-    result
+    set_of(sets.into_iter().flat_map(Set::iter), limits)
 }
 
-fn add_all(result: &mut Set, set: &Set, limits: &EncodingLimits) {
-    let mut buffer = IntBuffer::new();
-    for member in set.iter() {
-        result.insert(member.bytes(&mut buffer), limits);
+fn set_of<'a>(members: impl IntoIterator<Item = Scalar<'a>>, limits: &EncodingLimits) -> Set {
+    let mut set = Set::new();
+    let mut filler = set.filler(limits);
+    for member in members {
+        filler.insert(member.bytes(&mut IntBuffer::new()));
     }
+    set
 }
 
 pub(super) const SDIFF: DataCommand = Command::new(
@@ -208,28 +203,25 @@ pub(super) const SDIFFSTORE: DataCommand = Command::new(
 /// Either searches the other sets for each member of the first, or removes their members from a copy of it. The choice
 /// is that of Redis 7.0, because it determines the encoding of the stored result.
 fn difference(sets: &[Option<&Set>], limits: &EncodingLimits) -> Set {
-    let mut result = Set::new();
     let Some((Some(first), others)) = sets.split_first() else {
-        return result;
+        return Set::new();
     };
     let mut others: Vec<&Set> = others.iter().flatten().copied().collect();
     if others.iter().any(|set| ptr::eq(*set, *first)) {
-        return result;
+        return Set::new();
     }
     let asking = (others.len() + 1) * first.len() / 2;
     let removing = first.len() + others.iter().map(|set| set.len()).sum::<usize>();
     remove_repetitions(&mut others);
     let mut buffer = IntBuffer::new();
     if asking <= removing {
-        for member in first.iter() {
+        let is_only_in_first = |member: &Scalar<'_>| {
             let member = member.bytes(&mut buffer);
-            if !others.iter().any(|set| set.contains(member)) {
-                result.insert(member, limits);
-            }
-        }
-        return result;
+            !others.iter().any(|set| set.contains(member))
+        };
+        return set_of(first.iter().filter(is_only_in_first), limits);
     }
-    add_all(&mut result, first, limits);
+    let mut result = set_of(first.iter(), limits);
     for set in others {
         for member in set.iter() {
             result.remove(member.bytes(&mut buffer));

@@ -106,8 +106,8 @@ const SADD: DataCommand = Command::new(
 
 fn sadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (key, members) = (cx.args[1], &cx.args[2..]);
-    let set = cx.keys.write_or_create::<Set>(key)?;
-    let added = members.iter().filter(|member| set.insert(member, cx.limits)).count();
+    let mut set = cx.keys.write_or_create::<Set>(key)?.filler(cx.limits);
+    let added = members.iter().filter(|member| set.insert(member)).count();
     if added > 0 {
         cx.keys.changed_by(key, Some(event("sadd")), added as u64);
     }

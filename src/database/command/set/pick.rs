@@ -9,6 +9,7 @@ use crate::database::command::{
 };
 use crate::protocol::reply::Sink;
 use crate::storage::journal::Effects;
+use rand::Rng;
 use rand::seq::index;
 
 pub(super) const COSTS: &[DeclaredCost] = &[SPOP.costs(spop_cost)];
@@ -125,20 +126,21 @@ fn srandmember(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     };
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    let (len, member_at) = (set.len(), set.by_index());
     if count < 0 {
         out.array(wanted);
-        for member in (0..wanted).filter_map(|_| set.random(cx.random)) {
+        for member in (0..wanted).map(|_| member_at(cx.random.random_range(0..len))) {
             out.bulk(member.bytes(&mut IntBuffer::new()));
             if out.overflows() {
                 break;
             }
         }
-    } else if wanted >= set.len() {
-        out.array(set.len());
+    } else if wanted >= len {
+        out.array(len);
         set.iter().for_each(|member| out.bulk(member.bytes(&mut IntBuffer::new())));
     } else {
         out.array(wanted);
-        for member in index::sample(cx.random, set.len(), wanted).iter().filter_map(|at| set.nth(at)) {
+        for member in index::sample(cx.random, len, wanted).iter().map(member_at) {
             out.bulk(member.bytes(&mut IntBuffer::new()));
         }
     }

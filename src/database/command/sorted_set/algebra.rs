@@ -2,7 +2,7 @@
 //! members have score 1.
 
 use super::{READ, event, write_entries};
-use crate::data_types::value::{EncodingLimits, IntBuffer, Scalar, Set, SortedSet, Value};
+use crate::data_types::value::{IntBuffer, Scalar, Set, SortedSet, Value};
 use crate::database::command::set::store;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
@@ -337,13 +337,7 @@ fn store_result(
 ) -> CommandResult {
     let accepted = AcceptedOptions { weights: operation != Operation::Difference, scores: false, limit: false };
     let result = Request::read(&mut cx.keys, spec.name, &cx.args[2..], accepted)?.run(operation);
-    // Built with the encoding `skiplist`, so that only a result with the compact encoding loses the sign of zero.
-    let full = EncodingLimits { zset_max_listpack_entries: 0, ..cx.limits.clone() };
-    let mut stored = SortedSet::new();
-    for (member, score) in result {
-        stored.insert(&member, score, &full);
-    }
-    stored.choose_encoding(cx.limits);
+    let stored = SortedSet::of(result.iter().map(|(member, score)| (&**member, *score)).collect(), cx.limits);
     store(&mut cx.keys, cx.args[1], Value::SortedSet(stored), event(event_name), out)
 }
 

@@ -6,6 +6,7 @@ use crate::data_types::value::SortedSet;
 use crate::database::command::scan::{self, ScanOptions};
 use crate::database::command::{Command, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args};
 use crate::protocol::reply::Sink;
+use rand::Rng;
 use rand::seq::index;
 
 pub(super) const ZRANDMEMBER: DataCommand = Command::new(
@@ -35,20 +36,20 @@ fn zrandmember(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     };
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    let (len, entry_at) = (set.len(), set.by_index());
     if count < 0 {
         announce(wanted, with_scores, out);
-        for (member, score) in (0..wanted).filter_map(|_| set.random(cx.random)) {
+        for (member, score) in (0..wanted).map(|_| entry_at(cx.random.random_range(0..len))) {
             write_entry(member, score, with_scores, out);
             if out.overflows() {
                 break;
             }
         }
-    } else if wanted >= set.len() {
+    } else if wanted >= len {
         write_entries(set.iter(), with_scores, out);
     } else {
         announce(wanted, with_scores, out);
-        for (member, score) in index::sample(cx.random, set.len(), wanted).iter().filter_map(|at| set.nth_unordered(at))
-        {
+        for (member, score) in index::sample(cx.random, len, wanted).iter().map(entry_at) {
             write_entry(member, score, with_scores, out);
         }
     }

@@ -42,12 +42,15 @@ pub(crate) fn pop(
     let Some(set) = cx.keys.write_as::<SortedSet>(key)? else {
         return Ok(None);
     };
-    let (take, event_name, effect): (fn(&mut SortedSet) -> _, _, &[u8]) = match end {
-        End::Min => (SortedSet::pop_min, "zpopmin", b"ZPOPMIN"),
-        End::Max => (SortedSet::pop_max, "zpopmax", b"ZPOPMAX"),
+    let (len, wanted) = (set.len(), count.unwrap_or(1).min(set.len()));
+    let (ranks, event_name, effect): (_, _, &[u8]) = match end {
+        End::Min => (0..wanted, "zpopmin", b"ZPOPMIN"),
+        End::Max => (len - wanted..len, "zpopmax", b"ZPOPMAX"),
     };
-    let wanted = count.unwrap_or(1).min(set.len());
-    let popped: Popped = (0..wanted).filter_map(|_| take(set)).collect();
+    let mut popped: Popped = set.take_range(ranks);
+    if end == End::Max {
+        popped.reverse();
+    }
     if !popped.is_empty() {
         cx.keys.changed_by(key, Some(event(event_name)), popped.len() as u64);
         cx.keys.remove_if_empty(key);

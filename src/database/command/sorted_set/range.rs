@@ -202,9 +202,11 @@ fn zrangestore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         let starts_full = matches!(query.span, Span::Ranks(..)) && ranks.len() > cx.limits.zset_max_listpack_entries;
         let full = starts_full.then(|| EncodingLimits { zset_max_listpack_entries: 0, ..cx.limits.clone() });
         let limits = full.as_ref().unwrap_or(cx.limits);
-        for (member, score) in set.range(ranks) {
-            result.insert(member, score, limits);
-        }
+        result.fill(limits, |result| {
+            for (member, score) in set.range(ranks) {
+                result.insert(member, score);
+            }
+        });
     }
     store(&mut cx.keys, cx.args[1], Value::SortedSet(result), event("zrangestore"), out)
 }

@@ -2,7 +2,7 @@
 
 use super::span::{By, Span};
 use super::{event, key};
-use crate::data_types::value::{EncodingLimits, Inserted, SortedSet};
+use crate::data_types::value::{EncodingLimits, Inserted, SortedSet, SortedSetFiller};
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args, growth,
@@ -98,13 +98,13 @@ impl Rules {
     /// stored; `None` if the options forbid it.
     fn apply(
         &self,
-        set: &mut SortedSet,
+        set: &mut SortedSetFiller<'_>,
         member: &[u8],
         score: f64,
-        limits: &EncodingLimits,
     ) -> Result<Option<(Inserted, f64)>, CommandError> {
-        let Some(old) = set.score(member) else {
-            return Ok((!self.only_present).then(|| (set.insert(member, score, limits), score)));
+        let needs_old = self.only_new || self.only_present || self.only_greater || self.only_less || self.increment;
+        let Some(old) = needs_old.then(|| set.score(member)).flatten() else {
+            return Ok((!self.only_present).then(|| (set.insert(member, score), score)));
         };
         if self.only_new {
             return Ok(None);
@@ -116,7 +116,7 @@ impl Rules {
         if (self.only_less && score >= old) || (self.only_greater && score <= old) {
             return Ok(None);
         }
-        let inserted = if score == old { Inserted::Unchanged } else { set.insert(member, score, limits) };
+        let inserted = if score == old { Inserted::Unchanged } else { set.insert(member, score) };
         Ok(Some((inserted, score)))
     }
 }
@@ -141,14 +141,17 @@ pub(in crate::database::command) fn add(
     };
     let (mut added, mut updated, mut last) = (0, 0, None);
     if let Some(set) = set {
-        for (pair, score) in pairs.chunks_exact(2).zip(scores) {
-            last = rules.apply(set, pair[1], score, limits)?;
-            match last {
-                Some((Inserted::Added, _)) => added += 1,
-                Some((Inserted::Updated, _)) => updated += 1,
-                Some((Inserted::Unchanged, _)) | None => {}
+        set.fill(limits, |set| -> CommandResult {
+            for (pair, score) in pairs.chunks_exact(2).zip(scores) {
+                last = rules.apply(set, pair[1], score)?;
+                match last {
+                    Some((Inserted::Added, _)) => added += 1,
+                    Some((Inserted::Updated, _)) => updated += 1,
+                    Some((Inserted::Unchanged, _)) | None => {}
+                }
             }
-        }
+            Ok(())
+        })?;
     }
     if added + updated > 0 {
         keys.recorder.count_unlogged(added as usize * growth::SCORE_BYTES_MAX);
