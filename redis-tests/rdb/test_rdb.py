@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from lib import BINARY, SEED
+from lib.payloads import sealed
 from lib.resp import Status, TypedConnection
 from lib.server import Server
 from rdb.data import OK, REDIS, Data, carry, compare, connect, content, image_of, is_error
@@ -60,16 +61,6 @@ def old_formats():
     yield b"\x09" + string(b"\x02\x01a\x02\x02xy__\x01b\x01\x001\xff")
     yield b"\x01\x02\x01a\xc0\x07"
     yield b"\x03\x02\x01a\x032.5\x01b\xfe"
-
-
-def checksum(data):
-    """Returns the CRC-64 with the polynomial of Jones."""
-    crc = 0
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x95AC9329AC4BC9B5 if crc & 1 else 0)
-    return struct.pack("<Q", crc)
 
 
 def one_round(seed, redis, holdfast):
@@ -179,8 +170,6 @@ def test_random_data(redis, server):
 def test_old_formats(redis, server):
     connect(redis).ask("FLUSHALL"), connect(server).ask("FLUSHALL")
     for at, body in enumerate(old_formats()):
-        body += b"\x09\x00"
-        body += checksum(body)
-        answers = [connect(each).ask("RESTORE", f"old{at}", 0, body) for each in (redis, server)]
+        answers = [connect(each).ask("RESTORE", f"old{at}", 0, sealed(body, 9)) for each in (redis, server)]
         assert answers == [OK] * 2, f"old format {at}"
     compare("values of old servers", content(redis), content(server))

@@ -77,6 +77,9 @@ limits! {
         const LOCK_TURN_MS: i64 = 1000;
         /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
         const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
+        /// The places in all queues together. `QUEUE` gets an error for a further one, because a single connection can
+        /// ask for any number, and each takes about 500 bytes. Places that exist stay, also after a failover.
+        const QUEUE_PLACES_MAX: usize = 250_000;
         /// The keys of one `MLOCK` or `MUNLOCK`. More get an error, because all are in one journal entry.
         const MLOCK_KEYS_MAX: usize = 128;
         /// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A
@@ -344,6 +347,10 @@ limits! {
     }
 
     "Settings, statistics and log" {
+        /// The setting `databases` of a server that starts without data. It refuses a greater number, because each
+        /// database takes memory and slows down key expiry. Existing data keep their number, and so does a node that
+        /// joins a cluster with `cluster-bootstrap no`.
+        const DATABASES_MAX: usize = 10_000;
         /// The addresses in `bind`, as in Redis. More get an error.
         const BIND_ADDRESSES_MAX: usize = 16;
         /// The log lines that wait for a slow disk or reader. Further lines are omitted, so that clients do not wait.

@@ -41,8 +41,8 @@ pub(super) const PROCESS: &[SettingSpec] = &[
              `{config-file}`.",
         ),
     int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize).about(
-        "The number of databases. Use at most 1,000, because key expiry scans each of them. A cluster keeps the number \
-         that it was bootstrapped with.",
+        "The number of databases, at most 10,000. Key expiry scans each of them, so more than 1,000 slow it down. A \
+         cluster keeps the number that it was bootstrapped with.",
     ),
     row("shutdown-on-sigint", "default", Kind::ShutdownOptions)
         .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v))

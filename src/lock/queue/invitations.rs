@@ -10,7 +10,7 @@
 
 use super::Queues;
 use super::place::{Contact, Place, Presence};
-use crate::base::limits::{LOCK_PLACE_KEPT_MS, LOCK_TURN_MS};
+use crate::base::limits::{LOCK_PLACE_KEPT_MS, LOCK_TURN_MS, QUEUE_PLACES_MAX};
 use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Order;
@@ -32,6 +32,12 @@ pub(crate) struct Message {
 
 /// Events.
 impl Queues {
+    /// Whether [`Queues::enqueue`] may be asked for a new place. Calls need no such limit, because each one takes a
+    /// connection.
+    pub(crate) fn has_room(&self) -> bool {
+        self.table.place_count() < QUEUE_PLACES_MAX
+    }
+
     /// An owner waits for an invitation, after [`Queues::admits`] has returned no error. It gets the last place if it
     /// has none. No effect while it has a call, which will get the locks.
     pub(crate) fn enqueue(

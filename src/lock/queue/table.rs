@@ -113,6 +113,10 @@ impl Table {
         self.places.get(&order)
     }
 
+    pub(super) fn place_count(&self) -> usize {
+        self.places.len()
+    }
+
     /// First to last.
     pub(super) fn places(&self, orders: impl RangeBounds<Order>) -> impl Iterator<Item = (Order, &Place)> {
         self.places.range(orders).map(|(order, place)| (*order, place))

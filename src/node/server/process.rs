@@ -1,6 +1,7 @@
 //! The process of the server: working directory, background, limit of open files, pid file, panics.
 
 use super::listener::BoundListeners;
+use crate::base::limits::DATABASES_MAX;
 use crate::base::platform::process::{avoid_huge_pages, daemonize};
 use crate::config::{Config, Settings};
 use crate::execution::engine::{DirectoryGuard, DirectoryLocks, EarlierData};
@@ -116,8 +117,18 @@ pub(super) fn claim_directories(config: &Config) -> Result<(DirectoryLocks, Dire
 
     cluster::check_directory(config)
         .and_then(|()| EarlierData::check_log_is_used(config))
+        .and_then(|()| check_databases(config))
         .map_err(StartError::Other)?;
     Ok((locks, guard))
+}
+
+/// Refuses too many databases, unless the server's data or the cluster that it joins may need them.
+fn check_databases(config: &Config) -> Result<(), String> {
+    let joins_cluster = config.is_clustered() && (config.rejoins_cluster() || !config.bootstraps_cluster());
+    if config.databases <= DATABASES_MAX || joins_cluster || EarlierData::find(config) != EarlierData::Absent {
+        return Ok(());
+    }
+    Err(format!("`databases` must be at most {DATABASES_MAX}, because each one takes memory and slows down key expiry"))
 }
 
 /// Fails if the server could not create its journal, or its first `dump.rdb`.

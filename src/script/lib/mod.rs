@@ -130,7 +130,7 @@ unsafe fn run_body(
     completion
 }
 
-/// A byte buffer that respects the VM's memory limit.
+/// The bytes of a string for Lua. They and their copy in Lua exist at once, so both must fit into its memory limit.
 pub(super) struct Buffer<'a> {
     pub(super) bytes: Vec<u8>,
     limit: usize,
@@ -139,16 +139,27 @@ pub(super) struct Buffer<'a> {
 
 impl<'a> Buffer<'a> {
     pub(super) fn new(state: &'a State) -> Self {
-        let limit = state.meter.limit_bytes.get().saturating_sub(state.meter.used_bytes.get());
-        Self { bytes: Vec::new(), limit, state }
+        let free = state.meter.limit_bytes.get().saturating_sub(state.meter.used_bytes.get());
+        Self { bytes: Vec::new(), limit: free / 2, state }
     }
 
     pub(super) fn extend(&mut self, bytes: &[u8]) -> Result<(), LibraryError> {
-        if self.bytes.len() + bytes.len() > self.limit {
-            return Err(LibraryError::Memory);
+        if bytes.len() > self.bytes.capacity() - self.bytes.len() {
+            self.grow(self.bytes.len() + bytes.len())?;
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
+    }
+
+    /// Makes room for `len` bytes in all. The capacity doubles, but never exceeds the limit.
+    #[cold]
+    fn grow(&mut self, len: usize) -> Result<(), LibraryError> {
+        const CAPACITY_MIN: usize = 128;
+        if len > self.limit {
+            return Err(LibraryError::Memory);
+        }
+        let capacity = (2 * self.bytes.capacity()).max(CAPACITY_MIN).clamp(len, self.limit);
+        self.bytes.try_reserve_exact(capacity - self.bytes.len()).map_err(|_| LibraryError::Memory)
     }
 
     /// Must be called for each table: one that contains others many times can take hours.

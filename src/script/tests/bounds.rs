@@ -75,6 +75,19 @@ fn script_over_the_memory_limit_fails_and_the_next_one_runs() {
 }
 
 #[test]
+fn encoded_string_and_its_buffer_share_the_memory_limit() {
+    let mut vm = Vm::new(Limits { memory_bytes: 8 << 20, ..Limits::default() });
+    for call in ["cjson.encode(all)", "cmsgpack.pack(all)", "struct.pack(('s'):rep(#all), unpack(all))"] {
+        let mut encode = |count: u32| {
+            let all = format!("local text, all = ('x'):rep(1e4), {{}} for n = 1, {count} do all[n] = text end");
+            eval(&mut vm, &mut Stub::default(), &format!("collectgarbage() {all} return #{call}"))
+        };
+        assert!(matches!(encode(350), Reply::Int(3_500_000..)), "{call}");
+        assert!(error(encode(450)).contains("not enough memory"), "{call}");
+    }
+}
+
+#[test]
 fn arguments_over_the_memory_limit_fail_only_their_script() {
     let mut vm = Vm::new(Limits { memory_bytes: 2 << 20, ..Limits::default() });
     let script = vm.load(b"local t = {} for i = 1, 100 do t[i] = {} end return 1", false).expect("compiles");

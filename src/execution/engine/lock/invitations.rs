@@ -1,8 +1,9 @@
 //! Connects the queued places of `LOCK .. QUEUE` to their channels: tells the queues who listens, and publishes their
 //! messages.
 
+use crate::base::limits::QUEUE_PLACES_MAX;
 use crate::base::time::Millis;
-use crate::database::command::CommandResult;
+use crate::database::command::{CommandError, CommandResult};
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::messages::Departure;
 use crate::execution::engine::local::Local;
@@ -16,7 +17,7 @@ impl Engine {
     /// Gives the owner of a request a queued place for `ttl_ms`; `None` for no limit.
     ///
     /// # Errors
-    /// The place would be new, and the memory is full.
+    /// The place would be new, and the queues or the memory are full.
     pub(super) fn enqueue(
         &mut self,
         client: ClientId,
@@ -25,6 +26,10 @@ impl Engine {
         ttl_ms: Option<i64>,
     ) -> CommandResult {
         if !self.local.waiters.locks().has_place(request.db, request.keys[0], request.owner) {
+            if !self.local.waiters.locks().has_room() {
+                let text = format!("ERR too many owners wait for locks: the queues have {QUEUE_PLACES_MAX} places");
+                return Err(CommandError::Owned(text));
+            }
             self.check_lock_change(LockChange::Enqueue, request)?;
         }
         let (local, now) = (&mut self.local, self.replica.now);
