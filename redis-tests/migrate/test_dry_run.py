@@ -108,14 +108,23 @@ def test_deadline_in_a_value_or_a_score_causes_a_warning(move):
         assert "a lease can end in the pause: permits, report" in move.switch("--dry-run", "--watch", 2)
 
 
-def test_proxy_shows_no_replica(move):
+def test_proxy_counts_a_replica_and_hides_its_address(move):
     with Redis("--replicaof", move.redis.host, move.redis.port):
         wait_until("Redis has a replica", lambda: b"slave0:" in move.redis.ask("INFO"))
         for protocol in (2, 3):
             with move.proxy.connect() as client:
                 client.ask("HELLO", protocol)
                 info = client.ask("INFO")
-                assert b"slave0:" not in info and b"connected_slaves:1" in info and client.ask("ROLE")[2] == []
+                assert b"connected_slaves:1\r\nslave0:ip=0.0.0.0,port=0,state=offline," in info
+                assert client.ask("ROLE")[2] == []
+
+
+def test_failed_login_in_a_pipeline_blocks_no_switch(move):
+    with move.proxy.connect() as client:
+        replies = client.ask_all([("AUTH", "nobody", "x"), ("MULTI",), ("SET", "a", 1), ("EXEC",)])
+    assert "WRONGPASS" in str(replies[0]) and replies[-1] == [b"OK"]
+    move.switch()
+    assert move.holdfast.ask("GET", "a") == b"1"
 
 
 def test_other_clients_are_found_behind_address_translation():

@@ -9,7 +9,7 @@ use crate::data_types::value::{EncodingLimits, FieldDeadline, FieldRow, Hash, In
 use std::io::{self, Read, Write};
 
 /// In Valkey: each pair is followed by its deadline, or by -1.
-const VALKEY_TABLE: u8 = 22;
+pub(super) const VALKEY_TABLE: u8 = 22;
 /// In release candidates of Redis 7.4: like the next two, without the earliest deadline.
 const EARLY_TABLE: u8 = 22;
 const EARLY_LISTPACK: u8 = 23;

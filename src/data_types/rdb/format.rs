@@ -30,6 +30,11 @@ impl Format {
         self <= Self::REDIS_8_10 || self == Self::VALKEY_9
     }
 
+    /// The latest format of the same server that holdfast reads.
+    pub(super) fn latest_readable(self) -> Self {
+        if self.is_valkey() { Self::VALKEY_9 } else { Self::REDIS_8_10 }
+    }
+
     pub(super) fn is_valkey(self) -> bool {
         self >= Self::VALKEY_9
     }

@@ -3,6 +3,7 @@
 
 use super::expiring_hash;
 use super::foreign::skip_value;
+use super::format::Format;
 use super::listpack::{self, Listpack};
 use super::read::{Error, Reader};
 use super::stream::{StreamFormat, read_stream, write_stream};
@@ -46,6 +47,13 @@ pub(super) const DUPLICATE_FIELD: Error = Error::Corrupt("duplicate field in a h
 /// holdfast read these.
 pub(crate) fn is_basic_type(kind: u8) -> bool {
     matches!(kind, STRING..=QUICKLIST | HASH_LISTPACK..=QUICKLIST2 | SET_LISTPACK)
+}
+
+/// Whether holdfast knows the layout that a type byte has on the server of this format.
+pub(super) fn is_known_type(kind: u8, format: Format) -> bool {
+    let is_read = is_basic_type(kind) || StreamFormat::of(kind).is_some() || expiring_hash::TYPES.contains(&kind);
+    // The later bytes are those of Redis, and Valkey may give them another meaning.
+    is_read && (kind <= expiring_hash::VALKEY_TABLE || !format.is_valkey())
 }
 
 /// The type byte of a value. In the payload of DUMP the value follows immediately, in an image after the key.

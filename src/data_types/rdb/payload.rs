@@ -2,6 +2,7 @@
 
 use super::foreign::{skip_key_metadata, skip_value};
 use super::image::KEY_METADATA;
+use super::object::is_known_type;
 use super::{CHECKSUM, Error, FUNCTION, Format, Reader, Strings, push_value, read_value, value_type};
 use crate::data_types::value::{EncodingLimits, Value};
 
@@ -41,10 +42,30 @@ pub(crate) struct Payload<'a> {
 impl<'a> Payload<'a> {
     /// `None` if the version is too new or the checksum is wrong.
     pub(crate) fn open(sealed: &'a [u8]) -> Option<Self> {
-        let (data, footer) = sealed.split_at_checked(sealed.len().checked_sub(FOOTER)?)?;
-        let (version, checksum) = footer.split_first_chunk::<2>()?;
-        let (checked, format) = (&sealed[..sealed.len() - size_of::<u64>()], Format(u16::from_le_bytes(*version)));
-        (format.is_readable() && CHECKSUM.checksum(checked).to_le_bytes() == checksum).then_some(Self { data, format })
+        Self::split(sealed).filter(|payload| payload.format.is_readable() && has_correct_checksum(sealed))
+    }
+
+    /// Replaces a version that is too new by the latest one that holdfast reads. Other payloads stay as they are.
+    ///
+    /// A server marks each payload with its own version, but it gives each new layout a new type byte. So the data of a
+    /// known type mean the same in all later versions.
+    ///
+    /// # Errors
+    /// The version, if the type is new too.
+    pub(crate) fn lower_version(sealed: Vec<u8>) -> Result<Vec<u8>, Format> {
+        match Payload::split(&sealed) {
+            Some(Payload { data, format }) if !format.is_readable() && has_correct_checksum(&sealed) => {
+                let is_known = data.first().is_none_or(|kind| *kind == FUNCTION || is_known_type(*kind, format));
+                if is_known { Ok(seal_as(format.latest_readable(), data.to_vec())) } else { Err(format) }
+            }
+            _ => Ok(sealed),
+        }
+    }
+
+    /// Checks neither the version nor the checksum.
+    fn split(sealed: &'a [u8]) -> Option<Self> {
+        let (data, footer) = sealed.split_last_chunk::<FOOTER>()?;
+        Some(Self { data, format: Format(u16::from_le_bytes([footer[0], footer[1]])) })
     }
 
     /// The value, which may be an empty collection. `is_from_client` limits its memory as [`Reader::for_client`] does.
@@ -64,6 +85,10 @@ impl<'a> Payload<'a> {
         }
         Ok((kind, reader))
     }
+}
+
+fn has_correct_checksum(sealed: &[u8]) -> bool {
+    sealed.split_last_chunk().is_some_and(|(checked, sum)| CHECKSUM.checksum(checked) == u64::from_le_bytes(*sum))
 }
 
 /// The name of the type in a payload of DUMP, if holdfast lacks that type.
@@ -106,6 +131,24 @@ mod tests {
         // The checksum ignores zeros at the beginning, but not the bytes after them.
         assert_eq!(unseal(&sealed[2..]), None);
         assert_eq!(unseal(b"short"), None);
+    }
+
+    #[test]
+    fn newer_version_is_lowered_only_for_known_types() {
+        let sealed = |version, data: &[u8]| seal_as(Format(version), data.to_vec());
+        for (version, lowered) in [(9, 9), (15, 15), (16, 15), (80, 80), (81, 80)] {
+            for data in [&b"\x00\x03abc"[..], b"\x15", b"\x16", b"\xf5", b""] {
+                assert_eq!(Payload::lower_version(sealed(version, data)), Ok(sealed(lowered, data)));
+            }
+        }
+        assert_eq!(Payload::lower_version(sealed(16, b"\x1b")), Ok(sealed(15, b"\x1b")));
+        for (version, data) in [(16, b"\x21"), (81, b"\x17"), (81, b"\x1b")] {
+            assert_eq!(Payload::lower_version(sealed(version, data)), Err(Format(version)));
+        }
+
+        let mut damaged = sealed(16, b"\x00\x03abc");
+        damaged[2] ^= 1;
+        assert_eq!(Payload::lower_version(damaged.clone()), Ok(damaged));
     }
 
     #[test]

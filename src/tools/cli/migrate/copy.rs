@@ -8,7 +8,8 @@ use super::scan::{BATCH_KEYS, Found, Scan};
 use super::selection::Selection;
 use super::tally::Tally;
 use super::wire::Wire;
-use crate::data_types::rdb;
+use crate::base::secrets::hash_secrets;
+use crate::data_types::rdb::{self, Format, Payload};
 use crate::tools::cli::entry::{printable, shown};
 use crate::tools::cli::frames::{self, push_request};
 use redis_protocol::resp2::types::OwnedFrame;
@@ -26,6 +27,23 @@ pub(super) struct DumpedKey {
     pub(super) payload: Vec<u8>,
     /// 0 if it never expires, as in RESTORE.
     pub(super) ttl_ms: i64,
+}
+
+impl DumpedKey {
+    /// Takes the reply to DUMP, which may be from a newer server than holdfast knows.
+    pub(super) fn new(name: Vec<u8>, payload: Vec<u8>, ttl_ms: i64) -> Result<Self> {
+        let payload = readable(payload, || format!("the key '{}'", shown(&hash_secrets(&name))))?;
+        Ok(Self { name, payload, ttl_ms })
+    }
+}
+
+/// The payload with a version that holdfast accepts. `what` names it in the error.
+fn readable(payload: Vec<u8>, what: impl FnOnce() -> String) -> Result<Vec<u8>> {
+    Payload::lower_version(payload).map_err(|Format(version)| Error::Refused {
+        server: Server::Holdfast,
+        command: what(),
+        reply: format!("its type is from RDB version {version}. Use a holdfast that reads this version"),
+    })
 }
 
 /// One pass over the keys that move.
@@ -133,13 +151,16 @@ fn dumped_key(Found { name, mut replies, .. }: Found) -> Result<Option<DumpedKey
         [OwnedFrame::BulkString(payload), OwnedFrame::Integer(ttl_ms @ 0..)] => (payload, (*ttl_ms).max(1)),
         _ => return Err(Error::InvalidReply("DUMP or PTTL")),
     };
-    Ok(Some(DumpedKey { name, payload: std::mem::take(payload), ttl_ms }))
+    DumpedKey::new(name, std::mem::take(payload), ttl_ms).map(Some)
 }
 
 /// The payload of FUNCTION DUMP. `None` if Redis has no functions, or does not tell and no client has called one.
 pub(super) async fn read_functions(proxy: &Proxy, redis: &mut Wire) -> Result<Option<Vec<u8>>> {
     match redis.call(&[b"FUNCTION", b"DUMP"]).await? {
-        OwnedFrame::BulkString(payload) => Ok(rdb::unseal(&payload).is_none_or(|it| !it.is_empty()).then_some(payload)),
+        OwnedFrame::BulkString(payload) => {
+            let payload = readable(payload, || "the reply to FUNCTION DUMP".to_owned())?;
+            Ok(rdb::unseal(&payload).is_none_or(|it| !it.is_empty()).then_some(payload))
+        }
         _ if proxy.traffic.borrow().calls_functions => Err(Error::FunctionsHidden),
         _ => Ok(None),
     }

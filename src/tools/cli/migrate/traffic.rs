@@ -103,15 +103,14 @@ impl Traffic {
         }
     }
 
-    /// A request of a client goes to Redis. `row` is its command, if holdfast has it. `user` is empty without a login.
-    /// Returns an id if the request has become a sample.
+    /// A request of a client has gone to Redis. `row` is its command, if holdfast has it. `user` is empty without a
+    /// login. Returns an id if the request has become a sample.
     pub(super) fn note_request(
         &mut self,
         user: &[u8],
         row: Option<&'static RegisteredCommand>,
         argv: Argv<'_>,
     ) -> Option<SampleId> {
-        self.note_own_request(argv);
         // A login needs no permission, and must not become a sample.
         let row = row.filter(|row| row.spec.arity.unsigned_abs() as usize <= argv.len() && !row.is(Flags::NO_AUTH))?;
 

@@ -211,7 +211,7 @@ async fn read_all(
         redis.select(db).await?;
         if let OwnedFrame::BulkString(payload) = redis.require(&[b"DUMP", &name]).await? {
             tally.selected += 1;
-            take(db, vec![DumpedKey { name, payload, ttl_ms: 0 }]).await?;
+            take(db, vec![DumpedKey::new(name, payload, 0)?]).await?;
         }
     }
     Ok(())

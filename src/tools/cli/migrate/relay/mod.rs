@@ -106,8 +106,8 @@ pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: St
         holdfast: Target::None,
     };
     let end = poll_fn(|cx| relay.poll(cx)).await;
-    relay.redis = Link::None;
     let holdfast = if let End::Move = end { relay.resume_on_holdfast().await } else { None };
+    relay.redis = Link::None;
     relay.proxy.gate.remove(&relay.place);
     // A failure concerns only this client.
     let _ = Box::pin(relay.finish(holdfast)).await;
@@ -155,7 +155,7 @@ impl ProxiedClient {
         if self.has_client_left && (is_idle || was_unblocked) {
             return Poll::Ready(End::Close);
         }
-        if is_committed && has_left_redis {
+        if is_committed && (has_left_redis || self.can_wait_on_both()) {
             return Poll::Ready(End::Move);
         }
 

@@ -59,6 +59,16 @@ impl ProxiedClient {
         Poll::Ready(())
     }
 
+    /// Whether the blocked command goes to holdfast while Redis has yet to end it, so that a slow Redis cannot make a
+    /// reader miss an entry. That is safe because XREAD takes nothing, and the connection to holdfast can be replaced:
+    /// it has no messages, and watches no key.
+    pub(super) fn can_wait_on_both(&self) -> bool {
+        let session = self.session();
+        matches!(self.redis, Link::Ending(..))
+            && session.reads_from_end()
+            && !(self.has_client_left || session.is_subscriber() || session.is_in_transaction())
+    }
+
     /// Sends the blocked command again, and waits until other requests may follow. `None` if the client must close.
     pub(super) async fn resume_on_holdfast(&mut self) -> Option<Wire> {
         let mut wire = match std::mem::replace(&mut self.holdfast, Target::None) {
@@ -69,17 +79,11 @@ impl ProxiedClient {
                 self.accept_server(opened)?
             }
         };
-
-        let reply_mode = self.session().reply_mode_request();
-        let blocked = self.session().blocked_request();
-        if let Some(blocked) = blocked {
-            // The server reads these together, so the reply to PING shows that the command waits.
-            wire.send(&[frames::request(&[b"PING"]), reply_mode, blocked].concat()).await.ok()?;
-            while let Some(message) = wire.read_with(|frame| is_message(frame).then(|| frame.to_vec())).await.ok()? {
-                self.to_client.push(&message);
-            }
-        } else {
-            wire.send(&reply_mode).await.ok()?;
+        self.repeat_requests(&mut wire).await?;
+        if self.session().reads_from_end() && self.proxy.gate.phase() == Phase::Holdfast {
+            let client = &self.place.client;
+            tracing::warn!(limited = true, "Closing the client {client}, because its XREAD may have missed an entry");
+            return None;
         }
 
         poll_fn(|cx| {
@@ -90,6 +94,40 @@ impl ProxiedClient {
             if self.proxy.gate.phase() == Phase::Holdfast { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+        if matches!(self.redis, Link::None) { Some(wire) } else { self.leave_redis(wire).await }
+    }
+
+    /// Sends the requests that follow the steps of the session. Afterwards its blocked command waits on holdfast.
+    async fn repeat_requests(&mut self, wire: &mut Wire) -> Option<()> {
+        let reply_mode = self.session().reply_mode_request();
+        let blocked = self.session().blocked_request();
+        let Some(blocked) = blocked else { return wire.send(&reply_mode).await.ok() };
+
+        // The server reads these together, so the reply to PING shows that the command waits.
+        wire.send(&[frames::request(&[b"PING"]), reply_mode, blocked].concat()).await.ok()?;
+        while let Some(message) = wire.read_with(|frame| is_message(frame).then(|| frame.to_vec())).await.ok()? {
+            self.to_client.push(&message);
+        }
+        Some(())
+    }
+
+    /// Waits until Redis has ended a command that [waits on both servers](Self::can_wait_on_both). If Redis has replied
+    /// to it, the client must get no second reply, so it continues on a new connection in place of `wire`.
+    async fn leave_redis(&mut self, wire: Wire) -> Option<Wire> {
+        poll_fn(|cx| {
+            while self.use_redis(cx, Phase::Holdfast)? {}
+            if matches!(self.redis, Link::None) { Poll::Ready(io::Result::Ok(())) } else { Poll::Pending }
+        })
+        .await
+        .ok()?;
+        if self.session().is_blocked() {
+            return Some(wire);
+        }
+
+        drop(wire);
+        let steps = self.session().steps(&self.proxy.route.target)?;
+        let mut wire = rebuild(Rc::clone(&self.proxy), self.place.client.clone(), steps).await.ok()?;
+        self.repeat_requests(&mut wire).await?;
         Some(wire)
     }
 

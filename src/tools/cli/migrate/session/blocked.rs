@@ -30,6 +30,12 @@ impl Blocked {
         Some(Self { request: Owned::new(argv), timeout_at, is_in_seconds, timeout, sent_at: now() })
     }
 
+    /// Whether it is XREAD from the end of a stream. Sent again, it misses the entries that were added in between.
+    pub(super) fn reads_from_end(&self) -> bool {
+        let argv = self.request.argv();
+        argv[0].eq_ignore_ascii_case(b"XREAD") && argv.iter().any(|word| matches!(*word, b"$" | b"+"))
+    }
+
     /// The request with the rest of its timeout.
     pub(super) fn remainder(&self) -> Vec<u8> {
         let waited_ms = (now() - self.sent_at).as_secs_f64() * 1000.0;

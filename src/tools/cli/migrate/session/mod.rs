@@ -53,11 +53,13 @@ struct OpenRequest {
     /// The request, if it follows MULTI.
     queued: Option<Vec<u8>>,
     sample: Option<SampleId>,
+    /// The request, until the replies before it have shown its user. Only then does the [`Traffic`] learn of it.
+    unnoted: Option<Owned>,
 }
 
 impl OpenRequest {
     fn plain(awaited: Awaited) -> Self {
-        Self { awaited, queued: None, sample: None }
+        Self { awaited, queued: None, sample: None, unnoted: None }
     }
 }
 
@@ -67,8 +69,9 @@ pub(super) struct Session {
     open: VecDeque<OpenRequest>,
     /// The connection after the last reply.
     state: State,
-    /// These three describe the connection after the last request, if all open requests succeed.
-    sent_user: Vec<u8>,
+    /// Whether an open request, or one in the open transaction, may change the user.
+    may_change_user: bool,
+    /// These two describe the connection after the last request, if all open requests succeed.
     has_sent_multi: bool,
     has_sent_watch: bool,
     /// The time of the last reply, or of the oldest open request if that is later.
@@ -90,7 +93,7 @@ impl Session {
         let name = row.map_or("", |row| row.full_name);
         self.has_begun = true;
         if self.open.is_empty() {
-            self.sent_user.clone_from(&self.state.user);
+            self.may_change_user &= self.has_sent_multi;
             self.waiting_since = now();
         }
         if self.is_refused(name, argv) {
@@ -102,19 +105,18 @@ impl Session {
             ));
         }
 
-        let sample = traffic.note_request(&self.sent_user, row, argv);
+        traffic.note_own_request(argv);
+        let unnoted = (self.may_change_user && !self.open.is_empty()).then(|| Owned::new(argv));
+        let sample = if unnoted.is_none() { traffic.note_request(&self.state.user, row, argv) } else { None };
         let queued = self.has_sent_multi.then(|| frames::request(argv));
         let awaited = self.awaited(name, argv, traffic);
-        self.open.push_back(OpenRequest { awaited, queued, sample });
+        self.open.push_back(OpenRequest { awaited, queued, sample, unnoted });
+        self.may_change_user |= matches!(name, "auth" | "hello" | "reset");
 
         match (name, argv) {
             ("multi", _) => self.has_sent_multi = true,
             ("watch" | "unwatch", _) if !self.has_sent_multi => self.has_sent_watch = name == "watch",
             ("exec" | "discard" | "reset", _) => (self.has_sent_multi, self.has_sent_watch) = (false, false),
-            ("auth", [_, login @ ..]) => self.sent_user = state::user_of(login).to_vec(),
-            ("hello", [_, _, option, user, ..]) if option.eq_ignore_ascii_case(b"AUTH") => {
-                self.sent_user = user.to_vec();
-            }
             // The proxy drops the replies itself, because it could not tell otherwise when a request has run.
             ("client|reply", [_, _, mode]) if ReplyMode::of(mode).is_some() => {
                 return Some(frames::request(&[b"CLIENT", b"REPLY", b"ON"]));
@@ -167,6 +169,17 @@ impl Session {
 
     /// Redis has sent a frame. Returns what the client gets.
     pub(super) fn receive<'a>(&mut self, frame: &'a [u8], traffic: &mut Traffic) -> Option<Cow<'a, [u8]>> {
+        let shown = self.apply_frame(frame, traffic);
+        if let Some(oldest) = self.open.front_mut()
+            && let Some(request) = oldest.unnoted.take()
+        {
+            let argv = request.argv();
+            oldest.sample = traffic.note_request(&self.state.user, command_of(&argv), &argv);
+        }
+        shown
+    }
+
+    fn apply_frame<'a>(&mut self, frame: &'a [u8], traffic: &mut Traffic) -> Option<Cow<'a, [u8]>> {
         let mut shown = Cow::Borrowed(frame);
         if self.confirm(frame) {
             return Some(shown);
@@ -175,7 +188,7 @@ impl Session {
             traffic.note_message(frame);
             return Some(shown);
         }
-        let Some(OpenRequest { awaited, queued, sample }) = self.open.pop_front() else { return Some(shown) };
+        let Some(OpenRequest { awaited, queued, sample, .. }) = self.open.pop_front() else { return Some(shown) };
         if !self.open.is_empty() {
             self.waiting_since = now();
         }
@@ -284,6 +297,11 @@ impl Session {
     /// Whether such a request is the only open one.
     pub(super) fn is_blocked(&self) -> bool {
         self.open.len() == 1 && self.may_block()
+    }
+
+    /// See [`Blocked::reads_from_end`].
+    pub(super) fn reads_from_end(&self) -> bool {
+        matches!(self.open.back(), Some(OpenRequest { awaited: Awaited::Blocked(it), .. }) if it.reads_from_end())
     }
 
     /// The blocked request, with the rest of its timeout.

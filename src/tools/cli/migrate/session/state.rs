@@ -67,7 +67,7 @@ fn number(word: &[u8]) -> Option<u32> {
 }
 
 /// The user in the arguments of AUTH.
-pub(super) fn user_of<'a>(login: Argv<'a>) -> &'a [u8] {
+fn user_of<'a>(login: Argv<'a>) -> &'a [u8] {
     if let [user, _] = login { user } else { DEFAULT_USER }
 }
 

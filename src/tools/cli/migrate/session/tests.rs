@@ -33,6 +33,13 @@ impl Stage {
         }
     }
 
+    fn samples(&self) -> Vec<String> {
+        let describe = |it: &Sample| format!("{}: {}", shown(&it.user), shown(&it.request.argv().join(&b' ')));
+        let mut samples = Vec::from_iter(self.traffic.samples.iter().map(describe));
+        samples.sort();
+        samples
+    }
+
     fn steps(&self) -> Vec<String> {
         self.steps_with("holdfast")
     }
@@ -83,7 +90,11 @@ fn login_of_the_client_replaces_that_of_the_proxy_after_a_watch() {
 fn replies_name_no_other_server() {
     let mut stage = Stage::default();
     for (request, reply, shown) in [
-        ("INFO", "$45 connected_slaves:1 slave0:ip=a,port=1 x:1 ", "$25 connected_slaves:1 x:1  "),
+        (
+            "INFO",
+            "$45 connected_slaves:1 slave0:ip=a,port=1 x:1 ",
+            "$80 connected_slaves:1 slave0:ip=0.0.0.0,port=0,state=offline,offset=0,lag=0 x:1  ",
+        ),
         ("INFO", "=24 txt:# master_host:a x: ", "=11 txt:# x:  "),
         ("INFO", "$0 ", "$0  "),
         ("ROLE", "*3 $6 master :7 *1 *3 $1 a $1 1 $1 7", "*3 $6 master :7 *0 "),
@@ -100,11 +111,28 @@ fn samples_are_the_accepted_requests_of_each_user() {
     stage.play(&[("GET shop:v1:7", "_"), ("GET shop:v1:8", "_"), ("GET shop:v2:7", "_"), ("GET secret", "-NOPERM")]);
     stage.send("AUTH app secret");
     stage.send("PUBLISH news 1");
+    stage.receive("+OK");
+    assert_eq!(stage.samples(), ["app: PUBLISH news 1", "default: GET shop:v1:7", "default: GET shop:v2:7"]);
+}
 
-    let describe = |sample: &Sample| format!("{}: {}", shown(&sample.user), shown(&sample.request.argv().join(&b' ')));
-    let mut samples = Vec::from_iter(stage.traffic.samples.iter().map(describe));
-    samples.sort();
-    assert_eq!(samples, ["app: PUBLISH news 1", "default: GET shop:v1:7", "default: GET shop:v2:7"]);
+#[test]
+fn requests_behind_a_failed_login_belong_to_the_earlier_user() {
+    for login in ["AUTH nobody x", "HELLO 2 AUTH nobody x"] {
+        let mut stage = Stage::default();
+        let dialogue = [
+            (login, "-WRONGPASS"),
+            ("GET a", "_"),
+            ("GET secret", "-NOPERM"),
+            ("AUTH app secret", "+OK"),
+            (login, "-WRONGPASS"),
+            ("GET b", "_"),
+            ("RESET", "+RESET"),
+            ("GET c", "_"),
+        ];
+        dialogue.iter().for_each(|(request, _)| drop(stage.send(request)));
+        assert!(dialogue.iter().all(|(_, reply)| stage.receive(reply)));
+        assert_eq!(stage.samples(), ["app: GET b", "default: GET a", "default: GET c"]);
+    }
 }
 
 #[test]

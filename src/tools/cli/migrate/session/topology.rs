@@ -1,14 +1,15 @@
 //! Removes the addresses of other servers from replies. A client that finds a replica of Redis reads from it directly,
 //! and would get stale data after the switch.
 
+use std::borrow::Cow;
+
 /// The reply to INFO or ROLE without these addresses. `None` if it stays as it is.
 pub(super) fn without_addresses(frame: &[u8]) -> Option<Vec<u8>> {
     let mut lines = frame.split_inclusive(|byte| *byte == b'\n');
     let head = lines.next()?;
     match head[0] {
         kind @ (b'$' | b'=') => {
-            // `connected_slaves` stays, because Redisson waits for so many replicas before it grants a lock.
-            let text = Vec::from_iter(lines.filter(|line| !has_address(line))).concat();
+            let text = Vec::from_iter(lines.map(without_address)).concat();
             let length = text.len().checked_sub("\r\n".len())?;
             Some([format!("{}{length}\r\n", char::from(kind)).as_bytes(), &text].concat())
         }
@@ -18,7 +19,17 @@ pub(super) fn without_addresses(frame: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-fn has_address(line: &[u8]) -> bool {
-    let is_replica = line.strip_prefix(b"slave").is_some_and(|rest| rest.first().is_some_and(u8::is_ascii_digit));
-    is_replica || line.starts_with(b"master_host:") || line.starts_with(b"master_port:")
+/// What the client gets in place of a line of INFO.
+///
+/// `connected_slaves` stays, because Redisson waits for so many replicas before it grants a lock. So each replica keeps
+/// its line, which Vert.x reads. That says it is offline, and has an address to which nobody can connect.
+fn without_address(line: &[u8]) -> Cow<'_, [u8]> {
+    let Some(name) = line.split_inclusive(|byte| *byte == b':').next() else { return Cow::Borrowed(line) };
+    match name {
+        b"master_host:" | b"master_port:" => Cow::Borrowed(&[]),
+        [b's', b'l', b'a', b'v', b'e', b'0'..=b'9', ..] => {
+            Cow::Owned([name, b"ip=0.0.0.0,port=0,state=offline,offset=0,lag=0\r\n"].concat())
+        }
+        _ => Cow::Borrowed(line),
+    }
 }
