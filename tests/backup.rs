@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, SOON};
 use crate::export::export;
-use crate::harness::{Connection, Scratch, Server, process_status};
+use crate::harness::{Connection, Scratch, Server, info, process_status, wait_for};
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
@@ -86,6 +86,23 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
     assert_eq!(Connection::to(new.sentinel_ports[0]).ask("PING"), "+PONG");
     new.kill(0);
     assert_restores(new, &token);
+}
+
+#[test]
+fn a_backup_with_changed_users_needs_their_feature_level() {
+    let old = Cluster::start("backup-level", Vec::new());
+    let mut client = old.connect_to_leader();
+    wait_for("the level has risen", || info(&mut client, "cluster_feature_level") == "10");
+    assert_eq!(client.ask("ACL SETUSER app on >secret +ping"), "+OK");
+
+    let mut new = Cluster::new("backup-level-new", ["--cluster-feature-level-max", "9"].map(str::to_owned).to_vec());
+    fs::write(node_dir(&new, 0).join("dump.rdb"), download(client)).expect("written");
+    new.start_node(0);
+    new.wait_for_exit(0);
+
+    new.options.clear();
+    (0..3).for_each(|node| new.start_node(node));
+    assert_eq!(new.connect_to_leader().ask("AUTH app secret"), "+OK");
 }
 
 #[test]
