@@ -28,7 +28,7 @@ fn copy(users: &Users) -> (Users, Vec<String>) {
 fn user_with_unknown_rules_has_no_permissions() {
     let mut stage = Stage::new();
     assert_eq!(ask(&mut stage, &["ACL", "SETUSER", "a", "on", "nopass", "+@all"]), "+OK");
-    let mut copy = stage.engine.users().clone();
+    let mut copy = Users::clone(stage.engine.users());
     let errors = copy.adopt([(&b"a"[..], Some(&b"on nopass +@all +command-of-tomorrow"[..]))].into_iter());
     assert!(!copy.authenticate(b"a", b"") && copy.authenticate(b"default", b""));
     assert!(errors.len() == 1 && errors[0].starts_with("user a: ERR Error in ACL SETUSER modifier"), "{errors:?}");

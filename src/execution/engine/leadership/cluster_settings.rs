@@ -136,11 +136,6 @@ impl Engine {
         self.end_forbidden_waits();
     }
 
-    /// The users that apply.
-    pub(crate) fn users(&self) -> &Users {
-        &self.local.permissions.users
-    }
-
     /// The users of this node's own files.
     pub(crate) fn file_users(&self) -> &Arc<Users> {
         &self.local.node_settings.users
@@ -148,7 +143,7 @@ impl Engine {
 
     /// A command has written the present users to this node's files, or has read them from there.
     pub(crate) fn note_users_in_files(&mut self) {
-        let users = with_external_passwords(self.users().clone(), &self.local.node_settings.config);
+        let users = with_external_passwords(Users::clone(self.users()), &self.local.node_settings.config);
         self.local.node_settings.users = Arc::new(users);
     }
 
