@@ -1,7 +1,7 @@
 //! A disk in memory that loses power: what was not synced is kept or lost sector by sector, whatever the order in which
 //! it was written, and names that were not synced are kept up to some point. It can also run out of room, and fail.
 
-use super::disk::{Disk, DiskFile, ReadableFile};
+use super::disk::{Disk, DiskFile, ReadableFile, Volume};
 use super::files::Files;
 use super::opening::ClosedLog;
 use super::{Wal, WalError, WalOptions};
@@ -404,7 +404,9 @@ impl Disk for Simulated {
         inner.renamings.clear();
         Ok(())
     }
+}
 
+impl Volume for Simulated {
     fn free_bytes(&self) -> Option<u64> {
         let inner = self.0.lock();
         inner.capacity().filter(|_| !inner.has_quota).map(|capacity| capacity.saturating_sub(inner.used()) as u64)

@@ -1,6 +1,6 @@
 //! What a [`Directory`] must do on btrfs, which copies blocks on write and reports its free space late.
 
-use super::{Directory, Disk};
+use super::{Directory, Disk, Volume};
 use crate::base::platform::files::{btrfs_copies_on_write, is_on_btrfs, sync_volume, unwritten_btrfs_bytes};
 use crate::storage::journal::wal::files::trim_zeros;
 use crate::storage::journal::wal::log_warning;
@@ -16,7 +16,7 @@ use std::time::Duration;
 const BTRFS_PIECE_BYTES: usize = 256 << 10;
 
 impl Directory {
-    /// See [`Disk::disable_copy_on_write`].
+    /// See [`Volume::disable_copy_on_write`].
     pub(super) fn replace_if_copied_on_write(&self, name: &str) -> io::Result<()> {
         const COPY: &str = "holdfast.copy.part";
         let Some(source) = File::open(self.path(name)?).ok().filter(btrfs_copies_on_write) else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! Removes files without a long wait. The system frees the cache and the blocks of a file when its last name or
 //! descriptor goes. After a compaction of ten million locks, that would delay the next writes.
 
-use super::free_bytes;
+use super::space::free_bytes;
 use parking_lot::Mutex;
 use std::fs::{self, File};
 use std::io;

@@ -3,7 +3,7 @@
 
 use super::full_disk::{LARGE, entry_of, wait_until};
 use crate::base::time::{Clock, LoggedTime, Machine, Millis};
-use crate::storage::journal::wal::disk::Disk;
+use crate::storage::journal::wal::disk::{Disk, Volume};
 use crate::storage::journal::wal::files::RESERVE;
 use crate::storage::journal::wal::simulated::Simulated;
 use crate::storage::journal::wal::tests::options;
