@@ -1,15 +1,7 @@
 //! The clients that LOCKS names after the leader has changed.
 
 use crate::cluster::{Cluster, ask};
-use crate::harness::{Connection, info, wait_for};
-
-/// Three nodes at this feature level. The first one leads.
-fn start(name: &str, level: &str) -> Cluster {
-    let cluster = Cluster::start(name, vec!["--cluster-feature-level-max".to_owned(), level.to_owned()]);
-    wait_for("the feature level", || info(&mut cluster.connect_to_leader(), "cluster_feature_level") == level);
-    cluster.make_leader(0);
-    cluster
-}
+use crate::harness::Connection;
 
 /// A client with this name, after its request.
 fn client(cluster: &Cluster, name: &str, request: &str) -> Connection {
@@ -28,7 +20,8 @@ fn is_named(cluster: &Cluster, name: &str) -> bool {
 
 #[test]
 fn planned_failovers_keep_all_clients_and_a_renewal_names_one_after_a_crash() {
-    let mut cluster = start("holders", "3");
+    let mut cluster = Cluster::start("holders", Vec::new());
+    cluster.make_leader(0);
     let holds = [
         ("dead", "LOCK a w1 PX 900000"),
         ("billing", "LOCK b w2 PX 900000"),
@@ -46,15 +39,4 @@ fn planned_failovers_keep_all_clients_and_a_renewal_names_one_after_a_crash() {
     cluster.kill(2);
     client(&cluster, "reconnected", "LOCK b w2 PX 900000 XX");
     assert!(is_named(&cluster, "reconnected"));
-}
-
-#[test]
-fn below_level_3_a_planned_failover_keeps_only_the_clients_of_session_locks() {
-    let cluster = start("holders-level-2", "2");
-    let _session = client(&cluster, "session", "LOCK a w1 SESSION");
-    let mut billing = client(&cluster, "billing", "LOCK b w2 PX 900000");
-    cluster.make_leader(1);
-    assert!(is_named(&cluster, "session") && !is_named(&cluster, "billing"));
-    assert!(billing.ask("LOCK b w2 PX 900000 XX").starts_with(':'));
-    assert!(is_named(&cluster, "billing"));
 }

@@ -1,5 +1,5 @@
 //! The files of earlier releases, and clusters whose nodes differ for some time. `redis-tests/cluster` does
-//! this under load, and with the programs of these releases.
+//! this under load, and with the binary of the previous release.
 
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON};
@@ -76,13 +76,16 @@ fn assert_recorded_places(port: u16) {
     }
 }
 
-/// An agent gets the replies that it has missed.
+/// An agent gets the replies that it has missed. Each file ends with the fields of its request, in a bulk string.
 fn assert_recorded_receipts(port: u16, files: &Path) {
     const REPLY: &[u8] = b"$19\r\nonly-in-the-receipt\r\n";
     for name in ["early.attach", "late.attach"] {
         let (mut link, mut answer) = (TcpStream::connect(("127.0.0.1", port)).expect("a server"), Vec::new());
         link.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
-        link.write_all(&fs::read(files.join(name)).expect("a file")).expect("sent");
+        let recorded = fs::read(files.join(name)).expect("a file");
+        let fields = recorded.last_chunk::<{ "$48\r\n".len() + 48 + 2 }>().expect("a request");
+        let request = [&b"*4\r\n$5\r\nAGENT\r\n$4\r\nLINK\r\n"[..], fields, b"$2\r\n\0\0\r\n"].concat();
+        link.write_all(&request).expect("sent");
         let has_reply = BufReader::new(link).bytes().map_while(Result::ok).any(|byte| {
             answer.push(byte);
             answer.ends_with(REPLY)
@@ -121,6 +124,13 @@ fn files_of_a_single_server_open_completely() {
             assert_eq!(client.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru"), "+OK");
             wait_for_reply(server.port, "EXISTS early:page late:page early:menu late:footer", ":0");
             assert_eq!(client.ask("EXISTS early:string late:string early:scripted late:edited early:edited"), ":5");
+        } else {
+            // These releases marked no string as a cache entry, so each may be a lock.
+            let mut client = server.connect();
+            assert_eq!(client.ask("SET page a"), "+OK");
+            assert_eq!(client.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru"), "+OK");
+            wait_for_reply(server.port, "EXISTS page", ":0");
+            assert_eq!(client.ask("EXISTS early:string late:string early:blocklist late:blocklist"), ":4");
         }
     }
 }
@@ -143,7 +153,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
         let files = recorded(files);
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [recorded_level, 10] {
+        for level in [9, 10] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
@@ -164,8 +174,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
 /// Three nodes of 0.1.1 wrote these files and were killed.
 #[test]
 fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() {
-    const HOLD_BACK: &str = "--cluster-feature-level-max 0";
-    const NEW_SETTING: &str = "CONFIG SET lock-shared-tokens yes";
+    const HOLD_BACK: &str = "--cluster-feature-level-max 9";
     let mut cluster = old_cluster("upgrade-files", &recorded("tests/old-cluster/level-0"));
     (0..3).for_each(|node| restart(&mut cluster, node, if node == 2 { HOLD_BACK } else { "" }));
     for node in [1, 0] {
@@ -179,12 +188,11 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
         assert_eq!(client.ask("GET lock"), "\"a\"");
     }
     let (port, why) = (cluster.ports[0].0, format!("@{} has the option cluster-feature-level-max", cluster.ports[2].1));
-    wait_for_reply(port, NEW_SETTING, &why);
     wait_for_reply(port, "INFO replication", &why);
+    wait_for_reply(port, "INFO replication", "cluster_feature_level:9");
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
         wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:10");
-        wait_for_reply(port, NEW_SETTING, "+OK");
     }
 }
 
@@ -207,39 +215,12 @@ fn nodes_accept_two_secrets_and_both_transports_only_if_their_options_say_so() {
     }
 }
 
-/// Takes a lock, compacts the journal in `dir`, and returns whether the new snapshot needs version 0.2.0.
-fn writes_packed_keys(client: &mut Connection, dir: &Path) -> bool {
-    assert!(client.ask("LOCK lock a PX 600000").starts_with(':'));
-    let snapshots = || {
-        let files = fs::read_dir(dir.join("appendonlydir")).expect("a directory").flatten().map(|file| file.path());
-        files.filter(|file| file.extension().is_some_and(|extension| extension == "snapshot"))
-    };
-    let older = snapshots().max();
-    assert_eq!(client.ask("BGREWRITEAOF"), "+Background append only file rewriting started");
-    wait_for("a new snapshot", || snapshots().max() > older && info(client, "aof_rewrite_in_progress") == "0");
-    let bytes = fs::read(snapshots().max().expect("a snapshot")).expect("a file");
-    bytes.windows(11).any(|word| word == b"PACKED-KEYS")
-}
-
 #[test]
-fn single_server_returns_to_the_snapshots_of_an_older_level() {
-    let (dir, mut tokens) = (Scratch::new("upgrade-snapshot"), Vec::new());
-    for (level, is_packed) in [("3", true), ("2", false), ("3", true)] {
-        let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--cluster-feature-level-max", level]);
-        assert_eq!(writes_packed_keys(&mut server.connect(), dir.path()), is_packed, "level {level}");
-        tokens.push(server.connect().ask("LOCK lock a PX 600000"));
-    }
-    assert!(tokens.iter().all(|token| *token == tokens[0]), "{tokens:?}");
-}
-
-#[test]
-fn leader_writes_snapshots_that_all_members_can_read() {
-    let mut cluster = Cluster::new("upgrade-snapshots", Vec::new());
-    (0..2).for_each(|node| cluster.start_node(node));
-    for level in [2, 3] {
-        restart(&mut cluster, 2, &format!("--cluster-feature-level-max {level}"));
-        cluster.make_leader(0);
-        wait_for_reply(cluster.ports[0].0, "INFO replication", &format!("cluster_feature_level:{level}"));
-        assert_eq!(writes_packed_keys(&mut cluster.connect_to_leader(), &cluster.dir.path().join("0")), level == 3);
-    }
+fn old_cluster_has_all_features_of_the_minimum_level_although_a_member_is_missing() {
+    let mut cluster = old_cluster("upgrade-minimum", &recorded("tests/old-cluster/level-0"));
+    (0..2).for_each(|node| restart(&mut cluster, node, ""));
+    let mut client = cluster.connect_to_leader();
+    assert_eq!(info(&mut client, "cluster_feature_level"), "9");
+    assert!(client.ask("LOCK shared a PX 600000 SHARED").starts_with(':'));
+    assert_eq!(client.ask("LRANGE late 0 -1"), "[\"x\", \"y\"]");
 }

@@ -17,7 +17,7 @@ pub(crate) const NAME: &[u8] = b"AGENT";
 pub(crate) const BYE: &[u8] = b"*2\r\n$5\r\nAGENT\r\n$3\r\nBYE\r\n";
 
 /// As the only bytes so far, this asks the node to multiplex the connection, with a channel for each link. The node
-/// itself answers it, with [`CHANNELS_ACCEPTED`]. A server before 0.5.0 answers with an error.
+/// itself answers it, with [`CHANNELS_ACCEPTED`]. It answers with an error if it shares too many sockets.
 pub(crate) const CHANNELS: &[u8] = b"*2\r\n$5\r\nAGENT\r\n$8\r\nCHANNELS\r\n";
 pub(crate) const CHANNELS_ACCEPTED: &[u8] = b"+OK\r\n";
 
@@ -46,7 +46,7 @@ pub(crate) struct Attach {
     pub(crate) stamp: Stamp,
 }
 
-/// What an agent of version 0.3.0 or later adds to [`Attach`].
+/// Follows [`Attach`].
 #[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
 pub(crate) struct LinkOptions {
     /// That of the frame [`Moved`](super::frame::Moved), if the last link has ended with one.
@@ -77,13 +77,13 @@ pub(crate) enum Control<'a> {
     /// Asks who leads. Only on a connection that is no link.
     Leader,
     /// Like `Leader`, but the answer may begin with a stamp for all connections of the agent. It counts only committed
-    /// receipts. Only after [`ReplyFlags::SHARES_STAMPS`].
+    /// receipts.
     Stamp,
     /// The agent asks for such stamps, so this link needs its own only while a request waits. It has no answer. Only
     /// after [`ReplyFlags::SHARES_STAMPS`].
     Quiet,
-    /// With options its word is LINK, and the link can move and be drained.
-    Attach(Attach, Option<LinkOptions>),
+    /// Its word is LINK.
+    Attach(Attach, LinkOptions),
     /// The agent wants to continue through another node. The server ends the link with `Moved`, or ignores this.
     Move,
     /// The agent has been stopping for so many milliseconds: the server takes the next step in the drain of the
@@ -107,10 +107,7 @@ impl<'a> Control<'a> {
             [b"LEADER"] => Some(Self::Leader),
             [b"STAMP"] => Some(Self::Stamp),
             [b"QUIET"] => Some(Self::Quiet),
-            [b"ATTACH", fields] => Some(Self::Attach(Attach::parse(fields)?, None)),
-            [b"LINK", fields, options] => {
-                Some(Self::Attach(Attach::parse(fields)?, Some(borsh::from_slice(options).ok()?)))
-            }
+            [b"LINK", fields, options] => Some(Self::Attach(Attach::parse(fields)?, borsh::from_slice(options).ok()?)),
             [b"MOVE"] => Some(Self::Move),
             [b"DRAIN", ms, ids] => Some(Self::Drain(borsh::from_slice(ms).ok()?, ids)),
             [b"HOLD", fields, key] => {
@@ -129,10 +126,7 @@ impl<'a> Control<'a> {
             Self::Quiet => write_request(out, &[NAME, b"QUIET"]),
             Self::Move => write_request(out, &[NAME, b"MOVE"]),
             Self::Drain(ms, ids) => write_request(out, &[NAME, b"DRAIN", &encode(ms), ids]),
-            Self::Attach(attach, Some(options)) => {
-                write_request(out, &[NAME, b"LINK", &encode(attach), &encode(options)])
-            }
-            Self::Attach(attach, None) => write_request(out, &[NAME, b"ATTACH", &encode(attach)]),
+            Self::Attach(attach, options) => write_request(out, &[NAME, b"LINK", &encode(attach), &encode(options)]),
             Self::Hold(Hold { db, key, token }) => {
                 // Each LOCK .. SESSION writes this, so the constant part is not encoded again.
                 let mut head = *b"*4\r\n$5\r\nAGENT\r\n$4\r\nHOLD\r\n$16\r\n[  db  ][ token]\r\n";

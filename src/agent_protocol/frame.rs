@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Message,
     /// The note is a [`Stamp`].
     Stamp,
-    /// The note is a [`LeaderInfo`]. It ends the answers to LEADER and to ATTACH.
+    /// The note is a [`LeaderInfo`]. It ends the answers to LEADER and to LINK.
     Leader,
     /// The note is a list of [`Member`]s. Only for a connection that needs no further login.
     Members,
@@ -68,7 +68,7 @@ bitflags::bitflags! {
         const AWAITS_LINKS = 1 << 12;
         /// Of [`Kind::Close`]: the requests that were on their way get the error of the drain.
         const REFUSES = 1 << 13;
-        /// Of [`Kind::Leader`]: the server knows `AGENT STAMP` and `AGENT QUIET`, as those from version 0.6.0 on do.
+        /// Of [`Kind::Leader`]: the agent may send `AGENT QUIET`. Only an answer during a slow script lacks it.
         const SHARES_STAMPS = 1 << 14;
     }
 }
@@ -102,7 +102,7 @@ pub(crate) struct LeaderInfo {
     /// Identifies the process.
     pub(crate) run: u64,
     pub(crate) is_forwarded: bool,
-    /// Whether the feature level allows links.
+    /// An agent of 0.9.0 warns if this is false. Later ones ignore it.
     pub(crate) has_receipts: bool,
     pub(crate) must_log_in: bool,
     /// See [`ReplyFlags::AWAITS_LINKS`].
@@ -222,11 +222,11 @@ impl<'a> Received<'a> {
     }
 }
 
-/// What an error says about a server that has not accepted LEADER or ATTACH.
+/// What an error says about a server that has not accepted LEADER or LINK.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// It serves clients, but has no receipts.
-    TooOld,
+    /// It does not know `AGENT`, so it is Redis or a similar server.
+    NotHoldfast,
     /// It refuses this connection, as it would refuse that of the client.
     Denied,
     /// A slow script runs.
@@ -236,15 +236,13 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// The error of a server whose feature level is too low.
-    pub(crate) const LEVEL_TOO_LOW: &str = "ERR AGENT needs feature level 3";
     /// The error for a request `AGENT ..` that the server does not know.
     pub(crate) const UNKNOWN_REQUEST: &str = "ERR only `holdfast agent` can use AGENT";
 
     pub(crate) fn of(error: &[u8]) -> Self {
         let is_any = |starts: &[&str]| starts.iter().any(|start| error[1..].starts_with(start.as_bytes()));
-        if is_any(&["ERR unknown command", Self::LEVEL_TOO_LOW]) {
-            Self::TooOld
+        if is_any(&["ERR unknown command"]) {
+            Self::NotHoldfast
         } else if is_any(&["DENIED", "ERR max number of clients"]) {
             Self::Denied
         } else if is_any(&["BUSY"]) {

@@ -67,9 +67,7 @@ impl Newcomer {
         }
 
         match (argv[0] == control::NAME).then(|| Control::parse(argv)).flatten() {
-            Some(Control::Leader | Control::Attach(_, Some(LinkOptions { handover: Some(_), .. }))) => {
-                Self::MovingAgent
-            }
+            Some(Control::Leader | Control::Attach(_, LinkOptions { handover: Some(_), .. })) => Self::MovingAgent,
             _ => Self::Other,
         }
     }
@@ -107,7 +105,7 @@ mod tests {
         for (handover, expected) in [(Some(7), Newcomer::MovingAgent), (None, Newcomer::Other)] {
             let attach = Attach { id: ConnectionId([1; 16]), answered: 0, sent: 0, stamp: Stamp::default() };
             let mut input = Vec::new();
-            Control::Attach(attach, Some(LinkOptions { handover, restores_subscriptions: false })).write(&mut input);
+            Control::Attach(attach, LinkOptions { handover, restores_subscriptions: false }).write(&mut input);
             assert_eq!(Newcomer::of(&input), Some(expected));
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! Detached ── link opened ──> Attaching ── frame Leader ──> Serving
-//!    ^                          │   └── server too old ──> Forwarding ── link lost ──> Closed
-//!    └────────── link lost ─────┴─── (also from Serving)
+//!  │ ^                          │                            │
+//!  │ └────────── link lost ─────┴────────────────────────────┘
+//!  └── link opened for an operator at `maxclients` ──> Forwarding ── link lost ──> Closed
 //! ```
 //!
 //! A *link* is the channel or socket that carries this connection to a node. Requests are numbered from 1. The first
@@ -77,7 +78,7 @@ pub(crate) enum Phase {
     /// The relay waits for the receipts, and sends no request of its client.
     Attaching,
     Serving,
-    /// The relay only copies bytes, because the server has no receipts, or would refuse a link of this operator.
+    /// The relay only copies bytes, because the server would refuse a link of this operator.
     Forwarding,
     /// Close it, send the rest of the output, and close the connection of the client.
     Closed(CloseReason),
@@ -148,8 +149,6 @@ struct CurrentLink {
     /// The relay sends no further request, and detaches as soon as that loses nothing.
     is_leaving: bool,
     has_asked_to_move: bool,
-    /// The server has version 0.2.0 and knows no [`LinkOptions`], so it can neither move nor drain the link.
-    is_plain: bool,
     /// The relay sends nothing more.
     is_finished: bool,
 }
@@ -401,7 +400,7 @@ impl ClientRelay {
     fn attach(&mut self) {
         let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamps.valid };
         let options = LinkOptions { handover: self.handover(), restores_subscriptions: self.restores_subscriptions };
-        Control::Attach(attach, (!self.link.is_plain).then_some(options)).write(self.to_link.end());
+        Control::Attach(attach, options).write(self.to_link.end());
     }
 
     /// Passes all input of the client to the link unchanged, now and later. No request may have been sent.
@@ -416,13 +415,8 @@ impl ClientRelay {
         self.requests.parse(now);
         self.decide_admission();
 
-        // This server cannot drain the connection, so the relay ends it.
-        if self.is_drained && self.link.is_plain {
-            self.ending.get_or_insert(CloseReason::Stop);
-        }
-
         match (self.phase, self.ending) {
-            (Phase::Serving, _) if !self.link.is_finished => self.serve(now),
+            (Phase::Serving, _) if !self.link.is_finished => self.serve(),
             (Phase::Forwarding, Some(_)) => self.link.is_finished = true,
             // The next link must reach the session that waits on the leader, even if only to end it.
             _ if self.handover().is_some() => {}
@@ -437,14 +431,11 @@ impl ClientRelay {
     }
 
     /// Sends what the attached link may carry now.
-    fn serve(&mut self, now: Millis) {
+    fn serve(&mut self) {
         if self.link.is_leaving && self.can_leave() {
             // New requests wait until this link has brought all its replies.
             if self.link.sent != self.answered || self.link.passing_bytes > 0 {
                 return;
-            }
-            if self.link.is_plain {
-                return self.link_lost(now);
             }
 
             // The server may ignore this, so requests continue. `Moved` says which of them it has taken.
@@ -491,8 +482,8 @@ impl ClientRelay {
 
     /// Whether the connection loses nothing if it continues through another node.
     fn can_leave(&self) -> bool {
-        let lost = if self.link.is_plain { ReplyFlags::FIXED | ReplyFlags::WATCHES } else { ReplyFlags::WATCHES };
-        !self.saved.flags.intersects(lost) && !self.link.has_asked_to_move && self.ending.is_none() && !self.is_drained
+        let watches = self.saved.flags.contains(ReplyFlags::WATCHES);
+        !watches && !self.link.has_asked_to_move && self.ending.is_none() && !self.is_drained
     }
 
     fn send_requests(&mut self) {
@@ -512,7 +503,10 @@ impl ClientRelay {
     }
 
     fn give_up_without_leader(&mut self) {
-        self.give_up(self.requests.library.errors_without_leader(), CloseReason::NoLeader);
+        match self.requests.library.errors_without_leader() {
+            Some(errors) => self.give_up(errors, CloseReason::NoLeader),
+            None => self.phase = Phase::Closed(CloseReason::NoLeader),
+        }
     }
 
     /// Closes the connection. Requests that have certainly not run get an error.

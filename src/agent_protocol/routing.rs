@@ -132,17 +132,15 @@ impl Routing {
         let rank = match answer {
             Ok(leader) if !self.follow(key, leader, now) => None,
             Err(_) if self.is_foreign(key) => None,
-            // The address that a member announces may belong to another server on this machine.
-            Err(Refusal::TooOld) if key >= self.given => None,
-            // No member is older than the feature level of its cluster.
-            Err(Refusal::TooOld) if self.leader.is_some_and(|it| it.cluster != 0 && it.has_receipts) => None,
+            // Clients should learn of a wrong URL. But once a server has answered, they had better wait for it.
+            Err(Refusal::NotHoldfast) => self.leader.is_none().then_some(Rank::Refuses),
             Ok(LeaderInfo { is_forwarded: false, .. }) => Some(Rank::Leads),
-            Ok(_) | Err(Refusal::TooOld) => Some(Rank::Forwards),
+            Ok(_) => Some(Rank::Forwards),
             Err(Refusal::Busy | Refusal::Denied) => before.max(Some(Rank::Refuses)),
             Err(Refusal::Unavailable) => None,
         };
-        if rank.is_some() && matches!(answer, Ok(_) | Err(Refusal::TooOld)) {
-            self.overtake(asked_at, answer.is_ok_and(|leader| leader.awaits_links), now);
+        if let (Some(_), Ok(leader)) = (rank, answer) {
+            self.overtake(asked_at, leader.awaits_links, now);
         }
         let node = self.nodes.entry(key).or_default();
         (node.rank, node.is_surveyed) = (rank, self.leader.is_some());

@@ -44,19 +44,12 @@ impl EvictionPolicy {
 }
 
 impl Config {
-    /// What the log says about eviction at this feature level, so that an operator can find out why keys are gone.
-    pub(crate) fn eviction_notice(&self, level: u16) -> Option<String> {
+    /// What the log says about eviction, so that an operator can find out why keys are gone.
+    pub(crate) fn eviction_notice(&self) -> Option<String> {
         let (policy, has_names) = (self.private.eviction_policy, !self.private.cache_names.is_empty());
         let name = policy.name();
         if !policy.evicts() || self.maxmemory_bytes == 0 {
             return has_names.then(|| "cache-names has no effect without maxmemory and a maxmemory-policy".to_owned());
-        }
-        let needed = Self::level_of(POLICY.as_bytes());
-        if level < needed {
-            return Some(format!(
-                "maxmemory-policy {name} evicts nothing yet, because it needs feature level {needed}, and the level is \
-                 {level}"
-            ));
         }
 
         let mut notice = format!("Eviction is on: maxmemory-policy {name} evicts the keys that have been idle longest");
@@ -82,12 +75,5 @@ impl Config {
     pub(crate) fn eviction_warning(&self) -> Option<String> {
         let why = "ignored, because `maxmemory` is not set. To evict keys, set both";
         Some(self.ignored_eviction.as_ref()?.refused(why).to_string())
-    }
-
-    /// The feature level that a cluster needs for this CONFIG SET. Each version accepts `maxmemory-policy noeviction`.
-    pub(crate) fn level_to_set(name: &[u8], value: &[u8]) -> u16 {
-        let is_known =
-            name.eq_ignore_ascii_case(POLICY.as_bytes()) && value.eq_ignore_ascii_case(NO_EVICTION.as_bytes());
-        if is_known { 0 } else { Self::level_of(name) }
     }
 }

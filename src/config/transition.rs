@@ -1,6 +1,17 @@
 //! Settings for the time in which the nodes of a cluster differ: in their version, their secret, or their use of TLS.
 
 use super::{Config, table};
+use crate::base::number::parse_int;
+
+/// The value of `cluster-feature-level-max`; `None` for no limit.
+pub(super) fn parse_level_max(text: &[u8]) -> Result<Option<u16>, &'static str> {
+    match parse_int(text) {
+        Some(-1) => Ok(None),
+        Some(0..9) => Err("the lowest level is 9, because a rollback goes back only to version 0.9.0. Remove the \
+                           option, or set it to 9"),
+        level => level.and_then(|level| level.try_into().ok()).map(Some).ok_or("expected a feature level, or -1"),
+    }
+}
 
 impl Config {
     /// The feature level that a cluster needs for CONFIG SET of this setting; 0 for an unknown name.
@@ -13,7 +24,7 @@ impl Config {
         self.private.feature_level_max
     }
 
-    /// Whether the journal gets the places of long waits, which an older version cannot read.
+    /// Whether the journal gets the places of long waits.
     pub(crate) fn is_lock_queue_durable(&self) -> bool {
         self.private.lock_queue_durable
     }

@@ -48,12 +48,6 @@ fn milliseconds(word: &[u8]) -> Option<i64> {
 }
 
 impl Config {
-    /// Whether this is `lock-watchdog` with a rule that follows the connection.
-    pub(crate) fn follows_connection(name: &[u8], value: &[u8]) -> bool {
-        name.eq_ignore_ascii_case(NAME.as_bytes())
-            && parse(&[value]).is_ok_and(|value| rules(&value).iter().flatten().any(|(.., follows)| *follows))
-    }
-
     /// Must be called before `line` gives the option these words. Notes the patterns that it removes.
     pub(super) fn note_watchdog_line(&mut self, words: &[&[u8]], line: &SourceLine) {
         let Some(new) = parse(words).ok().as_ref().and_then(rules) else { return };

@@ -10,9 +10,9 @@ pub(crate) enum StringOrigin {
     Nx,
     /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this mark.
     Plain,
-    /// A script, from feature level 7. The view takes it for `Unknown`.
+    /// A script. The view takes it for `Unknown`.
     Script,
-    /// Like `Plain`, and no other command has written the key, so eviction may take it. From feature level 8.
+    /// Like `Plain`, and no other command has written the key, so eviction may take it.
     Cache,
     /// A long string that a command such as SETBIT or APPEND has changed in place, so eviction must not take it.
     Edited,
@@ -36,8 +36,8 @@ impl StringOrigin {
         stored.into_iter().find(|origin| origin.word() == Some(word)).unwrap_or_default()
     }
 
-    /// The name of the effect that stores a string with this origin, and the word after its value. `PLAIN` needs
-    /// feature level 2. The mark of a script has an effect of its own.
+    /// The name of the effect that stores a string with this origin, and the word after its value. The mark of a
+    /// script has an effect of its own.
     #[inline]
     pub(crate) fn effect(self) -> (&'static [u8], Option<&'static [u8]>) {
         match self {

@@ -12,7 +12,7 @@ use ahash::{AHashMap, AHashSet};
 use mlua::ffi;
 use smallvec::SmallVec;
 
-use super::library::{self, CALLBACK, DESCRIPTION, FLAGS, NAME, VALKEY_NAMES};
+use super::library::{self, CALLBACK, DESCRIPTION, FLAGS, NAME};
 use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
 use super::stack::bytes;
@@ -99,21 +99,6 @@ impl Functions {
         }
         self.restore(&[code], RestorePolicy::Replace, host)?;
         Ok(name)
-    }
-
-    /// The name of Valkey, such as `server`, without which this library cannot be loaded. A word in the text may be a
-    /// local variable or never be reached, so this runs the code in a new VM that lacks these names.
-    pub(crate) fn required_valkey_name(code: &[u8], limits: Limits, host: &mut dyn Host) -> Option<&'static str> {
-        let contains = |text: &[u8], part: &str| memchr::memmem::find(text, part.as_bytes()).is_some();
-        if !VALKEY_NAMES.iter().any(|name| contains(code, name)) {
-            return None;
-        }
-
-        let mut functions = Self::new(limits);
-        // SAFETY: the VM is new.
-        unsafe { library::remove_valkey_names(functions.vm.l) };
-        let error = functions.run_library(code, host).err()?;
-        VALKEY_NAMES.into_iter().find(|name| contains(&error, &format!("nonexistent global variable '{name}'")))
     }
 
     /// Loads all libraries and returns their names, or changes nothing and returns an error.

@@ -8,11 +8,10 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_State};
 
 use super::deprecated::hide_metatable;
-use super::proxy::unwrap_proxy;
 use super::redis::{add_constants, log, raise_error, set_redis};
 use super::sandbox::{SandboxKind, protect, refuse_write, undefined_global};
 use super::shebang::{Flags, INVALID_NAME, is_valid_name};
-use super::stack::{add_function, bytes, check_bytes, is, push, push_field, set_field};
+use super::stack::{add_function, bytes, check_bytes, is, push, set_field};
 use super::state::state;
 use super::vm::GLOBALS;
 use super::{Limits, error};
@@ -23,9 +22,6 @@ pub(super) const NAME: c_int = 1;
 pub(super) const CALLBACK: c_int = 2;
 pub(super) const DESCRIPTION: c_int = 3;
 pub(super) const FLAGS: c_int = 4;
-
-/// What Valkey adds to the globals of a library, and to its table `redis`.
-pub(super) const VALKEY_NAMES: [&str; 4] = ["server", "SERVER_NAME", "VALKEY_VERSION", "VALKEY_VERSION_NUM"];
 
 /// Stores the globals of libraries that are being loaded in the registry.
 ///
@@ -44,26 +40,6 @@ pub(super) unsafe fn set_up(l: *mut lua_State, limits: &Limits) {
         set_redis(l);
         forbid_undefined(l);
         state(l).library_globals_ref.set(ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX));
-    }
-}
-
-/// Hides [`VALKEY_NAMES`] from all libraries that this VM loads.
-///
-/// # Safety
-/// No code runs, and the allocator is infallible.
-pub(super) unsafe fn remove_valkey_names(l: *mut lua_State) {
-    // SAFETY: by contract; `set_up` has created both tables.
-    unsafe {
-        ffi::lua_rawgeti_(l, ffi::LUA_REGISTRYINDEX, state(l).library_globals_ref.get());
-        push_field(l, -1, b"redis");
-        unwrap_proxy(l, ffi::lua_gettop(l));
-        for name in VALKEY_NAMES {
-            for table in [-3, -2] {
-                ffi::lua_pushnil(l);
-                set_field(l, table, name.as_bytes());
-            }
-        }
-        ffi::lua_pop(l, 2);
     }
 }
 

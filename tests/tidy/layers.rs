@@ -56,7 +56,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("request", &[]),
     ("resp", &["number", "reply"]),
     // `resp` splits a line into words: config files have the same quotes as inline requests.
-    ("config", &["event", "glob", "reply", "resp"]),
+    ("config", &["number", "event", "glob", "reply", "resp"]),
     ("value", &["number", "shrink", "hash_index"]),
     ("rdb", &["number", "secrets", "value"]),
     ("lock", &["glob", "histogram", "shrink", "secrets", "time", "request", "value"]),
@@ -230,6 +230,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "number",
             "event",
             "glob",
             "secrets",
@@ -373,7 +374,7 @@ pub(crate) const RULES: &[Rule] = &[
         bad: &[&[("src/config/mod.rs", "use crate::base::glob;")]],
         good: &[&[(
             "src/config/mod.rs",
-            "use crate::{base::{event, glob}, protocol::reply};\nuse crate::protocol::resp::{a, b};",
+            "use crate::{base::{event, glob, number}, protocol::reply};\nuse crate::protocol::resp::{a, b};",
         )]],
     },
     Rule {

@@ -10,6 +10,8 @@ use crate::base::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::base::time::Millis;
 
 const AGENT_STOPS: &[u8] = b"-LOADING The agent stops, and has not executed the request. Send it again\r\n";
+const NEEDS_HOLDFAST: &[u8] =
+    b"-ERR The agent needs a holdfast server, but its --url leads to Redis or another one\r\n";
 
 impl ClientRelay {
     pub(crate) fn receive_from_link(&mut self, bytes: &[u8], now: Millis) {
@@ -132,23 +134,12 @@ impl ClientRelay {
 
     /// The server has answered the request to attach with an error.
     fn read_refusal(&mut self, error: &[u8], now: Millis) {
-        let refusal = Refusal::of(error);
-
-        // Version 0.2.0 does not know `AGENT LINK`, so the relay tries `AGENT ATTACH` once. During a slow script that
-        // version answers BUSY, whereas later ones accept a client that has sent nothing.
-        let is_unknown =
-            error[1..].starts_with(Refusal::UNKNOWN_REQUEST.as_bytes()) || refusal == Refusal::Busy && self.sent == 0;
-        let was_plain = std::mem::replace(&mut self.link.is_plain, true);
-
-        match refusal {
-            _ if is_unknown && !was_plain => self.attach(),
-            // The server has no receipts. A new client can still use it, without protection.
-            Refusal::TooOld if self.sent == 0 => self.begin_forwarding(),
-            Refusal::TooOld => self.phase = Phase::Closed(CloseReason::DataLoss),
+        match Refusal::of(error) {
+            Refusal::NotHoldfast if self.leader.is_none() => self.refuse(NEEDS_HOLDFAST),
             Refusal::Denied if error == MAXCLIENTS_REACHED => self.note_full_server(now),
             // A new client gets the error that it would get directly. One that was served before tries again.
             Refusal::Denied if self.leader.is_none() => self.refuse(error),
-            Refusal::Denied | Refusal::Busy | Refusal::Unavailable => self.link_lost(now),
+            Refusal::NotHoldfast | Refusal::Denied | Refusal::Busy | Refusal::Unavailable => self.link_lost(now),
         }
     }
 

@@ -22,20 +22,51 @@ use std::sync::Arc;
 /// The agent remembers so many instances of Redisson. If it forgets one, it may take it for older, which is safe.
 const INSTANCES_MAX: usize = 256;
 
+/// The start of the UUID that an instance of Redisson puts into the owners of its locks.
+type InstanceId = [u8; 8];
+
 /// The instances of Redisson that all connections of an agent have seen.
 #[derive(Default)]
 pub(crate) struct SeenLibraries {
-    /// The start of the UUID of those that have sent EVALSHA, oldest first.
-    newer: VecDeque<[u8; 8]>,
+    /// Those whose first lock script came with EVALSHA, oldest first.
+    newer: VecDeque<InstanceId>,
+    /// The first lock script of some instance came with EVAL.
     has_older: bool,
+}
+
+impl SeenLibraries {
+    /// An instance has sent a lock script with `command`, which is EVAL or EVALSHA.
+    fn note_lock_script(&mut self, instance: InstanceId, command: &[u8]) {
+        // A newer instance also sends EVAL, but only after its EVALSHA has got NOSCRIPT.
+        if self.newer.contains(&instance) {
+            return;
+        }
+
+        if command == b"EVAL" {
+            self.has_older = true;
+        } else {
+            self.newer.push_back(instance);
+            self.newer.drain(..self.newer.len().saturating_sub(INSTANCES_MAX));
+        }
+    }
+}
+
+/// What the requests of one connection have shown about its library.
+#[derive(Default, PartialEq)]
+enum Evidence {
+    #[default]
+    Nothing,
+    /// It has sent a lock script of Redisson, which is counted in [`SeenLibraries`].
+    LockScript,
+    /// It has named another library with CLIENT SETINFO.
+    OtherLibrary,
 }
 
 /// What one connection knows about the library of its client.
 #[derive(Default)]
 pub(super) struct Library {
     pub(super) seen: Arc<Mutex<SeenLibraries>>,
-    has_other_name: bool,
-    has_sent_lock_script: bool,
+    evidence: Evidence,
 }
 
 impl Library {
@@ -43,35 +74,34 @@ impl Library {
     pub(super) fn note_request<'a>(&mut self, name: &[u8], mut args: impl Iterator<Item = &'a [u8]>) {
         if name.eq_ignore_ascii_case(b"CLIENT") {
             let mut next_is = |word: &str| args.next().is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
-            self.has_other_name |= next_is("SETINFO") && next_is("LIB-NAME") && !next_is("Redisson");
-        } else if !self.has_other_name
-            && !self.has_sent_lock_script
+            if next_is("SETINFO") && next_is("LIB-NAME") && !next_is("Redisson") {
+                self.evidence = Evidence::OtherLibrary;
+            }
+        } else if self.evidence == Evidence::Nothing
             && matches!(name, b"EVAL" | b"EVALSHA")
-            && let Some(id) = args.find(|arg| is_redisson_owner(arg)).and_then(<[u8]>::first_chunk)
+            && let Some(instance) = args.find(|arg| is_redisson_owner(arg)).and_then(<[u8]>::first_chunk)
         {
-            self.has_sent_lock_script = true;
-
-            // A newer instance also sends EVAL, but only after its EVALSHA has got NOSCRIPT.
-            let SeenLibraries { newer, has_older } = &mut *self.seen.lock();
-            if newer.contains(id) {
-                return;
-            }
-            if name == b"EVAL" {
-                *has_older = true;
-            } else {
-                newer.push_back(*id);
-                newer.drain(..newer.len().saturating_sub(INSTANCES_MAX));
-            }
+            self.evidence = Evidence::LockScript;
+            self.seen.lock().note_lock_script(*instance, name);
         }
     }
 
-    /// The errors for requests that have not run because there is no leader. Without one, the connection closes.
-    pub(super) fn errors_without_leader(&self) -> Errors {
-        match &*self.seen.lock() {
-            _ if self.has_other_name => NO_LEADER,
-            seen if seen.has_older => Errors { write: b"", other: b"" },
-            seen if seen.newer.is_empty() => NO_LEADER,
-            _ => Errors { write: NO_LEADER.other, ..NO_LEADER },
+    /// The errors for requests that have not run because there is no leader. `None` if no error is safe, so that the
+    /// connection must close without a reply.
+    pub(super) fn errors_without_leader(&self) -> Option<Errors> {
+        if self.evidence == Evidence::OtherLibrary {
+            return Some(NO_LEADER);
+        }
+
+        // This client may be any instance that the agent has seen, so the reply must be safe for the oldest.
+        let seen = self.seen.lock();
+        if seen.has_older {
+            None
+        } else if seen.newer.is_empty() {
+            Some(NO_LEADER)
+        } else {
+            let loading = NO_LEADER.other;
+            Some(Errors { write: loading, other: loading })
         }
     }
 }

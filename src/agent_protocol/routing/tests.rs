@@ -126,9 +126,9 @@ fn a_restarted_single_server_is_used() {
 #[test]
 fn reinstalled_machines_are_not_used_while_the_rest_of_the_cluster_is_down() {
     let mut routing = asked_cluster();
-    routing.answered(0, answer(1, false).map(|it| LeaderInfo { has_receipts: true, ..it }), Millis(1001));
+    routing.answered(0, answer(1, false), Millis(1001));
     (0..3).for_each(|key| routing.failed(key, Millis(2000)));
-    for (key, answer) in [Ok(single(8)), Ok(single(9)), Err(Refusal::TooOld)].into_iter().enumerate() {
+    for (key, answer) in [Ok(single(8)), Ok(single(9)), Err(Refusal::NotHoldfast)].into_iter().enumerate() {
         routing.answered(key, answer, Millis(3000));
         assert_eq!(routing.best(), None);
     }

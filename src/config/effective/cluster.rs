@@ -5,6 +5,7 @@ use crate::base::limits::{ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN};
 use crate::config::discovery::master_name;
 use crate::config::leadership::MoveLeader;
 use crate::config::table::{I32, SettingSpec, checked, int, one_of, row, text, yes_no};
+use crate::config::transition::parse_level_max;
 use crate::config::value::Kind;
 
 pub(super) const REPLICAS: &[SettingSpec] = &[
@@ -104,7 +105,6 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         ),
     one_of("cluster-move-leader", "yes", &["yes", "disk-only", "no"])
         .replicated()
-        .needs_level(4)
         .private(|s, v| s.move_leader = MoveLeader::of(v.choice()))
         .about(
             "Whether the leader automatically hands over to a [better \
@@ -130,11 +130,11 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         .immutable()
         .private(|s, v| s.tls_cluster_optional = v.bool())
         .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
-    int("cluster-feature-level-max", "-1", -1, 65535)
+    checked("cluster-feature-level-max", "-1", |text| parse_level_max(text).map(drop))
         .immutable()
-        .private(|s, v| s.feature_level_max = u16::try_from(v.int()).ok())
+        .private(|s, v| s.feature_level_max = parse_level_max(v.text()).expect("the value was checked"))
         .about(
-            "Keeps the cluster at this feature level, so that you can roll back an upgrade; -1: no limit. A single \
-             server writes nothing of a higher level to its journal unless a client asks for it. Only in holdfast.",
+            "Keeps the cluster at this [feature level](../operating/upgrade.md#feature-levels), which must be at \
+             least 9, so that you can roll back an upgrade; -1: no limit. Only in holdfast.",
         ),
 ];

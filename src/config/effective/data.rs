@@ -16,28 +16,23 @@ pub(super) const DATA: &[SettingSpec] = &[
     ),
     one_of(POLICY, NO_EVICTION, POLICIES)
         .replicated()
-        .needs_level(8)
         .private(|s, v| s.eviction_policy = EvictionPolicy(v.choice()))
         .about(
             "Whether the server [evicts cache entries](../operating/shared-server.md#a-shared-cache) above \
              `maxmemory`: plain strings, and the keys that match `cache-names`. All policies evict by idle time, and \
              `volatile-*` only keys with a TTL. At startup, a policy without `maxmemory` is ignored.",
         ),
-    text("cache-names", "").replicated().needs_level(9).private(|s, v| s.cache_names = split_patterns(v.text())).about(
+    text("cache-names", "").replicated().private(|s, v| s.cache_names = split_patterns(v.text())).about(
         "Case-sensitive key patterns, separated by spaces, that \
          [declare a cache](../operating/shared-server.md#declare-a-cache). A matching key can be evicted whatever its \
          type, also a queue, a counter or a semaphore. A lock from `SET NX` can then get two holders, unless it \
          matches `lock-names`. Only in holdfast.",
     ),
-    yes_no("lock-memory-reserve", "yes")
-        .replicated()
-        .needs_level(8)
-        .private(|s, v| s.lock_memory_reserve = v.bool())
-        .about(
-            "New locks can use a [reserve](../operating/shared-server.md#the-reserve-for-locks) of a sixteenth of \
+    yes_no("lock-memory-reserve", "yes").replicated().private(|s, v| s.lock_memory_reserve = v.bool()).about(
+        "New locks can use a [reserve](../operating/shared-server.md#the-reserve-for-locks) of a sixteenth of \
              `maxmemory` while other data fill the memory. With `no`, they get `OOM` like other writes. Only in \
              holdfast.",
-        ),
+    ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()
         .effect(|s, v| s.maxmemory_clients = client_share(v))

@@ -18,32 +18,22 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         ),
     row(watchdog::NAME, "", Kind::Watchdog)
         .replicated()
-        .needs_level(7)
         .private(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
         .about(
             "Case-sensitive key patterns, each followed by a time in `ms`, `s`, `m`, `h` or `d`, such as \
              `orders:* 5m stock:* 30s`. A matching lock outlives its lease while its holder is connected, by at most \
              that time. The holder is an address and a client name, or with `connection` after the time, the \
              connection that took the lock. The first matching pattern applies, and `off` removes all rules. A \
-             matching key that is never released stays for the whole time. `connection` needs feature level 8. Only in \
-             holdfast.",
+             matching key that is never released stays for the whole time. Only in holdfast.",
         ),
-    yes_no("lock-queue-durable", "yes")
-        .replicated()
-        .needs_level(2)
-        .private(|s, v| s.lock_queue_durable = v.bool())
-        .about(
-            "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
+    yes_no("lock-queue-durable", "yes").replicated().private(|s, v| s.lock_queue_durable = v.bool()).about(
+        "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
          second. Only in holdfast.",
-        ),
-    yes_no("lock-shared-tokens", "no")
-        .replicated()
-        .needs_level(1)
-        .private(|s, v| s.lock_shared_tokens = v.bool())
-        .about(
-            "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep growing \
+    ),
+    yes_no("lock-shared-tokens", "no").replicated().private(|s, v| s.lock_shared_tokens = v.bool()).about(
+        "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep growing \
          even after a restore. Your storage then needs 64 bits for a token. Only in holdfast.",
-        ),
+    ),
 ];
 
 pub(super) const OBSERVATION: &[SettingSpec] = &[
@@ -74,14 +64,10 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
          covers Laravel's locks. Logs and metrics show a matching key in full. `LOCKS STATS` uses a pattern such as \
          `orders:*` as a name. A matching key is never evicted. Only in holdfast.",
     ),
-    text("lock-names-exclude", "")
-        .replicated()
-        .needs_level(6)
-        .private(|s, v| s.lock_names_exclude = v.text().to_vec())
-        .about(
-            "Case-insensitive key patterns, separated by spaces, for keys that only look like locks. They are left \
+    text("lock-names-exclude", "").replicated().private(|s, v| s.lock_names_exclude = v.text().to_vec()).about(
+        "Case-insensitive key patterns, separated by spaces, for keys that only look like locks. They are left \
              out of the list of locks, the history, the statistics and the alerts. Only in holdfast.",
-        ),
+    ),
     int("lock-log-slower-than", "10000", -1, i64::MAX)
         .replicated()
         .effect(|s, v| s.lock_log_slower_than_ms = Some(v.int()).filter(|ms| *ms >= 0))

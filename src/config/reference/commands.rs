@@ -50,16 +50,6 @@ fn page_is_current() {
     });
     page.table(["command", "addition"], additions);
 
-    page.block("## Feature levels");
-    page.block(
-        "In a cluster, these commands require a minimum [feature level](../operating/upgrade.md#feature-levels).",
-    );
-    let mut levels: BTreeMap<u16, Vec<String>> = BTreeMap::new();
-    for row in all().filter(|row| row.spec.level().0 > 0) {
-        levels.entry(row.spec.level().0).or_default().push(name(row));
-    }
-    page.table(["level", "commands"], levels.into_iter().map(|(level, names)| [level.to_string(), code_list(names)]));
-
     page.block("## Commands of Redis 7.0");
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for row in rows.iter().filter(|row| !is_new(row)) {
@@ -73,6 +63,10 @@ fn page_is_current() {
 fn describe(page: &mut Page, row: &RegisteredCommand) {
     page.block(&format!("### {}", name(row)));
     page.block(&format!("```text\n{}\n```", syntax(row)));
+    if row.spec.level().0 > 0 {
+        let level = row.spec.level();
+        page.block(&format!("A cluster needs [feature level](../operating/upgrade.md#feature-levels) {level} for it."));
+    }
     page.block(row.spec.summary);
 }
 

@@ -24,7 +24,6 @@ pub(crate) use image::read_any_image;
 #[cfg(test)]
 pub(crate) use image::read_image;
 pub(crate) use image::{ImageError, ImageOptions, ImageWriter, Item};
-pub(crate) use object::is_basic_type;
 pub(crate) use object::{push_value, read_value, value_type};
 #[cfg(test)]
 pub(crate) use payload::seal_as;

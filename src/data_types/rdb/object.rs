@@ -43,15 +43,10 @@ const LISTPACK_MAX: usize = 1 << 30;
 
 pub(super) const DUPLICATE_FIELD: Error = Error::Corrupt("duplicate field in a hash");
 
-/// Whether a type byte stands for a string, a list, a set, a sorted set, or a hash without deadlines. All versions of
-/// holdfast read these.
-pub(crate) fn is_basic_type(kind: u8) -> bool {
-    matches!(kind, STRING..=QUICKLIST | HASH_LISTPACK..=QUICKLIST2 | SET_LISTPACK)
-}
-
 /// Whether holdfast knows the layout that a type byte has on the server of this format.
 pub(super) fn is_known_type(kind: u8, format: Format) -> bool {
-    let is_read = is_basic_type(kind) || StreamFormat::of(kind).is_some() || expiring_hash::TYPES.contains(&kind);
+    let is_basic = matches!(kind, STRING..=QUICKLIST | HASH_LISTPACK..=QUICKLIST2 | SET_LISTPACK);
+    let is_read = is_basic || StreamFormat::of(kind).is_some() || expiring_hash::TYPES.contains(&kind);
     // The later bytes are those of Redis, and Valkey may give them another meaning.
     is_read && (kind <= expiring_hash::VALKEY_TABLE || !format.is_valkey())
 }

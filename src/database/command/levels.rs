@@ -2,7 +2,6 @@
 //! cluster lacks.
 
 use super::{Flags, Spec, find};
-use crate::data_types::rdb;
 use crate::database::keyspace::{
     CACHED_EFFECT, FORGET_EFFECT, OVERRIDE_USER_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT, State,
 };
@@ -10,7 +9,7 @@ use crate::lock::claim::PLACE_EFFECT;
 use crate::storage::journal::Entry;
 use crate::storage::replication::FeatureLevel;
 
-/// The effect that raises the level. A version of level 0 ends with an error that quotes this name.
+/// The effect that raises the level.
 pub(crate) const LEVEL_EFFECT: &[u8] = b"REQUIRE-FEATURE-LEVEL";
 
 /// The effects that are no data commands, with their levels.
@@ -21,16 +20,16 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (b"SCRIPT", FeatureLevel::ZERO),
     (b"CONFIG", FeatureLevel::ZERO),
     (b"ACL", FeatureLevel::ZERO),
-    (LEVEL_EFFECT, FeatureLevel::ONE),
-    (super::hash::stored_deadlines::EFFECT, FeatureLevel::TWO),
-    (PLACE_EFFECT, FeatureLevel::TWO),
-    (SOURCE_EFFECT, FeatureLevel::TWO),
-    (RECEIPT_EFFECT, FeatureLevel::THREE),
-    (FORGET_EFFECT, FeatureLevel::THREE),
-    (super::packed_keys::EFFECT, FeatureLevel::THREE),
-    (super::packed_keys::RESERVE_EFFECT, FeatureLevel::THREE),
-    (SCRIPTED_EFFECT, FeatureLevel::SEVEN),
-    (CACHED_EFFECT, FeatureLevel::EIGHT),
+    (LEVEL_EFFECT, FeatureLevel::ZERO),
+    (super::hash::stored_deadlines::EFFECT, FeatureLevel::ZERO),
+    (PLACE_EFFECT, FeatureLevel::ZERO),
+    (SOURCE_EFFECT, FeatureLevel::ZERO),
+    (RECEIPT_EFFECT, FeatureLevel::ZERO),
+    (FORGET_EFFECT, FeatureLevel::ZERO),
+    (super::packed_keys::EFFECT, FeatureLevel::ZERO),
+    (super::packed_keys::RESERVE_EFFECT, FeatureLevel::ZERO),
+    (SCRIPTED_EFFECT, FeatureLevel::ZERO),
+    (CACHED_EFFECT, FeatureLevel::ZERO),
     (OVERRIDE_USER_EFFECT, FeatureLevel::TEN),
 ];
 
@@ -45,11 +44,12 @@ impl Flags {
 }
 
 impl Spec {
-    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(2)`. A cluster with a lower
+    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(10)`. A cluster with a lower
     /// level refuses the command, also in scripts and transactions, and ACL rules that name it.
     #[must_use]
+    #[allow(dead_code, reason = "not each release adds a command")]
     pub(crate) const fn needs_level(mut self, level: u16) -> Self {
-        assert!(level <= FeatureLevel::SUPPORTED.0, "no such level");
+        assert!(FeatureLevel::MINIMUM.0 < level && level <= FeatureLevel::SUPPORTED.0, "no such level");
         self.flags = self.flags.union(Flags::from_bits_retain((level as u32) << LEVEL_SHIFT));
         self
     }
@@ -64,21 +64,9 @@ pub(crate) fn own_effect_level(name: &[u8]) -> Option<FeatureLevel> {
     OWN_EFFECTS.iter().find(|(own, _)| *own == name).map(|(_, level)| *level)
 }
 
-/// The level that the value in a request or effect needs, if that is RESTORE.
-pub(crate) fn payload_level(argv: &[&[u8]]) -> FeatureLevel {
-    match argv {
-        [name, _, _, [kind, ..], ..] if name.eq_ignore_ascii_case(b"RESTORE") && !rdb::is_basic_type(*kind) => {
-            FeatureLevel::TWO
-        }
-        _ => FeatureLevel::ZERO,
-    }
-}
-
-/// The level that an effect needs with its arguments; `None` if it is not declared.
+/// The level that an effect needs; `None` if it is not declared.
 pub(crate) fn effect_level(argv: &[&[u8]]) -> Option<FeatureLevel> {
-    let declared = own_effect_level(argv[0]).or_else(|| find(argv[0]).map(|command| command.spec.level()))?;
-    let of_options = if super::sorted_set::counts_members(argv) { FeatureLevel::THREE } else { FeatureLevel::ZERO };
-    Some(declared.max(of_options).max(payload_level(argv)))
+    own_effect_level(argv[0]).or_else(|| find(argv[0]).map(|command| command.spec.level()))
 }
 
 /// Whether all effects of the entry are declared, with at most this level.

@@ -25,8 +25,7 @@ pub(crate) fn valid_slot(number: i64) -> Option<u16> {
 pub(super) const EFFECTS: &[DataCommand] = &[FLUSHSLOT];
 
 /// `FLUSHSLOT slot [ASYNC | SYNC]` is `CLUSTER FLUSHSLOT` of Valkey 9. It applies to all databases.
-const FLUSHSLOT: DataCommand =
-    Command::new(Spec::new("flushslot", -2, Group::Cluster, Flags::WRITE).needs_level(3), flushslot);
+const FLUSHSLOT: DataCommand = Command::new(Spec::new("flushslot", -2, Group::Cluster, Flags::WRITE), flushslot);
 
 fn flushslot(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
     let slot = valid_slot(args::int(cx.args[1])?).ok_or(CommandError::Text("ERR Invalid slot"))?;

@@ -12,7 +12,7 @@ use crate::data_types::value::{IntBuffer, Scalar, Value};
 use crate::database::keyspace::{
     CACHED_EFFECT, LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token,
 };
-use crate::lock::{StringOrigin, has_default_name};
+use crate::lock::StringOrigin;
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
 
@@ -30,17 +30,10 @@ pub(crate) fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
 /// How a snapshot stores keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyFormat {
-    /// As the commands that create them.
+    /// As the commands that create them. For imports, whose entries go to the log like those of any write.
     Commands,
-    /// As [records](packed_keys).
+    /// As [records](packed_keys), which are shorter and load faster. For the snapshot files of the journal.
     Packed,
-}
-
-impl KeyFormat {
-    /// The best format that programs of this level can read.
-    pub(crate) fn of_level(level: FeatureLevel) -> Self {
-        if super::own_effect_level(packed_keys::EFFECT) <= Some(level) { Self::Packed } else { Self::Commands }
-    }
 }
 
 /// Converts a data set to entries, one key at a time.
@@ -53,8 +46,6 @@ pub(crate) struct Packer {
     receipts: Vec<Effects>,
     /// The databases that have keys, each with the number of its keys.
     key_counts: Vec<(usize, usize)>,
-    /// See [`Packer::up_to`].
-    level: FeatureLevel,
     /// `None` with [`KeyFormat::Commands`].
     packed: Option<PackedKeys>,
 }
@@ -64,7 +55,9 @@ impl Packer {
     pub(crate) fn begin(state: &State, at: Millis) -> Self {
         let mut effects = Effects::default();
         if state.feature_level > FeatureLevel::ZERO {
-            effects.push(0, &[LEVEL_EFFECT, state.feature_level.to_string().as_bytes()]);
+            // The snapshot has the format of this version, even if its data come from an older one.
+            let level = state.feature_level.max(FeatureLevel::MINIMUM);
+            effects.push(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
         }
         effects.push(0, &[b"CLOCK", state.wall_offset_ms().to_string().as_bytes()]);
         effects.push(0, &[b"TOKEN", state.last_token().to_string().as_bytes()]);
@@ -92,11 +85,6 @@ impl Packer {
             key_counts: key_counts.collect(),
             ..Self::for_keys()
         }
-    }
-
-    /// Omits the marks of keys and the receipts if they need a higher level. They are no data.
-    pub(crate) fn up_to(self, level: FeatureLevel) -> Self {
-        Self { level, ..self }
     }
 
     /// Chooses another format than [`KeyFormat::Commands`]. Must be called before the first key.
@@ -128,7 +116,6 @@ impl Packer {
             scripts: Vec::new(),
             receipts: Vec::new(),
             key_counts: Vec::new(),
-            level: FeatureLevel::SUPPORTED,
             packed: None,
         }
     }
@@ -160,14 +147,6 @@ impl Packer {
         token: Option<Token>,
         mut take: impl FnMut(Entry),
     ) {
-        let origin = match origin {
-            StringOrigin::Cache if self.level >= FeatureLevel::EIGHT => StringOrigin::Cache,
-            StringOrigin::Cache if self.level >= FeatureLevel::TWO && has_default_name(key) => StringOrigin::Plain,
-            StringOrigin::Cache => StringOrigin::Unknown,
-            StringOrigin::Plain if self.level < FeatureLevel::TWO => StringOrigin::Unknown,
-            StringOrigin::Script if self.level < FeatureLevel::SEVEN => StringOrigin::Unknown,
-            _ => origin,
-        };
         let mut take_if_full = |effects: &mut Effects| {
             if effects.as_bytes().len() >= FULL_ENTRY_BYTES {
                 take(Entry { at: self.at, effects: std::mem::take(effects) });
@@ -177,51 +156,55 @@ impl Packer {
             self.effects.push(db, words);
             take_if_full(&mut self.effects);
         };
-        let is_packed = self.packed.is_some() && packed_keys::fits(value) && origin != StringOrigin::Edited;
-        if !is_packed {
+
+        // A record holds only a small value, and cannot say that a string was edited.
+        let is_value_packed = self.packed.is_some() && packed_keys::fits(value) && origin != StringOrigin::Edited;
+        if !is_value_packed {
             push_value(key, value, origin, &mut push);
-            if origin == StringOrigin::Script {
-                push(&[SCRIPTED_EFFECT, key]);
-            }
-            // Pieces look like the edits of a bitmap, which is never evicted.
-            let is_evictable = matches!(origin, StringOrigin::Cache | StringOrigin::Nx | StringOrigin::Script);
-            if is_evictable && value.len() >= ENTRY_BYTES && self.level >= FeatureLevel::EIGHT {
-                push(&[CACHED_EFFECT, key]);
-            }
+            origin_effects(value, origin).for_each(|name| push(&[name, key]));
         }
-        let Some(packed) = &mut self.packed else {
-            deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));
-            return token.into_iter().for_each(|token| token.log(key, &mut push));
-        };
-        if is_packed || deadline.is_some() || token.is_some() {
-            packed.add((db, key, origin), is_packed.then_some(value), deadline, token, &mut self.effects);
-            take_if_full(&mut self.effects);
+
+        // The deadline and the token follow their value. In the packed format, a record has them in either case.
+        match &mut self.packed {
+            None => {
+                deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));
+                token.into_iter().for_each(|token| token.log(key, &mut push));
+            }
+            Some(packed) if is_value_packed || deadline.is_some() || token.is_some() => {
+                packed.add((db, key, origin), is_value_packed.then_some(value), deadline, token, &mut self.effects);
+                take_if_full(&mut self.effects);
+            }
+            Some(_) => {}
         }
     }
 
-    /// Returns the last entries. The only one may be empty.
+    /// Returns the last entries: the remaining keys, the scripts, and the receipts. The only one may be empty.
     pub(crate) fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts, receipts, level, packed, .. } = self;
+        let Self { at, mut effects, scripts, receipts, packed, .. } = self;
         packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
-        let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);
-        let mut scripts = scripts.into_iter();
-        let mut is_finished = false;
-        std::iter::from_fn(move || {
-            if is_finished {
-                return None;
+
+        // The scripts are copied for one entry at a time, because together they can be large.
+        let (mut scripts, mut unfinished) = (scripts.into_iter(), Some(effects));
+        let with_scripts = std::iter::from_fn(move || {
+            let effects = unfinished.as_mut()?;
+            while effects.as_bytes().len() < FULL_ENTRY_BYTES {
+                let Some(StoredScript { sha, text, source }) = scripts.next() else { return unfinished.take() };
+                effects.push(0, &ScriptChange::Add { sha: &sha, text: &text, source }.to_effect());
             }
-            while !is_finished && effects.as_bytes().len() < FULL_ENTRY_BYTES {
-                match scripts.next() {
-                    Some(StoredScript { sha, text, source }) => {
-                        effects.push(0, &ScriptChange::Add { sha: &sha, text: &text, source }.to_effect());
-                    }
-                    None => is_finished = true,
-                }
-            }
-            Some(Entry { at, effects: std::mem::take(&mut effects) })
-        })
-        .chain(receipts.map(move |effects| Entry { at, effects }))
+            Some(std::mem::take(effects))
+        });
+        with_scripts.chain(receipts).map(move |effects| Entry { at, effects })
     }
+}
+
+/// The names of the effects that restore what [`push_value`] cannot say about the origin of a string.
+fn origin_effects(value: &Value, origin: StringOrigin) -> impl Iterator<Item = &'static [u8]> {
+    let scripted = (origin == StringOrigin::Script).then_some(SCRIPTED_EFFECT);
+
+    // A long string is written in pieces. These look like the edits of a bitmap, which is never evicted.
+    let is_evictable = matches!(origin, StringOrigin::Cache | StringOrigin::Nx | StringOrigin::Script);
+    let cached = (is_evictable && value.len() >= ENTRY_BYTES).then_some(CACHED_EFFECT);
+    scripted.into_iter().chain(cached)
 }
 
 /// Calls `push` with the effects that create the value.
@@ -289,14 +272,10 @@ mod tests {
     use crate::testing::transcript::Stage;
 
     #[test]
-    fn mark_of_a_plain_set_needs_its_level() {
-        let value = Value::String(crate::data_types::value::StringValue::new(b"x"));
-        for (level, words) in [(FeatureLevel::ZERO, 3), (FeatureLevel::TWO, 4)] {
-            let mut packer = Packer::for_keys().up_to(level);
-            packer.add_of_origin((0, &b"blocklist"[..], StringOrigin::Plain), &value, None, None, drop);
-            let entry = packer.finish().next().expect("an entry");
-            assert!(entry.effects.borrowed().map(|(_, argv)| argv.len()).eq([words]));
-        }
+    fn snapshot_of_an_older_cluster_names_the_minimum_level() {
+        let mut stage = Stage::new();
+        stage.engine.replica.state.feature_level = FeatureLevel(2);
+        assert_eq!(stage.copy_of_state().feature_level, FeatureLevel::MINIMUM);
     }
 
     /// Otherwise a compaction and a start would need several copies of the value.

@@ -4,7 +4,6 @@
 //! [`DbHandle`](super::DbHandle) writes here, and the engine processes it after each command. It is not part of
 //! `State`.
 
-use super::State;
 use super::garbage::Garbage;
 use crate::base::event::EventClasses;
 use crate::base::histogram::Histogram;
@@ -16,7 +15,6 @@ use crate::lock::view::activity::LockActivity;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Position};
-use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
@@ -122,12 +120,9 @@ pub(super) struct Positions {
 
 /// The settings that data commands need. They are copied here, because a data command cannot reach the engine.
 pub(crate) struct RecorderSettings {
+    pub(crate) is_replicated: bool,
     /// Whether State has a source. Commands then keep all expired keys.
     pub(crate) has_source: bool,
-    /// Whether other nodes apply the effects, so that these must fit the feature level of State.
-    pub(crate) is_replicated: bool,
-    /// The [usable level](Recorder::usable_level) of a single server.
-    pub(crate) level_max: FeatureLevel,
     /// The setting `lock-shared-tokens`.
     pub(crate) shares_tokens: bool,
     /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
@@ -139,9 +134,8 @@ pub(crate) struct RecorderSettings {
 impl Default for RecorderSettings {
     fn default() -> Self {
         Self {
-            has_source: false,
             is_replicated: false,
-            level_max: FeatureLevel::SUPPORTED,
+            has_source: false,
             shares_tokens: false,
             sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
             stream_blocks: BlockLimits::default(),
@@ -307,11 +301,6 @@ impl Recorder {
     #[inline]
     pub(crate) fn observed_mut(&mut self) -> &mut Observation {
         self.observation.as_deref_mut().expect("no command runs while an entry is applied")
-    }
-
-    /// The highest level of the effects that no client has asked for.
-    pub(crate) fn usable_level(&self, state: &State) -> FeatureLevel {
-        if self.settings.is_replicated { state.feature_level } else { self.settings.level_max }
     }
 
     /// Whether effects and positions are recorded.

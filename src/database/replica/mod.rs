@@ -16,7 +16,6 @@ use crate::database::command::{KeyFormat, Packer, apply, apply_with, fits_level}
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, State};
 use crate::lock::watchdog::Rules;
 use crate::storage::journal::Entry;
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use std::sync::Arc;
 
@@ -91,8 +90,6 @@ impl Replica {
     pub(crate) fn promote(&mut self, term: u64) {
         assert!(!self.leads() && term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
-        self.recorder.settings.is_replicated = true;
-        self.update_watchdog();
         // A cluster without entries has no time yet.
         if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
             self.clock.continue_from(self.now);
@@ -172,12 +169,10 @@ impl Replica {
         self.advance_to(self.now.0 * 1000);
     }
 
-    /// Applies `lock-watchdog`, after a change of that setting, of the feature level, or of the whole State.
-    /// Below level 7 it has no effect, because the next leader might end the extended locks.
+    /// Applies `lock-watchdog`, after a change of that setting or of the whole State.
     pub(crate) fn update_watchdog(&mut self) {
-        let is_active = !self.watchdog.is_empty() && self.recorder.usable_level(&self.state) >= FeatureLevel::SEVEN;
-        self.state.set_watchdog_rules(if is_active { self.watchdog.clone() } else { Rules::default() });
-        if is_active {
+        self.state.set_watchdog_rules(self.watchdog.clone());
+        if !self.watchdog.is_empty() {
             self.recorder.holders.get_or_insert_default();
         }
     }

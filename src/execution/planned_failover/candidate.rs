@@ -36,7 +36,7 @@ impl Readiness {
     }
 }
 
-/// What a node of feature level 4 reports for the choice of a leader.
+/// What a node reports for the choice of a leader.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Fitness {
     pub(crate) readiness: Readiness,
@@ -63,6 +63,7 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     /// A node that reports no [`Fitness`]. It has the default priority.
+    #[cfg(test)]
     pub(crate) fn unmeasured(node: NodeId, readiness: Readiness) -> Self {
         Self { node, readiness, priority: 100, sync_us: 0, commit_us: None, network_us: None }
     }

@@ -229,8 +229,8 @@ impl Transfer {
         }
     }
 
-    /// All output must be sent first: when nodes of feature level 0 notice the new leader, they close the connections
-    /// that they forward.
+    /// All output must be sent first, because a node that notices the new leader waits only briefly for the last bytes
+    /// of the connections that it forwards.
     fn resign(&mut self, host: &mut impl Host, successor: NodeId, deadline: Millis, now: Millis) -> Step {
         if !host.owes_output() && host.resign(successor) {
             self.enter(State::Electing(successor), Step::AwaitElection)

@@ -92,7 +92,7 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     cx.engine.check_cluster_settings(|| args.iter().map(|word| word.len()).sum())?;
     let pairs: Vec<(&[u8], &[u8])> = args.chunks(2).map(|pair| (pair[0], pair[1])).collect();
-    pairs.iter().try_for_each(|(name, value)| cx.engine.check_setting_level(name, value))?;
+    pairs.iter().try_for_each(|(name, _)| cx.engine.check_setting_level(name))?;
     let is_local = cx.client.session.has(SessionFlags::LOCAL);
     let command_error = |error| match error {
         ConfigError::UnknownName(text) => text.into(),

@@ -85,8 +85,7 @@ fn hello(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
-/// The ids of a cluster and its nodes, or the run id of a single server, separated by spaces. They are those of INFO,
-/// so that a client can compare them with the answer of an older node.
+/// The ids of a cluster and its nodes, or the run id of a single server, separated by spaces.
 fn ids(engine: &mut Engine) -> String {
     let ids = status(engine).ids();
     if ids.is_empty() { engine.local.identity.run_id.clone() } else { ids.join(" ") }

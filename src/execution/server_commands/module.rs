@@ -1,6 +1,4 @@
 //! MODULE. Tools ask for the list of modules when they connect; holdfast has none, and cannot load one.
-//!
-//! The command needs no feature level: it logs nothing, and each version accepts its name in ACL rules.
 
 use crate::database::command::{Command, Flags, Group, Spec};
 use crate::execution::engine::{Flow, ServerCommand};

@@ -122,7 +122,7 @@ pub(crate) struct AgentLink {
 
 impl Session {
     /// Makes this connection a link whose requests up to `last` have run. From now on its output has frames.
-    pub(crate) fn become_link(&self, attach: &Attach, options: Option<LinkOptions>, last: u64, stamp: Stamp) {
+    pub(crate) fn become_link(&self, attach: &Attach, options: LinkOptions, last: u64, stamp: Stamp) {
         let is_restoring = attach.sent > 0;
         let link = AgentLink {
             id: attach.id.hash(),
@@ -130,7 +130,7 @@ impl Session {
             unlogged: Replies::after(last),
             last_repeated: attach.sent,
             phase: if is_restoring { LinkPhase::Restoring } else { LinkPhase::Serving },
-            restores_subscriptions: options.is_some_and(|it| it.restores_subscriptions),
+            restores_subscriptions: options.restores_subscriptions,
             state: if is_restoring {
                 RestoreRequests::Outdated
             } else {
@@ -139,17 +139,13 @@ impl Session {
             stamp,
             ..AgentLink::default()
         };
-        if options.is_none() {
-            // For an older agent, a planned failover takes the path of a crash.
-            self.try_fix();
-        }
         // The drain of a node may have taken it for a client, and the session can outlast that node.
         self.clear_flags(SessionFlags::DRAINING | SessionFlags::REFUSED | SessionFlags::INTERRUPTED);
         self.set_link(link);
     }
 
     pub(super) fn set_link(&self, link: AgentLink) {
-        assert!(self.agent_link.set(Box::new(Mutex::new(link))).is_ok(), "a link refuses ATTACH");
+        assert!(self.agent_link.set(Box::new(Mutex::new(link))).is_ok(), "a link refuses LINK");
         self.outbox.lock().use_frames();
         self.clear_flags(SessionFlags::USER_CHOSEN);
     }

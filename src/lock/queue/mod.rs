@@ -26,7 +26,7 @@ mod tests;
 pub(crate) use grants::{KeyState, Next, OtherRequestWaits, Surroundings};
 pub(crate) use invitations::{CHANNEL_PREFIX, Message};
 pub(crate) use place::{Contact, Place};
-pub(crate) use succession::{HandedClaim, HandedPlace};
+pub(crate) use succession::HandedClaim;
 
 use super::claim::{Claim, Order};
 use super::request::LockRequest;

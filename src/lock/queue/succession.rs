@@ -146,13 +146,13 @@ impl Queues {
     }
 }
 
-/// A place, for a next leader of feature level 2 or more. Nodes of different versions exchange it.
+/// A place, for the next leader. Nodes of different versions exchange it.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct HandedClaim {
     db: usize,
     client: ClientId,
-    /// The effect that would store the place. The next leader runs a call again, but not a request with QUEUE. So from
-    /// feature level 3 on, the rest of such a request comes first: `QUEUE channel until-ms tolerated-holds nodeadlock`.
+    /// The effect that would store the place. The next leader runs a call again, but not a request with QUEUE. So the
+    /// rest of such a request comes first: `QUEUE channel until-ms tolerated-holds nodeadlock`.
     effect: Owned,
 }
 
@@ -187,16 +187,6 @@ impl HandedClaim {
     }
 }
 
-/// A place in a cluster of feature level 1, where all requests are exclusive and for one key.
-#[derive(BorshSerialize, BorshDeserialize)]
-pub(crate) struct HandedPlace {
-    db: usize,
-    key: Box<[u8]>,
-    owner: Box<[u8]>,
-    client: ClientId,
-    waiting_since_ms: i64,
-}
-
 /// The handover. An imported place is one whose call or subscription has just ended.
 impl Queues {
     /// The places whose owners have come to this server, first to last.
@@ -212,24 +202,5 @@ impl Queues {
         if let Some((order, place)) = handed.to_place(now) {
             self.replace(order, place);
         }
-    }
-
-    pub(crate) fn export_plain(&self) -> Vec<HandedPlace> {
-        let export = |(_, Place { claim, client, .. }): (Order, &Place)| HandedPlace {
-            db: claim.db,
-            key: Box::from(&*claim.keys[0]),
-            owner: Box::from(&*claim.owner),
-            client: *client,
-            waiting_since_ms: claim.since.0,
-        };
-        self.handed_places().map(export).collect()
-    }
-
-    /// Gives an owner the last place.
-    pub(crate) fn import_plain(&mut self, place: HandedPlace, now: Millis) {
-        let HandedPlace { db, key, owner, client, waiting_since_ms } = place;
-        let (keys, since) = ([Arc::from(key)].into(), Millis(waiting_since_ms));
-        let claim = Claim { db, keys, owner: owner.into(), mode: Mode::Exclusive, since };
-        self.replace(self.last_order + 1, Place::new(claim, client, Presence::between_calls(now)));
     }
 }

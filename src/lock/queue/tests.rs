@@ -194,15 +194,10 @@ fn redisson_is_woken_for_a_free_lock_whose_first_owner_waits_for_another() {
 
 #[test]
 fn the_next_leader_keeps_the_order_in_whatever_order_the_calls_arrive() {
-    for has_claims in [false, true] {
-        let (old, mut locks) = (Locks::waiting("ab").queues, Locks::default());
-        match has_claims {
-            true => old.export().iter().for_each(|place| locks.queues.import(place, Millis(0))),
-            false => old.export_plain().into_iter().for_each(|place| locks.queues.import_plain(place, Millis(0))),
-        }
-        "nba".chars().for_each(|owner| locks.wait(owner, Mode::Exclusive, "1"));
-        assert_eq!(locks.order(), "abn");
-    }
+    let (old, mut locks) = (Locks::waiting("ab").queues, Locks::default());
+    old.export().iter().for_each(|place| locks.queues.import(place, Millis(0)));
+    "nba".chars().for_each(|owner| locks.wait(owner, Mode::Exclusive, "1"));
+    assert_eq!(locks.order(), "abn");
 }
 
 #[test]

@@ -62,10 +62,6 @@ impl Rules {
         self.0.is_empty()
     }
 
-    pub(crate) fn follow_any_connection(&self) -> bool {
-        self.0.iter().any(|rule| rule.follows_connection)
-    }
-
     /// The first rule that matches.
     #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Option<&Rule> {

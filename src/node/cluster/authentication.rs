@@ -11,9 +11,8 @@
 //! roles differ, and a node never sends a proof to itself, so an attacker cannot use a node to answer the challenge of
 //! another one. The client proves the secret first: a stranger who connects learns nothing that depends on it.
 //!
-//! The nonce begins with a marker and the feature levels of its sender. Nodes of level 0 accept no other
-//! version or length of a greeting. They send only random bytes there, and their proofs cover these bytes, too.
-//! From level 4 a [`ProcessId`] follows. The last 16 bytes are always random.
+//! The nonce begins with a marker, the feature levels of its sender, and its [`ProcessId`]. The last 16 bytes are
+//! random.
 //!
 //! This module has no sockets.
 
@@ -46,7 +45,10 @@ pub(super) enum Refusal {
     Stranger,
     #[error("it uses version {0} of the cluster protocol, and this node uses version {VERSION}. Upgrade this node")]
     Version(u16),
-    #[error("its version supports only feature level {supported}, and the cluster has level {level}. Upgrade it")]
+    #[error(
+        "its version supports only feature level {supported}, and the cluster needs level {level}. {}",
+        upgrade_step(*.supported)
+    )]
     TooOld { supported: FeatureLevel, level: FeatureLevel },
     /// The address leads to this node itself.
     #[error("it is this node")]
@@ -59,6 +61,14 @@ pub(super) enum Refusal {
     OtherCluster,
     #[error("it has another `masterauth`. Give all nodes the same one")]
     Secret,
+}
+
+/// What the operator must do about a node that is too old, and supports this level.
+fn upgrade_step(supported: FeatureLevel) -> &'static str {
+    if supported >= FeatureLevel::MINIMUM {
+        return "Upgrade it";
+    }
+    "A rolling upgrade works only from version 0.9.0: stop all nodes, and start each with the new version"
 }
 
 /// What a node says first.
@@ -85,17 +95,16 @@ impl Greeting {
         Self { node, cluster, nonce }
     }
 
-    /// The levels of the sender.
+    /// The levels of the sender; zeros if its version is too old to state them.
     pub(super) fn support(&self) -> LevelSupport {
         let Some(levels) = self.nonce.strip_prefix(LEVEL_MARKER) else { return LevelSupport::default() };
         let level = |at: usize| FeatureLevel(u16::from_le_bytes([levels[at], levels[at + 1]]));
         LevelSupport { supported: level(0), allowed: level(2) }
     }
 
-    /// The process of the sender; `None` below level 4.
-    pub(super) fn process(&self) -> Option<ProcessId> {
-        let bytes = self.nonce[LEVEL_MARKER.len() + 2 * size_of::<FeatureLevel>()..].first_chunk()?;
-        (self.support().supported >= FeatureLevel::FOUR).then(|| ProcessId::from_le_bytes(*bytes))
+    pub(super) fn process(&self) -> ProcessId {
+        let bytes = self.nonce[LEVEL_MARKER.len() + 2 * size_of::<FeatureLevel>()..].first_chunk();
+        ProcessId::from_le_bytes(*bytes.expect("a nonce has 32 bytes"))
     }
 
     /// Refuses a sender that is too old for a cluster with this level.
@@ -104,8 +113,8 @@ impl Greeting {
         if supported < level { Err(Refusal::TooOld { supported, level }) } else { Ok(()) }
     }
 
-    /// What a node gets instead of a greeting if it is too old for this level. Each version, also one of level 0, then
-    /// logs that the other side uses a later version of the protocol.
+    /// What a node gets instead of a greeting if it is too old for this level. Each version then logs that the other
+    /// side uses a later version of the protocol.
     pub(super) fn of_later_version(level: FeatureLevel) -> Vec<u8> {
         [&MAGIC[..], &(VERSION + level.0).to_le_bytes()].concat()
     }
@@ -225,7 +234,7 @@ pub(super) fn encode_purpose(purpose: &ConnectionKind) -> Vec<u8> {
             bytes
         }
         ConnectionKind::Operation => vec![3],
-        ConnectionKind::Readiness => vec![4],
+        ConnectionKind::Probe => vec![4],
         ConnectionKind::Announcement => vec![5],
         ConnectionKind::Reports => vec![7],
         ConnectionKind::Channels => vec![8],
@@ -238,7 +247,7 @@ pub(super) fn decode_purpose(bytes: &[u8]) -> Option<ConnectionKind> {
         [0] => Some(ConnectionKind::Messages),
         [1] => Some(ConnectionKind::Bootstrap),
         [3] => Some(ConnectionKind::Operation),
-        [4] => Some(ConnectionKind::Readiness),
+        [4] => Some(ConnectionKind::Probe),
         [5] => Some(ConnectionKind::Announcement),
         [7] => Some(ConnectionKind::Reports),
         [8] => Some(ConnectionKind::Channels),
@@ -277,7 +286,7 @@ mod tests {
             ConnectionKind::Messages,
             ConnectionKind::Bootstrap,
             ConnectionKind::Operation,
-            ConnectionKind::Readiness,
+            ConnectionKind::Probe,
             ConnectionKind::Reports,
         ];
         for purpose in others.into_iter().chain([ConnectionKind::Client(origin)]) {
@@ -290,26 +299,39 @@ mod tests {
 
     #[test]
     fn both_sides_learn_the_level_of_the_other() {
-        let held = LevelSupport::up_to(Some(0));
+        let held = LevelSupport::up_to(Some(9));
         let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, held, 5, [1; 32]), &greeting(2, 2));
         assert_eq!((on_server.client.support(), on_client.server.support()), (held, LevelSupport::default()));
     }
 
     #[test]
-    fn handshakes_of_level_0_keep_their_bytes() {
+    fn handshakes_keep_their_bytes() {
         let mut purposes = Vec::new();
         for messages in crate::testing::transcript::recorded_messages("handshake") {
             let [client, server] = [0, 1].map(|nth| Greeting::decode(&messages[nth]).expect("a greeting"));
-            assert_eq!(client.check_level(FeatureLevel::ZERO), Ok(()));
-            assert!(matches!(client.check_level(FeatureLevel::ONE), Err(Refusal::TooOld { .. })));
             let (on_client, on_server) = greet(&client, &server);
             let (purpose, answer) = on_server.accept(b"secret", &messages[2]).expect("a proof");
             let (proof, _) = on_client.prove(b"secret", &purpose).expect("one cluster");
             assert_eq!(messages, [client.encode(), server.encode(), proof, answer]);
             purposes.push(purpose);
         }
-        use ConnectionKind::{Bootstrap, Client, Messages, Operation, Readiness};
-        assert!(matches!(purposes[..], [Messages, Bootstrap, Client(_), Operation, Readiness]), "{purposes:?}");
+        use ConnectionKind::{Bootstrap, Client, Messages, Operation, Probe};
+        assert!(matches!(purposes[..], [Messages, Bootstrap, Client(_), Operation, Probe]), "{purposes:?}");
+    }
+
+    #[test]
+    fn node_that_is_too_old_is_refused_with_the_step_that_helps() {
+        let of_level = |level| {
+            let support = LevelSupport { supported: FeatureLevel(level), allowed: FeatureLevel(level) };
+            Greeting::new(1, CLUSTER, support, 5, [1; 32])
+        };
+        for old in [greeting(1, 1), of_level(8)] {
+            let refusal = old.check_level(FeatureLevel::MINIMUM).expect_err("too old").to_string();
+            assert!(refusal.ends_with("stop all nodes, and start each with the new version"), "{refusal}");
+        }
+        assert_eq!(of_level(9).check_level(FeatureLevel::MINIMUM), Ok(()));
+        let refusal = of_level(9).check_level(FeatureLevel::TEN).expect_err("too old").to_string();
+        assert_eq!(refusal, "its version supports only feature level 9, and the cluster needs level 10. Upgrade it");
     }
 
     #[test]
@@ -348,7 +370,8 @@ mod tests {
     #[test]
     fn node_proves_nothing_to_itself() {
         let own = greeting(1, 1);
-        assert_eq!(Greetings::of_client(own.clone(), &greeting(1, 9).encode(), None).err(), Some(Refusal::Own));
+        assert_eq!(Greetings::of_client(own.clone(), &own.encode(), None).err(), Some(Refusal::Own));
+        assert_eq!(Greetings::of_client(own.clone(), &greeting(1, 9).encode(), None).err(), Some(Refusal::SameId));
         assert_eq!(Greetings::of_server(own, &greeting(1, 9).encode()).err(), Some(Refusal::Own));
     }
 

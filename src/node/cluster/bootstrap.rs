@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn statement_of_level_0_keeps_its_text() {
+    fn statement_keeps_its_text() {
         let text = String::from_utf8(crate::testing::transcript::recorded_messages("statement").concat().concat())
             .expect("text");
         let statement = Statement::decode(&text).expect("a statement");

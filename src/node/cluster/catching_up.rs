@@ -67,8 +67,7 @@ impl Cluster {
         must_wait
     }
 
-    /// Whether this node votes, and has stored and applied what `leader` had committed at its last report. A leader of
-    /// an older version sends no reports; then one committed entry of its term is enough.
+    /// Whether this node votes, and has stored and applied what `leader` had committed at its last report.
     fn has_caught_up(&self, log: &NodeHandle, leader: NodeId) -> bool {
         self.reported_commit(leader).is_some_and(|committed| log.stored() >= committed)
             && log.leader().has_committed

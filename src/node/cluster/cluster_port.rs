@@ -200,14 +200,10 @@ impl Cluster {
                 let written = write_frame(&mut stream, self.answer().as_bytes()).await;
                 written.and(stream.shutdown().await)
             }
-            ConnectionKind::Client(origin) => forwarding::accept(stream, node, origin, false, dispatcher, self).await,
-            ConnectionKind::Resume(origin) => forwarding::accept(stream, node, origin, true, dispatcher, self).await,
+            ConnectionKind::Client(_) | ConnectionKind::Resume(_) => Err(io::ErrorKind::InvalidData.into()),
             ConnectionKind::Channels => self.accept_channels(stream, node, Arc::clone(dispatcher)).await,
             ConnectionKind::Announcement => self.accept_announcement(stream, node, &dispatcher.shared).await,
-            ConnectionKind::Readiness => {
-                let written = stream.write_u8(self.fitness().readiness as u8).await;
-                written.and(stream.shutdown().await)
-            }
+            ConnectionKind::Probe => stream.shutdown().await,
             ConnectionKind::Reports => self.send_reports(stream).await,
             ConnectionKind::Save => self.run_save(stream, &dispatcher.shared).await,
             ConnectionKind::Operation => self.run_operation(stream, dispatcher).await,

@@ -75,9 +75,6 @@ impl PeerStream {
             let received = receive(&mut stream).await?;
             let mut greetings = Greetings::of_client(greeting, &received, expected).map_err(refused)?;
             greetings.server.check_level(own.node.levels.current()).map_err(refused)?;
-            if greetings.server.support().supported < purpose.level() {
-                return Err(io::Error::new(io::ErrorKind::Unsupported, "its version is too old"));
-            }
             greetings.session_key = stream.session_key()?;
             let (message, proof) = greetings.prove(&own.node.network.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;

@@ -1,7 +1,6 @@
 //! [`ConnectionKind`]: the purposes for which one node connects to another.
 
 use crate::node::net::dispatcher::NewClient;
-use crate::storage::replication::FeatureLevel;
 
 /// What a connection between two nodes carries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,13 +9,12 @@ pub(crate) enum ConnectionKind {
     Messages,
     /// The [`Statement`](super::bootstrap::Statement) of the other node.
     Bootstrap,
-    /// The bytes of one client connection, in both directions.
+    /// The bytes of one client connection, in both directions. Only on a channel.
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
     Operation,
-    /// The [`Readiness`](crate::execution::planned_failover::candidate::Readiness) of the other node. From feature
-    /// level 4 it is also in the reports.
-    Readiness,
+    /// Nothing. Its handshake shows which process of the other node runs (`processes.rs`).
+    Probe,
     /// The leader is about to change (`planned_failover/announcement.rs`).
     Announcement,
     /// Like `Client`, for a connection that comes from the leader before.
@@ -27,20 +25,6 @@ pub(crate) enum ConnectionKind {
     Channels,
     /// The leader's order to save, or its question for the time of the last save (`saves.rs`).
     Save,
-}
-
-impl ConnectionKind {
-    /// The level that the program of the other node must support.
-    pub(super) fn level(&self) -> FeatureLevel {
-        match self {
-            Self::Messages | Self::Bootstrap | Self::Client(_) | Self::Operation | Self::Readiness => {
-                FeatureLevel::ZERO
-            }
-            Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
-            Self::Reports | Self::Channels => FeatureLevel::TWO,
-            Self::Save => FeatureLevel::NINE,
-        }
-    }
 }
 
 /// Where a forwarded client connection comes from.

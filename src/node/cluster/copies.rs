@@ -17,7 +17,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::select;
 
-/// This node remembers so many refused processes. A copy of an older version has a new one at each start.
+/// This node remembers so many refused processes. A copy has a new one at each start.
 const REFUSED_MAX: usize = 16;
 
 #[derive(Default)]

@@ -1,8 +1,7 @@
 //! Forwards clients of a follower to the leader, so that any client can use any node.
 //!
-//! The follower opens one connection to the leader for each client: a channel (`channels.rs`), or a socket if the
-//! leader is too old for channels. It copies bytes in both directions. The leader serves such a connection
-//! like one that it has accepted itself.
+//! The follower opens one channel to the leader for each client (`channels.rs`), and copies bytes in both directions.
+//! The leader serves such a channel like a connection that it has accepted itself.
 //!
 //! The first byte that the leader sends is [`SERVING`]: it serves clients now. The follower sends no request before
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
@@ -32,7 +31,6 @@ use crate::node::net::SharedServer;
 use crate::node::net::dispatcher::{Dispatcher, NewClient};
 use crate::node::net::leaving::Departure;
 use crate::node::net::limiter::{ClientPermit, ConnectionLimiter, PermitKind};
-use crate::node::net::peer_stream::Transport;
 use crate::node::net::silence::log_vanished;
 use crate::node::net::spare::{self, Arrival};
 use crate::node::net::stream::{NewSocket, ReadHalf, WriteHalf, close_after_silence, is_unreachable};
@@ -165,7 +163,6 @@ async fn pass_to_leader(
     let delay = cluster.planned.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
     let relay = ForwardedConnection {
         input: departure.input,
-        has_frames: leader.moves_clients(),
         // The client may have switched while its connection moved.
         delay: delay.filter(|delay| !delay.is_zero() || departure.resumption.is_some()),
         closes: cluster.planned.closes_clients.subscribe(),
@@ -268,11 +265,7 @@ pub(crate) async fn accept(
     }
     let Some((permit, input)) = acquire_permit(&mut stream, resumes, &dispatcher.shared.limiter).await else {
         dispatcher.count_refusal(&origin.addr, "maxclients is reached");
-        if stream.moves_clients() {
-            write_frame(&mut stream, MAXCLIENTS_REACHED).await?;
-        } else {
-            stream.write_all(MAXCLIENTS_REACHED).await?;
-        }
+        write_frame(&mut stream, MAXCLIENTS_REACHED).await?;
         return stream.shutdown().await;
     };
     stream.flush().await?;
@@ -305,22 +298,18 @@ async fn acquire_permit(
     resumes: bool,
     limiter: &Arc<ConnectionLimiter>,
 ) -> Option<(ClientPermit, Vec<u8>)> {
-    let (kind, arrival) = match stream.transport {
-        Transport::Channel { .. } => (PermitKind::Channel, Arrival::Channel),
-        _ => (PermitKind::Socket, Arrival::ForwardedSocket),
-    };
     if resumes {
         // The old leader has admitted it, and new clients may have arrived here sooner.
-        return Some((limiter.acquire_permit_beyond_limit(kind), Vec::new()));
+        return Some((limiter.acquire_permit_beyond_limit(PermitKind::Channel), Vec::new()));
     }
-    if let Some(permit) = limiter.acquire_permit(kind) {
+    if let Some(permit) = limiter.acquire_permit(PermitKind::Channel) {
         return Some((permit, Vec::new()));
     }
 
     // The other node sends no request before it has `SERVING`.
     let mut permit = limiter.acquire_spare_permit()?;
     stream.flush().await.ok()?;
-    let input = spare::decide(stream, arrival, &mut permit, limiter).await?;
+    let input = spare::decide(stream, Arrival::Channel, &mut permit, limiter).await?;
     Some((permit, input))
 }
 

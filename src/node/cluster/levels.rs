@@ -17,9 +17,9 @@ impl Levels {
         Self { own, current: AtomicU16::default() }
     }
 
-    /// The level of the cluster, as far as this node knows.
+    /// The level that other nodes must support: that of the cluster, as far as this node knows it.
     pub(super) fn current(&self) -> FeatureLevel {
-        FeatureLevel(self.current.load(Ordering::Relaxed))
+        FeatureLevel(self.current.load(Ordering::Relaxed)).max(FeatureLevel::MINIMUM)
     }
 }
 

@@ -64,7 +64,7 @@ impl Cluster {
         }
     }
 
-    /// Whether the leader makes new clients log in. `None` if no leader says so in time. Works with each version.
+    /// Whether the leader makes new clients log in. `None` if no leader says so in time.
     pub(super) async fn asks_for_login(self: &Arc<Self>, origin: &ClientOrigin, shared: &SharedServer) -> Option<bool> {
         let LeaderRoute::Peer(_, mut leader) = self.find_leader_for(origin).await? else {
             return Some(shared.atomics.has_password.load(Ordering::Relaxed));
@@ -72,8 +72,8 @@ impl Cluster {
         let ping = async {
             leader.write_all(b"PING\r\n").await?;
             leader.flush().await?;
-            let (has_frames, mut start) = (leader.moves_clients(), [0; 7]);
-            FrameReader::new(leader, has_frames).read_exact(&mut start).await?;
+            let mut start = [0; 7];
+            FrameReader::new(leader).read_exact(&mut start).await?;
             io::Result::Ok(start)
         };
         match &timeout(self.leader_timeout(), ping).await.ok()?.ok()? {

@@ -258,10 +258,8 @@ impl ClusterNode for Cluster {
     }
 
     fn can_move(&self, socket: &NewSocket) -> bool {
-        match socket {
-            NewSocket::Peer(stream) => stream.moves_clients(),
-            socket => !socket.is_tls() || self.network.tls.lock().as_ref().is_some_and(|tls| tls.connects),
-        }
+        let forwards_with_tls = || self.network.tls.lock().as_ref().is_some_and(|tls| tls.connects);
+        matches!(socket, NewSocket::Peer(_)) || !socket.is_tls() || forwards_with_tls()
     }
 
     fn move_connection(&self, connection: LeavingConnection) {

@@ -117,8 +117,7 @@ pub(super) const RESTORE_USERS: &Operation = &Operation {
 /// The reply that says only that the work is done.
 pub(super) const OK: &[u8] = b"+OK\r\n";
 
-pub(super) const OTHER_VERSION: CommandError =
-    CommandError::Text("ERR The leader runs another version, which lacks this command");
+const OTHER_VERSION: CommandError = CommandError::Text("ERR The leader runs another version, which lacks this command");
 
 /// A request that an administrator can send to any node.
 pub(super) struct Operation {

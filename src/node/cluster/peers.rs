@@ -11,7 +11,7 @@ use super::formation::explain;
 use super::{Cluster, ConnectionKind, Leadership, PeerStream};
 use crate::config::ConfigError;
 use crate::storage::journal::NodeId;
-use crate::storage::replication::{FeatureLevel, LevelSupport, carries_data};
+use crate::storage::replication::{LevelSupport, carries_data};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -33,8 +33,8 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 const PIECE_BYTES: usize = 1 << 20;
 /// Tells the sender of messages that it is no member. The number of a committed entry follows, as of which this is so.
 const NO_MEMBER: u8 = b'-';
-/// Tells the sender of messages that it is a copy (`copies.rs`). Eight zeros follow. Below feature level 6 a node
-/// ignores this. The receiver of messages sends nothing but these two notices.
+/// Tells the sender of messages that it is a copy (`copies.rs`). Eight zeros follow. The receiver of messages sends
+/// nothing but these two notices.
 const COPY: u8 = b'=';
 const MESSAGES_PER_NOTICE: u64 = 8;
 /// The pause between two notices to a node that sends no messages.
@@ -125,7 +125,6 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, queue: Arc<Queue>, r
 }
 
 /// Sends `statement`, and then the messages in the queue. Returns `Ok` if the node stops, or is no member any more.
-/// Earlier versions ignore the statement, because it is no message of Raft.
 async fn write_messages(
     cluster: &Cluster,
     stream: PeerStream,
@@ -168,15 +167,11 @@ pub(super) async fn read_messages(
     stream: PeerStream,
     statement: oneshot::Sender<Statement>,
 ) -> io::Result<()> {
-    // An earlier version may take the notice of a follower that lags for its removal.
-    let checks_notices = stream.peer_level() >= FeatureLevel::FIVE;
     let (mut reader, mut statement) = (BufReader::with_capacity(SHORT_MESSAGE_BYTES_MAX, stream), Some(statement));
     for count in 0_u64.. {
         // A node that does not stand for election only answers, so it sends nothing after its removal.
         while timeout(NOTICE_PAUSE, reader.fill_buf()).await.ok().transpose()?.is_none() {
-            if checks_notices || cluster.has_removed(node) {
-                report_removal(cluster, node, reader.get_mut()).await?;
-            }
+            report_removal(cluster, node, reader.get_mut()).await?;
         }
         let message = read_frame(&mut reader, u32::MAX).await?;
         // A follower may lack the entry that has added the node. So it waits for more messages.

@@ -21,8 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Process {
     pub(super) node: NodeId,
-    /// `None` below feature level 4.
-    id: Option<ProcessId>,
+    id: ProcessId,
 }
 
 impl Process {
@@ -68,10 +67,10 @@ impl Cluster {
 
     /// Must be called after the last message on a connection from `node`. Returns whether the same process answers.
     pub(super) async fn check_process(&self, node: NodeId) -> bool {
-        let process = || self.processes.current.borrow().get(&node).and_then(|process| process.id);
+        let process = || self.processes.current.borrow().get(&node).copied();
         let before = process();
         for _ in 0..ATTEMPTS {
-            match self.connect(node, ConnectionKind::Readiness).await.map_err(|error| error.kind()) {
+            match self.connect(node, ConnectionKind::Probe).await.map_err(|error| error.kind()) {
                 Ok(_) => return before.is_some() && before == process(),
                 Err(ConnectionReset | BrokenPipe | UnexpectedEof) => sleep(RETRY_PAUSE).await,
                 Err(ConnectionRefused) => {
@@ -95,16 +94,13 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::replication::{FeatureLevel, LevelSupport};
+    use crate::storage::replication::LevelSupport;
 
     #[test]
     fn only_another_process_of_a_known_node_is_new() {
         let processes = Processes::new(0);
-        // Below level 4, the bytes of the id are random.
-        let greetings = [(1, 4, 7), (1, 4, 7), (2, 3, 8), (2, 3, 9), (1, 4, 8), (2, 4, 9)];
-        let found = greetings.map(|(node, level, process)| {
-            let support = LevelSupport { supported: FeatureLevel(level), allowed: FeatureLevel::ZERO };
-            processes.replace(Process::of(&Greeting::new(node, [0; 16], support, process, [0; 32])))
+        let found = [(1, 7), (1, 7), (2, 8), (2, 8), (1, 8), (2, 9)].map(|(node, process)| {
+            processes.replace(Process::of(&Greeting::new(node, [0; 16], LevelSupport::up_to(None), process, [0; 32])))
         });
         assert_eq!(found, [false, false, false, false, true, true]);
     }

@@ -1,11 +1,8 @@
 //! What the nodes tell each other about their state, and the [`ClusterStatus`] that a node makes of it.
 //!
 //! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
-//! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `bootstrap.rs`
-//! instead, whose answer shows only that it runs. No decision of Raft depends on a report.
-//!
-//! From feature level 4, each report answers a [`Question`]. That measures the round trip, and the leader can ask for a
-//! report at any time.
+//! on which it asks for a [`Report`] twice a second. The [`Question`] measures the round trip, and the leader can ask
+//! at any time. No decision of Raft depends on a report.
 
 use super::peers::{read_frame, send};
 use super::{Cluster, ConnectionKind, PeerStream};
@@ -54,39 +51,22 @@ struct Report {
     is_loading: bool,
     /// Empty unless it leads.
     followers: BTreeMap<NodeId, Follower>,
-    /// Follows the other fields if both nodes support feature level 3.
-    #[borsh(skip)]
+    /// This field and the next are always `Some`.
     own: Option<OwnStatus>,
-    /// This field and the next follow if both nodes support feature level 4.
-    #[borsh(skip)]
     fitness: Option<Fitness>,
     /// The term in which it leads and has committed an entry.
-    #[borsh(skip)]
     leads_in: Option<u64>,
-    /// Sentences for `holdfast status`. They follow from feature level 6, and earlier versions ignore them.
-    #[borsh(skip)]
+    /// Sentences for `holdfast status`.
     warnings: Vec<String>,
-    /// Follows from version 0.9.0, and earlier versions ignore it.
+    /// The handshake also admits version 0.8.0, whose reports end before this field.
     #[borsh(skip)]
     save: Option<SaveStatus>,
 }
 
 impl Report {
     fn decode(mut bytes: &[u8]) -> io::Result<Self> {
-        let mut report = Self::deserialize(&mut bytes)?;
-        if !bytes.is_empty() {
-            report.own = Option::deserialize(&mut bytes)?;
-        }
-        if !bytes.is_empty() {
-            (report.fitness, report.leads_in) = BorshDeserialize::deserialize(&mut bytes)?;
-        }
-        if !bytes.is_empty() {
-            report.warnings = Vec::deserialize(&mut bytes)?;
-        }
-        if !bytes.is_empty() {
-            report.save = Option::deserialize(&mut bytes)?;
-        }
-        Ok(report)
+        let report = Self::deserialize(&mut bytes)?;
+        Ok(Self { save: if bytes.is_empty() { None } else { Option::deserialize(&mut bytes)? }, ..report })
     }
 }
 
@@ -103,9 +83,7 @@ struct Follower {
 struct Contact {
     answers: bool,
     level: Option<FeatureLevel>,
-    /// `None` if its version sends none.
     report: Option<Report>,
-    /// This field and the next are `None` below feature level 4.
     round_trip_us: Option<u64>,
     /// See [`Reports::ask_now`].
     askers: Option<mpsc::UnboundedSender<oneshot::Sender<()>>>,
@@ -227,12 +205,9 @@ impl Cluster {
         }
     }
 
-    /// The index of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
-    /// answer.
+    /// The index of the last committed entry of `node`; `None` if it does not answer.
     pub(super) fn reported_commit(&self, node: NodeId) -> Option<u64> {
-        let contacts = self.reports.contacts.lock();
-        let contact = contacts.get(&node).filter(|contact| contact.answers)?;
-        Some(contact.report.as_ref().map_or(0, |report| report.committed))
+        Some(self.reports.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.committed)
     }
 
     fn report(&self) -> Report {
@@ -260,22 +235,12 @@ impl Cluster {
 
     /// Sends reports until the other node closes the connection.
     pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
-        while stream.peer_level() >= FeatureLevel::FOUR {
+        loop {
             let Question { cooldown_ms } =
                 Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
             self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
             let report = self.report();
-            let later_fields = (&report.own, &report.fitness, report.leads_in, &report.warnings, report.save);
-            send(&mut stream, &(&report, later_fields)).await?;
-        }
-        loop {
-            let report = self.report();
-            if stream.peer_level().min(self.levels.own.supported) >= FeatureLevel::THREE {
-                send(&mut stream, &(&report, &report.own)).await?;
-            } else {
-                send(&mut stream, &report).await?;
-            }
-            sleep(REPORT_PAUSE).await;
+            send(&mut stream, &(&report, report.save)).await?;
         }
     }
 
@@ -287,23 +252,16 @@ impl Cluster {
             tasks.iter().filter(|(node, _)| !nodes.contains_key(node)).for_each(|(_, task)| task.abort());
             tasks.retain(|_, task| !task.is_finished());
             self.reports.contacts.lock().retain(|node, _| nodes.contains_key(node));
-            for node in nodes.into_keys() {
-                if let Some(support) = self.network.queues.support(node) {
-                    let follow = || self.threads.cluster.spawn(Arc::clone(&self).follow_node(node, support.supported));
-                    tasks.entry(node).or_insert_with(follow);
-                }
+            for node in nodes.into_keys().filter(|node| self.network.queues.support(*node).is_some()) {
+                tasks.entry(node).or_insert_with(|| self.threads.cluster.spawn(Arc::clone(&self).follow_node(node)));
             }
             sleep(SEARCH_PAUSE).await;
         }
     }
 
-    /// Notes what a node with this feature level says, until a connection ends.
-    async fn follow_node(self: Arc<Self>, node: NodeId, level: FeatureLevel) {
-        if level < ConnectionKind::Reports.level() {
-            let Some(address) = self.address(node) else { return };
-            let answers = self.is_at(node, &address).await;
-            self.reports.contacts.lock().insert(node, Contact { answers, level: Some(level), ..Contact::default() });
-        } else if let Err(error) = self.read_reports(node).await {
+    /// Notes what a node says, until a connection ends.
+    async fn follow_node(self: Arc<Self>, node: NodeId) {
+        if let Err(error) = self.read_reports(node).await {
             tracing::debug!("No reports from node {}: {error}", self.name(node));
             self.reports.contacts.lock().entry(node).or_default().answers = false;
         }
@@ -312,16 +270,15 @@ impl Cluster {
 
     async fn read_reports(&self, node: NodeId) -> io::Result<()> {
         let mut stream = self.connect(node, ConnectionKind::Reports).await?;
-        let (level, silence) = (stream.peer_level(), duration(self.timeouts.silence_ms()));
-        let (asks, (askers, mut new_askers)) = (level >= FeatureLevel::FOUR, mpsc::unbounded_channel());
+        let (level, silence) = (stream.peer_support.supported, duration(self.timeouts.silence_ms()));
+        let (askers, mut new_askers) = mpsc::unbounded_channel();
         let (mut round_trips_us, mut waiting) = (VecDeque::new(), Vec::<oneshot::Sender<()>>::new());
         let mut leadership = self.leadership();
         loop {
             let asked_us = self.clock.now_us();
-            if asks {
-                let cooldown_ms = self.planned.placement.lock().cooldown_ms(self.clock.now()) as u32;
-                send(&mut stream, &Question { cooldown_ms }).await?;
-            }
+            let cooldown_ms = self.planned.placement.lock().cooldown_ms(self.clock.now()) as u32;
+            send(&mut stream, &Question { cooldown_ms }).await?;
+
             let frame = timeout(silence, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
             self.signs_of_life.note(node);
             round_trips_us.push_front((self.clock.now_us() - asked_us) as u64);
@@ -330,8 +287,8 @@ impl Cluster {
                 answers: true,
                 level: Some(level),
                 report: Some(Report::decode(&frame)?),
-                round_trip_us: round_trips_us.iter().copied().min().filter(|_| asks),
-                askers: asks.then(|| askers.clone()),
+                round_trip_us: round_trips_us.iter().copied().min(),
+                askers: Some(askers.clone()),
             };
             self.reports.contacts.lock().insert(node, contact);
             if let Some(log) = self.log.get() {
@@ -342,14 +299,12 @@ impl Cluster {
                 // It may have given up.
                 let _ = asker.send(());
             }
-            if asks {
-                select! {
-                    _ = timeout(REPORT_PAUSE, new_askers.recv_many(&mut waiting, usize::MAX)) => {}
-                    // A new leader needs current reports. They take one round trip, and forwarded clients take more.
-                    _ = leadership.changed() => {}
-                    // The report of a process that has ended must not count for the next one.
-                    ended = stream.read_u8() => return ended.and(Err(io::ErrorKind::InvalidData.into())),
-                }
+            select! {
+                _ = timeout(REPORT_PAUSE, new_askers.recv_many(&mut waiting, usize::MAX)) => {}
+                // A new leader needs current reports. They take one round trip, and forwarded clients take more.
+                _ = leadership.changed() => {}
+                // The report of a process that has ended must not count for the next one.
+                ended = stream.read_u8() => return ended.and(Err(io::ErrorKind::InvalidData.into())),
             }
         }
     }

@@ -62,10 +62,8 @@ pub(crate) struct FrameReader<R> {
 }
 
 impl<R> FrameReader<R> {
-    /// A leader of feature level 0 sends no frames. Its output counts as one frame without end.
-    pub(crate) fn new(socket: R, has_frames: bool) -> Self {
-        let payload_bytes = if has_frames { 0 } else { usize::MAX };
-        Self { socket, head: LAST_FRAME, head_bytes: 0, payload_bytes, trailer: None }
+    pub(crate) fn new(socket: R) -> Self {
+        Self { socket, head: LAST_FRAME, head_bytes: 0, payload_bytes: 0, trailer: None }
     }
 
     /// The socket, and what was read from it after the last frame. `None` if that frame has not come.
@@ -118,7 +116,7 @@ mod tests {
     async fn frames_may_be_split_after_any_byte() {
         let bytes = b"\x02\0\0\0ab\x05\0\0\0\0\0\0\0c\0\0\0\0rest";
         for at in 0..bytes.len() {
-            let (mut reader, mut payload) = (FrameReader::new(bytes[..at].chain(&bytes[at..]), true), Vec::new());
+            let (mut reader, mut payload) = (FrameReader::new(bytes[..at].chain(&bytes[at..])), Vec::new());
             reader.read_to_end(&mut payload).await.expect("in memory");
             let (mut socket, mut trailer) = reader.into_trailer().expect("the last frame");
             socket.read_to_end(&mut trailer).await.expect("in memory");

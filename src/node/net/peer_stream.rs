@@ -1,13 +1,12 @@
 //! The socket of a connection between two nodes. `node/cluster/connecting.rs` opens and authenticates it.
 //!
-//! All its bytes are checked: the handshake by its proofs, and the rest by TLS or by a [`CheckedStream`]. Only a node
-//! below feature level 4 gets plain TCP.
+//! All its bytes are checked: the handshake by its proofs, and the rest by TLS or by a [`CheckedStream`].
 
 use super::checked_stream::{CheckedStream, WrongChecksum};
 use super::multiplexer::Channel;
-use super::stream::{ReadHalf, WriteHalf, split_channel, split_tcp};
+use super::stream::{ReadHalf, WriteHalf, split_channel};
 use super::tls;
-use crate::storage::replication::{FeatureLevel, LevelSupport};
+use crate::storage::replication::LevelSupport;
 use socket2::SockRef;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -43,10 +42,12 @@ fn note_damage(error: &io::Error, socket: &TcpStream) {
 /// An authenticated connection to another node.
 pub(crate) struct PeerStream {
     pub(crate) transport: Transport,
+    /// The levels of the other node. The level of the cluster may be lower.
     pub(crate) peer_support: LevelSupport,
 }
 
 pub(crate) enum Transport {
+    /// Only during the handshake.
     Tcp(TcpStream),
     Checked(Box<CheckedStream<TcpStream>>),
     Tls(Box<TlsStream<TcpStream>>),
@@ -72,9 +73,7 @@ impl PeerStream {
     /// The stream after the handshake with a node that has these levels.
     pub(crate) fn authenticated(self, peer_support: LevelSupport) -> Self {
         let transport = match self.transport {
-            Transport::Tcp(socket) if peer_support.supported >= FeatureLevel::FOUR => {
-                Transport::Checked(Box::new(CheckedStream::new(socket)))
-            }
+            Transport::Tcp(socket) => Transport::Checked(Box::new(CheckedStream::new(socket))),
             transport => transport,
         };
         Self { transport, peer_support }
@@ -82,16 +81,6 @@ impl PeerStream {
 
     pub(crate) fn properties(&self) -> PeerProperties {
         PeerProperties { support: self.peer_support, is_tls: self.is_tls() }
-    }
-
-    /// The highest level that the program of the other node supports. The level of the cluster may be lower.
-    pub(crate) fn peer_level(&self) -> FeatureLevel {
-        self.peer_support.supported
-    }
-
-    /// Whether a client on this connection can move to another leader. The output of the leader then has frames.
-    pub(crate) fn moves_clients(&self) -> bool {
-        self.peer_level() >= FeatureLevel::ONE
     }
 
     /// Whether the connection is encrypted.
@@ -130,22 +119,10 @@ impl PeerStream {
         Ok(())
     }
 
-    /// The halves that an I/O thread serves. Registers the socket with the reactor of the current tokio runtime.
-    /// Only for a connection that this node has accepted.
+    /// The halves that an I/O thread serves. Only for a channel, because each forwarded client has one.
     pub(crate) fn split(self) -> io::Result<(ReadHalf, WriteHalf)> {
-        match self.transport {
-            Transport::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
-            // A node that knows checksums forwards its clients on channels.
-            Transport::Checked(_) => Err(io::ErrorKind::InvalidInput.into()),
-            Transport::Tls(stream) => {
-                let TlsStream::Server(stream) = *stream else { return Err(io::ErrorKind::InvalidInput.into()) };
-                // The session contains no request: the other node sends none during the handshake.
-                let (socket, session) = stream.into_inner();
-                let (reader, writer) = tls::split_session(TcpStream::from_std(socket.into_std()?)?, session);
-                Ok((ReadHalf::Tls(Box::new(reader)), WriteHalf::Tls(Box::new(writer))))
-            }
-            Transport::Channel { channel, .. } => Ok(split_channel(channel)),
-        }
+        let Transport::Channel { channel, .. } = self.transport else { return Err(io::ErrorKind::InvalidInput.into()) };
+        Ok(split_channel(channel))
     }
 }
 

@@ -21,8 +21,6 @@ pub(crate) enum Arrival<'a> {
     Channel,
     /// On a socket of its own, to this node.
     Socket(&'a WriteHalf),
-    /// On a socket of its own, from a node of an older version.
-    ForwardedSocket,
 }
 
 /// Takes a client with a spare permit. Returns it with the bytes that it has sent if it may stay. Otherwise it gets the

@@ -85,10 +85,9 @@ impl NewSocket {
                 Ok((ReadHalf::Tls(Box::new(reader)), WriteHalf::Tls(Box::new(writer))))
             }
             Self::Unix(socket) => UnixStream::from_std(socket).map(split_unix),
-            Self::Peer(stream) if stream.moves_clients() => {
+            Self::Peer(stream) => {
                 stream.split().map(|(reader, writer)| (reader, WriteHalf::Frames(Box::new(FrameWriter::new(writer)))))
             }
-            Self::Peer(stream) => stream.split(),
             Self::Open(ReadHalf::Tcp(reader), WriteHalf::Tcp(writer)) => {
                 Self::Tcp(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
             }

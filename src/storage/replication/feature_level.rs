@@ -7,24 +7,10 @@ use std::fmt::{self, Display, Formatter};
 pub(crate) struct FeatureLevel(pub(crate) u16);
 
 impl FeatureLevel {
-    /// The versions up to 3058a88, which know no levels.
+    /// What needs no level has this one, and so has State until a leader logs a level.
     pub(crate) const ZERO: Self = Self(0);
-    /// The first version that knows levels.
-    pub(crate) const ONE: Self = Self(1);
-    /// Adds the kinds of locks and of data that `docs/operating/upgrade.md` lists.
-    pub(crate) const TWO: Self = Self(2);
-    /// Adds the effects and messages of version 0.2.0.
-    pub(crate) const THREE: Self = Self(3);
-    /// Adds the effects and messages of version 0.3.0.
-    pub(crate) const FOUR: Self = Self(4);
-    /// Adds the effects and messages of version 0.4.0.
-    pub(crate) const FIVE: Self = Self(5);
-    /// Adds the effects and messages of version 0.6.0.
-    pub(crate) const SEVEN: Self = Self(7);
-    /// Adds the effects and messages of version 0.7.0.
-    pub(crate) const EIGHT: Self = Self(8);
-    /// Adds the effects and messages of version 0.8.0.
-    pub(crate) const NINE: Self = Self(9);
+    /// That of the previous release. Each node supports it, so nothing checks for it. Stored data can name a lower one.
+    pub(crate) const MINIMUM: Self = Self(9);
     /// Adds the effects and messages of version 0.10.0.
     pub(crate) const TEN: Self = Self(10);
     /// The highest level that this program supports.

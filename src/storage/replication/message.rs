@@ -147,7 +147,7 @@ mod tests {
     use raft::eraftpb::Entry;
 
     #[test]
-    fn messages_of_level_0_keep_their_bytes() {
+    fn messages_keep_their_bytes() {
         let mut kinds = Vec::new();
         for bytes in crate::testing::transcript::recorded_messages("raft").concat() {
             let message = decode(bytes.clone().into()).expect("a message");

@@ -5,12 +5,21 @@ use super::members::add;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::FeatureLevel;
 
-const NEW_SETTING: &str = "CONFIG SET lock-shared-tokens yes";
-
 fn assert_held(world: &mut World, leader: NodeId, why: &str) {
     world.pass(600);
-    let error = format!("-ERR 'lock-shared-tokens' needs feature level 1, and the cluster has level 0: {why}");
-    assert_eq!(world.ask(leader, "a", NEW_SETTING), Some(error));
+    assert_eq!(world.level_of(leader), FeatureLevel::MINIMUM);
+    let info = world.ask(leader, "a", "INFO replication").expect("a reply");
+    assert!(info.contains(&format!("cluster_feature_level_held:{why}")), "{info}");
+}
+
+#[test]
+fn the_first_leader_logs_the_minimum_level_although_a_member_is_missing() {
+    let mut world = World::new(0);
+    world.crash(3, 1.0);
+    let leader = world.wait_for_leader(None);
+    world.pass(600);
+    assert_eq!([1, 2].map(|id| world.level_of(id)), [FeatureLevel::MINIMUM; 2]);
+    assert!(world.ask(leader, "a", "LOCK k a PX 1000 SHARED").is_some_and(|reply| reply.starts_with(':')));
 }
 
 #[test]
@@ -28,7 +37,7 @@ fn the_level_rises_when_the_last_member_is_upgraded() {
     // The next leader keeps the level, although a member is missing.
     world.crash(leader, 0.0);
     let next = world.wait_for_leader(Some(leader));
-    assert_eq!(world.ask(next, "b", NEW_SETTING).as_deref(), Some("+OK"));
+    assert_eq!(world.level_of(next), FeatureLevel::SUPPORTED);
 }
 
 #[test]

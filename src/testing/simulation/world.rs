@@ -164,7 +164,7 @@ pub(super) struct World {
     routes: BTreeMap<String, Route>,
     /// The node that has the socket of each of these connections.
     homes: BTreeMap<String, NodeId>,
-    /// Until when a node has feature level 0. At first the initial members keep it forever.
+    /// Until when a node has the previous release. At first the initial members keep it forever.
     pub(super) old_until_us: BTreeMap<NodeId, i64>,
     /// The highest level that a follower has applied, and the newest term at that time.
     committed_level: (FeatureLevel, u64),

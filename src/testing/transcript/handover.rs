@@ -5,7 +5,6 @@ use super::connections::Connection;
 use crate::execution::engine::{CopiedSession, Handover, IdleCopy};
 use crate::execution::session::{Attachment, ResumeError, Resumption, Session, SessionFlags};
 use crate::storage::journal::Ticket;
-use crate::storage::replication::FeatureLevel;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -51,14 +50,14 @@ impl Stage {
 
     /// The copies, the greatest id of a client, and the handover, which must be the end of its message.
     pub(crate) fn export_clients(&mut self, idle: &IdleClients) -> Option<Vec<u8>> {
-        let handover = self.engine.export_clients(FeatureLevel::SUPPORTED, &idle.copied)?;
+        let handover = self.engine.export_clients(&idle.copied)?;
         Some(borsh::to_vec(&(&idle.copies, self.connections.next_id, handover)).expect("in memory"))
     }
 
     pub(crate) fn expect_clients(&mut self, bytes: &[u8]) {
         let (copies, id, mut handover): (Vec<IdleCopy>, _, Handover) = borsh::from_slice(bytes).expect("a handover");
         handover.copies = copies.into_iter().map(|copy| copy.into_session(1)).collect();
-        self.engine.expect_clients(handover, FeatureLevel::SUPPORTED);
+        self.engine.expect_clients(handover);
         self.connections.next_id = self.connections.next_id.max(id);
     }
 

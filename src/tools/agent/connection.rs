@@ -224,7 +224,12 @@ impl Connection {
         let Some(Route { node, socket, shared: Some(shared), .. }) = &self.route else { return };
 
         // The checks begin before the client leaves, so that the reset comes before its next request.
-        let Some(time) = shared.unacknowledged_for(now).filter(|_| self.relay.has_client_left()) else { return };
+        shared.check_acknowledgements(now);
+        if !self.relay.has_client_left() {
+            return;
+        }
+
+        let Some(time) = shared.unacknowledged_for(now) else { return };
         if self.is_abandoned || time >= self.agent.nodes.patience(*node).max(duration(AGENT_SILENCE_MS)) {
             tracing::warn!(
                 limited = true,

@@ -1,6 +1,6 @@
 //! What the agent knows about the nodes. The probes report to [`Routing`], and the connections watch its decisions.
 
-use super::route::Route;
+use super::route::{NO_SERVER, Route};
 use super::{Agent, Options, probe};
 use crate::agent_protocol::frame::{LeaderInfo, Member, Refusal};
 use crate::agent_protocol::routing::{NodeKey, Routing};
@@ -61,7 +61,6 @@ struct Table {
     members: Vec<Member>,
     /// What the log has said last.
     logged_leader: Option<LeaderInfo>,
-    only_forwards: bool,
 }
 
 pub(super) struct Nodes {
@@ -83,7 +82,6 @@ impl Nodes {
             next_key: 0,
             members: Vec::new(),
             logged_leader: None,
-            only_forwards: false,
         };
         Self {
             table: Mutex::new(table),
@@ -200,17 +198,6 @@ impl Table {
             }
         }
     }
-
-    fn log_protection(&mut self, only_forwards: bool) {
-        match (std::mem::replace(&mut self.only_forwards, only_forwards), only_forwards) {
-            (false, true) => tracing::warn!(
-                "The servers are below feature level 3, so the agent only forwards: a node failure closes client \
-                 connections"
-            ),
-            (true, false) => tracing::info!("The servers have feature level 3: new connections survive node failures"),
-            _ => {}
-        }
-    }
 }
 
 impl Agent {
@@ -265,18 +252,14 @@ impl Agent {
             table.routing.answered(route.node, outcome, self.clock.now());
             let problem = match answer {
                 Ok(_) => table.routing.is_foreign(route.node).then(|| FOREIGN.to_owned()),
-                Err(error) => (outcome != Err(Refusal::TooOld)).then(|| error[1..].trim_end().to_owned()),
+                Err(_) if outcome == Err(Refusal::NotHoldfast) => Some(NO_SERVER.to_owned()),
+                Err(error) => Some(error[1..].trim_end().to_owned()),
             };
             table.log_problem(route.node, problem);
-            match outcome {
-                Ok(leader) if table.routing.leader() == Some(leader) => {
-                    is_current = true;
-                    self.log_leader(table, leader, route);
-                    table.log_protection(!leader.has_receipts);
-                    table.log_strangers();
-                }
-                Err(Refusal::TooOld) if route.node < self.options.nodes.len() => table.log_protection(true),
-                _ => {}
+            if let Some(leader) = outcome.ok().filter(|leader| table.routing.leader() == Some(*leader)) {
+                is_current = true;
+                self.log_leader(table, leader, route);
+                table.log_strangers();
             }
         });
         is_current

@@ -5,7 +5,7 @@ use super::Agent;
 use super::replaced::ReplacedConnections;
 use super::route::{NO_SERVER, NodeSocket, Route, ask_for_channels, read_more};
 use crate::agent_protocol::control::Control;
-use crate::agent_protocol::frame::{Kind, LeaderInfo, Member, Received, Refusal, ReplyFlags, Stamp};
+use crate::agent_protocol::frame::{Kind, LeaderInfo, Member, Received, Refusal, Stamp};
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::resolver::socket_addresses;
 use crate::node::net::tls::{Connector, Side};
@@ -32,7 +32,7 @@ struct Probe {
     stream: Box<dyn Stream>,
     /// The certificates with which its connection began.
     connector: Option<Connector>,
-    /// The server that has answered last knows [`Control::Stamp`].
+    /// False for the first question, because a server at `maxclients` admits only [`Control::Leader`].
     asks_for_stamp: bool,
 }
 
@@ -107,9 +107,7 @@ async fn renew(agent: &Arc<Agent>, route: &Route, idle: &mut Option<Probe>, atte
 pub(super) async fn try_new_connection(agent: &Agent, route: &Route) -> io::Result<()> {
     let probe = Probe::new(route.clone(), agent.open_socket(route).await?.stream, None);
     match probe.ask().await?.1.leader {
-        Err(error) if matches!(Refusal::of(error.as_bytes()), Refusal::Denied | Refusal::Unavailable) => {
-            Err(io::Error::other(error[1..].trim_end()))
-        }
+        Err(error) if Refusal::of(error.as_bytes()) != Refusal::Busy => Err(io::Error::other(error[1..].trim_end())),
         Err(_) => Ok(()),
         Ok(leader) => agent.nodes.check_cluster(&leader),
     }
@@ -210,6 +208,7 @@ async fn ask_on_new_socket(agent: &Arc<Agent>, route: &Route, attempt: usize) ->
             agent.share(&mut route, socket);
             agent.connect(&route).await?
         }
+        // The node shares too many sockets already.
         Err(error) if error[1..].starts_with(Refusal::UNKNOWN_REQUEST) => socket.stream,
         // The question would get the same error.
         Err(error) => {
@@ -240,15 +239,9 @@ impl Probe {
         let leader = loop {
             match Received::parse(&input) {
                 Received::Incomplete => read_more(&mut self.stream, &mut input).await?,
-                // A planned failover has moved this channel to an older server. The caller asks on a new one.
-                Received::Error(error)
-                    if self.asks_for_stamp && error[1..].starts_with(Refusal::UNKNOWN_REQUEST.as_bytes()) =>
-                {
-                    return Err(io::ErrorKind::Unsupported.into());
-                }
                 Received::Error(error) => break Err(String::from_utf8_lossy(error).into_owned()),
                 Received::Frame(header, note) if header.kind == Kind::Leader => {
-                    self.asks_for_stamp = header.flags.contains(ReplyFlags::SHARES_STAMPS);
+                    self.asks_for_stamp = true;
                     break Ok(LeaderInfo::parse(header, note)?);
                 }
                 Received::Frame(header, note) if header.kind == Kind::Stamp && header.output_bytes == 0 => {

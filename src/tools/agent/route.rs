@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub(super) const CLOSED: &str = "it has closed the connection";
-pub(super) const NO_SERVER: &str = "it is no holdfast server";
+pub(super) const NO_SERVER: &str = "it is not a holdfast server, and the agent works with no other";
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Route {
@@ -25,7 +25,8 @@ pub(super) struct Route {
     pub(super) socket: Socket,
     /// The address of its host that has answered, so that a link needs no lookup. `None` for a Unix socket.
     pub(super) address: Option<SocketAddr>,
-    /// `None` if the node has refused channels, as those before version 0.5.0 do. Then each link has its own socket.
+    /// `None` if the node has refused channels, because shared sockets use half of its `maxclients`. Then each link has
+    /// its own socket.
     pub(super) shared: Option<Arc<SharedConnection>>,
 }
 

@@ -27,18 +27,25 @@ impl SharedConnection {
         Self { multiplexer, socket, unacknowledged_since: Mutex::default() }
     }
 
-    /// For how long the calls have found that the node's machine acknowledges nothing. `None` if it has all bytes, as
-    /// during a stall of the server, or if the system does not say.
-    pub(super) fn unacknowledged_for(&self, now: Millis) -> Option<Duration> {
+    /// Asks the kernel whether the node's machine has acknowledged all bytes, as it does during a stall of the server.
+    /// Repeated checks measure [`SharedConnection::unacknowledged_for`].
+    pub(super) fn check_acknowledgements(&self, now: Millis) {
         let silence = self.socket.upgrade().and_then(|socket| sockets::silence(&socket));
         let mut since = self.unacknowledged_since.lock();
 
-        // The silence alone proves nothing, because an idle connection may just have sent its first request.
-        *since = silence.filter(|silence| silence.awaits_answer).map(|silence| {
-            let has_lasted = |since: &Millis| silence.duration >= duration(now.since(*since));
-            since.filter(has_lasted).unwrap_or(now)
-        });
-        since.map(|since| duration(now.since(since)))
+        *since = match (silence.filter(|silence| silence.awaits_answer), *since) {
+            (None, _) => None,
+            // No packet has arrived since the first check, so the kernel still waits for the same acknowledgement.
+            (Some(silence), Some(first)) if silence.duration >= duration(now.since(first)) => Some(first),
+            // Earlier silence proves nothing, because an idle connection may just have sent its first request.
+            (Some(_), _) => Some(now),
+        };
+    }
+
+    /// For how long the checks have found that the machine acknowledges nothing. `None` if it has all bytes, or if the
+    /// system does not say.
+    pub(super) fn unacknowledged_for(&self, now: Millis) -> Option<Duration> {
+        self.unacknowledged_since.lock().map(|since| duration(now.since(since)))
     }
 }
 

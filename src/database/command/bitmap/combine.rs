@@ -26,7 +26,7 @@ pub(super) const BITOP: DataCommand = Command::new(
             "Accepts the operations DIFF (set in the first string and in no other), DIFF1 (not set in the first \
              string, but in another), ANDOR (set in the first string and in another) and ONE (set in exactly one).",
         )],
-        ..Spec::new("bitop", -4, Group::Bitmap, WRITE).needs_level(2)
+        ..Spec::new("bitop", -4, Group::Bitmap, WRITE)
     },
     bitop,
 );

@@ -30,7 +30,7 @@ pub(super) const BITFIELD: DataCommand = Command::new(
         summary: "Reads, sets and increments integers of any width within a string, and returns a result for each.",
         complexity: COMPLEXITY,
         syntax: concat!("key [", operation_syntax!(), " [", operation_syntax!(), " ...]]"),
-        ..Spec::new("bitfield", -2, Group::Bitmap, WRITE).needs_level(2)
+        ..Spec::new("bitfield", -2, Group::Bitmap, WRITE)
     },
     |cx, out| {
         let operations = parse(&cx.args[2..])?;
@@ -49,7 +49,7 @@ pub(super) const BITFIELD_RO: DataCommand = Command::new(
         summary: "Returns integers of any width within a string.",
         complexity: COMPLEXITY,
         syntax: "key [GET encoding offset [GET encoding offset ...]]",
-        ..Spec::new("bitfield_ro", -2, Group::Bitmap, Flags::READONLY.union(Flags::FAST)).needs_level(2)
+        ..Spec::new("bitfield_ro", -2, Group::Bitmap, Flags::READONLY.union(Flags::FAST))
     },
     |cx, out| {
         let operations = parse(&cx.args[2..])?;

@@ -72,7 +72,7 @@ const SETBIT: DataCommand = Command::new(
         since: "2.2.0",
         summary: "Sets or clears one bit of a string, which grows if necessary, and returns the old bit.",
         syntax: "key offset value=integer",
-        ..Spec::new("setbit", 4, Group::Bitmap, WRITE).needs_level(2)
+        ..Spec::new("setbit", 4, Group::Bitmap, WRITE)
     },
     setbit,
 );
@@ -105,7 +105,7 @@ const GETBIT: DataCommand = Command::new(
         since: "2.2.0",
         summary: "Returns one bit of a string; 0 after its end.",
         syntax: "key offset",
-        ..Spec::new("getbit", 3, Group::Bitmap, Flags::READONLY.union(Flags::FAST)).needs_level(2)
+        ..Spec::new("getbit", 3, Group::Bitmap, Flags::READONLY.union(Flags::FAST))
     },
     getbit,
 );

@@ -63,7 +63,7 @@ pub(super) const BITCOUNT: DataCommand = Command::new(
         complexity: COMPLEXITY,
         syntax: "key index=[start end index_unit=[BYTE | BIT]]",
         history: HISTORY,
-        ..Spec::new("bitcount", -2, Group::Bitmap, Flags::READONLY).needs_level(2)
+        ..Spec::new("bitcount", -2, Group::Bitmap, Flags::READONLY)
     },
     bitcount,
 );
@@ -96,7 +96,7 @@ pub(super) const BITPOS: DataCommand = Command::new(
         complexity: COMPLEXITY,
         syntax: "key bit index=[start end_index=[end index_unit=[BYTE | BIT]]]",
         history: HISTORY,
-        ..Spec::new("bitpos", -3, Group::Bitmap, Flags::READONLY).needs_level(2)
+        ..Spec::new("bitpos", -3, Group::Bitmap, Flags::READONLY)
     },
     bitpos,
 );

@@ -75,7 +75,7 @@ const GEOADD: DataCommand = Command::new(
         complexity: "O(log(N)) for each member, where N is the number of members in the sorted set.",
         syntax: "key condition=[NX | XX] change=[CH] longitude latitude member [longitude latitude member ...]",
         history: &[("6.2.0", "Accepts a `condition` and `CH`.")],
-        ..Spec::new("geoadd", -5, Group::Geo, WRITE).needs_level(2)
+        ..Spec::new("geoadd", -5, Group::Geo, WRITE)
     },
     geoadd,
 );
@@ -112,7 +112,7 @@ const GEOPOS: DataCommand = Command::new(
         summary: "Returns the longitude and the latitude of members.",
         complexity: "O(N) where N is the number of members in the request.",
         syntax: "key member [member ...]",
-        ..Spec::new("geopos", -2, Group::Geo, Flags::READONLY).needs_level(2)
+        ..Spec::new("geopos", -2, Group::Geo, Flags::READONLY)
     },
     |cx, out| {
         for_each_member(cx, out, |point, out| match point {
@@ -150,7 +150,7 @@ const GEODIST: DataCommand = Command::new(
         since: "3.2.0",
         summary: "Returns the distance between two members, by default in metres; nil if one is missing.",
         syntax: "key member1 member2 unit=[M | KM | FT | MI]",
-        ..Spec::new("geodist", -4, Group::Geo, Flags::READONLY).needs_level(2)
+        ..Spec::new("geodist", -4, Group::Geo, Flags::READONLY)
     },
     geodist,
 );

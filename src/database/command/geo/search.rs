@@ -72,7 +72,7 @@ pub(super) const GEOSEARCH: DataCommand = Command::new(
         complexity: COMPLEXITY,
         syntax: search_syntax!("key", "[WITHCOORD] [WITHDIST] [WITHHASH]"),
         history: &[ANY_CASE, POLYGON],
-        ..Spec::new("geosearch", -7, Group::Geo, Flags::READONLY).needs_level(2)
+        ..Spec::new("geosearch", -7, Group::Geo, Flags::READONLY)
     },
     |cx, out| search(cx, &GEOSEARCH.spec, Form::Search, out),
 );
@@ -86,7 +86,7 @@ pub(super) const GEOSEARCHSTORE: DataCommand = Command::new(
         complexity: COMPLEXITY,
         syntax: search_syntax!("destination source", "[STOREDIST]"),
         history: &[ANY_CASE, POLYGON],
-        ..Spec::new("geosearchstore", -8, Group::Geo, WRITE).needs_level(2)
+        ..Spec::new("geosearchstore", -8, Group::Geo, WRITE)
     },
     |cx, out| search(cx, &GEOSEARCHSTORE.spec, Form::SearchAndStore, out),
 );
@@ -101,7 +101,7 @@ pub(super) const GEORADIUS: DataCommand = Command::new(
         syntax: radius_syntax!("longitude latitude", " [STORE key] [STOREDIST key]"),
         history: &[ANY, ANY_CASE],
         replaced_by: Some(("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE`")),
-        ..Spec::new("georadius", -6, Group::Geo, WRITE.union(Flags::MOVABLEKEYS)).needs_level(2)
+        ..Spec::new("georadius", -6, Group::Geo, WRITE.union(Flags::MOVABLEKEYS))
     },
     |cx, out| search(cx, &GEORADIUS.spec, Form::Radius { by_member: false, may_store: true }, out),
 );
@@ -128,7 +128,7 @@ pub(super) const GEORADIUS_RO: DataCommand = Command::new(
         syntax: radius_syntax!("longitude latitude", ""),
         history: &[ANY],
         replaced_by: Some(("6.2.0", "`GEOSEARCH`")),
-        ..Spec::new("georadius_ro", -6, Group::Geo, Flags::READONLY).needs_level(2)
+        ..Spec::new("georadius_ro", -6, Group::Geo, Flags::READONLY)
     },
     |cx, out| search(cx, &GEORADIUS_RO.spec, Form::Radius { by_member: false, may_store: false }, out),
 );

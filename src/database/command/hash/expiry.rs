@@ -30,7 +30,7 @@ pub(super) const fn for_fields(name: &'static str, arity: i32, flags: Flags, key
         since: "7.4.0",
         complexity: "O(N) where N is the number of fields in the request.",
         syntax: "key FIELDS <numfields field [field ...]>",
-        ..Spec::new(name, arity, Group::Hash, flags.union(Flags::FAST)).needs_level(2)
+        ..Spec::new(name, arity, Group::Hash, flags.union(Flags::FAST))
     }
 }
 

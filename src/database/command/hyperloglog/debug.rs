@@ -18,7 +18,7 @@ pub(super) const PFDEBUG: DataCommand = Command::new(
         summary: "Shows the ENCODING of a HyperLogLog, its runs (DECODE) or its registers (GETREG), or makes it dense \
                   (TODENSE, and also GETREG).",
         syntax: "subcommand key",
-        ..Spec::new("pfdebug", 3, Group::HyperLogLog, WRITE.union(INTERNAL)).needs_level(2)
+        ..Spec::new("pfdebug", 3, Group::HyperLogLog, WRITE.union(INTERNAL))
     },
     pfdebug,
 );
@@ -69,7 +69,7 @@ pub(super) const PFSELFTEST: DataCommand = Command::new(
     Spec {
         since: "2.8.9",
         summary: "Checks that both encodings of a HyperLogLog store the same registers, and that estimates are close.",
-        ..Spec::new("pfselftest", 1, Group::HyperLogLog, INTERNAL).needs_level(2)
+        ..Spec::new("pfselftest", 1, Group::HyperLogLog, INTERNAL)
     },
     pfselftest,
 );

@@ -107,7 +107,7 @@ const PFADD: DataCommand = Command::new(
         summary: "Adds elements to a HyperLogLog, which is created if necessary, and returns whether it has changed.",
         complexity: "O(N) where N is the number of elements.",
         syntax: "key [element [element ...]]",
-        ..Spec::new("pfadd", -2, Group::HyperLogLog, WRITE.union(Flags::FAST)).needs_level(2)
+        ..Spec::new("pfadd", -2, Group::HyperLogLog, WRITE.union(Flags::FAST))
     },
     pfadd,
 );
@@ -126,7 +126,7 @@ const PFCOUNT: DataCommand = Command::new(
         summary: "Returns the estimated number of distinct elements in HyperLogLogs, with a standard error of 0.81%.",
         complexity: "O(N) where N is the number of keys.",
         syntax: "key [key ...]",
-        ..Spec::new("pfcount", -2, Group::HyperLogLog, Flags::READONLY.union(Flags::MAY_REPLICATE)).needs_level(2)
+        ..Spec::new("pfcount", -2, Group::HyperLogLog, Flags::READONLY.union(Flags::MAY_REPLICATE))
     },
     |cx, out| {
         out.int(match cx.args[1..] {
@@ -164,7 +164,7 @@ const PFMERGE: DataCommand = Command::new(
         summary: "Adds the elements of HyperLogLogs to another one, which is created if necessary.",
         complexity: "O(N) where N is the number of keys.",
         syntax: "destkey=key sourcekey=key [sourcekey=key ...]",
-        ..Spec::new("pfmerge", -2, Group::HyperLogLog, WRITE).needs_level(2)
+        ..Spec::new("pfmerge", -2, Group::HyperLogLog, WRITE)
     },
     pfmerge,
 );

@@ -202,13 +202,6 @@ impl Options {
     }
 }
 
-/// Whether an effect is ZUNIONSTORE or ZINTERSTORE with `AGGREGATE COUNT`.
-pub(in crate::database::command) fn counts_members(argv: &[&[u8]]) -> bool {
-    let [name, _, count, words @ ..] = argv else { return false };
-    let options = || args::count(count).ok().and_then(|keys| words.get(keys..)).unwrap_or_default();
-    (args::is(name, "ZUNIONSTORE") || args::is(name, "ZINTERSTORE")) && options().iter().any(|it| args::is(it, "COUNT"))
-}
-
 /// A parsed request with its input sets.
 struct Request<'a> {
     inputs: Vec<Input<'a>>,

@@ -11,7 +11,6 @@ mod span;
 mod tests;
 mod write;
 
-pub(super) use algebra::counts_members;
 pub(super) use write::add;
 
 use super::{Access, DataCommand, Flags, KeySpec};

@@ -65,7 +65,7 @@ const DELETE: Access = Access::RW.union(Access::DELETE);
 
 /// The common part of all declarations.
 pub(crate) const fn spec(name: &'static str, arity: i32, flags: Flags) -> Spec {
-    Spec { since: "5.0.0", ..Spec::new(name, arity, Group::Stream, flags).needs_level(2) }
+    Spec { since: "5.0.0", ..Spec::new(name, arity, Group::Stream, flags) }
 }
 
 const fn key(at: i32, access: Access) -> [KeySpec; 1] {

@@ -1,10 +1,8 @@
 //! Transcripts of the stream commands, and their effects. `redis-tests/compare` compares all replies with Redis.
 
-use crate::config::Config;
 use crate::data_types::value::Value;
 use crate::database::command::{apply, snapshot};
-use crate::storage::journal::{Entry, Memory};
-use crate::storage::replication::LevelSupport;
+use crate::storage::journal::Entry;
 use crate::testing::transcript::{BEGINNING, Stage, check, replay, replay_with, split};
 
 fn ask(stage: &mut Stage, request: &str) -> String {
@@ -166,27 +164,6 @@ fn snapshot_has_pending_entries_that_the_stream_has_lost() {
     let mut entries = 0;
     snapshot(&stage.engine.replica.state, BEGINNING, |_| entries += 1);
     assert!(entries > 1);
-}
-
-#[test]
-fn streams_need_feature_level_2() {
-    let mut single = Stage::new();
-    ask(&mut single, "XADD s 1 a 1");
-    let payload = crate::data_types::rdb::dump(single.engine.replica.state.value(0, b"s").expect("a stream"));
-    let restore = |stage: &mut Stage| {
-        stage.send("A", vec![b"RESTORE".to_vec(), b"s".to_vec(), b"0".to_vec(), payload.clone()]);
-        stage.next_reply("A").expect("a reply")
-    };
-    let mut stage = Stage::with_journal(Config::default(), Box::new(Memory::keeping()));
-    stage.lead_cluster();
-    let allow = |stage: &mut Stage, level| {
-        stage.engine.raise_feature_level([(1, Some(LevelSupport::up_to(level)))].into_iter(), |it| it.to_string());
-    };
-    allow(&mut stage, Some(1));
-    assert!(restore(&mut stage).starts_with("-ERR 'restore of this type' needs feature level 2"));
-    assert!(ask(&mut stage, "XGROUP CREATE s g $ MKSTREAM").starts_with("-ERR 'xgroup|create' needs feature level 2"));
-    allow(&mut stage, None);
-    assert_eq!(restore(&mut stage), "+OK");
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub(super) const DIGEST: DataCommand = Command::new(
         summary: "Returns the XXH3 hash of a string as 16 hexadecimal digits, for the options IFDEQ and IFDNE.",
         complexity: "O(N) where N is the length of the string.",
         syntax: "key",
-        ..Spec::new("digest", 2, Group::String, READ_FAST).needs_level(2)
+        ..Spec::new("digest", 2, Group::String, READ_FAST)
     },
     |cx, out| {
         match cx.keys.read_as(cx.args[1])? {

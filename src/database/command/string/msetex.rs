@@ -26,7 +26,7 @@ pub(super) const MSETEX: DataCommand = Command::new(
         syntax: "numkeys key value [key value ...] condition=[NX | XX] expiration=[EX seconds | PX milliseconds | \
                  EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-        ..Spec::new("msetex", -4, Group::String, WRITE.union(Flags::MOVABLEKEYS)).needs_level(2)
+        ..Spec::new("msetex", -4, Group::String, WRITE.union(Flags::MOVABLEKEYS))
     },
     msetex,
 );

@@ -17,7 +17,6 @@ use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
 use crate::lock::StringOrigin;
 use crate::lock::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
-use crate::storage::replication::FeatureLevel;
 use smallvec::SmallVec;
 
 pub(super) const COSTS: &[DeclaredCost] = &[
@@ -31,10 +30,8 @@ pub(super) const COSTS: &[DeclaredCost] = &[
 
 /// SET and MSET of cache entries, in the journal. Their own names cost no more bytes than the commands.
 pub(in crate::database::command) const EFFECTS: &[DataCommand] = &[
-    Command::new(Spec::new("put", -3, Group::String, WRITE).needs_level(8), put),
-    Command::new(Spec::new("mput", -3, Group::String, WRITE).needs_level(8), |cx, _| {
-        store_pairs(cx, &MSET.spec, StringOrigin::Cache)
-    }),
+    Command::new(Spec::new("put", -3, Group::String, WRITE), put),
+    Command::new(Spec::new("mput", -3, Group::String, WRITE), |cx, _| store_pairs(cx, &MSET.spec, StringOrigin::Cache)),
 ];
 
 const SET_EVENT: Event = event("set");
@@ -303,7 +300,7 @@ fn unconditional(cx: &DataContext<'_>) -> StringOrigin {
     let recorder = &*cx.keys.recorder;
     if cx.scripted || recorder.mode == RecorderMode::Applying {
         StringOrigin::Unknown
-    } else if recorder.is_watched || recorder.usable_level(cx.keys.state) < FeatureLevel::EIGHT {
+    } else if recorder.is_watched {
         StringOrigin::Plain
     } else {
         StringOrigin::Cache

@@ -11,7 +11,6 @@ use crate::data_types::value::Value;
 use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
 use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// `SCRIPTED key` follows the effect with which a script has created a string.
@@ -65,7 +64,7 @@ impl DbHandle<'_> {
         key: &[u8],
         by: StringOrigin,
     ) -> StringOrigin {
-        let origin = self.next_origin(key, StringOrigin::Unknown, by, false);
+        let origin = Self::next_origin(key, StringOrigin::Unknown, by, false);
         if origin != StringOrigin::Unknown {
             self.state.dbs[self.db].items[handle].lease.set_origin(origin);
         }
@@ -105,10 +104,7 @@ impl DbHandle<'_> {
     /// A script has created a string. The mark is stored even while the watchdog is off, because it may be turned on
     /// before the lease ends.
     fn mark_scripted(&mut self, handle: u32, key: &[u8]) {
-        if is_auxiliary_string(key)
-            || key.len() > NAME_BYTES_MAX
-            || self.recorder.usable_level(self.state) < FeatureLevel::SEVEN
-        {
+        if is_auxiliary_string(key) || key.len() > NAME_BYTES_MAX {
             return;
         }
 
@@ -160,18 +156,11 @@ impl DbHandle<'_> {
     /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`
     /// says whether it had that value.
     #[inline]
-    fn next_origin(&self, key: &[u8], old: StringOrigin, by: StringOrigin, is_same: bool) -> StringOrigin {
-        let level = || self.recorder.usable_level(self.state);
+    fn next_origin(key: &[u8], old: StringOrigin, by: StringOrigin, is_same: bool) -> StringOrigin {
         match by {
             StringOrigin::Nx => StringOrigin::Nx,
-            StringOrigin::Plain | StringOrigin::Cache
-                if !(old == StringOrigin::Nx && is_same) && level() >= FeatureLevel::TWO =>
-            {
-                if has_default_name(key) {
-                    StringOrigin::Plain
-                } else {
-                    StringOrigin::Unknown
-                }
+            StringOrigin::Plain | StringOrigin::Cache if !(old == StringOrigin::Nx && is_same) => {
+                if has_default_name(key) { StringOrigin::Plain } else { StringOrigin::Unknown }
             }
             _ => old,
         }
@@ -190,7 +179,7 @@ impl DbHandle<'_> {
         let loses_mark = is_scripted && (by == StringOrigin::Plain || !matches!(value, Value::String(_)));
 
         let new = match value {
-            Value::String(_) => self.next_origin(item.key.as_bytes(), old, by, is_same),
+            Value::String(_) => Self::next_origin(item.key.as_bytes(), old, by, is_same),
             _ => StringOrigin::Unknown,
         };
         if loses_mark || old == StringOrigin::Nx && new != old {

@@ -27,7 +27,6 @@ use crate::lock::values::may_identify_holder;
 use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
 use crate::lock::{HoldId, quoted};
 use crate::protocol::request::Argv;
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Db {
@@ -212,11 +211,8 @@ impl DbHandle<'_> {
             return None;
         }
 
-        // Below that level the rule follows the address and the name, which ends no lock earlier.
         let rule = self.state.watchdog.find(self.state.dbs[self.db].items[handle].key.as_bytes())?;
-        let follows_connection =
-            rule.follows_connection && self.recorder.usable_level(self.state) >= FeatureLevel::EIGHT;
-        self.recorder.holders.as_mut()?.grant(self.recorder.author, follows_connection)
+        self.recorder.holders.as_mut()?.grant(self.recorder.author, rule.follows_connection)
     }
 
     /// The running command stores another value or deadline in an item. Returns whether its client would become the

@@ -10,7 +10,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use rand::Rng;
 use std::sync::Arc;
@@ -91,15 +90,8 @@ impl Engine {
         Flow::Next
     }
 
-    pub(super) fn has_receipts(&self) -> bool {
-        self.replica.recorder.usable_level(&self.replica.state) >= FeatureLevel::THREE
-    }
-
     /// Logs the history when the first agent comes.
     pub(super) fn prepare_receipts(&mut self) -> Result<(), &'static str> {
-        if !self.has_receipts() {
-            return Err(Refusal::LEVEL_TOO_LOW);
-        }
         if self.replica.state.receipts.history() == 0 {
             self.journal.check_space(WriteClass::Release).map_err(|_| "TRYAGAIN The disk is full")?;
             let (history, replica) = (self.local.random.random_range(1..=u64::MAX), &mut self.replica);
@@ -118,7 +110,7 @@ impl Engine {
         Stamp { history: receipts.history() ^ origin, count: receipts.count() }
     }
 
-    /// The frames that end the answers to LEADER and ATTACH.
+    /// The frames that end the answers to LEADER and LINK.
     pub(super) fn describe_leader(&mut self, client: &Client, flags: ReplyFlags) -> Vec<u8> {
         if self.local.links.members.is_empty() {
             self.update_members();
@@ -128,7 +120,7 @@ impl Engine {
             term: self.replica.term(),
             run: self.local.links.run,
             is_forwarded: client.session.info.lock().forwarded_by.is_some(),
-            has_receipts: self.has_receipts(),
+            has_receipts: true,
             must_log_in: self.must_log_in(client),
             awaits_links: self.local.clients.awaits_connections(),
         };
@@ -142,9 +134,9 @@ impl Engine {
 
     /// Sends the replies that the agent lacks, and makes the connection a link. The later requests of the client have
     /// not run, and no earlier link can run them any more.
-    fn attach(&mut self, client: &mut Client, attach: &Attach, options: Option<LinkOptions>) -> Flow {
+    fn attach(&mut self, client: &mut Client, attach: &Attach, options: LinkOptions) -> Flow {
         let id = attach.id.hash();
-        if options.and_then(|it| it.handover).is_some_and(|handover| self.join_session(client, id, handover)) {
+        if options.handover.is_some_and(|handover| self.join_session(client, id, handover)) {
             return Flow::Next;
         }
         let leader = self.describe_leader(client, ReplyFlags::empty());
@@ -189,9 +181,6 @@ impl Engine {
 
     /// Registers a link that has begun during a slow script, or on the leader before.
     pub(in crate::execution::engine) fn add_link(&mut self, session: Arc<Session>) {
-        if !self.has_receipts() {
-            return self.kill(&session);
-        }
         let id = session.link().id;
         self.close_earlier_link(id);
         self.local.links.open.insert(id, session);

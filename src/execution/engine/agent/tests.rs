@@ -331,15 +331,15 @@ fn old_receipts_are_forgotten_and_an_idle_connection_stays_ahead_of_them() {
 }
 
 #[test]
-fn an_idle_link_gets_no_stamp_unless_its_agent_is_older() {
-    for is_older in [false, true] {
+fn an_idle_link_gets_no_stamp_if_it_is_quiet() {
+    for is_quiet in [true, false] {
         let mut setup = Setup::new(&[]);
         setup
             .stage
             .engine
             .open_sessions()
             .iter()
-            .filter(|_| is_older)
+            .filter(|_| !is_quiet)
             .for_each(|it| it.clear_flags(SessionFlags::QUIET));
         setup.pass(1000).replies();
         let mut writer = AgentClient::new(2);
@@ -349,9 +349,9 @@ fn an_idle_link_gets_no_stamp_unless_its_agent_is_older() {
         setup.pass(2 * RECEIPT_KEPT_MS);
         setup.client.deliver(&mut setup.stage);
         assert!(setup.stage.engine.replica.state.receipts.horizon() > 0);
-        assert_eq!(setup.client.link.as_ref().map(|link| link.to_agent.is_empty()), Some(!is_older));
+        assert_eq!(setup.client.link.as_ref().map(|link| link.to_agent.is_empty()), Some(is_quiet));
 
-        if is_older {
+        if !is_quiet {
             setup.client.read(usize::MAX)
         } else {
             setup.client.share_stamp(&mut setup.stage)
@@ -419,12 +419,4 @@ fn a_stranger_does_not_learn_the_members() {
     assert_eq!(setup.client.relay.report.members, None);
     setup.ask("AUTH secret");
     assert_eq!(setup.client.relay.report.members, Some(vec![("node".to_owned(), 1)]));
-}
-
-#[test]
-fn below_level_three_the_agent_only_forwards() {
-    let mut setup = Setup::new(&["--cluster-feature-level-max", "2"]);
-    assert_eq!((setup.ask("INCR k"), setup.client.relay.phase()), (":1".to_owned(), Phase::Forwarding));
-    assert_eq!(setup.stage.engine.replica.state.receipts.history(), 0);
-    setup.cut().assert_closes(CloseReason::Unprotected);
 }

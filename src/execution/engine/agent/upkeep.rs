@@ -31,7 +31,7 @@ impl Engine {
         if (is_due || has_new_members || links.is_stamp_due) && self.prepare_receipts().is_ok() {
             self.send_stamps();
         }
-        if horizon > self.replica.state.receipts.horizon() && self.has_receipts() && self.can_log(WriteClass::Expiry) {
+        if horizon > self.replica.state.receipts.horizon() && self.can_log(WriteClass::Expiry) {
             self.forget_receipts(horizon);
             self.finish_command();
         }

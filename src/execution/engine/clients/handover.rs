@@ -100,9 +100,8 @@ impl Clients {
         &self,
         id: HandoverId,
         waiters: &Waiters,
-        with_links: bool,
     ) -> Vec<(Arc<Session>, HandedSession)> {
-        let can_move = |session: &Session| !session.is_link() || with_links && session.can_move_link();
+        let can_move = |session: &Session| !session.is_link() || session.can_move_link();
         let sessions = self.open_where(|session| !session.has(SessionFlags::COPIED) && can_move(session));
         sessions.iter().filter_map(|it| Some((Arc::clone(it), self.export_session(it, id, waiters)?))).collect()
     }

@@ -13,7 +13,6 @@ use crate::execution::engine::quota::OUT_OF_MEMORY;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::execution::pubsub::Kind;
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::FeatureLevel;
 
 /// The result of [`Engine::store_from_source`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,13 +64,7 @@ impl Engine {
 
     /// Whether all members can apply the changes, and memory and disk have space for them.
     fn check_source_changes(&mut self, changes: &SourceChanges) -> CommandResult {
-        self.levels().check("replicaof", FeatureLevel::TWO)?;
         self.levels().check_effects(&changes.effects)?;
-        let codes = changes.effects.borrowed().filter_map(|(_, argv)| match LibraryChange::from_effect(&argv)? {
-            LibraryChange::Load { code, .. } => Some(code),
-            LibraryChange::Delete(_) | LibraryChange::Flush => None,
-        });
-        self.check_library_level(codes)?;
 
         let bytes = changes.effects.as_bytes().len();
         if !changes.adds_data {

@@ -8,7 +8,6 @@ use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::commands::transaction::queued_requests;
 use crate::execution::session::Client;
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::FeatureLevel;
 
 const HAS_DATA: CommandError =
     CommandError::Text("ERR This server has keys or functions of its own. Only an empty server can follow another one");
@@ -42,9 +41,8 @@ impl Engine {
     /// as after a failover of Redis. Returns false if this server follows that address already.
     ///
     /// # Errors
-    /// This server has data of its own, a member is too old, or the disk is full.
+    /// This server has data of its own, or the disk is full.
     pub(crate) fn follow_source(&mut self, host: String, port: u16) -> Result<bool, CommandError> {
-        self.levels().check("replicaof", FeatureLevel::TWO)?;
         let state = &self.replica.state;
         let progress = match &state.source {
             None if state.key_count() > 0 || !state.libraries().is_empty() => return Err(HAS_DATA),

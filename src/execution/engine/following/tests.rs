@@ -7,7 +7,6 @@ use crate::database::keyspace::StreamPosition;
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::{Flaky, Memory, WriteClass};
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{BEGINNING, Stage, check, config_of, split};
 
 /// The clock of the source is an hour behind.
@@ -155,26 +154,6 @@ fn counted_scores_and_flushed_slots_are_followed() {
 }
 
 #[test]
-fn command_of_a_later_level_waits_until_all_members_can_apply_it() {
-    let library = r##"FUNCTION LOAD "#!lua name=l\nserver.register_function('f', function() end)""##;
-    for (command, needed) in [("ZUNIONSTORE u 1 a AGGREGATE COUNT", 3), ("CLUSTER FLUSHSLOT 7", 3), (library, 8)] {
-        let mut stage = Stage::new();
-        stage.lead_cluster();
-        let allow = |stage: &mut Stage, level| {
-            let members = [(1, Some(LevelSupport::up_to(level)))];
-            stage.engine.raise_feature_level(members.into_iter(), |node| node.to_string());
-        };
-        allow(&mut stage, Some(2));
-        let link = follow(&mut stage);
-        assert_eq!(feed(&mut stage, &link, &["ZUNIONSTORE u 2 AGGREGATE COUNT"]), Stored::Done, "these are keys");
-        assert_eq!(feed(&mut stage, &link, &[command]), Stored::Later);
-        stage.play(&format!("A: INFO replication\nA~ .*source_error:.*needs feature level {needed}"));
-        allow(&mut stage, None);
-        assert_eq!(feed(&mut stage, &link, &[command]), Stored::Done);
-    }
-}
-
-#[test]
 fn writes_are_refused_until_the_takeover() {
     let mut stage = Stage::new();
     stage.play("Q: MULTI\nQ= +OK\nQ: SET k v\nQ= +QUEUED");
@@ -295,14 +274,6 @@ fn batch_waits_for_space_and_for_the_journal() {
     journal.commit_all();
     stage.engine.serve_disk_waits();
     assert_eq!(feed(&mut stage, &link, &["SET k v"]), Stored::Done);
-}
-
-#[test]
-fn cluster_needs_the_feature_level() {
-    let mut stage = Stage::new();
-    stage.lead_cluster();
-    stage.play("A: REPLICAOF source.invalid 6379\nA~ -ERR 'replicaof' needs feature level 2");
-    stage.play("A: REPLICAOF NO ONE\nA= +OK");
 }
 
 #[test]

@@ -32,19 +32,11 @@ pub(crate) struct NodeSettings {
     adopted: Option<u64>,
     /// Why the feature level of the cluster does not rise.
     pub(in crate::execution::engine) level_obstacle: String,
-    /// The feature level for which `lock-watchdog` waits, as the log has said.
-    pub(in crate::execution::engine) awaited_watchdog_level: Option<FeatureLevel>,
 }
 
 impl NodeSettings {
     pub(in crate::execution::engine) fn new(config: Config, users: Arc<Users>) -> Self {
-        Self {
-            config,
-            users,
-            adopted: None,
-            level_obstacle: "the leader has not asked all nodes yet".to_owned(),
-            awaited_watchdog_level: None,
-        }
+        Self { config, users, adopted: None, level_obstacle: "the leader has not asked all nodes yet".to_owned() }
     }
 
     pub(super) fn state_replaced(&mut self) {
@@ -233,15 +225,29 @@ impl Engine {
     }
 
     /// Checks that all members can apply CONFIG SET of this setting.
-    pub(crate) fn check_setting_level(&self, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn check_setting_level(&self, name: &[u8]) -> Result<(), CommandError> {
         if name.eq_ignore_ascii_case(b"requirepass") {
             // The first change of a complete set stores all users of the files.
             self.check_users(&self.local.permissions.users)?;
         }
-        if Config::follows_connection(name, value) {
-            self.levels().check("lock-watchdog .. connection", FeatureLevel::EIGHT)?;
+        self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_of(name)))
+    }
+
+    /// Logs the minimum level if the cluster is new, or has the data of an older release. A new leader calls this
+    /// before it logs anything else, so that a version that cannot apply the later entries stops with a clear error.
+    ///
+    /// It waits for no member, because the handshake refuses those that are too old. It does not wait for disk space
+    /// either, because no other entry may get ahead, and the journal keeps a reserve for such short ones.
+    pub(in crate::execution::engine) fn require_minimum_level(&mut self) {
+        if self.replica.state.feature_level < FeatureLevel::MINIMUM {
+            self.log_feature_level(FeatureLevel::MINIMUM);
         }
-        self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_to_set(name, value)))
+    }
+
+    fn log_feature_level(&mut self, level: FeatureLevel) {
+        self.replica.state.feature_level = level;
+        self.replica.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
+        self.finish_command();
     }
 
     /// If this node leads, raises the feature level to the [`common_level`] of `members`. They include learners and
@@ -260,10 +266,7 @@ impl Engine {
             obstacle = "the disk is full".to_owned();
         } else if level > current {
             self.replica.read_clock();
-            self.replica.state.feature_level = level;
-            self.replica.update_watchdog();
-            self.replica.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
-            self.finish_command();
+            self.log_feature_level(level);
             tracing::info!("The cluster rises to feature level {level}. Versions with a lower level cannot join it");
         }
         self.local.node_settings.level_obstacle = obstacle;

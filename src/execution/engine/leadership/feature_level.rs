@@ -3,9 +3,11 @@
 //! The level is a part of State, and an entry raises it. Entries of the new level follow that entry, and a snapshot
 //! begins with it. So a node knows that it is too old before it reads anything that it cannot apply.
 //!
+//! Everything up to [`FeatureLevel::MINIMUM`] is always allowed, because the handshake refuses older nodes.
+//!
 //! A single server has no level, and uses all that its program supports.
 
-use crate::database::command::{CommandError, Flags, effect_level, payload_level};
+use crate::database::command::{CommandError, Flags, effect_level};
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::storage::journal::{Effects, NodeId};
@@ -70,24 +72,14 @@ impl<'a> LevelCheck<'a> {
         if row.is(Flags::ANY_LEVEL) { self.check(row.full_name, row.spec.level()) } else { Ok(()) }
     }
 
-    /// [`LevelCheck::check`] for the value that RESTORE creates. The request has the declared name of its command.
-    #[inline]
-    pub(in crate::execution::engine) fn check_payload(self, argv: &[&[u8]]) -> Result<(), CommandError> {
-        if self.may_refuse() { self.check("restore of this type", payload_level(argv)) } else { Ok(()) }
-    }
-
     /// [`LevelCheck::check`] for effects that come from another server.
     pub(in crate::execution::engine) fn check_effects(self, effects: &Effects) -> Result<(), CommandError> {
-        if !self.may_refuse() {
+        if self.replica.term() == 0 || self.obstacle().is_none() {
             return Ok(());
         }
         effects.borrowed().try_for_each(|(_, argv)| {
             self.check(&String::from_utf8_lossy(argv[0]), effect_level(&argv).unwrap_or(FeatureLevel::ZERO))
         })
-    }
-
-    fn may_refuse(self) -> bool {
-        self.replica.term() != 0 && self.obstacle().is_some()
     }
 
     /// [`LevelCheck::check`] for the rules of a user. A node disables a user whose rules name a command that

@@ -8,7 +8,6 @@ use crate::data_types::value::stream::BlockLimits;
 use crate::database::replica::Replica;
 use crate::lock::LockNames;
 use crate::lock::watchdog::Rules;
-use crate::storage::replication::LevelSupport;
 use std::ops::Deref;
 
 /// A [`Config`] that only [`Local::set_config`] can change.
@@ -40,7 +39,6 @@ impl Local {
     pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
         replica.recorder.events = published_events(config);
-        replica.recorder.settings.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
         replica.recorder.locks.names =
             LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
         replica.recorder.observed_mut().lock_names_changed(&config.lock_names);

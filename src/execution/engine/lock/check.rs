@@ -25,7 +25,7 @@ pub(super) const LOCKCHECK: ServerCommand = ServerCommand::engine(
         since: "7.2.4",
         summary: "Fails with NOTHELD unless the owner holds the lock. In a transaction, that discards all commands.",
         syntax: "key owner [TOKEN token]",
-        ..Spec::new("lockcheck", -3, Group::Generic, Flags::READONLY.union(Flags::FAST)).needs_level(2)
+        ..Spec::new("lockcheck", -3, Group::Generic, Flags::READONLY.union(Flags::FAST))
     },
     |cx, out| {
         // EXEC has checked before its first command, and a later one may have released the lock.
@@ -94,7 +94,7 @@ pub(super) const LOCKWATCH: ServerCommand = ServerCommand::engine(
         summary: "Returns the token and the owner of an exclusive lock if its token is not the given one. With BLOCK, \
                   waits for that.",
         syntax: "key token [BLOCK milliseconds]",
-        ..Spec::new("lockwatch", -3, Group::Generic, Flags::READONLY.union(Flags::BLOCKING)).needs_level(2)
+        ..Spec::new("lockwatch", -3, Group::Generic, Flags::READONLY.union(Flags::BLOCKING))
     },
     watch,
 );

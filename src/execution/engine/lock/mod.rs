@@ -27,7 +27,6 @@ use crate::execution::session::SessionFlags;
 use crate::lock::format::readers::hold_key;
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
 use crate::protocol::reply::Sink;
-use crate::storage::replication::FeatureLevel;
 use parse::Form;
 
 pub(crate) const COMMANDS: &[ServerCommand] =
@@ -68,20 +67,12 @@ const MLOCK: ServerCommand = ServerCommand::engine(
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
         ..Spec::new("mlock", -5, Group::Generic, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
-            .needs_level(2)
     },
     |cx, out| take_locks(cx, out, Form::CountedKeys),
 );
 
 fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerResult {
     let request = parse::request(form, cx.client.db, cx.args)?;
-    if request.mode.is_shared() || request.refuses_deadlock {
-        let option = if request.mode.is_shared() { "shared" } else { "nodeadlock" };
-        cx.engine.levels().check(option, FeatureLevel::TWO)?;
-    }
-    if matches!(request.acquire, Acquire::Queue { .. }) {
-        cx.engine.levels().check("queue", FeatureLevel::THREE)?;
-    }
     if request.lease == Lease::Session {
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE | SessionFlags::SESSION_LOCK);
     }
@@ -174,7 +165,7 @@ const MUNLOCK: ServerCommand = ServerCommand::engine(
         summary: "Releases several locks, or removes an owner from their queues. Returns how many the owner held.",
         complexity: "O(K) where K is the number of keys.",
         syntax: "numkeys key [key ...] owner",
-        ..Spec::new("munlock", -4, Group::Generic, Flags::WRITE.union(Flags::MOVABLEKEYS)).needs_level(2)
+        ..Spec::new("munlock", -4, Group::Generic, Flags::WRITE.union(Flags::MOVABLEKEYS))
     },
     |cx, out| unlock(cx, out, Form::CountedKeys),
 );

@@ -2,21 +2,15 @@
 
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
-use crate::storage::replication::FeatureLevel;
 
 impl Engine {
-    fn is_queue_durable(&self) -> bool {
-        let level = self.replica.recorder.usable_level(&self.replica.state);
-        self.local.config.is_lock_queue_durable() && level >= FeatureLevel::TWO
-    }
-
     /// Adds the changes of durable places to the next entry. So the end of a place is in the entry of its grant.
     #[cold]
     pub(in crate::execution::engine) fn write_places(&mut self) {
         if self.is_stale() || !self.may_grant_locks() {
             return self.local.waiters.locks_mut().postpone_places();
         }
-        let is_enabled = self.journal.records() && self.is_queue_durable();
+        let is_enabled = self.journal.records() && self.local.config.is_lock_queue_durable();
         let Replica { state, recorder, .. } = &mut self.replica;
         let log = |db, effect: &[&[u8]]| recorder.log_before_command(db, effect);
         self.local.waiters.locks_mut().write_places(&mut state.places, is_enabled, log);
@@ -38,8 +32,11 @@ impl Engine {
             return;
         }
         let (now, kept_ms) = (self.replica.now, self.local.config.lock_session_timeout_ms);
-        let is_enabled = self.is_queue_durable();
+        let is_enabled = self.local.config.is_lock_queue_durable();
         self.local.waiters.locks_mut().restore(&self.replica.state.places, is_enabled, now, kept_ms);
         self.local.timer.request_any(self.local.waiters.locks().next_timer());
+        if self.replica.term() > 0 {
+            self.require_minimum_level();
+        }
     }
 }

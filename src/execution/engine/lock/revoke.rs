@@ -23,7 +23,6 @@ pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
                   lease. Returns that time in milliseconds.",
         syntax: "key owner",
         ..Spec::new("lockrevoke", 3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
-            .needs_level(5)
     },
     revoke,
 );

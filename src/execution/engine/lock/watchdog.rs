@@ -8,7 +8,6 @@ use crate::execution::engine::Engine;
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::watchdog::{ConnectedHolders, Identity};
 use crate::protocol::request::ClientId;
-use crate::storage::replication::FeatureLevel;
 
 /// The connections that are known already, or that count for no holder.
 const SKIPPED: SessionFlags = SessionFlags::IDENTIFIED
@@ -92,37 +91,11 @@ impl Engine {
         self.replica.state.end_abandoned_extensions();
     }
 
-    /// Runs once a second. Finds silent connections, which need the short keepalive too, and logs whether the feature
-    /// level keeps the watchdog, or its rules with `connection`, off.
+    /// Runs once a second. Finds silent connections, which need the short keepalive too.
     pub(in crate::execution::engine) fn tend_watchdog(&mut self) {
         let holders = self.replica.recorder.holders.as_ref();
         if holders.is_some_and(|it| it.connection_count() != self.local.clients.sessions().len()) {
             self.identify_silent_connections();
-        }
-
-        let rules = &self.replica.watchdog;
-        let level = self.replica.recorder.usable_level(&self.replica.state);
-        let awaited = if !rules.is_empty() && self.replica.state.watchdog_rules().is_empty() {
-            Some(FeatureLevel::SEVEN)
-        } else {
-            (rules.follow_any_connection() && level < FeatureLevel::EIGHT).then_some(FeatureLevel::EIGHT)
-        };
-        if std::mem::replace(&mut self.local.node_settings.awaited_watchdog_level, awaited) == awaited {
-            return;
-        }
-
-        match awaited {
-            Some(needed @ FeatureLevel::SEVEN) => tracing::warn!(
-                "lock-watchdog is inactive, because it needs feature level {needed} and the level is {level}. It \
-                 starts when all nodes run version 0.6.0 or later without a lower cluster-feature-level-max"
-            ),
-            Some(needed) => tracing::warn!(
-                "lock-watchdog ignores `connection`, because that needs feature level {needed} and the level is \
-                 {level}. It applies when all nodes run version 0.7.0 or later without a lower \
-                 cluster-feature-level-max"
-            ),
-            None if !rules.is_empty() => tracing::info!("lock-watchdog is active"),
-            None => {}
         }
     }
 

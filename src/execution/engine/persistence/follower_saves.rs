@@ -13,9 +13,7 @@ use crate::execution::engine::waiters::WaitId;
 use crate::execution::session::Session;
 use crate::protocol::reply::Reply;
 use crate::storage::journal::{NodeId, Position};
-use crate::storage::replication::FeatureLevel;
 use borsh::{BorshDeserialize, BorshSerialize};
-use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SaveCommand {
@@ -51,7 +49,7 @@ pub(crate) trait Followers: Send {
     /// Reports to [`Engine::follower_save_began`] and [`Engine::follower_save_ended`] later.
     fn order_save(&self, order: SaveOrder);
 
-    /// What `node` has last said about its save; `None` if its version is older than 0.9.0.
+    /// What `node` has last said about its save; `None` before its first report.
     fn save_status(&self, node: NodeId) -> Option<SaveStatus>;
 }
 
@@ -59,8 +57,6 @@ pub(crate) trait Followers: Send {
 pub(super) struct FollowerSaves {
     /// `None` on a single server.
     followers: Option<Box<dyn Followers>>,
-    /// The saves that this leader has ordered. That is all that it knows about a follower of an older version.
-    ordered: BTreeMap<NodeId, SaveStatus>,
 }
 
 /// The follower at whose own address the client is. The client of an agent does not choose its node.
@@ -76,8 +72,8 @@ impl ServerContext<'_> {
         if self.context != Context::Direct || self.engine.saving_followers().is_none() {
             if command != SaveCommand::LastSave {
                 tracing::warn!(
-                    "A client of a follower has asked for a save inside MULTI or below feature level 9, so only the \
-                     leader writes a file. Use `holdfast backup`"
+                    "A client of a follower has asked for a save inside MULTI, so only the leader writes a file. \
+                     Use `holdfast backup`"
                 );
             }
             return false;
@@ -95,10 +91,9 @@ impl Engine {
         self.local.persistence.follower_saves.followers = Some(followers);
     }
 
-    /// `None` unless followers save their own files.
+    /// `None` on a single server.
     fn saving_followers(&self) -> Option<&dyn Followers> {
-        let followers = self.local.persistence.follower_saves.followers.as_deref();
-        followers.filter(|_| self.replica.state.feature_level >= FeatureLevel::NINE)
+        self.local.persistence.follower_saves.followers.as_deref()
     }
 
     /// What this node tells the others.
@@ -118,10 +113,6 @@ impl Engine {
 
     /// The follower has answered the order: it has begun to save, or LASTSAVE has its result, or it refuses.
     pub(crate) fn follower_save_began(&mut self, order: SaveOrder, outcome: &SaveOutcome) {
-        if outcome.is_ok() && order.command != SaveCommand::LastSave {
-            self.local.persistence.follower_saves.ordered.entry(order.node).or_default().is_running = true;
-        }
-
         let reply = match (order.command, outcome) {
             (_, Err(error)) => Reply::Error(error.clone()),
             (SaveCommand::LastSave, Ok(last_save_s)) => Reply::Int(*last_save_s),
@@ -133,10 +124,6 @@ impl Engine {
 
     /// The save that the follower had begun has ended.
     pub(crate) fn follower_save_ended(&mut self, order: SaveOrder, outcome: &SaveOutcome) {
-        let status = self.local.persistence.follower_saves.ordered.entry(order.node).or_default();
-        let last_save_s = outcome.as_ref().ok().copied().or(status.last_save_s);
-        *status = SaveStatus { is_running: false, has_failed: outcome.is_err(), last_save_s };
-
         // Only the client of SAVE still waits.
         let reply = outcome.clone().map_or_else(Reply::Error, |_| Reply::Status("OK".to_owned()));
         self.reply_to_blocked_client(order.wait, &reply);
@@ -149,8 +136,6 @@ impl Engine {
 
     /// `None` unless the client is at the address of a follower, and its status is known.
     pub(crate) fn follower_save_status(&self, session: &Session) -> Option<SaveStatus> {
-        let node = follower_of(session)?;
-        let reported = self.saving_followers()?.save_status(node);
-        reported.or_else(|| self.local.persistence.follower_saves.ordered.get(&node).copied())
+        self.saving_followers()?.save_status(follower_of(session)?)
     }
 }

@@ -9,7 +9,6 @@ use super::{Persistence, Storage};
 use crate::base::time::Millis;
 use crate::database::command::{KeyFormat, Packer};
 use crate::database::keyspace::{CapturedItem, DetachedSessions, State};
-use crate::database::replica::Replica;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, channel, sync_channel};
 
@@ -82,18 +81,9 @@ impl Persistence {
 }
 
 impl Storage<'_> {
-    /// The format of the next snapshot of the journal. In a cluster, any member may receive that file.
-    pub(in crate::execution::engine) fn key_format(&self) -> KeyFormat {
-        let Replica { state, recorder, .. } = &*self.replica;
-        let is_member = self.config.is_clustered() || !self.replica.leads();
-        KeyFormat::of_level(if is_member { state.feature_level } else { recorder.usable_level(state) })
-    }
-
     /// Begins the entries of a snapshot of the journal.
     pub(super) fn begin_packer(&self) -> Packer {
-        let Replica { state, recorder, .. } = &*self.replica;
-        let level = recorder.settings.level_max.max(state.feature_level);
-        Packer::begin(state, self.replica.snapshot_time()).up_to(level).with_format(self.key_format())
+        Packer::begin(&self.replica.state, self.replica.snapshot_time()).with_format(KeyFormat::Packed)
     }
 
     /// Starts a snapshot of the current State. A new thread runs `write`; [`Storage::continue_snapshot`] returns its

@@ -12,7 +12,6 @@ use crate::database::command::Flags;
 use crate::database::keyspace::{EvictionRule, EvictionScan, EvictionStep};
 use crate::execution::engine::Engine;
 use crate::protocol::request::Argv;
-use crate::storage::replication::FeatureLevel;
 
 /// The items that one batch looks at. It takes a few microseconds, because a request may have to wait for it.
 const VISITS_PER_BATCH: usize = 512;
@@ -49,14 +48,10 @@ pub(crate) struct Eviction {
 
 /// How much is to be evicted.
 impl Engine {
-    /// Whether the server evicts keys when it leads. Below feature level 8, no key is known to be a cache entry. A
-    /// source decides by itself which keys exist.
+    /// Whether the server evicts keys when it leads. A source decides by itself which keys exist.
     pub(crate) fn evicts(&self) -> bool {
         let (config, replica) = (&self.local.config, &self.replica);
-        config.private().eviction_policy.evicts()
-            && config.maxmemory_bytes > 0
-            && replica.recorder.usable_level(&replica.state) >= FeatureLevel::EIGHT
-            && !replica.state.has_source()
+        config.private().eviction_policy.evicts() && config.maxmemory_bytes > 0 && !replica.state.has_source()
     }
 
     /// Whether eviction is about to free this excess.
@@ -151,7 +146,7 @@ impl Engine {
 
     /// Runs once a second. Makes up for memory besides the data that has stayed, and searches again after a stall.
     pub(super) fn tend_eviction(&mut self) {
-        let notice = self.local.config.eviction_notice(self.replica.recorder.usable_level(&self.replica.state).0);
+        let notice = self.local.config.eviction_notice();
         if notice != self.local.quota.eviction.notice {
             notice.iter().for_each(|text| tracing::warn!("{text}"));
             self.local.quota.eviction.notice = notice;

@@ -13,7 +13,6 @@ use crate::execution::engine::commands::transaction::for_each_request;
 use crate::execution::session::Client;
 use crate::lock::Certainty;
 use crate::protocol::request::Argv;
-use crate::storage::journal::WalStatus;
 
 /// A warning about refused locks stays this long, because a shortage can come and go between two looks at it.
 const WARNING_MS: i64 = 60_000;
@@ -126,12 +125,9 @@ impl Engine {
 
     /// Tells the journal by how much the loaded data exceed its files, as they do after COPY.
     pub(in crate::execution::engine) fn count_loaded_data(&mut self) {
-        let format = self.storage().key_format();
-        // The files can have the shorter format.
-        let may_exceed = |status: &WalStatus| status.log_bytes > 0 || format == KeyFormat::Commands;
-        let Some(status) = self.journal.status().filter(may_exceed) else { return };
+        let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
         let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
-        self.journal.count_unlogged(data_bytes_in(format, &self.replica.state).saturating_sub(file_bytes));
+        self.journal.count_unlogged(data_bytes_in(KeyFormat::Packed, &self.replica.state).saturating_sub(file_bytes));
     }
 
     /// Tells the journal how much more memory the server uses than an empty one.

@@ -145,7 +145,6 @@ impl Engine {
         let declared = row.is_renamed.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
         let argv = declared.as_deref().unwrap_or(argv);
         if self.replica.recorder.is_recording() && row.is(Flags::DENYOOM) {
-            self.levels().check_payload(argv)?;
             self.replica.recorder.unlogged_bytes_max = self.journal.growth_bytes_max();
         }
         let dirty = self.replica.recorder.begin_command();

@@ -22,7 +22,6 @@ use crate::execution::engine::scripts::function_stats::{FunctionCounts, write_st
 use crate::protocol::reply::{Sink, one_line};
 use crate::protocol::request::Argv;
 use crate::script::{Function, Functions, Host, Interrupt, Limits, LogLevel, RestorePolicy};
-use crate::storage::replication::FeatureLevel;
 use std::sync::Arc;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[FUNCTION, FCALL, FCALL_RO];
@@ -181,7 +180,6 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Err(CommandError::quoting(&[b"ERR Unknown option given: ", other]));
     }
     let replace = !options.is_empty();
-    cx.engine.check_library_level([*code])?;
     let name = Libraries::of(cx.engine).load(|functions, host| functions.load(code, replace, host))?;
     Libraries::of(cx.engine).change([LibraryChange::Load { name: &name, code }]);
     out.bulk(&name);
@@ -313,7 +311,6 @@ fn restore(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let codes = read_payload(cx.args[2])?;
     // The payload is compressed, and the entry is not.
     cx.engine.check_new_data(codes.iter().map(Vec::len).sum())?;
-    cx.engine.check_library_level(codes.iter().map(Vec::as_slice))?;
     let names = Libraries::of(cx.engine).load(|functions, host| functions.restore(&codes, policy, host))?;
     let flush = (policy == RestorePolicy::Flush).then_some(LibraryChange::Flush);
     let loads = names.iter().zip(&codes).map(|(name, code)| LibraryChange::Load { name, code });
@@ -336,27 +333,6 @@ impl ServerContext<'_> {
         let flow = self.run_as_script(call, out, |host, out| functions.run(&function, keys, argv, host, out));
         self.engine.local.scripts.functions = Some(functions);
         flow
-    }
-}
-
-impl Engine {
-    /// Checks that all members can load these libraries. An older node would store one that needs a name of Valkey, but
-    /// would lack all its functions as the leader. Scripts need no check, because a node loads them only on request.
-    pub(in crate::execution::engine) fn check_library_level<'c>(
-        &self,
-        codes: impl IntoIterator<Item = &'c [u8]>,
-    ) -> Result<(), CommandError> {
-        if self.replica.term() == 0 || self.replica.state.feature_level >= FeatureLevel::EIGHT {
-            return Ok(());
-        }
-
-        let limits = script_limits(&self.local.config);
-        let clock = &self.replica.clock;
-        let mut host = LoadingHost::new(clock, clock.now_us() + FUNCTION_LOAD_TIMEOUT_US, "FUNCTION LOAD timeout");
-        match codes.into_iter().find_map(|code| Functions::required_valkey_name(code, limits, &mut host)) {
-            Some(name) => self.levels().check(&format!("{name} in a library"), FeatureLevel::EIGHT),
-            None => Ok(()),
-        }
     }
 }
 

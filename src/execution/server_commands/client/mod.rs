@@ -124,7 +124,7 @@ const CAPA: ServerCommand = ServerCommand::engine(
         since: "8.0.0",
         summary: "Accepts the capabilities of a Valkey client, and ignores them.",
         syntax: "capability [capability ...]",
-        ..Spec::new("capa", -3, Group::Connection, OWN).needs_level(2)
+        ..Spec::new("capa", -3, Group::Connection, OWN)
     },
     |_, out| {
         out.status("OK");

@@ -163,7 +163,7 @@ const MYSHARDID: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Returns the id of the only shard. It needs `cluster-enabled yes`.",
         since: "7.2.0",
-        ..subcommand("myshardid", 2, READING).needs_level(2)
+        ..subcommand("myshardid", 2, READING)
     },
     if_enabled!(shard::myshardid),
 );

@@ -89,7 +89,7 @@ const LOCKS: ServerCommand = Command {
                 complexity: "O(N) where N is the number of holds that the server remembers",
                 syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count] [OVERLAPS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
-                ..Spec::new("history", -2, Group::Server, ADMIN).needs_level(2)
+                ..Spec::new("history", -2, Group::Server, ADMIN)
             },
             history,
         ),
@@ -112,7 +112,7 @@ const LOCKS: ServerCommand = Command {
                 complexity: "O(N) where N is the number of waits returned",
                 syntax: "[COUNT count]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
-                ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
+                ..Spec::new("deadlocks", -2, Group::Server, ADMIN)
             },
             deadlocks,
         ),
@@ -124,7 +124,7 @@ const LOCKS: ServerCommand = Command {
                 complexity: "O(N) where N is the number of owners that wait",
                 syntax: "[MATCH pattern] [MINUTES minutes] [COUNT count] [WITHMINUTES]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
-                ..Spec::new("stats", -2, Group::Server, ADMIN).needs_level(5)
+                ..Spec::new("stats", -2, Group::Server, ADMIN)
             },
             stats::stats,
         ),

@@ -1,6 +1,5 @@
 //! A follower forwards all its clients on one connection, with one channel for each (`node/net/multiplexer/`). A
-//! channel begins with its [`ConnectionKind`], and then carries what a connection with that purpose would. It needs no
-//! handshake.
+//! channel begins with its [`ConnectionKind`], and needs no handshake.
 
 use crate::node::cluster::authentication::{MESSAGE_BYTES_MAX, decode_purpose, encode_purpose};
 use crate::node::cluster::peers::{read_frame, write_frame};
@@ -58,21 +57,16 @@ impl Multiplexers {
 }
 
 impl Cluster {
-    /// Like [`Cluster::connect`], but returns a channel if it is for a client, and `node` knows channels.
+    /// Like [`Cluster::connect`], but returns a channel if it is for a client.
     pub(super) async fn connect_or_open_channel(
         &self,
         node: NodeId,
         purpose: ConnectionKind,
     ) -> io::Result<PeerStream> {
-        let is_too_old =
-            self.network.queues.support(node).is_some_and(|levels| levels.supported < ConnectionKind::Channels.level());
-        if is_too_old || !matches!(purpose, ConnectionKind::Client(_) | ConnectionKind::Resume(_)) {
+        if !matches!(purpose, ConnectionKind::Client(_) | ConnectionKind::Resume(_)) {
             return self.connect(node, purpose).await;
         }
-        let mut stream = match self.open_channel(node).await {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.connect(node, purpose).await,
-            opened => opened?,
-        };
+        let mut stream = self.open_channel(node).await?;
         write_frame(&mut stream, &encode_purpose(&purpose)).await.map(|()| stream)
     }
 

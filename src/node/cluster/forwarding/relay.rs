@@ -20,7 +20,6 @@ use tokio::time::timeout;
 pub(super) struct ForwardedConnection {
     /// Requests that were read from the client before.
     pub(super) input: Vec<u8>,
-    pub(super) has_frames: bool,
     /// See [`wait_for_switch`].
     pub(super) delay: Option<Duration>,
     pub(super) closes: watch::Receiver<bool>,
@@ -42,9 +41,9 @@ impl ForwardedConnection {
         moving: impl Send,
         give_up: impl Fn() -> F,
     ) -> io::Result<Option<Departure>> {
-        let Self { mut input, has_frames, delay, mut closes } = self;
+        let Self { mut input, delay, mut closes } = self;
         let (replies, mut leader) = split(leader);
-        let (mut replies, mut output) = (FrameReader::new(replies, has_frames), Vec::new());
+        let (mut replies, mut output) = (FrameReader::new(replies), Vec::new());
         let requests = async {
             let copied = async {
                 if let Some(delay) = delay {
@@ -171,6 +170,7 @@ async fn copy<F: Future<Output = ()>>(
 mod tests {
     use super::super::tests::pair;
     use super::*;
+    use crate::node::cluster::peers::write_frame;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::io::duplex;
@@ -178,7 +178,7 @@ mod tests {
 
     async fn relay(client: impl Stream, leader: impl Stream) -> io::Result<Option<Departure>> {
         let ((_sender, closes), (mut reader, mut writer)) = (watch::channel(false), split(client));
-        let relay = ForwardedConnection { input: Vec::new(), has_frames: false, delay: None, closes };
+        let relay = ForwardedConnection { input: Vec::new(), delay: None, closes };
         relay.run((&mut reader, &mut writer), leader, (), pending).await
     }
 
@@ -191,7 +191,7 @@ mod tests {
         let mut request = String::new();
         leader.read_to_string(&mut request).await.expect("the end of the requests");
         assert_eq!(request, "PING");
-        leader.write_all(b"+PONG").await.expect("open");
+        write_frame(&mut leader, b"+PONG").await.expect("open");
         drop(leader);
         let mut reply = String::new();
         client.read_to_string(&mut reply).await.expect("the end of the replies");
@@ -207,7 +207,7 @@ mod tests {
         let count = Arc::clone(&sent);
         tokio::spawn(async move {
             for number in 0..1_000_000_u32 {
-                leader.write_all(&number.to_le_bytes()).await.expect("open");
+                write_frame(&mut leader, &number.to_le_bytes()).await.expect("open");
                 count.fetch_add(4, Ordering::Relaxed);
             }
         });

@@ -3,8 +3,8 @@
 //! ```text
 //! leader       connects to all nodes at once
 //! each node    the clients of its Sentinel port that will switch by themselves
-//! leader       its successor, from feature level 4
-//! leader       only to its successor, from feature level 7: lists of idle clients, and an empty list
+//! leader       its successor
+//! leader       only to its successor: lists of idle clients, and an empty list
 //! successor    an empty message, when it has them
 //! leader       only to its successor, while no request runs: its clients
 //! successor    an empty message, when it has them
@@ -20,7 +20,7 @@ use crate::node::cluster::{Cluster, ConnectionKind, PeerStream};
 use crate::node::net::SharedServer;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::NodeId;
-use crate::storage::replication::{FeatureLevel, NodeHandle};
+use crate::storage::replication::NodeHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use parking_lot::Mutex;
 use std::io;
@@ -79,7 +79,7 @@ impl Announcements {
 /// A change that the other nodes expect.
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// `None` if the successor is too old to take over clients.
+    /// `None` before the announcement, and after the handover.
     successor: Option<PeerStream>,
     /// Of all nodes.
     pub(super) switch_times: SwitchTimes,
@@ -124,7 +124,7 @@ impl Cluster {
                         announcement.successor = Some(stream);
                     }
                 }
-                Err(error) if node == successor && error.kind() != io::ErrorKind::Unsupported => return Err(error),
+                Err(error) if node == successor => return Err(error),
                 Err(error) => tracing::debug!("Cannot announce the change to node {}: {error}", self.name(node)),
             }
         }
@@ -137,9 +137,7 @@ impl Cluster {
     async fn announce_to(&self, node: NodeId, successor: NodeId) -> io::Result<(SwitchTimes, PeerStream)> {
         let mut stream = self.connect(node, ConnectionKind::Announcement).await?;
         let times = receive(&mut stream).await?;
-        if stream.peer_level() >= FeatureLevel::FOUR {
-            send(&mut stream, &successor).await?;
-        }
+        send(&mut stream, &successor).await?;
         Ok((times, stream))
     }
 
@@ -155,12 +153,10 @@ impl Cluster {
             let known = &cluster.planned.announcements;
             known.note(leader);
             send(&mut stream, &cluster.planned.switching_clients.switch_times()).await?;
-            if stream.peer_level() >= FeatureLevel::FOUR {
-                let successor = receive(&mut stream).await?;
-                if successor != cluster.node {
-                    cluster.connect_to_successor(successor);
-                    return Ok(());
-                }
+            let successor = receive(&mut stream).await?;
+            if successor != cluster.node {
+                cluster.connect_to_successor(successor);
+                return Ok(());
             }
 
             let copies = receive_idle_clients(&mut stream, &shared).await?;
@@ -168,7 +164,7 @@ impl Cluster {
             handover.copies = copies;
             *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
             shared.skip_ids_below(unused_id);
-            shared.with_engine(|engine| engine.expect_clients(handover, stream.peer_level()));
+            shared.with_engine(|engine| engine.expect_clients(handover));
             send(&mut stream, &()).await
         });
         served.await?
@@ -178,10 +174,6 @@ impl Cluster {
 /// The other side of [`Announcement::copy_idle_clients`].
 async fn receive_idle_clients(leader: &mut PeerStream, shared: &SharedServer) -> io::Result<Vec<Arc<Session>>> {
     let mut sessions = Vec::new();
-    if leader.peer_level() < FeatureLevel::SEVEN {
-        return Ok(sessions);
-    }
-
     loop {
         let copies: Vec<IdleCopy> = receive(leader).await?;
         if copies.is_empty() {
@@ -195,7 +187,7 @@ impl Announcement {
     /// Sends the idle clients of agents to the successor while requests still run. Omitting some only makes the
     /// handover larger.
     async fn copy_idle_clients(&mut self, shared: &SharedServer, clock: &Clock) -> io::Result<()> {
-        let Some(successor) = self.successor.as_mut().filter(|it| it.peer_level() >= FeatureLevel::SEVEN) else {
+        let Some(successor) = self.successor.as_mut() else {
             return Ok(());
         };
 
@@ -227,7 +219,7 @@ impl Announcement {
     pub(super) async fn hand_over_clients(&mut self, shared: &SharedServer) -> io::Result<()> {
         let Some(mut successor) = self.successor.take() else { return Ok(()) };
         let mut handover = None;
-        shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level(), &self.copied));
+        shared.with_engine(|engine| handover = engine.export_clients(&self.copied));
         let clients = Clients {
             handover: handover.ok_or_else(|| io::Error::other("this node no longer leads"))?,
             unused_id: shared.next_id(),

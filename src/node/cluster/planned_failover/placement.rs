@@ -5,18 +5,15 @@ use crate::base::limits::FAILOVER_TIMEOUT;
 use crate::config::{Config, MoveLeader};
 use crate::execution::planned_failover::candidate::{Candidate, Fitness, Readiness};
 use crate::execution::planned_failover::placement::Reason;
-use crate::execution::planned_failover::timeline::{
-    ANNOUNCEMENT_MS_MAX, MOVE_COOLDOWN_MS, PLACEMENT_PAUSE_MS, READINESS_MS_MAX, duration,
-};
+use crate::execution::planned_failover::timeline::{MOVE_COOLDOWN_MS, PLACEMENT_PAUSE_MS, READINESS_MS_MAX, duration};
 use crate::execution::planned_failover::transfer::candidates;
-use crate::node::cluster::{Cluster, ConnectionKind};
+use crate::node::cluster::Cluster;
 use crate::node::net::{ClusterNode, SharedServer};
 use crate::storage::journal::NodeId;
-use crate::storage::replication::{ElectionReason, FeatureLevel, NodeHandle};
+use crate::storage::replication::{ElectionReason, NodeHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -103,12 +100,6 @@ impl Cluster {
     }
 
     async fn ask_candidate(self: Arc<Self>, node: NodeId) -> Option<Candidate> {
-        if self.network.queues.support(node)?.supported < FeatureLevel::FOUR {
-            let answer =
-                async { borsh::from_slice(&[self.connect(node, ConnectionKind::Readiness).await?.read_u8().await?]) };
-            // Like an announcement, it needs a new connection.
-            return Some(Candidate::unmeasured(node, timeout(duration(ANNOUNCEMENT_MS_MAX), answer).await.ok()?.ok()?));
-        }
         // An earlier question may be on its way.
         let limit = duration(READINESS_MS_MAX) + 2 * self.reports.round_trip(node);
         timeout(limit, self.reports.ask_now(node)).await.ok()?.ok()?;

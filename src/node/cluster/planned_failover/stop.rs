@@ -6,7 +6,7 @@ use crate::execution::planned_failover::drain::Progress;
 use crate::execution::planned_failover::stop::{Host, Step, Stop};
 use crate::execution::planned_failover::timeline::{DRAIN_PAUSE_MS, duration};
 use crate::node::cluster::Cluster;
-use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
+use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, Request, Running, encode_error};
 use crate::node::cluster::silence::forwarded_by;
 use crate::node::net::{ClusterNode, SharedServer};
 use crate::storage::replication::ElectionReason;
@@ -46,9 +46,7 @@ impl Cluster {
                 }
                 Step::Announce(ms) => {
                     let request = [b"NODE", &b"STOPS"[..], id.as_bytes()];
-                    let reply = timeout(duration(ms), NODE_STOPS.run(&request, self, shared)).await;
-                    // An older version also releases session locks after a reset, so its refusal counts as an answer.
-                    reply.is_ok_and(|reply| reply == OK || reply == encode_error(&OTHER_VERSION))
+                    timeout(duration(ms), NODE_STOPS.run(&request, self, shared)).await.is_ok_and(|reply| reply == OK)
                 }
                 Step::ShutDown if shut_down() => true,
                 Step::ShutDown => return self.planned.is_stopping.store(false, Ordering::Relaxed),

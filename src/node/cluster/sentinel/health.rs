@@ -44,7 +44,6 @@ impl Cluster {
         let is_recent = |(term, at)| term == leader.term && shared.clock.now().since(at) < ANSWER_TTL_MS;
         if leader.is_current && !health.asked.is_some_and(is_recent) {
             if let Ok(reply) = timeout(ANSWER_TIMEOUT, SILENT_NODES.run(&[b"NODE", b"SILENT"], self, shared)).await {
-                // An earlier version replies with an error.
                 let ids = str::from_utf8(&reply).ok().and_then(|reply| reply.strip_prefix('+'));
                 health.silent = ids.unwrap_or_default().split_whitespace().filter_map(read_id).collect();
             }

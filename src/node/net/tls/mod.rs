@@ -27,7 +27,7 @@ pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, is_damaged, session_key};
 pub(crate) use renewal::Renewal;
 pub(crate) use rustls::ServerConfig;
-pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
+pub(crate) use socket::{TlsReader, TlsWriter, refuse, split};
 pub(crate) use source::connect_to_source;
 use std::io;
 use std::sync::Arc;

@@ -18,11 +18,11 @@ pub(super) fn play(seed: u64) {
     watches::play(seed);
 }
 
-/// Lets the cluster reach the feature level at which links move with their watches. Returns the leader.
+/// Lets the cluster reach the newest feature level. Returns the leader.
 fn upgrade(world: &mut World) -> NodeId {
     world.old_until_us.clear();
     world.wait_for_leader(None);
-    while world.ids().into_iter().any(|id| world.level_of(id) < FeatureLevel::FIVE) {
+    while world.ids().into_iter().any(|id| world.level_of(id) < FeatureLevel::SUPPORTED) {
         assert!(world.now_us < 20_000_000, "the level does not rise");
         world.pass(50);
     }

@@ -1,8 +1,10 @@
-//! Nodes of an older version. They run this program, but state level 0, and must never apply a higher one.
+//! Nodes of the previous release. They run this program, but state the minimum level, and must apply no higher one.
 
 use super::World;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{FeatureLevel, LevelSupport};
+
+const OLD: LevelSupport = LevelSupport { supported: FeatureLevel::MINIMUM, allowed: FeatureLevel::MINIMUM };
 
 impl World {
     /// The level that a node has applied.
@@ -20,7 +22,7 @@ impl World {
         let support = |other| {
             let runs = self.nodes.get(&other).is_some_and(|node| node.server.is_some());
             let is_connected = other == id || runs && !self.cut.contains(&(id, other));
-            is_connected.then(|| if self.is_old(other) { LevelSupport::default() } else { LevelSupport::up_to(None) })
+            is_connected.then(|| if self.is_old(other) { OLD } else { LevelSupport::up_to(None) })
         };
         let supports: Vec<_> = members.iter().map(|(other, _)| (other, support(other))).collect();
         let server = self.node(id).server.as_mut().expect("it runs");
@@ -28,7 +30,8 @@ impl World {
         engine.raise_feature_level(supports.into_iter(), |node| node.to_string());
         let (level, leads, term) = (engine.replica.state.feature_level, engine.replica.leads(), engine.replica.term());
         let known_term = server.stepper.status().term;
-        assert!(level == FeatureLevel::ZERO || !self.is_old(id) || !members.contains(id), "node {id} is too old");
+        assert!(!leads || level >= FeatureLevel::MINIMUM, "node {id} leads below the minimum level");
+        assert!(level <= OLD.supported || !self.is_old(id) || !members.contains(id), "node {id} is too old");
         let (committed, since_term) = self.committed_level;
         assert!(!leads || term < since_term || level >= committed, "the level falls in term {term}");
         // Only a leader has changes that are not committed.

@@ -4,7 +4,6 @@ use crate::config::Config;
 use crate::data_types::rdb;
 use crate::data_types::value::Value;
 use crate::storage::journal::Memory;
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{Scratch, Stage, config_of, replay, replay_with, split};
 
 fn stage_with(config: Config) -> Stage {
@@ -339,21 +338,4 @@ fn no_deadline_of_a_field_shortens_a_hold() {
         A= nil
         "#,
     );
-}
-
-#[test]
-fn restore_of_deadlines_needs_the_feature_level() {
-    let mut stage = Stage::new();
-    stage.play("A: HSETEX h PX 100 FIELDS 1 f v\nA= :1\nA: HSET plain f v\nA= :1");
-    let (expiring, plain) = (payload_of(&stage, b"h"), payload_of(&stage, b"plain"));
-    stage = stage_with(Config::default());
-    stage.lead_cluster();
-    let report = |stage: &mut Stage, level| {
-        stage.engine.raise_feature_level([(1, Some(LevelSupport::up_to(level)))].into_iter(), |node| node.to_string());
-    };
-    report(&mut stage, Some(1));
-    assert!(restore(&mut stage, "h", &expiring).starts_with("-ERR 'restore of this type' needs feature level 2"));
-    assert_eq!(restore(&mut stage, "plain", &plain), "+OK");
-    report(&mut stage, None);
-    assert_eq!(restore(&mut stage, "h", &expiring), "+OK");
 }

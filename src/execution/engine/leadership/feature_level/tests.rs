@@ -11,7 +11,7 @@ use crate::testing::transcript::{Stage, config_of};
 /// A server of a version in which PUBLISH is new.
 fn stage_with_new_command() -> Stage {
     let commands = Family::commands(FAMILIES).map(|command| match command.spec.name {
-        "publish" => &*Box::leak(Box::new(ServerCommand { spec: command.spec.needs_level(1), ..*command })),
+        "publish" => &*Box::leak(Box::new(ServerCommand { spec: command.spec.needs_level(10), ..*command })),
         _ => command,
     });
     let mut stage = Stage::new();
@@ -33,7 +33,7 @@ fn ask(stage: &mut Stage, request: &str) -> String {
 
 #[test]
 fn a_new_command_is_refused_everywhere_until_the_level_rises() {
-    const REFUSED: &str = "-ERR 'publish' needs feature level 1, and the cluster has level 0: node 2 runs an older";
+    const REFUSED: &str = "-ERR 'publish' needs feature level 10, and the cluster has level 9: node 2 runs an older";
     let requests = [
         "PUBLISH c m",
         "EVAL \"return redis.call('publish', 'c', 'm')\" 0",
@@ -45,7 +45,7 @@ fn a_new_command_is_refused_everywhere_until_the_level_rises() {
     let mut stage = stage_with_new_command();
     assert_eq!(ask(&mut stage, requests[0]), ":0", "a single server has no level");
     stage.lead_cluster();
-    report(&mut stage, LevelSupport::default());
+    report(&mut stage, LevelSupport { supported: FeatureLevel::MINIMUM, allowed: FeatureLevel::MINIMUM });
     for request in requests {
         let reply = ask(&mut stage, request);
         assert!(reply.starts_with(REFUSED), "{request}: {reply}");
@@ -56,7 +56,7 @@ fn a_new_command_is_refused_everywhere_until_the_level_rises() {
     assert!(ask(&mut stage, "EXEC").starts_with("-EXECABORT"));
     report(&mut stage, LevelSupport::up_to(None));
     // The level never falls.
-    report(&mut stage, LevelSupport::up_to(Some(0)));
+    report(&mut stage, LevelSupport::up_to(Some(9)));
     for request in requests {
         assert!(!ask(&mut stage, request).starts_with('-'), "{request}");
     }
@@ -72,12 +72,10 @@ fn a_log_of_a_later_level_asks_for_an_upgrade() {
     assert!(error.contains("has feature level 999") && error.ends_with("Upgrade it"), "{error}");
 }
 
-/// `level_0.txt` lists the commands and the replicated settings of 3058a88. It never changes.
+/// `minimum_level.txt` lists the commands and the replicated settings of 0.9.0.
 #[test]
 fn new_commands_and_replicated_settings_declare_a_level() {
-    // 3058a88 lacks these commands, but they log nothing, and it accepts their names in ACL rules.
-    let without_level = ["module", "module|help", "module|list"];
-    let old: Vec<_> = include_str!("level_0.txt").split_whitespace().chain(without_level).collect();
+    let old: Vec<_> = include_str!("minimum_level.txt").split_whitespace().collect();
     let rows = Commands::standard(Family::commands(FAMILIES)).available();
     let rows = rows.flat_map(|row| std::iter::once(row).chain(&row.subcommands));
     let commands = rows.map(|row| (row.full_name, row.spec.level().0));

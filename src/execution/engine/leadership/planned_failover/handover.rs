@@ -4,7 +4,6 @@
 //! missed, and no client overtakes a waiter, in whatever order the connections arrive. A handover is not part of the
 //! log. Without it, the connections close, as after a crash.
 
-use super::older_versions::{Numbering, OlderPlaces};
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;
 use crate::execution::session::{HandedLink, HandoverId, Session, WatchedKey};
@@ -13,10 +12,14 @@ use crate::lock::queue::HandedClaim;
 use crate::lock::sessions::HandedLock;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::Journal;
+use crate::storage::replication::mistake::{Mistake, is_made};
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The clients of a leader. Nodes of different versions exchange it (`older_versions.rs`), so a change of it or of its
-/// parts needs a new feature level.
+/// The clients of a leader. Nodes of different versions exchange it, so a change of it or of its parts needs a new
+/// feature level.
 pub(crate) struct Handover {
     /// The term of the old leader, and its newest entry. The handover fits only the State after that entry.
     pub(super) term: u64,
@@ -41,10 +44,53 @@ pub(crate) struct Handover {
     pub(super) holds: Vec<HandedHolds>,
     /// The places in the queues of all locks, first to last.
     pub(super) places: Vec<HandedClaim>,
-    pub(super) older_places: OlderPlaces,
 
     /// The blocked commands, oldest first.
     pub(super) waits: Vec<HandedWait>,
+}
+
+/// Stands for an empty list in the encoding, which version 0.9.0 expects there.
+const UNUSED_LIST: u32 = 0;
+
+impl BorshSerialize for Handover {
+    fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
+        (self.term, self.entry, &self.sessions, &self.session_locks, UNUSED_LIST, &self.waits).serialize(writer)?;
+        (&self.places, &self.holds, &self.links, &self.watches, &self.confirmations).serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Handover {
+    fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
+        let (term, entry, sessions, session_locks, UNUSED_LIST) = BorshDeserialize::deserialize_reader(reader)? else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        Ok(Self {
+            term,
+            entry,
+            sessions,
+            session_locks,
+            waits: Vec::deserialize_reader(reader)?,
+            places: read_unless_missing(reader)?,
+            holds: read_unless_missing(reader)?,
+            links: read_unless_missing(reader)?,
+            watches: read_unless_missing(reader)?,
+            confirmations: read_unless_missing(reader)?,
+            copies: Vec::new(),
+        })
+    }
+}
+
+/// A handover is the end of its message, and version 0.9.0 omits the empty lists at its end.
+fn read_unless_missing<T: BorshDeserialize>(reader: &mut impl Read) -> io::Result<Vec<T>> {
+    let mut first = [0];
+    if reader.read(&mut first)? == 0 { Ok(Vec::new()) } else { Vec::deserialize_reader(&mut first.chain(reader)) }
+}
+
+/// The entries after each of which State is the same as after the newest one. They have their numbers in the Raft log,
+/// because the positions in two journals agree only until a node loses an entry or gets a snapshot.
+pub(super) fn current_entries(journal: &dyn Journal) -> RangeInclusive<u64> {
+    let in_raft_log = journal.current_entries().filter(|_| !is_made(Mistake::CompareOwnPositions));
+    in_raft_log.unwrap_or(journal.last().index..=journal.last().index)
 }
 
 /// The handovers that concern this server.
@@ -53,7 +99,7 @@ pub(in crate::execution::engine) struct Handovers {
     /// This server has made one, and its transfer has not ended.
     pub(super) is_exported: bool,
     /// That of the leader, which is about to make this server its successor.
-    pub(super) expected: Option<(Handover, Numbering)>,
+    pub(super) expected: Option<Handover>,
     /// See [`Engine::dropped_handovers`](crate::execution::engine::Engine::dropped_handovers).
     pub(super) dropped: u64,
 }
@@ -61,8 +107,8 @@ pub(in crate::execution::engine) struct Handovers {
 impl Handovers {
     /// Drops the expected handover if State has changed after it.
     pub(in crate::execution::engine) fn drop_outdated(&mut self, journal: &dyn Journal) {
-        if let Some((handover, numbering)) = &self.expected
-            && handover.entry < *numbering.current_entries(journal).start()
+        if let Some(handover) = &self.expected
+            && handover.entry < *current_entries(journal).start()
         {
             self.drop_expected("it does not fit the log of this node");
         }
@@ -70,22 +116,39 @@ impl Handovers {
 
     /// The handover with which this server begins to lead in `term`. It must not have logged anything in that term.
     pub(in crate::execution::engine) fn take_fitting(&mut self, term: u64, journal: &dyn Journal) -> Option<Handover> {
-        let (handover, numbering) = self.expected.as_ref()?;
+        let handover = self.expected.as_ref()?;
         if handover.term + 1 != term {
             self.drop_expected("another election came between");
-        } else if !numbering.current_entries(journal).contains(&handover.entry) {
+        } else if !current_entries(journal).contains(&handover.entry) {
             self.drop_expected("it does not fit the log of this node");
         }
-        self.expected.take().map(|(handover, _)| handover)
+        self.expected.take()
     }
 
     fn drop_expected(&mut self, why: &str) {
-        let Some((Handover { term, sessions, confirmations, .. }, _)) = self.expected.take() else { return };
+        let Some(Handover { term, sessions, confirmations, .. }) = self.expected.take() else { return };
         self.dropped += 1;
         tracing::warn!(
             "Dropped the handover of {} connections from the leader of term {term}: {why}. They close, unless that \
              leader continues",
             sessions.len() + confirmations.iter().flatten().count()
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_lists_at_the_end_may_be_missing() {
+        let shortest = borsh::to_vec(&(7_u64, 9_u64, [0_u32; 4])).expect("in memory");
+        let handover: Handover = borsh::from_slice(&shortest).expect("a handover");
+        assert_eq!((handover.term, handover.entry), (7, 9));
+
+        let complete = [shortest, borsh::to_vec(&([0_u32; 4], vec![Some(5_u64)])).expect("in memory")].concat();
+        let handover: Handover = borsh::from_slice(&complete).expect("a handover");
+        assert_eq!(handover.confirmations, [Some(5)]);
+        assert_eq!(borsh::to_vec(&handover).expect("in memory"), complete);
     }
 }

@@ -8,7 +8,6 @@ use crate::agent_protocol::frame::ReplyFlags;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::session::{Attachment, HandedLink, HandoverId, Session, SessionFlags};
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::sync::Arc;
@@ -22,7 +21,7 @@ const IDLE_FLAGS: SessionFlags = SessionFlags::OF_SOCKET
     .union(SessionFlags::WOKEN)
     .union(SessionFlags::HAD_MESSAGES);
 
-/// An idle session, for the successor. Nodes of different versions exchange it, from feature level 7 on.
+/// An idle session, for the successor. Nodes of different versions exchange it.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct IdleCopy(HandedSession, HandedLink);
 
@@ -77,10 +76,9 @@ impl Engine {
         copied: &mut Vec<CopiedSession>,
     ) -> Vec<IdleCopy> {
         let clients = &self.local.clients;
-        let links_move = self.replica.state.feature_level >= FeatureLevel::FOUR;
 
         let mut copies = Vec::new();
-        for session in sessions.iter().filter(|it| links_move && clients.tracking().tracker(it.id).is_none()) {
+        for session in sessions.iter().filter(|it| clients.tracking().tracker(it.id).is_none()) {
             if let Some(last_request) = last_request_if_at_rest(session) {
                 // The next link gets the session only if the agent has read this one to its end, with all replies.
                 let link = session.describe_link(false);

@@ -4,14 +4,12 @@
 //! output waits for them.
 
 use super::handover::Handover;
-use super::older_versions::Numbering;
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;
 use crate::execution::session::{Client, HandedLink, Muted, Session, SessionFlags, WatchedKey};
 use crate::protocol::request::{Argv, ClientId};
-use crate::storage::replication::FeatureLevel;
 use crate::storage::replication::mistake::{Mistake, is_made};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,9 +18,9 @@ use std::sync::Arc;
 type Sessions = BTreeMap<ClientId, Arc<Session>>;
 
 impl Engine {
-    /// Keeps the handover of the leader, whose program supports `level`, until this server leads.
-    pub(crate) fn expect_clients(&mut self, handover: Handover, level: FeatureLevel) {
-        self.local.handovers.expected = Some((handover, Numbering::with_peer(level)));
+    /// Keeps the handover of the leader until this server leads.
+    pub(crate) fn expect_clients(&mut self, handover: Handover) {
+        self.local.handovers.expected = Some(handover);
     }
 
     /// How many handovers this server has got and not used.
@@ -47,7 +45,6 @@ impl Engine {
 
         // The places come before the blocked commands, so that each of these finds its place again.
         let queues = self.local.waiters.locks_mut();
-        handover.older_places.import(queues, now);
         handover.places.iter().for_each(|place| queues.import(place, now));
         self.import_waits(handover.waits, &sessions);
     }

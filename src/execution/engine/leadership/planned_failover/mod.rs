@@ -3,14 +3,12 @@
 //! - `transfer.rs`: the old leader holds requests, and describes its clients in a handover (`handover.rs`). `idle.rs`
 //!   sends the idle ones ahead.
 //! - `import.rs`: the new leader takes them over.
-//! - `older_versions.rs`: the encoding of a handover, and what is different with a node of an older version.
 //! - `drain.rs` ends the connections of a node that stops.
 
 mod drain;
 mod handover;
 mod idle;
 mod import;
-mod older_versions;
 mod transfer;
 
 pub(in crate::execution::engine) use drain::NODE_STOPS;

@@ -1,8 +1,7 @@
 //! A planned failover: this server ends its leadership without losing anything, and another node leads.
 //!
 //! 1. [`Engine::hold_requests`]: requests wait, as during CLIENT PAUSE. Nothing changes State any more.
-//! 2. [`Engine::export_clients`]: once all entries are committed, the caller sends the result to the other node, unless
-//!    that one is too old.
+//! 2. [`Engine::export_clients`]: once all entries are committed, the caller sends the result to the other node.
 //! 3. [`Engine::transfer_leadership`]: once every reply can be sent, this server follows.
 //! 4. [`Engine::end_transfer`]: the connections leave for the new leader, with the requests that wait. Without step 2
 //!    they close after their replies, and these requests never run. If no other node leads, this server leads again and
@@ -11,12 +10,10 @@
 //! `handover.rs` describes the result of step 2, and `import.rs` is the part of the new leader.
 
 use super::CopiedSession;
-use super::handover::Handover;
-use super::older_versions::{Numbering, OlderPlaces, can_hand_over_links};
+use super::handover::{Handover, current_entries};
 use crate::execution::engine::Engine;
 use crate::execution::engine::local::Local;
 use crate::storage::journal::{NodeId, WriteClass};
-use crate::storage::replication::FeatureLevel;
 use rand::Rng;
 
 impl Engine {
@@ -49,10 +46,10 @@ impl Engine {
         self.committed() == self.journal.last()
     }
 
-    /// Describes all clients for the next leader, whose program supports `level`. Their connections then stay open
-    /// until [`Engine::end_transfer`]. `None` if this server has lost its leadership since [`Engine::hold_requests`].
-    /// The next leader already has the sessions that were `copied`.
-    pub(crate) fn export_clients(&mut self, level: FeatureLevel, copied: &[CopiedSession]) -> Option<Handover> {
+    /// Describes all clients for the next leader. Their connections then stay open until [`Engine::end_transfer`].
+    /// `None` if this server has lost its leadership since [`Engine::hold_requests`]. The next leader already has the
+    /// sessions that were `copied`.
+    pub(crate) fn export_clients(&mut self, copied: &[CopiedSession]) -> Option<Handover> {
         if !self.leads() || !self.local.pause.is_transferring() {
             return None;
         }
@@ -63,13 +60,12 @@ impl Engine {
         let confirmations = copied.iter().map(|session| session.confirm(id)).collect();
 
         let Local { clients, waiters, observers, .. } = &self.local;
-        let cluster_level = self.replica.state.feature_level;
-        let sessions = clients.export(id, waiters, can_hand_over_links(cluster_level));
+        let sessions = clients.export(id, waiters);
         let links = sessions.iter().filter_map(|(session, _)| Some((session.id, session.export_link()?))).collect();
 
-        let mut handover = Handover {
+        Some(Handover {
             term: self.replica.term(),
-            entry: *Numbering::with_peer(level).current_entries(&*self.journal).end(),
+            entry: *current_entries(&*self.journal).end(),
             sessions: sessions.into_iter().map(|(_, handed)| handed).collect(),
             links,
             watches: clients.export_watches(),
@@ -79,10 +75,7 @@ impl Engine {
             holds: observers.iter().flat_map(|observer| observer.export_holds(self)).collect(),
             places: waiters.locks().export(),
             waits: waiters.export(),
-            older_places: OlderPlaces::default(),
-        };
-        handover.reduce_to(cluster_level, waiters.locks());
-        Some(handover)
+        })
     }
 
     /// Ends the leadership of this server in favour of another node. Returns false if it does not lead, or if replies

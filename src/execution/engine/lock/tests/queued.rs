@@ -1,7 +1,5 @@
 //! `LOCK .. QUEUE`: turns, missed turns, subscribers, permissions and deadlocks.
 
-use crate::config::Config;
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::Stage;
 
 /// A server on which `h` holds `k`. The connections `P` and `Q` listen on the channels `p` and `q`.
@@ -301,14 +299,4 @@ fn a_full_memory_refuses_only_new_places() {
         B: LOCK k b PX 100 QUEUE 100 @p
         B~ -OOM",
     );
-}
-
-#[test]
-fn a_cluster_needs_the_feature_level() {
-    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-    stage.lead_cluster();
-    stage.engine.raise_feature_level([(2, Some(LevelSupport::up_to(Some(2))))].into_iter(), |node| node.to_string());
-    play(&mut stage, "A: LOCK k a PX 100 QUEUE 100 @p");
-    journal.commit_all();
-    stage.play("A~ -ERR 'queue' needs feature level 3");
 }

@@ -1,7 +1,6 @@
 //! LOCKREVOKE.
 
 use crate::storage::journal::Memory;
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{Stage, check, config_of, replay};
 
 const THREAD: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:1";
@@ -190,13 +189,4 @@ fn it_needs_its_own_permission_and_write_access_to_the_key() {
              U: LOCKREVOKE k a\nU~ {reply}"
         ));
     }
-}
-
-#[test]
-fn a_cluster_with_an_older_node_refuses_it() {
-    let mut stage = Stage::new();
-    stage.lead_cluster();
-    let members = [(1, Some(LevelSupport::up_to(None))), (2, Some(LevelSupport::up_to(Some(4))))];
-    stage.engine.raise_feature_level(members.into_iter(), |node| node.to_string());
-    stage.play("A: LOCK k a PX 1000\nA~ :\nO: LOCKREVOKE k a\nO~ -ERR 'lockrevoke' needs feature level 5");
 }

@@ -1,7 +1,6 @@
 //! LOCK .. SHARED: readers, semaphores, and Redisson's read-write lock on the same key.
 
 use crate::config::Config;
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{Stage, check, replay};
 
 #[test]
@@ -300,16 +299,4 @@ fn permissions_on_the_key_of_a_lock_govern_its_hold_keys() {
         A= :0
         "#,
     );
-}
-
-#[test]
-fn a_cluster_with_an_old_node_refuses_the_new_options_and_logs_no_places() {
-    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-    stage.lead_cluster();
-    stage.engine.raise_feature_level([(2, Some(LevelSupport::up_to(Some(1))))].into_iter(), |node| node.to_string());
-    stage.play("A: LOCK k a PX 9000 SHARED\nA: LOCK k a PX 9000 NODEADLOCK\nA: LOCK k a PX 9000");
-    stage.play("B: LOCK k b PX 9000 BLOCK 0\nadvance 3000");
-    journal.commit_all();
-    stage.play("A~ -ERR 'shared' needs feature level 2\nA~ -ERR 'nodeadlock' needs feature level 2\nA~ :");
-    assert_eq!(stage.engine.replica.state.places.iter().count(), 0);
 }

@@ -2,7 +2,7 @@
 
 use crate::execution::session::SessionFlags;
 use crate::storage::journal::Memory;
-use crate::testing::transcript::{BEGINNING, Stage, check_with, config_of};
+use crate::testing::transcript::{BEGINNING, Stage, config_of};
 
 const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
 const TAKE: &str = "A: SET k a NX PX 2000\nA= +OK";
@@ -191,12 +191,6 @@ fn rule_with_connection_ignores_the_other_connections_of_the_host() {
     assert_eq!(ends(&stage), [("k*", "holder_gone", 1)]);
 }
 
-#[test]
-fn rule_with_connection_follows_the_host_below_feature_level_8() {
-    let mut stage = Stage::with_options(&["--lock-watchdog", FORMS[1], "--cluster-feature-level-max", "7"]);
-    stage.play(&format!("{TAKE}\nB: PING\nB= +PONG\nA.close\nadvance 5000\nB: EXISTS k\nB= :1"));
-}
-
 /// The time for which `k` outlasts its lease of 2 s after `renewal`, when the connections `C` and `D` have closed.
 fn lasts_after_renewal(rules: &str, take: &str, doubt: Doubt, renewal: &str) -> i64 {
     let mut stage = with_rules(rules, take);
@@ -315,12 +309,10 @@ fn end_of_an_extended_fair_lock_wakes_waiters_that_have_left_the_queue() {
 }
 
 #[test]
-fn option_needs_valid_rules_and_feature_level_7() {
+fn option_needs_valid_rules() {
     for bad in ["k", "k 30", "5m k", "k 0s", "k -1s", "k 1s j", "k 999d", "k nans"] {
         after(&format!("A: CONFIG SET lock-watchdog '{bad}'\nA~ -ERR .*for example 'orders:* 5m stock:* 30s'"));
     }
-    let options = ["--lock-watchdog", "k* 10s", "--cluster-feature-level-max", "6"];
-    check_with(&options, &format!("{TAKE}\nadvance 2001\nA: GET k\nA= nil"));
 }
 
 #[test]

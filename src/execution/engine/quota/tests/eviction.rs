@@ -381,22 +381,10 @@ fn burst_of_other_memory_does_not_empty_the_cache() {
 }
 
 #[test]
-fn nothing_is_evicted_during_a_pause_or_below_feature_level_8() {
-    let mut old = Stage::with_simulated_memory(&[&LRU[..], &["--cluster-feature-level-max", "7"]].concat());
+fn nothing_is_evicted_during_a_pause() {
     let mut paused = Stage::with_simulated_memory(&LRU);
-    for (stage, request) in [(&mut old, "PING"), (&mut paused, "CLIENT PAUSE 1000 WRITE")] {
-        stage.ask(&format!("SET page {}", "x".repeat(5000)));
-        stage.ask(request);
-        stage.play("A: CONFIG SET maxmemory 10\nA= +OK\nadvance 500\nA: DBSIZE\nA= :1");
-    }
+    paused.ask(&format!("SET page {}", "x".repeat(5000)));
+    paused.ask("CLIENT PAUSE 1000 WRITE");
+    paused.play("A: CONFIG SET maxmemory 10\nA= +OK\nadvance 500\nA: DBSIZE\nA= :1");
     paused.play("advance 600\nA: DBSIZE\nA= :0");
-}
-
-#[test]
-fn cluster_below_feature_level_8_accepts_only_noeviction() {
-    let mut stage = Stage::with_simulated_memory(&[]);
-    stage.lead_cluster();
-    stage.play("A: CONFIG SET maxmemory-policy allkeys-lru\nA~ -ERR 'maxmemory-policy' needs feature level 8");
-    stage.play("A: CONFIG SET maxmemory-policy noeviction\nA= +OK");
-    assert!(stage.engine.replica.state.cluster_settings.values.is_empty());
 }

@@ -1,6 +1,5 @@
 //! Transcripts of FUNCTION and FCALL, with the replies of redis-server 7.0.15.
 
-use crate::storage::replication::LevelSupport;
 use crate::testing::transcript::{Stage, replay};
 
 #[test]
@@ -126,39 +125,13 @@ fn memory_of_libraries_is_counted_once() {
 }
 
 #[test]
-fn library_that_an_older_node_cannot_load_waits_for_the_feature_level() {
-    const CODE: &str = "#!lua name=new\nserver.register_function('new', function() return server.call('ping') end)";
-    let mut payload = vec![super::rdb::FUNCTION];
-    super::rdb::push_string(&mut payload, CODE.as_bytes(), super::rdb::Strings::Compressed);
-    let restore = vec![b"FUNCTION".to_vec(), b"RESTORE".to_vec(), super::rdb::seal(payload)];
-    let allow = |stage: &mut Stage, level| {
-        let members = [(1, Some(LevelSupport::up_to(Some(level))))];
-        stage.engine.raise_feature_level(members.into_iter(), |node| node.to_string());
-    };
-
-    let mut stage = Stage::new();
-    stage.lead_cluster();
-    allow(&mut stage, 7);
-    stage.send("A", restore.clone());
-    stage.play(
+fn library_can_use_the_names_of_valkey() {
+    Stage::new().play(
         r##"
-        A~ -ERR 'server in a library' needs feature level 8
-        A: FUNCTION LOAD "#!lua name=new\nserver.register_function('new', function() end)"
-        A~ -ERR 'server in a library' needs feature level 8
-        A: FUNCTION LOAD "#!lua name=new\nredis.register_function('v' .. redis.VALKEY_VERSION_NUM, function() end)"
-        A~ -ERR 'VALKEY_VERSION_NUM in a library' needs feature level 8
-        A: FUNCTION LIST
-        A= []
-        A: FUNCTION LOAD "#!lua name=own\nlocal server = redis or server server.register_function('own', function() end)"
-        A= "own"
-        A: FUNCTION LOAD "#!lua name=typo\nservers.register_function('f', function() end)"
-        A~ -ERR Error registering functions: .*nonexistent global variable 'servers'
-        A: EVAL "return server.call('ping')" 0
+        A: FUNCTION LOAD "#!lua name=new\nserver.register_function('new', function() return server.call('ping') end)"
+        A= "new"
+        A: FCALL new 0
         A= +PONG
         "##,
     );
-
-    allow(&mut stage, 8);
-    stage.send("A", restore);
-    stage.play("A= +OK\nA: FCALL new 0\nA= +PONG");
 }

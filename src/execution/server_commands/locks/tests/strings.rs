@@ -184,15 +184,3 @@ fn value_of_an_awaited_string_needs_the_right_to_read_it() {
         assert!(ask(&mut stage, "A", request).contains("secret2"), "{request}");
     }
 }
-
-#[test]
-fn a_single_server_with_a_level_limit_logs_neither_marks_nor_places() {
-    let config = config_of(&["--cluster-feature-level-max", "0"]);
-    let mut stage = Stage::with_journal(config, Box::new(Memory::keeping()));
-    create_keys(&mut stage);
-    stage.play("A: LOCK x a PX 60000\nA~ :\nB: LOCK x b PX 60000 BLOCK 0\nadvance 2000");
-    for entry in stage.engine.recovered() {
-        assert!(entry.effects.borrowed().all(|(_, argv)| argv[0] != b"PLACE" && !argv.contains(&&b"PLAIN"[..])));
-    }
-    stage.assert_replays();
-}
