@@ -57,28 +57,11 @@ def test_fleet_loses_nothing(agents, options):
 
 
 @pytest.mark.parametrize("old_agents", [False, True])
-def test_rolling_upgrade_from_servers_without_channels(old_agents):
-    old = releases.program("0.4.0")
-    program = old if old_agents else BINARY
-    with SecureCluster([old] * 3) as cluster, fleet_of(cluster, 4, *PATIENT, binary=program) as fleet:
-        cluster.wait_for_level(releases.LEVELS["0.4.0"])
-        fleet.connect(POOL_SIZE)
-        with fleet.working():
-            for node in cluster.nodes:
-                cluster.restart(node, node.options, BINARY)
-                cluster.lead(node)
-                wait_for_links(cluster, fleet)
-            cluster.wait_for_level(releases.LEVEL)
-        assert fleet.problems == []
-        wait_until("only old agents use sockets", lambda: (open_files(cluster.leader()) > 4 * POOL_SIZE) == old_agents)
-
-
-@pytest.mark.parametrize("old_agents", [False, True])
-def test_idle_clients_move_between_this_version_and_one_that_copies_none(old_agents):
-    old = releases.program("0.5.0")
+def test_idle_clients_move_between_this_version_and_the_last_release(old_agents):
+    old = releases.program()
     program = old if old_agents else BINARY
     with SecureCluster([old, BINARY, BINARY]) as cluster, fleet_of(cluster, 4, *PATIENT, binary=program) as fleet:
-        cluster.wait_for_level(releases.LEVELS["0.5.0"])
+        cluster.wait_for_level(releases.LAST_LEVEL)
         fleet.connect(POOL_SIZE)
         idle = fleet.enter_context(fleet.agents[0].connect())
         *_, number = idle.ask_all([["AUTH", PASSWORD], ["CLIENT", "ID"]])

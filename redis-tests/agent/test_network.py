@@ -117,7 +117,7 @@ def test_lost_request_of_a_client_that_has_left_never_arrives(server):
 
 @pytest.mark.parametrize("old", ["none", "agent", "server"])
 def test_idle_client_stays_ahead_of_forgotten_receipts(old):
-    programs = {name: releases.program("0.5.0") if name == old else BINARY for name in ("agent", "server")}
+    programs = {name: releases.program() if name == old else BINARY for name in ("agent", "server")}
     with (Server("--maxmemory", "64mb", binary=programs["server"]) as server, Proxy(server.port) as proxy,
           Agent([proxy], *PATIENT, binary=programs["agent"]) as agent, agent.connect(LIMIT_S) as idle):
         idle.ask("PING")

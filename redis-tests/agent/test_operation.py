@@ -125,9 +125,9 @@ def test_leader_that_stalls_closes_no_subscriber(cluster, agent):
 
 
 @pytest.mark.parametrize("older", ["agent", "servers"])
-def test_counting_with_version_0_2(older):
-    old = releases.program("0.2.0")
-    servers, program, level = (BINARY, old, releases.LEVEL) if older == "agent" else (old, BINARY, 3)
+def test_counting_with_the_last_release(older):
+    old = releases.program()
+    servers, program, level = (BINARY, old, releases.LEVEL) if older == "agent" else (old, BINARY, releases.LAST_LEVEL)
     with Cluster([servers] * 3) as cluster:
         cluster.wait_for_level(level)
         with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
@@ -137,8 +137,8 @@ def test_counting_with_version_0_2(older):
 
 
 def test_counting_through_an_upgrade_of_the_servers():
-    with Cluster([releases.program("0.2.0")] * 3) as cluster:
-        cluster.wait_for_level(3)
+    with Cluster([releases.program()] * 3) as cluster:
+        cluster.wait_for_level(releases.LAST_LEVEL)
         with Agent(cluster.nodes, *PATIENT) as agent, counting.Load(agent) as load:
             for node in cluster.nodes:
                 cluster.restart(node, node.options, BINARY)
@@ -147,7 +147,7 @@ def test_counting_through_an_upgrade_of_the_servers():
 
 
 def test_upgrade_and_rollback_behind_the_agent_of_the_last_release():
-    old, level = releases.program(), releases.LEVELS[releases.LAST]
+    old, level = releases.program(), releases.LAST_LEVEL
     with Cluster([old] * 3) as cluster, Agent(cluster.nodes, *PATIENT, binary=old) as agent:
         cluster.wait_for_level(level)
         token = agent.ask("LOCK", "job", "owner", "PX", 3_600_000)

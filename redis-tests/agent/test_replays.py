@@ -5,9 +5,7 @@ import socket
 
 import pytest
 from agent import faults
-from lib import BINARY, releases
-from lib.agent import PATIENT, Agent
-from lib.nodes import Cluster
+from lib.agent import Agent
 from lib.resp import ErrorReply
 from lib.server import Server
 from lib.waiting import LIMIT_S
@@ -54,7 +52,7 @@ def add_users(server):
         server.ask("ACL", "SETUSER", user, "on", ">secret", "~*", "&*", "+@all", *rules)
 
 
-def locks_through(fault, cluster, servers, users, survives=True):
+def locks_through(fault, cluster, servers, users):
     """Each client renews one lock and releases another. Its third lock gets a new holder, whom it must not release."""
     calls, other = [], cluster.leader()
     for server in servers:
@@ -71,9 +69,9 @@ def locks_through(fault, cluster, servers, users, survives=True):
         for client, action, key in calls:
             with client.connection:
                 if action == "extend":
-                    assert client.extend(key) == survives == (other.ask("TTL", key) > 600), key
+                    assert client.extend(key) and other.ask("TTL", key) > 600, key
                 elif action == "release":
-                    assert client.release(key) == survives == (not other.ask("EXISTS", key)), key
+                    assert client.release(key) and not other.ask("EXISTS", key), key
                 else:
                     other.ask("SET", key, "theirs")
                     assert not client.release(key) and other.ask("GET", key) == b"theirs", key
@@ -110,16 +108,3 @@ def test_stackexchange_through_a_planned_failover_and_a_crash(cluster, agent):
     add_users(agent)
     locks_through(faults.failover, cluster, [*cluster.nodes, agent], USERS)
     locks_through(faults.kill, cluster, [agent], ["all"])
-
-
-@pytest.mark.parametrize("older", ["agent", "node", "cluster"])
-def test_watch_with_version_0_3(older):
-    """Watches need feature level 5 on all nodes, and nothing of the agent."""
-    old = releases.program("0.3.0")
-    servers, program = {"agent": ([], old), "node": ([old], BINARY), "cluster": ([old] * 3, BINARY)}[older]
-    with Cluster(servers) as cluster:
-        cluster.wait_for_level(releases.LEVELS["0.3.0"] if old in servers else releases.LEVEL)
-        with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
-            add_users(agent)
-            for _ in range(3):
-                locks_through(faults.failover, cluster, [*cluster.nodes, agent], ["no-info"], old not in servers)

@@ -173,11 +173,9 @@ def test_agent_learns_the_members():
             assert agent.log().count("The leader of term") == 1 + agent.metric("leader_changes_total") > 1
 
 
-def test_agent_only_forwards_to_version_0_1():
-    with (Cluster([releases.program("0.1.2")] * 3) as cluster,
-          Agent(cluster.nodes, *PATIENT) as agent, agent.connect() as connection):
-        assert connection.ask("INCR", "n") == 1
-        assert "only forwards" in agent.log() and agent.metric("unprotected_connections") == 1
-        cluster.leader().stop()
-        assert "closed" in error_of(connection.ask, "GET", "n")
-        wait_until("the next leader answers", lambda: agent.ask("GET", "n") == b"1")
+def test_agent_says_that_it_needs_holdfast():
+    with Server(binary="redis-server") as redis, Agent([redis], *PATIENT) as agent:
+        assert "The agent needs a holdfast server" in error_of(agent.ask, "INCR", "n")
+        wait_until("it is logged", lambda: f"{redis.address}: it is not a holdfast server" in agent.log())
+        assert "503" in error_of(agent.get, "/readyz")
+        assert redis.ask("DBSIZE") == 0

@@ -84,7 +84,6 @@ def restore(cluster):
     shutil.move(backup, leader.directory)
     for node in cluster.nodes:
         node.start(cluster.nodes)
-    cluster.wait_for_shared_locks()
     assert cluster.leader().ask("LOCK", "restored", "second", "PX", 1000) is None
     return leader
 

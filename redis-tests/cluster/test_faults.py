@@ -176,7 +176,6 @@ def check_kept(cluster, ledger):
 
 def run_workers(cluster, ledger, seconds, disturb):
     """Calls `disturb` again and again while clients take locks."""
-    cluster.wait_for_shared_locks()
     end = time.monotonic() + seconds
     kinds = 9 * [Worker] + 5 * [Sharer] + 4 * [PermitHolder]
     workers = [kind(number, cluster, ledger, end) for number, kind in enumerate(kinds)]

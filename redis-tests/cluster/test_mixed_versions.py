@@ -1,11 +1,10 @@
-"""Two versions in one cluster: an earlier release and this one. Each leads once, while a client sends all commands that
+"""Two versions in one cluster: the last release and this one. Each leads once, while a client sends all commands that
 write. All nodes must have the same data, whichever version leads."""
 
 import random
 import re
 import time
 
-import pytest
 from lib import ROOT, SEED, releases
 from lib.nodes import Cluster
 from lib.waiting import wait_until
@@ -100,10 +99,9 @@ def replace_follower(cluster, node, chance):
     wait_for_equal_data(cluster, ["a snapshot"])
 
 
-@pytest.mark.parametrize("release", releases.COMMITS)
-def test_all_writes(release):
+def test_all_writes():
     """The release must compute the same DEBUG DIGEST as this version."""
-    earlier, chance = releases.program(release), random.Random(SEED)
+    earlier, chance = releases.program(), random.Random(SEED)
     with Cluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
         for leader, follower, version in ((old, new, "earlier"), (new, other, "this")):

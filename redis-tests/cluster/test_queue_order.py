@@ -79,14 +79,12 @@ class PatientCluster(Cluster):
 
 def test_queue_order():
     with PatientCluster() as cluster:
-        cluster.wait_for_shared_locks()
         for what, kills_all in (("the leader", False), ("all nodes", True)):
             cluster.wait_for_followers()
             order = order_after_kill(cluster, kills_all)
             print(f"  after a kill of {what}: {' '.join(order)}")
             assert order == list(WAITERS), "the waiters lost their places"
     with PatientCluster("--lock-queue-durable", "no") as cluster:
-        cluster.wait_for_shared_locks()
         cluster.wait_for_followers()
         order = order_after_kill(cluster, kills_all=False)
         print(f"  with lock-queue-durable no: {' '.join(order)}")

@@ -1,29 +1,20 @@
-"""Rolling upgrades from earlier releases, and the way back, as docs/operating/upgrade.md describes them."""
+"""Rolling upgrades from the last release, and the way back, as docs/operating/upgrade.md describes them."""
 
 import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
 from cluster import past
 from cluster.load import Load, error_of
 from lib import BINARY, releases
 from lib.nodes import Cluster
+from lib.releases import LAST_LEVEL
 from lib.server import Server
 from lib.waiting import wait_until
-
-NEW_SETTING = ("CONFIG", "SET", "lock-shared-tokens", "yes")
-LAST_LEVEL = releases.LEVELS[releases.LAST]
 
 
 def held_at(level):
     return ["--cluster-feature-level-max", level]
-
-
-def roll(cluster, options, binary):
-    for node in cluster.nodes:
-        cluster.restart(node, options, binary)
-        cluster.wait_for_followers()
 
 
 def start_empty(cluster, node, options, binary):
@@ -32,65 +23,58 @@ def start_empty(cluster, node, options, binary):
     cluster.restart(node, options, binary)
 
 
-def wait_for_reason(leader, level, reason):
-    """Waits until the leader says why the cluster stays at `level`."""
+def wait_for_reason(leader, reason):
+    """Waits until the leader says why the cluster stays at its level."""
     wait_until(f"INFO says '{reason}'", lambda: reason.encode() in leader.ask("INFO", "replication"))
-    if level == 0:
-        wait_until(f"the error says '{reason}'", lambda: reason in error_of(leader.connect(), *NEW_SETTING))
 
 
-@pytest.mark.parametrize("release", releases.COMMITS)
-def test_upgrade_and_downgrade_under_load(release):
-    """From `release` to this version, back, and to this version for good."""
-    old, level = releases.program(release), releases.LEVELS[release]
+def test_upgrade_and_downgrade_under_load():
+    """From the last release to this version, back, and to this version for good."""
+    old = releases.program()
     with Cluster(binaries=[old] * 3) as cluster, Load(cluster) as load:
         first, second, last = cluster.nodes
-        has_lower_level = level < releases.LEVEL
+        cluster.wait_for_level(LAST_LEVEL)
         load.restart([first, second], [], BINARY)
         cluster.lead(first)
-        if has_lower_level:
-            wait_for_reason(first, level, f"{last.address}@{last.port + 10_000} runs an older version")
-        load.restart(cluster.nodes, held_at(level), BINARY)
+        wait_for_reason(first, f"{last.address}@{last.port + 10_000} runs an older version")
+        load.restart(cluster.nodes, held_at(LAST_LEVEL), BINARY)
         cluster.lead(first)
-        if has_lower_level:
-            wait_for_reason(first, level, "cluster-feature-level-max")
+        wait_for_reason(first, "cluster-feature-level-max")
         # The old version must also read the snapshots of the new one, and a nodes.conf that it has written.
         cluster.lead(first).ask("BGREWRITEAOF")
         wait_until("the log is compacted", first.has_snapshot)
-        start_empty(cluster, last, held_at(level), BINARY)
+        start_empty(cluster, last, held_at(LAST_LEVEL), BINARY)
         cluster.add(last)
         load.wait_for_progress()
-        cluster.wait_for_level(level)
+        cluster.wait_for_level(LAST_LEVEL)
         load.restart(cluster.nodes, [], old)
         load.restart(cluster.nodes, [], BINARY)
         cluster.wait_for_level(releases.LEVEL)
-        first.ask(*NEW_SETTING)
-        if has_lower_level:
-            refuse_old_node(cluster, old, level)
+        refuse_old_node(cluster, old)
         load.wait_for_progress()
 
 
-def refuse_old_node(cluster, old, level):
+def refuse_old_node(cluster, old):
     """After the level has risen, the old version neither starts with the files of a member nor joins without them."""
     first, _, last = cluster.nodes
     last.terminate()
     last.log_file.unlink()
     cluster.restart(last, [], old)
     assert last.process.wait(20) != 0
-    assert ("REQUIRE-FEATURE-LEVEL" if level == 0 else f"feature level {releases.LEVEL}") in last.log(), last.log()
+    assert f"feature level {releases.LEVEL}" in last.log(), last.log()
     cluster.restart(last, [], BINARY)
     cluster.wait_for_followers()
     start_empty(cluster, last, [], old)
     reason = f"version {releases.LEVEL + 1} of the cluster protocol"
     wait_until("the old node logs why it waits", lambda: reason in last.log())
     error = error_of(first.connect_to_sentinel(), "CLUSTER", "MEET", last.host, last.port)
-    assert f"supports only feature level {level}" in error, error
+    assert f"supports only feature level {LAST_LEVEL}" in error, error
     cluster.restart(last, [], BINARY)
     cluster.add(last)
 
 
 def test_single_server_goes_back():
-    """The last release opens the log and the snapshot of a server that was held at its level."""
+    """The last release opens the log and the snapshot of this version."""
     old = releases.program()
     with Server("--appendonly", "yes", binary=old) as server:
         tokens = {}
@@ -100,7 +84,7 @@ def test_single_server_goes_back():
                 server.ask("BGREWRITEAOF")
                 wait_until("the log is compacted", server.has_snapshot)
             server.terminate()
-            server.binary, server.options = binary, ["--appendonly", "yes", *held_at(LAST_LEVEL)]
+            server.binary = binary
             server.start()
             assert {key: server.ask("LOCK", key, "owner", "PX", 3_600_000, "XX") for key in tokens} == tokens
 
@@ -171,17 +155,3 @@ def test_planned_failovers_between_two_versions():
         with Cluster(binaries=binaries) as cluster:
             cluster.wait_for_level(LAST_LEVEL)
             past.check_planned_failovers(cluster, cluster.nodes[0])
-
-
-def test_upgrade_cures_a_cluster_with_a_past():
-    """After these faults, each planned failover of 0.1.2 closed all connections. The upgrade alone must end that."""
-    for fault in past.kill, past.replacement:
-        with Cluster(binaries=[releases.program("0.1.2")] * 3) as cluster:
-            cluster.wait_for_level(2)
-            cluster.wait_for_followers()
-            node = fault(cluster)
-            cluster.wait_for_followers()
-            for level in 2, releases.LEVEL:
-                roll(cluster, held_at(level), BINARY)
-                cluster.wait_for_level(level)
-                past.check_planned_failovers(cluster, node)

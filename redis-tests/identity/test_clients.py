@@ -63,12 +63,12 @@ def test_new_cluster_at_the_same_addresses_is_accepted(cluster, agent, waiter):
     assert not before & ids(cluster.leader())
 
 
-@pytest.mark.parametrize("release", [None, "0.4.0"])
-def test_holder_follows_a_cluster_whose_members_are_all_replaced(cluster, release):
+@pytest.mark.parametrize("is_last_release", [False, True])
+def test_holder_follows_a_cluster_whose_members_are_all_replaced(cluster, is_last_release):
     before, old = ids(cluster.leader()), list(cluster.nodes)
     new = [Node(f"{cluster.folder}/new-{number}", "127.0.0.1", free_port()) for number in range(3)]
     cluster.nodes += new
-    with start_lock(cluster.nodes, "cat", binary=releases.program(release) if release else BINARY) as holder:
+    with start_lock(cluster.nodes, "cat", binary=releases.program() if is_last_release else BINARY) as holder:
         wait_until("the lock is held", lambda: cluster.leader().ask("EXISTS", "job"))
         for node in new:
             node.start(cluster.nodes)

@@ -6,7 +6,7 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from lib import BINARY, releases
+from lib import BINARY
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.waiting import wait_until
@@ -87,19 +87,6 @@ def test_copy_does_not_replace_an_original_that_hangs(cluster, copies):
     original.resume()
     assert copy.process.wait(60) == 1
     assert has_own_members(cluster)
-
-
-def test_copy_of_an_older_version_stays_refused_while_its_original_restarts():
-    with Cluster(options=["--cluster-feature-level-max", 5]) as cluster, contextlib.ExitStack() as cleanup:
-        original, copy = cluster.nodes[0], cleanup.push(Cluster([releases.program("0.4.0")])).nodes[0]
-        cluster.wait_for_followers()
-        shutil.copytree(original.directory, copy.directory, dirs_exist_ok=True)
-        copy.start(cluster.nodes)
-        for node in cluster.nodes[1:]:
-            wait_for_log(node, REFUSAL)
-        cluster.restart(original, original.options)
-        cluster.wait_for_followers()
-        assert copy.runs() and has_own_members(cluster)
 
 
 @pytest.mark.gate

@@ -12,18 +12,18 @@ from kubernetes.release import Namespace, remove_namespaces
 from lib import BINARY, evidence, releases
 from lib.downloads import Downloads, install
 
-# The tests that begin with an earlier release. 0.3.0 was the last one without a chart.
-EARLIER = {"test_manifest": "0.3.0", "test_upgrade": "0.4.0"}
+# The tests that begin with the image of the last release.
+UPGRADES = {"test_manifest", "test_upgrade"}
 
 
 @pytest.fixture(scope="module")
 def kubernetes(request):
     install("debootstrap", "strip:binutils")
     packages.install(Downloads("kubernetes"))
-    earlier = {EARLIER[test.name] for test in request.session.items if test.name in EARLIER}
+    upgrades = any(test.name in UPGRADES for test in request.session.items)
     containment.remove_all()
     request.addfinalizer(containment.remove_all)
-    kube.start({"local": BINARY} | {release: releases.program(release) for release in earlier})
+    kube.start({"local": BINARY} | ({releases.LAST: releases.program()} if upgrades else {}))
 
 
 @pytest.fixture

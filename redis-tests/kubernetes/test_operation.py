@@ -250,12 +250,12 @@ def test_restore(step, namespace):
 
 def test_manifest(step, namespace):
     release = Release(namespace)
-    with step("a cluster of 0.3.0"):
+    with step("the last release, in the manifest of 0.3.0, which had no chart"):
         # With a line end, as `openssl rand -hex 32 > FILE` writes it.
         keys = [f"--from-literal={key}={secrets.token_hex(32)}\n" for key in ("password", "cluster-secret")]
         namespace.kubectl("create", "secret", "generic", "holdfast", *keys)
         old = releases.git("show", f"{releases.commit_of('0.3.0')}:docs/deploy/kubernetes.yaml")
-        namespace.kubectl("apply", "-f", "-", input=old.replace("holdfast:local", "holdfast:0.3.0"))
+        namespace.kubectl("apply", "-f", "-", input=old.replace("holdfast:local", f"holdfast:{releases.LAST}"))
         kube.wait("three pods are ready", lambda: len(release.ready()) == 3)
         lock, clients = LongLock(release), Clients(namespace)
     with step("it upgrades with its data"), clients.undisturbed():

@@ -171,8 +171,8 @@ def test_upgrade(step, namespace):
     releases.git("archive", "--prefix=holdfast/", f"--output={folder}.tgz",
                  f"{releases.commit_of('0.4.0')}:docs/deploy/chart")
     release = Release(namespace)
-    with step("a release of chart 0.4.0"):
-        Release(namespace, chart=f"{folder}.tgz").install("image.tag=0.4.0")
+    with step("the last release, in chart 0.4.0"):
+        Release(namespace, chart=f"{folder}.tgz").install(f"image.tag={releases.LAST}")
         release.wait_until_healthy()
         secret, claims, lock, clients = release.secret(), release.claims(), LongLock(release), Clients(namespace)
         date = namespace.get("configmap", "holdfast-state")["data"]["bootstrapped"]

@@ -103,10 +103,6 @@ class Cluster:
 
         wait_until("the followers have caught up", have_caught_up, seconds, pause_s=0.05)
 
-    def wait_for_shared_locks(self):
-        """Waits until a new cluster has reached the feature level of shared locks and of the durable queue."""
-        wait_until("shared locks work", lambda: self.leader().ask("LOCK", "probe", "probe", "PX", 1, "SHARED"))
-
     def wait_for_level(self, level):
         field = b"cluster_feature_level:%d\r" % level
         wait_until(f"all nodes have feature level {level}",

@@ -1,4 +1,4 @@
-"""The programs of earlier releases."""
+"""The binary of the previous release, and the sources of earlier ones."""
 
 import fcntl
 import os
@@ -8,14 +8,11 @@ from pathlib import Path
 
 from lib import ROOT
 
-# The commit of each release that can run in a cluster with this version. 0.1.0, which cannot, is 323fdc7.
-COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad", "0.2.0": "deab6fd", "0.3.0": "d182644", "0.4.0": "136ef991",
-           "0.5.0": "719390c3", "0.6.0": "ef8bba95", "0.7.0": "deff1f8a", "0.8.0": "e4d1977c",
-           "0.9.0": "a976c90c"}
+# Only the last release can run beside this version. The tests of Kubernetes take deployment files from the others.
+COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.9.0": "a976c90c"}
 LAST = "0.9.0"
-# The feature level of each release, and that of this version.
-LEVELS = {"0.1.1": 0, "0.1.2": 2, "0.2.0": 3, "0.3.0": 4, "0.4.0": 5, "0.5.0": 6, "0.6.0": 7, "0.7.0": 8, "0.8.0": 9,
-          "0.9.0": 9}
+# The feature level of the last release, and that of this version.
+LAST_LEVEL = 9
 LEVEL = 10
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
@@ -31,10 +28,10 @@ def commit_of(release):
     return COMMITS[release]
 
 
-def build(release, binary):
+def build(binary):
     """Only holdfast itself is compiled, if `make test` has built this version before."""
     source = FOLDER / "source"
-    commit = commit_of(release)
+    commit = commit_of(LAST)
     shutil.rmtree(source, ignore_errors=True)
     source.mkdir(parents=True)
     # With new times, so that cargo compiles changed files.
@@ -47,13 +44,13 @@ def build(release, binary):
     shutil.rmtree(source)
 
 
-def program(release=LAST):
-    """Builds a release the first time."""
-    binary = FOLDER / f"holdfast-{COMMITS[release]}"
+def program():
+    """Builds the last release the first time."""
+    binary = FOLDER / f"holdfast-{COMMITS[LAST]}"
     FOLDER.mkdir(parents=True, exist_ok=True)
     # Scenarios run side by side, and all builds use one directory.
     with (FOLDER / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not binary.exists():
-            build(release, binary)
+            build(binary)
     return binary

@@ -3,7 +3,6 @@
 
 import base64
 import itertools
-import json
 import re
 import subprocess
 import urllib.request
@@ -167,37 +166,6 @@ def check_resources(client, cluster, prometheus):
         wait_for({("HoldfastAllDown", None), *(("HoldfastDown", node.http) for node in cluster.nodes)},
                  firing, prometheus)
         assert status(*(node.address for node in cluster.nodes)) == (69, "")
-
-
-def test_status_with_old_nodes(client):
-    earlier = releases.program("0.1.1")
-    with WatchedCluster(binaries=[earlier, earlier]) as cluster:
-        old, other, new = cluster.nodes
-
-        def seen(node):
-            """Role, state, feature level, and whether the lag is known, as the page of the new node shows them."""
-            nodes = json.loads(fetch(new.http, "/nodes")[1])["nodes"]
-            found = next(one for one in nodes if one["address"] == node.address)
-            return found["role"], found["state"], found["feature-level"], found["lag"] is not None
-
-        for leader, version in ((old, "an old"), (new, "a new")):
-            with client.check(f"each node shows a mixed cluster with {version} leader"):
-                cluster.wait_for_followers()
-                cluster.lead(leader)
-                for address in [*(node.address for node in cluster.nodes), f"{new.host}:{new.sentinel_port}"]:
-                    wait_for((0, "healthy: 3 of 3 nodes reachable"), status, address)
-                wait_for(("follower", "online", 0, leader is new), lambda: seen(other))
-        with client.check("a new node notices an old one that hangs"):
-            other.stop()
-            wait_for("unreachable", lambda: seen(other)[1])
-            other.resume()
-            wait_for("online", lambda: seen(other)[1])
-        with client.check("no old node has got a message that it cannot read"):
-            assert all("Refused" not in Path(node.directory, "log").read_text() for node in (old, other))
-        with client.check("an old node without a leader gets the exit code for that"):
-            new.kill()
-            other.kill()
-            wait_for((2, ""), lambda: status(old.address))
 
 
 def test_promtool_accepts_the_rules(client):

@@ -112,37 +112,33 @@ def read_frame(link, wanted):
 
 
 def write_with_receipt(server, key, file):
-    """Writes as an agent does. `file` gets the request with which the agent would ask for the lost reply."""
-    def attach(sent, stamp):
-        return encode("AGENT", "ATTACH", secret + struct.pack("<QQ", 0, sent) + stamp)
+    """Writes as an agent does. `file` gets the fields of `AGENT LINK` with which it would ask for the lost reply."""
+    def fields(sent, stamp):
+        return secret + struct.pack("<QQ", 0, sent) + stamp
 
     link, secret = server.connect(), os.urandom(16)
     server.ask("SET", key, "only-in-the-receipt")
-    link.socket.sendall(attach(0, bytes(16)))
+    link.send("AGENT", "LINK", fields(0, bytes(16)), bytes(2))
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_bytes(attach(1, read_frame(link, STAMP_FRAME)))
+    file.write_bytes(encode(fields(1, read_frame(link, STAMP_FRAME))))
     link.send("GETDEL", key)
     read_frame(link, REPLY_FRAME)
     return link
 
 
 def record(servers, level, target):
-    leader, reads, waiters = servers[0], ["DBSIZE"], []
+    leader, reads, waiters = servers[0], ["DBSIZE", "GET followed"], []
     lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().splitlines()]
     lines += [line for needed, line in OF_CLUSTER.items() if needed <= level and len(servers) > 1]
-    if level >= 2:
-        take_over_from_redis(leader)
-        reads.append("GET followed")
+    take_over_from_redis(leader)
     client = TypedConnection(leader.port)
     for prefix in "early:", "late:":
         for line in lines:
             writes, requests = (part.split(" ; ") for part in line.replace("@", prefix).split(" ? "))
             text(client.ask_all([shlex.split(write) for write in writes]))
             reads += requests
-        if level >= 2:
-            waiters.append(enqueue(leader, f"{prefix}lock", "first"))
-        if level >= 3:
-            waiters.append(write_with_receipt(leader, f"{prefix}receipt", target / f"{prefix[:-1]}.attach"))
+        waiters.append(enqueue(leader, f"{prefix}lock", "first"))
+        waiters.append(write_with_receipt(leader, f"{prefix}receipt", target / f"{prefix[:-1]}.attach"))
         if prefix == "early:":
             leader.ask("BGREWRITEAOF")
             wait_until("the log is compacted", leader.has_snapshot)

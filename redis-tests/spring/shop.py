@@ -145,7 +145,6 @@ def trade(database_type, fenced, purchases, rounds):
         # Both instances start at once, so neither creates the tables.
         database.ask((SHOP / "src/main/resources/schema.sql").read_text())
         database.create_fence()
-        cluster.wait_for_shared_locks()
         environment = {**database.environment, "HOLDFAST_URL": ",".join(node.address for node in cluster.nodes)}
         instances = [Instance(stack, command, environment, builds.home / f"shop-{number}.log") for number in (1, 2)]
         for instance in instances:

@@ -1,4 +1,4 @@
-"""The watchdog as an operator meets it: who counts as a holder, what is reported, and restarts and upgrades."""
+"""The watchdog as an operator meets it: who counts as a holder, what is reported, and restarts."""
 
 import re
 import subprocess
@@ -6,10 +6,8 @@ import time
 import urllib.request
 
 import pytest
-from lib import BINARY, releases
-from lib.agent import PATIENT, Agent, error_of
+from lib import BINARY
 from lib.network import isolate
-from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.server import Server
 from lib.waiting import wait_until
@@ -146,44 +144,3 @@ def test_lock_outlasts_a_timeout_and_a_restart_but_not_a_backup(tmp_path):
 
     with Server(*OPTION, directory=tmp_path) as restored:
         assert "keys expired: 1" in restored.log() and restored.ask("EXISTS", "job:1") == 0
-
-
-def test_watchdog_starts_at_the_end_of_a_rolling_upgrade():
-    with Cluster([releases.program("0.5.0")] * 3) as cluster:
-        cluster.wait_for_level(6)
-        with Agent(cluster.nodes, *PATIENT) as agent, agent.connect() as holder:
-            holder.ask("SET", "job:old", "a", "NX", "EX", 600)
-            for node in cluster.nodes[:2]:
-                cluster.restart(node, OPTION, BINARY)
-                cluster.lead(node)
-            wait_until("it is logged", lambda: "lock-watchdog is inactive" in cluster.leader().log())
-            assert "feature level 7" in error_of(holder.ask, "CONFIG", "SET", "lock-watchdog", "* 1s")
-            holder.ask("EVAL", SCRIPTED_SET, 1, "job:new")
-            wait_until("the lease ends", lambda: holder.ask("EXISTS", "job:new") == 0)
-
-            cluster.wait_for_followers()
-            cluster.restart(cluster.nodes[2], OPTION, BINARY)
-            cluster.wait_for_level(releases.LEVEL)
-            holder.ask("EVAL", SCRIPTED_SET, 1, "job:new")
-            holder.ask("PEXPIRE", "job:old", 100)
-            time.sleep(1)
-            cluster.leader().kill()
-            assert holder.ask("EXISTS", "job:old", "job:new") == 2
-
-
-def test_connection_applies_at_the_end_of_a_rolling_upgrade():
-    option = ("--lock-watchdog", "job:* 10m connection")
-    with Cluster([releases.program("0.6.0")] * 3) as cluster:
-        cluster.wait_for_level(7)
-        for node in cluster.nodes[:2]:
-            cluster.restart(node, option, BINARY)
-            cluster.lead(node)
-        wait_until("it is logged", lambda: "lock-watchdog ignores `connection`" in cluster.leader().log())
-        assert "feature level 8" in error_of(cluster.leader().ask, "CONFIG", "SET", "lock-watchdog", option[1])
-
-        cluster.wait_for_followers()
-        cluster.restart(cluster.nodes[2], option, BINARY)
-        cluster.wait_for_level(releases.LEVEL)
-        with cluster.leader().connect(60) as sibling:
-            cluster.leader().ask("SET", "job:1", "a", "NX", "PX", 100)
-            wait_until("the lease ends", lambda: sibling.ask("EXISTS", "job:1") == 0)

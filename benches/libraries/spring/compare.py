@@ -24,7 +24,6 @@ source = Path(__file__).with_name("Compare.java")
 builds.fetch(["javac", "-proc:none", "-parameters", "-cp", path, "-d", classes, source])
 if int(options.rounds) > 0:
     with Cluster() as cluster, PostgreSQL(durable=True) as database:
-        cluster.wait_for_shared_locks()
         cluster.wait_for_followers()
         subprocess.run(["java", "-cp", path, "Compare", options.rounds, options.seconds, options.warm_up], check=True,
                        env={**os.environ, **database.environment, "HOLDFAST_URL": cluster.leader().address})
