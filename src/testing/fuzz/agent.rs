@@ -2,6 +2,7 @@
 
 use super::Target;
 use crate::agent_protocol::control::Control;
+use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
 use crate::database::keyspace::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
@@ -62,11 +63,11 @@ pub(super) fn agent_frames() -> Target {
         client
     };
     let (_, frames) = record(&mut after_a_fault().0, &mut new_client());
-    Target::new(vec![frames, b"-ERR unknown command 'AGENT'\r\n+OK\r\n".to_vec()], move |input| {
+    Target::new(vec![frames, b"-ERR unknown command 'AGENT'\r\n".to_vec()], move |input| {
         let AgentClient { mut relay, now, .. } = new_client();
         relay.link_opened();
         input.chunks(50).for_each(|part| relay.receive_from_link(part, now));
-        let is_accepted = matches!(relay.phase(), Phase::Serving | Phase::Forwarding);
+        let is_accepted = matches!(relay.phase(), Phase::Serving | Phase::Closed(CloseReason::Server));
         relay.link_lost(now);
         if relay.phase() == Phase::Detached {
             relay.link_opened();

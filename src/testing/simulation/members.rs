@@ -19,6 +19,7 @@ fn a_new_node_replaces_one_that_was_lost_with_its_disk() {
         assert_eq!(world.ask(leader, "a", "SET lock a NX").as_deref(), Some("+OK"));
         if seed % 2 == 0 {
             world.request(leader, "a", "BGREWRITEAOF");
+            world.pass(500);
         }
         world.destroy(lost);
         world.add_node(4);

@@ -102,10 +102,6 @@ impl State {
         Some((now.since(db.lease_end(handle)?), limit.since(now)))
     }
 
-    pub(crate) fn watchdog_rules(&self) -> &Rules {
-        &self.watchdog
-    }
-
     pub(crate) fn set_watchdog_rules(&mut self, rules: Rules) {
         if self.watchdog != rules {
             self.watchdog = rules;
