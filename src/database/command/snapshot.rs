@@ -213,6 +213,9 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut pu
         (name, Some(word)) => push(&[name, key, bytes, word]),
         (name, None) => push(&[name, key, bytes]),
     };
+    // Each effect on a packed collection reads all of it again, so these get fewer and longer effects.
+    let is_packed = value.encoding().starts_with("listpack");
+    let bytes_max = if is_packed { effect_bytes(key).max(ENTRY_BYTES) } else { effect_bytes(key) };
     match value {
         Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) || origin == StringOrigin::Edited => {
             if matches!(origin, StringOrigin::Nx | StringOrigin::Plain | StringOrigin::Cache) {
@@ -229,12 +232,12 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut pu
         Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
         Value::Hash(fields) => {
             let pairs = fields.iter().map(|(field, value)| [field.to_vec(), Scalar::to_vec(value)]);
-            push_elements(b"HSET", key, pairs, &mut push);
-            push_elements(stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
+            push_in_parts(bytes_max, b"HSET", key, pairs, &mut push);
+            push_in_parts(bytes_max, stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
         }
         Value::SortedSet(set) => {
             let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);
-            push_elements(b"ZADD", key, pairs, push);
+            push_in_parts(bytes_max, b"ZADD", key, pairs, push);
         }
         Value::Stream(stream) => push_stream(key, stream, push),
     }
@@ -250,6 +253,17 @@ pub(super) fn push_elements<const N: usize>(
     command: &[u8],
     key: &[u8],
     elements: impl Iterator<Item = [Vec<u8>; N]>,
+    push: impl FnMut(&[&[u8]]),
+) {
+    push_in_parts(effect_bytes(key), command, key, elements, push);
+}
+
+/// [`push_elements`] with about `bytes_max` of memory for each effect.
+fn push_in_parts<const N: usize>(
+    bytes_max: usize,
+    command: &[u8],
+    key: &[u8],
+    elements: impl Iterator<Item = [Vec<u8>; N]>,
     mut push: impl FnMut(&[&[u8]]),
 ) {
     const WORD_BYTES: usize = size_of::<Vec<u8>>();
@@ -258,7 +272,7 @@ pub(super) fn push_elements<const N: usize>(
     while let Some(element) = elements.next() {
         bytes += element.iter().map(|word| WORD_BYTES + word.len()).sum::<usize>();
         words.extend(element);
-        if bytes >= effect_bytes(key) || elements.peek().is_none() {
+        if bytes >= bytes_max || elements.peek().is_none() {
             push(&[command, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>());
             words.clear();
             bytes = 0;
@@ -276,6 +290,19 @@ mod tests {
         let mut stage = Stage::new();
         stage.engine.replica.state.feature_level = FeatureLevel(2);
         assert_eq!(stage.copy_of_state().feature_level, FeatureLevel::MINIMUM);
+    }
+
+    #[test]
+    fn packed_collection_is_rebuilt_by_one_effect() {
+        let limits = ["--hash-max-listpack-entries", "2000", "--zset-max-listpack-entries", "2000"];
+        let mut stage = Stage::with_options(&limits);
+        let numbers = Vec::from_iter((0..2000).map(|n| format!("{n} {n}"))).join(" ");
+        stage.play(&format!("A: HSET hash {numbers}\nA= :2000\nA: ZADD sorted {numbers}\nA= :2000"));
+        for (_, key, value, _) in stage.engine.replica.state.all() {
+            let mut effects = 0;
+            push_value(key, value, StringOrigin::Unknown, |_| effects += 1);
+            assert_eq!((value.len(), effects), (2000, 1));
+        }
     }
 
     /// Otherwise a compaction and a start would need several copies of the value.
