@@ -114,8 +114,8 @@ pub(super) const SCRIPTS: &[SettingSpec] = &[
         .effect(|s, v| s.lua_memory_limit_bytes = v.size())
         .about(
             "A script that needs more memory fails; 0: no limit. All functions share this memory, also what a library \
-             keeps between calls. Cached scripts take at most half of it, then old ones give `NOSCRIPT`. Only in \
-             holdfast.",
+             keeps between calls. Cached scripts take at most half of it, then old ones give `NOSCRIPT`. A string \
+             from `cjson`, `cmsgpack` or `struct` needs twice its length while it is encoded. Only in holdfast.",
         ),
     yes_no("lua-enable-deprecated-api", "no")
         .immutable()
