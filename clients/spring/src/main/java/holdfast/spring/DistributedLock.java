@@ -15,6 +15,8 @@ import java.util.concurrent.CompletableFuture;
  * <p>The lock is reentrant in its thread. If the method returns a {@link CompletableFuture}, the lock lasts until that
  * completes. {@link CurrentLock} has the token. As with {@code @Transactional}, a call on {@code this} takes no lock.
  *
+ * <p>A call that the lock cannot guard fails with {@link IllegalStateException}, which names the remedy.
+ *
  * <p>A duration is written as {@code 500ms}, {@code 5s}, {@code PT5S} or {@code ${a.property}}.
  */
 @Documented
@@ -53,8 +55,7 @@ public @interface DistributedLock {
 
     /**
      * Lets the database refuse the commit once a later holder has begun. It needs an exclusive lock,
-     * {@code @Transactional}, and the table {@code holdfast_fence}. A call that the fence cannot guard fails with
-     * {@link IllegalStateException}, which names the remedy.
+     * {@code @Transactional}, and the table {@code holdfast_fence}.
      */
     boolean fenced() default false;
 }

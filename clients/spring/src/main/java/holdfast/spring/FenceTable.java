@@ -89,7 +89,7 @@ final class FenceTable {
         }
     }
 
-    /** Looks once at each table. MariaDB only gets a warning, because earlier releases accepted any column there. */
+    /** Looks once at each table. A wrong column loses no update, so the existing tables of MariaDB stay usable. */
     void checkColumn(Location location, CallSite site) {
         if (checked.contains(location)) {
             return;

@@ -5,13 +5,14 @@ enum Hazard {
     OLD_SNAPSHOT("its caller's transaction has already used a table, so under REPEATABLE READ it can read data from"
             + " before the lock. Take all keys on the outermost @Transactional method, or use"
             + " isolation = READ_COMMITTED there, or propagation = REQUIRES_NEW here"),
-    STALE_CHECK("its caller's transaction can have a snapshot from before the lock. The database rejects a stale write,"
-            + " but a check can still see old data. Take all keys on the outermost @Transactional method, or use"
-            + " isolation = READ_COMMITTED there"),
     UNKNOWN_SNAPSHOT("the database did not tell whether its caller's transaction has a snapshot (%s). Take all keys on"
             + " the outermost @Transactional method, or declare isolation = READ_COMMITTED there"),
-    LOADED_ENTITIES("the JPA session has loaded entities before the lock, and will not read them again: %s. Take the"
-            + " lock before loading them, or refresh them, and set spring.jpa.open-in-view=false"),
+    STALE_CHANGE("an entity %s was changed before the lock, but another transaction has changed its row since it was"
+            + " loaded. Take the lock before you change the entity"),
+    UNFLUSHED_CHANGES("the JPA session has changes from before the lock, and no transaction that can write them, so"
+            + " its entities cannot be refreshed. Take the lock before you change them, or save them first"),
+    EARLY_RELEASE("%s was released before the commit, so its next holder can read old data. Use @DistributedLock or"
+            + " LockTemplate, which release after the commit"),
     FINISHED_TRANSACTION("it would join a transaction whose commit the lock cannot wait for, as in a"
             + " @TransactionalEventListener or in afterCommit(). Use propagation = REQUIRES_NEW"),
     DS_TRANSACTIONAL("it runs inside @DSTransactional, which commits after the release. Take the lock outside of that"

@@ -76,8 +76,8 @@ public class HoldfastAutoConfiguration {
     }
 
     @Bean
-    EarlyReleaseWarning holdfastEarlyReleaseWarning() {
-        return new EarlyReleaseWarning();
+    EarlyReleases holdfastEarlyReleases(Environment environment) {
+        return new EarlyReleases(CallProperties.of(environment));
     }
 
     @Bean

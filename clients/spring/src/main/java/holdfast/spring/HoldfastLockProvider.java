@@ -11,6 +11,8 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
  * Gives ShedLock the key {@code shedlock:NAME}. The lease is renewed until {@code lockAtMostFor}, so the lock of a
@@ -39,8 +41,22 @@ public final class HoldfastLockProvider implements LockProvider {
         }
     }
 
-    /** ShedLock calls this in a {@code finally} block, where an exception would hide that of the job. */
+    /** The transaction of a job can enclose the advice of ShedLock. The lock then lasts until that has ended. */
     private static void unlock(Hold hold) {
+        if (!TransactionLocks.isInTransaction()) {
+            release(hold);
+            return;
+        }
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCompletion(int status) {
+                release(hold);
+            }
+        });
+    }
+
+    /** ShedLock unlocks in a {@code finally} block, where an exception would hide that of the job. */
+    private static void release(Hold hold) {
         try {
             hold.finish();
         } catch (LockException.Lost alreadyLogged) {

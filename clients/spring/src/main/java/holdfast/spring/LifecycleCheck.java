@@ -9,7 +9,6 @@ import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.util.ClassUtils;
 
 /** Finds {@link DistributedLock} on the lifecycle methods of a bean, before Spring runs them without a lock. */
@@ -33,9 +32,7 @@ final class LifecycleCheck implements BeanPostProcessor {
         }
         for (Method method : LockInterceptor.lockedMethods(type)) {
             if (method.getParameterCount() == 0 && isCallback(method, bean, name)) {
-                boolean isFenced = AnnotatedElementUtils.findMergedAnnotation(method, DistributedLock.class).fenced();
-                new CallSite(type.getName() + "." + method.getName(), isFenced && properties.strictFencing())
-                        .refuse(Hazard.LIFECYCLE_CALLBACK);
+                new CallSite(type.getName() + "." + method.getName(), properties).refuse(Hazard.LIFECYCLE_CALLBACK);
             }
         }
         checked.add(type);

@@ -93,14 +93,15 @@ public final class LockCall {
     /** Waits for the lock and calls {@code work} in this thread. The lock lasts until the result completes. */
     public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> work) {
         Assert.isNull(policy.database, "a fence cannot follow the work of a future to another thread");
-        return runner.runAsync(keys, policy.build(runner.siteOf(work, false), OnBusy.THROW, true), work::get);
+        return runner.runAsync(keys, policy.build(runner.siteOf(work), OnBusy.THROW, true),
+                () -> Section.innermost().runBody(work::get));
     }
 
     /** {@code given} is the lambda of the application, which identifies the call site. */
     private <T> T execute(Object given, OnBusy onBusy, Supplier<T> work, T skipped) {
         FencedDatabase database = policy.database;
         Supplier<T> body = () -> Section.innermost().runBody(work::get);
-        return runner.run(keys, policy.build(runner.siteOf(given, database != null), onBusy, false),
+        return runner.run(keys, policy.build(runner.siteOf(given), onBusy, false),
                 () -> database == null ? body.get() : database.inTransaction(body), skipped);
     }
 

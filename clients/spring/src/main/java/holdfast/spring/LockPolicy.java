@@ -18,6 +18,11 @@ record LockPolicy(String name, CallSite site, LockOptions options, boolean isAsy
     static final int EXCLUSIVE = 0;
     static final int READERS = -1;
 
+    /** A semaphore admits several writers, so no order of its reads and commits can protect an update. */
+    boolean guardsData() {
+        return holders <= 1;
+    }
+
     /** A duration is null unless it is set. */
     static final class Builder {
         String name;

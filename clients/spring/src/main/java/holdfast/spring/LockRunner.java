@@ -21,10 +21,7 @@ final class LockRunner {
     private final Duration ttl;
     private final BeanFactory beans;
     private final Map<String, FencedDatabase> databases = new ConcurrentHashMap<>();
-    private final Map<Block, CallSite> blocks = new ConcurrentHashMap<>();
-
-    /** Each lambda in the source has a class of its own. */
-    private record Block(Class<?> work, boolean isFenced) {}
+    private final Map<Class<?>, CallSite> blocks = new ConcurrentHashMap<>();
 
     interface Work<T, E extends Throwable> {
         T run() throws E;
@@ -41,14 +38,10 @@ final class LockRunner {
         return new LockPolicy.Builder(name, ttl, properties.waitFor());
     }
 
-    CallSite site(String name, boolean isFenced) {
-        return new CallSite(name, isFenced && properties.strictFencing());
-    }
-
-    /** The call site of a template. */
-    CallSite siteOf(Object work, boolean isFenced) {
-        return blocks.computeIfAbsent(new Block(work.getClass(), isFenced),
-                block -> site("a LockTemplate call in " + block.work.getName().split("\\$\\$")[0], isFenced));
+    /** The call site of a template. Each lambda in the source has a class of its own. */
+    CallSite siteOf(Object work) {
+        return blocks.computeIfAbsent(work.getClass(),
+                type -> new CallSite("a LockTemplate call in " + type.getName().split("\\$\\$")[0], properties));
     }
 
     /** The database of a transaction manager. The empty qualifier means the primary one. */

@@ -46,7 +46,7 @@ final class LockedMethod {
         this.returnsFuture = Set.of(CompletableFuture.class, CompletionStage.class).contains(method.getReturnType());
         try {
             checkSignature();
-            CallSite site = runner.site(type.getName() + "." + method.getName(), lock.fenced());
+            CallSite site = new CallSite(type.getName() + "." + method.getName(), runner.properties);
             keys = new KeyExpressions(method, lock.key(), beans, site);
             policy = readPolicy(site);
         } catch (RuntimeException wrong) {

@@ -30,6 +30,8 @@ final class Section {
     private Fence fence;
     /** Whether the fence belongs to the transaction around this section. */
     private boolean hasJoined;
+    /** Whether the JPA sessions of the thread can have entities from before one of the grants. */
+    private boolean needsRefresh;
 
     private Section(LockPolicy policy, Map<String, Grant> grants) {
         this.policy = policy;
@@ -56,9 +58,9 @@ final class Section {
                 unchecked.add(held);
             }
         }
-        boolean takesKeys = !missing.isEmpty() || !unchecked.isEmpty();
-        UnseenCommits.check(policy, takesKeys);
-        if (takesKeys) {
+        boolean guardsNewKeys = policy.guardsData() && (!missing.isEmpty() || !unchecked.isEmpty());
+        UnseenCommits.check(policy, guardsNewKeys);
+        if (guardsNewKeys) {
             StaleReads.check(policy);
             unchecked.forEach(grant -> grant.uncheckedIn = null);
         }
@@ -73,6 +75,7 @@ final class Section {
         }
         grants.values().forEach(Grant::enter);
         Section section = new Section(policy, grants);
+        section.needsRefresh = guardsNewKeys;
         INNERMOST.set(section);
         return section;
     }
@@ -94,6 +97,11 @@ final class Section {
     /** Runs the application's own code, inside its transaction. */
     <T, E extends Throwable> T runBody(LockRunner.Work<T, E> body) throws E {
         check();
+        if (needsRefresh && Present.HIBERNATE) {
+            LoadedEntities.refresh(policy.site());
+            needsRefresh = false;
+        }
+
         T result = body.run();
         Results.check(result, policy);
         return result;

@@ -1,14 +1,13 @@
 package holdfast.spring;
 
 import java.util.Map;
-import java.util.TreeSet;
-import org.hibernate.Session;
-import org.hibernate.engine.spi.EntityKey;
 import org.mybatis.spring.SqlSessionHolder;
-import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Deals with what a thread has read before it gets a lock, and would not read again under the lock. */
+/**
+ * Deals with what a thread has read before it gets a lock, and would not read again under the lock. JPA needs the
+ * grant for that, and has {@link LoadedEntities}.
+ */
 final class StaleReads {
     private StaleReads() {}
 
@@ -26,9 +25,6 @@ final class StaleReads {
             if (Present.MYBATIS) {
                 MyBatis.clearCache(resource);
             }
-            if (Present.HIBERNATE) {
-                Hibernate.warnOfEntities(resource, policy.site());
-            }
         }
     }
 
@@ -36,21 +32,6 @@ final class StaleReads {
         static void clearCache(Object resource) {
             if (resource instanceof SqlSessionHolder holder) {
                 holder.getSqlSession().clearCache();
-            }
-        }
-    }
-
-    /** To clear or refresh the session would drop the caller's changes. */
-    private static final class Hibernate {
-        static void warnOfEntities(Object resource, CallSite site) {
-            if (resource instanceof EntityManagerHolder holder && !site.hasLogged(Hazard.LOADED_ENTITIES)
-                    && holder.getEntityManager().getDelegate() instanceof Session session
-                    && session.isOpen() && session.getStatistics().getEntityCount() > 0) {
-                TreeSet<String> classes = new TreeSet<>();
-                for (Object key : session.getStatistics().getEntityKeys()) {
-                    classes.add(((EntityKey) key).getEntityName());
-                }
-                site.warn(Hazard.LOADED_ENTITIES, classes);
             }
         }
     }

@@ -13,6 +13,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class TransactionLocks implements TransactionSynchronization {
     private final Set<Grant> grants = new LinkedHashSet<>();
     private final Map<FencedDatabase, Fence> fences = new HashMap<>();
+    /** Null while nothing speaks against the commit. */
+    private Runnable refusal;
 
     private TransactionLocks() {}
 
@@ -49,6 +51,11 @@ final class TransactionLocks implements TransactionSynchronization {
         }
     }
 
+    /** Runs {@code objection} before the commit. If it throws, the transaction rolls back. */
+    void refuseCommit(Runnable objection) {
+        refusal = objection;
+    }
+
     /** The rows stay locked until the completion, so the next holder waits for that. */
     void store(Fence fence, CallSite site) {
         fence.rows().values().forEach(grant -> grant.fencedIn = this);
@@ -59,6 +66,9 @@ final class TransactionLocks implements TransactionSynchronization {
 
     /** Deletes the rows within the transaction, which needs no second connection. A rollback removes them too. */
     void beforeCommit(PlatformTransactionManager manager) {
+        if (refusal != null) {
+            refusal.run();
+        }
         grants.forEach(grant -> grant.hold.check());
         for (Fence fence : fences.values()) {
             if (fence.database().isManagedBy(manager)) {

@@ -15,13 +15,13 @@ final class UnseenCommits {
     private UnseenCommits() {}
 
     /** A lock that the thread already holds outlasts such a commit, but its fence does not guard it. */
-    static void check(LockPolicy policy, boolean takesKeys) {
-        if (takesKeys && isInDsTransaction()) {
+    static void check(LockPolicy policy, boolean guardsNewKeys) {
+        if (guardsNewKeys && isInDsTransaction()) {
             policy.site().refuse(Hazard.DS_TRANSACTIONAL);
         }
         FencedDatabase database = policy.database();
         if (policy.joinsTransaction()
-                && (database == null ? takesKeys && CommitGuard.isAnyFinished() : hasUnseenTransaction(database))) {
+                && (database == null ? guardsNewKeys && CommitGuard.isAnyFinished() : hasUnseenTransaction(database))) {
             policy.site().refuse(Hazard.FINISHED_TRANSACTION);
         }
     }

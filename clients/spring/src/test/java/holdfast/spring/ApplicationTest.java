@@ -35,6 +35,8 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
 
 /** The starter among the other parts of an application. */
@@ -142,6 +144,16 @@ class ApplicationTest extends WithServer {
     }
 
     @Test
+    void shedLockOutlastsTheTransactionAroundIt() {
+        DefaultLockingTaskExecutor jobs = new DefaultLockingTaskExecutor(context.getBean(LockProvider.class));
+        new TransactionTemplate(context.getBean(PlatformTransactionManager.class)).executeWithoutResult(status -> {
+            jobs.executeWithLock(NOTHING, new LockConfiguration(Instant.now(), key, PATIENCE, Duration.ZERO));
+            assertThat(isLocked("shedlock:" + key)).isTrue();
+        });
+        assertThat(isLocked("shedlock:" + key)).isFalse();
+    }
+
+    @Test
     void taskThatAnExecutorAwaitsCanStillLock() {
         ThreadPoolTaskExecutor executor = new ThreadPoolTaskExecutor();
         executor.setWaitForTasksToCompleteOnShutdown(true);
@@ -167,8 +179,8 @@ class ApplicationTest extends WithServer {
                         .isInstanceOf(LockException.Closed.class));
                 CurrentLock.check();
                 assertThat(closed.isDone()).isFalse();
-                return closed;
-            }).get();
+                return List.of(closed);
+            }).get(0).get();
         });
         assertThat(isLocked(key)).isFalse();
     }

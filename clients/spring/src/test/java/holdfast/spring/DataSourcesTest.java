@@ -127,7 +127,7 @@ class DataSourcesTest extends WithServer {
                     new JdbcTemplate(druid).queryForList("SELECT token FROM holdfast_fence");
                     methods.fenced(key, NOTHING);
                 });
-                if (DATABASE.equals("mysql")) {
+                if (PatternsContract.IS_INNODB) {
                     assertThatThrownBy(afterRead::run).hasMessageContaining("already used a table");
                 } else {
                     afterRead.run();
@@ -137,16 +137,18 @@ class DataSourcesTest extends WithServer {
     }
 
     @Test
-    void dsTransactionalRefusesAFenceUnlessThePropertyAllowsIt(CapturedOutput log) {
+    void dsTransactionalRefusesALockUnlessThePropertyAllowsIt(CapturedOutput log) {
         for (boolean isStrict : new boolean[] {true, false}) {
             with(h2(true)).withPropertyValues("holdfast.strict-fencing=" + isStrict).run(context -> {
                 TransactionContract.Methods methods = context.getBean(TransactionContract.Methods.class);
                 String transaction = LocalTxUtil.startTransaction();
                 try {
-                    methods.locked(key, NOTHING);
                     if (isStrict) {
+                        assertThatThrownBy(() -> methods.locked(key, NOTHING)).hasMessageContaining("@DSTransactional");
                         assertThatThrownBy(() -> methods.fenced(key, NOTHING)).hasMessageContaining("@DSTransactional");
                     } else {
+                        methods.locked(key, NOTHING);
+                        methods.fenced(key, NOTHING);
                         methods.fenced(key, NOTHING);
                     }
                 } finally {

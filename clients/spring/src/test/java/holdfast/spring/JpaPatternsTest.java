@@ -6,7 +6,7 @@ import jakarta.persistence.Id;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
-/** With Hibernate, which never reads an entity of its session again. */
+/** With Hibernate, which by itself never reads an entity of its session again. */
 class JpaPatternsTest extends PatternsContract {
     @EnableAutoConfiguration
     static class Application {}
@@ -31,11 +31,6 @@ class JpaPatternsTest extends PatternsContract {
     @Override
     void write(int row, int amount) {
         find(row).amount = amount;
-    }
-
-    @Override
-    Outcome afterSameRead() {
-        return Outcome.STALE_ENTITY;
     }
 
     private Tally find(int row) {

@@ -54,9 +54,4 @@ class MyBatisPatternsTest extends PatternsContract {
     void write(int row, int amount) {
         context.getBean(Rows.class).write(row, amount);
     }
-
-    @Override
-    Outcome afterSameRead() {
-        return Outcome.WORKS;
-    }
 }

@@ -193,15 +193,18 @@ class NeighboursTest extends WithServer {
     }
 
     @Test
-    void lifecycleMethodFailsWithAFenceAndOtherwiseWarns(CapturedOutput log) {
-        starter().withUserConfiguration(FencedSeed.class)
-                .run(context -> assertThat(context).getFailure().hasMessageContaining("FencedSeed.run cannot be"));
-        starter().withUserConfiguration(Seed.class).run(context -> assertThat(context).hasNotFailed());
-        assertThat(log).contains("$Seed.run: Spring calls a lifecycle method");
+    void lifecycleMethodFailsTheStartUnlessThePropertyAllowsIt(CapturedOutput log) {
+        for (Class<?> seed : List.of(FencedSeed.class, Seed.class)) {
+            starter().withUserConfiguration(seed).run(
+                    context -> assertThat(context).getFailure().hasMessageContaining("Seed.run: Spring calls a"));
+        }
+        starter().withUserConfiguration(Seed.class).withPropertyValues("holdfast.strict-fencing=false")
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(log).containsPattern("Seed.run: Spring calls a lifecycle method.*logged only once");
     }
 
     @Test
-    void collectionInAKeyAndUnfinishedResultFailWithAFenceAndOtherwiseWarn(CapturedOutput log) {
+    void collectionInAKeyAndUnfinishedResultFailWithAndWithoutAFence() {
         starter().withUserConfiguration(DataSourcesTest.Transactions.class, Methods.class, Fenced.class)
                 .withBean(DataSourceTransactionManager.class, DataSourcesTest.h2(true)).run(context -> {
                     Fenced fenced = context.getBean(Fenced.class);
@@ -210,10 +213,10 @@ class NeighboursTest extends WithServer {
                         assertThatThrownBy(() -> fenced.call(key, result)).hasMessageContaining("goes on after");
                     }
                     fenced.call(key, CompletableFuture.completedFuture(1));
-                    context.getBean(Methods.class).concatenated(List.of(1, 2));
-                    context.getBean(Methods.class).generic(key, Mono.just(1));
+                    Methods plain = context.getBean(Methods.class);
+                    assertThatThrownBy(() -> plain.concatenated(List.of(1, 2))).hasMessageContaining("projection");
+                    assertThatThrownBy(() -> plain.generic(key, Mono.just(1))).hasMessageContaining("goes on after");
                 });
-        assertThat(log).contains("Methods.concatenated: a collection", "Methods.generic: it returns a reactor");
     }
 
     @Test

@@ -2,6 +2,7 @@ package holdfast.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.junit.jupiter.api.Assertions.fail;
 import static org.junit.jupiter.api.DynamicTest.dynamicTest;
 
 import holdfast.lock.LockException;
@@ -19,14 +20,8 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.DynamicTest;
-import org.junit.jupiter.api.MethodOrderer;
-import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
-import org.junit.jupiter.api.TestMethodOrder;
-import org.junit.jupiter.api.extension.ExtendWith;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -39,8 +34,6 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** The ways in which applications reach a fenced method. In each, a call may fail, but a confirmed update is stored. */
-@ExtendWith(OutputCaptureExtension.class)
-@TestMethodOrder(MethodOrderer.OrderAnnotation.class)
 abstract class PatternsContract extends WithServer {
     static final String DATABASE = System.getenv().getOrDefault("SPRING_DATASOURCE_URL", "jdbc:h2").split(":")[1];
     static final boolean IS_INNODB = DATABASE.startsWith("m");
@@ -55,7 +48,7 @@ abstract class PatternsContract extends WithServer {
     Services services;
 
     /** What a pattern must do besides losing nothing. */
-    enum Outcome { WORKS, SNAPSHOT, FINISHED, STALE_ENTITY }
+    enum Outcome { WORKS, SNAPSHOT, FINISHED }
 
     /** {@code call} gets the number of a row that only its caller uses. */
     record Pattern(String name, Outcome outcome, Consumer<Integer> call) {}
@@ -109,9 +102,6 @@ abstract class PatternsContract extends WithServer {
 
     abstract void write(int row, int amount);
 
-    /** The outcome if the caller's session has read the shared row before the lock. */
-    abstract Outcome afterSameRead();
-
     @BeforeAll
     void start() {
         context = application(configuration(), Services.class).properties("spring.sql.init.mode=always",
@@ -147,7 +137,7 @@ abstract class PatternsContract extends WithServer {
                         own -> services.repeatableRead(steps(unrelated, this::add))),
                 new Pattern("after a read with READ COMMITTED", Outcome.WORKS,
                         own -> services.readCommitted(steps(unrelated, this::add))),
-                new Pattern("after the same read with READ COMMITTED", afterSameRead(),
+                new Pattern("after the same read with READ COMMITTED", Outcome.WORKS,
                         own -> services.readCommitted(steps(() -> read(SHARED), this::add))),
                 new Pattern("REQUIRES_NEW after the same read", Outcome.WORKS,
                         own -> services.transaction(steps(() -> read(SHARED), this::addAnew))),
@@ -162,10 +152,8 @@ abstract class PatternsContract extends WithServer {
                 new Pattern("REQUIRES_NEW in afterCommit", Outcome.WORKS, own -> afterCommit(this::addAnew)));
     }
 
-    /** It runs first, because each warning is logged only once. */
-    @Order(1)
     @TestFactory
-    Stream<DynamicTest> eachConfirmedUpdateIsStored(CapturedOutput log) {
+    Stream<DynamicTest> eachConfirmedUpdateIsStored() {
         return patterns().stream().map(pattern -> dynamicTest(pattern.name(), () -> {
             jdbc.update("UPDATE tally SET amount = 0");
             AtomicInteger confirmed = new AtomicInteger();
@@ -178,29 +166,37 @@ abstract class PatternsContract extends WithServer {
                     errors.add(failed + " " + NestedExceptionUtils.getMostSpecificCause(failed));
                 }
             }));
-            if (pattern.outcome() != Outcome.STALE_ENTITY) {
-                assertThat(stored()).as(pattern.name()).isEqualTo(confirmed.get());
-            }
-            assertOutcome(pattern.outcome(), List.copyOf(errors), log);
+            assertThat(stored()).as(pattern.name()).isEqualTo(confirmed.get());
+            assertOutcome(pattern.outcome(), List.copyOf(errors));
             assertThat(jdbc.queryForList("SELECT * FROM holdfast_fence")).isEmpty();
         }));
     }
 
     @Test
-    void lockWithoutAFenceOnlyWarnsOnce(CapturedOutput log) {
-        for (int round = 0; round < 2; round++) {
-            inListener(() -> locks().lock(key).run(() -> read(SHARED)));
-            services.repeatableRead(steps(() -> read(UNRELATED), () -> locks().lock(key).run(() -> read(SHARED))));
+    void lockWithoutAFenceIsRefusedAlike() {
+        Runnable locked = () -> locks().lock(key).run(() -> fail("the work has run"));
+        for (int round = 0; round < 100; round++) {
+            assertThatThrownBy(() -> inListener(locked)).hasMessageContaining("it would join");
+            assertThatThrownBy(() -> services.repeatableRead(steps(() -> read(UNRELATED), locked)))
+                    .hasMessageContaining("already used a table");
         }
-        String ofTemplate = "Check the lock of a LockTemplate call in " + PatternsContract.class.getName() + ": ";
-        assertThat(log).containsOnlyOnce(ofTemplate + "it would join").containsOnlyOnce(ofTemplate + "its caller's");
+        assertThat(isLocked(key)).isFalse();
     }
 
     @Test
-    void callAfterAReadRunsWhereTheDatabaseRejectsStaleWrites() {
-        Assumptions.assumeFalse(DATABASE.equals("mysql"), "MySQL accepts stale writes");
+    void semaphoreGuardsNoDataAndIsNotRefused() {
+        AtomicInteger runs = new AtomicInteger();
+        Runnable limited = () -> locks().lock(key).limit(3).run(runs::incrementAndGet);
+        inListener(limited);
+        services.repeatableRead(steps(() -> read(UNRELATED), limited));
+        assertThat(runs).hasValue(2);
+    }
+
+    @Test
+    void firstCallUnderRepeatableReadRuns() {
+        Assumptions.assumeFalse(DATABASE.equals("h2"), "H2 does not tell whether it has a snapshot");
         int before = stored();
-        services.repeatableRead(steps(() -> read(UNRELATED), () -> add(2), this::add));
+        services.repeatableRead(this::add);
         assertThat(stored()).isEqualTo(before + 1);
     }
 
@@ -212,14 +208,6 @@ abstract class PatternsContract extends WithServer {
                     .hasStackTraceContaining("more than 1 row");
             add();
         })).hasMessageContaining("already used a table");
-    }
-
-    @Test
-    void connectionReturnsToThePoolWithItsSettings() {
-        Assumptions.assumeTrue(DATABASE.equals("mariadb"), "only for MariaDB");
-        String setting = "SELECT @@innodb_snapshot_isolation = @@global.innodb_snapshot_isolation";
-        services.transaction(steps(() -> read(UNRELATED), this::add));
-        assertThat(jdbc.queryForObject(setting, Boolean.class)).isTrue();
     }
 
     @Test
@@ -269,20 +257,12 @@ abstract class PatternsContract extends WithServer {
         assertThat(isLocked(key)).isFalse();
     }
 
-    private static void assertOutcome(Outcome outcome, List<String> errors, CapturedOutput log) {
-        if (outcome == Outcome.FINISHED) {
-            assertThat(errors).hasSize(CALLERS * ROUNDS).allMatch(error -> error.contains("REQUIRES_NEW"));
-        } else if (outcome == Outcome.SNAPSHOT && DATABASE.equals("mysql")) {
-            assertThat(errors).hasSize(CALLERS * ROUNDS).allMatch(error -> error.contains("already used a table"));
-        } else if (outcome == Outcome.SNAPSHOT) {
-            assertThat(errors)
-                    .allMatch(error -> error.matches("(?s).*(has changed since|serialize access|Deadlock detected).*"));
-            assertThat(log).contains("a check can still see old data");
-        } else {
+    private static void assertOutcome(Outcome outcome, List<String> errors) {
+        if (outcome == Outcome.WORKS) {
             assertThat(errors).isEmpty();
-        }
-        if (outcome == Outcome.STALE_ENTITY) {
-            assertThat(log).containsPattern("loaded entities before the lock.*Tally");
+        } else {
+            String cause = outcome == Outcome.FINISHED ? "it would join" : "already used a table";
+            assertThat(errors).hasSize(CALLERS * ROUNDS).allMatch(error -> error.contains(cause));
         }
     }
 

@@ -19,19 +19,16 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.dao.QueryTimeoutException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** What holds for JDBC and for JPA. SPRING_DATASOURCE_URL selects another database than H2. */
-@ExtendWith(OutputCaptureExtension.class)
 abstract class TransactionContract extends WithServer {
     ConfigurableApplicationContext context;
     JdbcTemplate jdbc;
@@ -212,18 +209,26 @@ abstract class TransactionContract extends WithServer {
     }
 
     @Test
-    void onlyAPlainHoldInATransactionWarnsOnce(CapturedOutput output) {
-        methods.transaction(() -> methods.locked(key, NOTHING));
+    void releaseOfAPlainHoldBeforeTheCommitRollsBack() {
         Lock plain = context.getBean(LockClient.class).getLock(key);
-        Runnable cycle = () -> {
+        assertThatThrownBy(() -> methods.transaction(() -> {
             plain.lock();
+            increment();
             plain.unlock();
-        };
-        cycle.run();
-        assertThat(output).doesNotContain("ends before the commit");
-        methods.transaction(cycle);
-        methods.transaction(cycle);
-        assertThat(output).containsOnlyOnce("ends before the commit");
+        })).hasMessageContaining("released before the commit");
+        assertThat(stored()).isZero();
+
+        plain.lock();
+        methods.transaction(() -> {
+            increment();
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                    plain.unlock();
+                }
+            });
+        });
+        assertThat(stored()).isOne();
     }
 
     void increment() {

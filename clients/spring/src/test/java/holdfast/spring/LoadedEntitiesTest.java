@@ -1,0 +1,209 @@
+package holdfast.spring;
+
+import static holdfast.spring.PatternsContract.DATABASE;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import jakarta.persistence.CascadeType;
+import jakarta.persistence.Embeddable;
+import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.FetchType;
+import jakarta.persistence.Id;
+import jakarta.persistence.ManyToOne;
+import jakarta.persistence.OneToMany;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** Entities that a session has loaded before the lock, while another holder changes their rows. */
+class LoadedEntitiesTest extends WithServer {
+    private ConfigurableApplicationContext context;
+    private JdbcTemplate jdbc;
+    private EntityManager entities;
+    private TransactionContract.Methods methods;
+    private PatternsContract.Services services;
+
+    @EnableAutoConfiguration
+    static class Application {}
+
+    @Embeddable
+    static class Place {
+        String city;
+    }
+
+    @Entity(name = "basket")
+    static class Basket {
+        @Id
+        int id;
+        int total;
+        Place place;
+        @OneToMany(mappedBy = "basket", cascade = CascadeType.ALL, orphanRemoval = true)
+        List<Item> items = new ArrayList<>();
+    }
+
+    @Entity(name = "item")
+    static class Item {
+        @Id
+        int id;
+        int amount;
+        @ManyToOne(fetch = FetchType.LAZY)
+        Basket basket;
+    }
+
+    @BeforeAll
+    void start() {
+        context = application(Application.class, TransactionContract.Methods.class, PatternsContract.Services.class)
+                .properties("spring.sql.init.mode=always", "spring.jpa.hibernate.ddl-auto=none",
+                        "spring.sql.init.schema-locations=classpath:holdfast/fence-" + DATABASE + ".sql").run();
+        jdbc = context.getBean(JdbcTemplate.class);
+        entities = SharedEntityManagerCreator.createSharedEntityManager(context.getBean(EntityManagerFactory.class));
+        methods = context.getBean(TransactionContract.Methods.class);
+        services = context.getBean(PatternsContract.Services.class);
+        jdbc.batchUpdate("CREATE TABLE IF NOT EXISTS basket (id INT PRIMARY KEY, total INT, city VARCHAR(20))",
+                "CREATE TABLE IF NOT EXISTS item (id INT PRIMARY KEY, amount INT, basket_id INT)");
+    }
+
+    @AfterAll
+    void stop() {
+        Optional.ofNullable(context).ifPresent(ConfigurableApplicationContext::close);
+    }
+
+    @BeforeEach
+    void reset() {
+        jdbc.batchUpdate("DELETE FROM basket", "DELETE FROM item",
+                "INSERT INTO basket VALUES (1, 0, 'Bern'), (2, 0, NULL)", "INSERT INTO item VALUES (1, 0, 1)");
+    }
+
+    @Test
+    void unchangedEntityIsRefreshedInAnOpenSessionAndInATransaction() {
+        LockTemplate locks = context.getBean(LockTemplate.class);
+        Runnable add = () -> basket(1).total++;
+        List<Runnable> ways = List.of(() -> methods.locked(key, add), () -> methods.fenced(key, add),
+                () -> locks.lock(key).run(() -> services.transaction(add)),
+                () -> locks.lock(key).callAsync(() -> {
+                    services.transaction(add);
+                    return CompletableFuture.completedFuture(null);
+                }).join());
+        for (Runnable way : ways) {
+            Runnable request = () -> {
+                basket(1);
+                meanwhile("UPDATE basket SET total = total + 1");
+                way.run();
+            };
+            openInView(request);
+            services.readCommitted(request);
+        }
+        assertThat(stored("total FROM basket WHERE id = 1")).isEqualTo(4 * ways.size());
+    }
+
+    @Test
+    void loadedCollectionIsRefreshedAndStaysLoaded() {
+        List<Basket> seen = new ArrayList<>();
+        services.readCommitted(() -> {
+            seen.add(basket(1));
+            assertThat(basket(1).items).hasSize(1);
+            meanwhile("INSERT INTO item VALUES (2, 5, 1)", "UPDATE item SET amount = 3 WHERE id = 1");
+            methods.locked(key, NOTHING);
+        });
+        assertThat(seen.get(0).items).extracting(item -> item.amount).containsExactlyInAnyOrder(3, 5);
+    }
+
+    @Test
+    void deletedRowIsNotFoundAgain() {
+        services.readCommitted(() -> {
+            basket(2);
+            assertThat(basket(1).items).hasSize(1);
+            meanwhile("DELETE FROM basket WHERE id = 2", "DELETE FROM item");
+            methods.locked(key, () -> {
+                assertThat(basket(2)).isNull();
+                assertThat(basket(1).items).isEmpty();
+            });
+        });
+    }
+
+    @Test
+    void changesFromBeforeTheLockAreKept() {
+        services.readCommitted(() -> {
+            Item added = new Item();
+            added.id = 2;
+            added.basket = basket(1);
+            basket(1).items.get(0).amount = 7;
+            basket(1).items.add(added);
+            basket(1).place.city = "Chur";
+            entities.remove(basket(2));
+            methods.locked(key, () -> basket(1).total = basket(1).items.size());
+        });
+        assertThat(jdbc.queryForList("SELECT CONCAT(total, city) FROM basket", String.class)).containsExactly("2Chur");
+        assertThat(jdbc.queryForList("SELECT amount FROM item ORDER BY id", Integer.class)).containsExactly(7, 0);
+    }
+
+    @Test
+    void changeThatWouldOverwriteAnotherOneIsRefused() {
+        for (Runnable change : List.<Runnable>of(() -> basket(1).total += 10, () -> entities.remove(basket(1)))) {
+            assertThatThrownBy(() -> services.readCommitted(() -> {
+                change.run();
+                meanwhile("UPDATE basket SET total = total + 1");
+                methods.locked(key, NOTHING);
+            })).isInstanceOf(IllegalStateException.class).hasMessageContaining("Basket was changed before the lock");
+        }
+        assertThat(stored("total FROM basket WHERE id = 1")).isEqualTo(2);
+        assertThat(isLocked(key)).isFalse();
+    }
+
+    @Test
+    void conflictIsFoundInAnEmbeddedValueAndInAReference() {
+        for (String other : List.of("UPDATE basket SET city = 'Sion'", "UPDATE item SET basket_id = 2")) {
+            assertThatThrownBy(() -> services.readCommitted(() -> {
+                basket(1).total++;
+                entities.find(Item.class, 1).amount++;
+                meanwhile(other);
+                methods.locked(key, NOTHING);
+            })).hasMessageContaining("was changed before the lock");
+        }
+    }
+
+    @Test
+    void changeThatNoTransactionCanWriteIsRefusedAndKept() {
+        openInView(() -> {
+            basket(1).total = 7;
+            assertThatThrownBy(() -> context.getBean(LockTemplate.class).lock(key).run(NOTHING))
+                    .hasMessageContaining("no transaction that can write them");
+            assertThat(basket(1).total).isEqualTo(7);
+        });
+    }
+
+    private Basket basket(int id) {
+        return entities.find(Basket.class, id);
+    }
+
+    private int stored(String column) {
+        return jdbc.queryForObject("SELECT " + column, Integer.class);
+    }
+
+    private void meanwhile(String... statements) {
+        inAnotherThread(() -> jdbc.batchUpdate(statements));
+    }
+
+    private void openInView(Runnable request) {
+        EntityManagerFactory factory = context.getBean(EntityManagerFactory.class);
+        try (EntityManager session = factory.createEntityManager()) {
+            TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(session));
+            request.run();
+        } finally {
+            TransactionSynchronizationManager.unbindResource(factory);
+        }
+    }
+}
