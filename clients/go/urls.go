@@ -18,6 +18,8 @@ var (
 	// The login is cut off before go-redis reads the rest, because a password may contain /, ?, # and @.
 	partsPattern  = regexp.MustCompile(`(?s)^(?:([a-zA-Z][a-zA-Z0-9+.-]*)://)?((?:[^/:?][^:?]*)?(?::.*)?@)?([^?]*)(.*)`)
 	escapePattern = regexp.MustCompile(`%[0-9a-fA-F]{2}`)
+	// A login that may end in the value of an option. The password would then go to the wrong host.
+	ambiguousLoginPattern = regexp.MustCompile(`(@.*|^[^:]*:\d+(/\d*)?)\?\w+=`)
 	// go-redis would ignore the first of two databases, and all options beside a semicolon.
 	ambiguityPattern = regexp.MustCompile(`^[^/]+/\d.*[?&]db=|\?.*;`)
 )
@@ -76,6 +78,9 @@ func (a address) options() *redis.Options {
 		return nil
 	}
 
+	if ambiguousLoginPattern.MatchString(a.login) {
+		return nil
+	}
 	user, password, _ := strings.Cut(strings.TrimSuffix(a.login, "@"), ":")
 	options.Username, options.Password = unescape(user), unescape(password)
 	return options

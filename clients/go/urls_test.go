@@ -36,7 +36,7 @@ func TestTheLastURLOfAList(t *testing.T) {
 func TestBadURLsAreRefusedWithoutTheirPasswords(t *testing.T) {
 	for _, urls := range []string{
 		"", "a,", "a,,b", "http://a", "redis://:secret@a:x", "a:0", "a:65536", "a/1,b/2", "a/1?db=2", "a?db=2;x",
-		"redis://:secret,word@a", "redis://", "a?secret", "a/secret",
+		"redis://:secret,word@a", "redis://", "a?secret", "a/secret", ":secret@a?client_name=b@c", "a:7?password=b@secret",
 	} {
 		if _, err := parseURLs(urls, &Config{}); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", urls, err)

@@ -24,6 +24,8 @@ const FORM = 'redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TL
 const DEFAULT_PORT = 6379;
 /** The login is cut off before `URL` reads the rest, because a password may contain `/`, `?`, `#` and `@`. */
 const PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?((?:[^/:?][^:?]*)?(?::.*)?@)?(.*)$/is;
+/** A login that may end in the value of an option. The password would then go to the wrong host. */
+const AMBIGUOUS_LOGIN = /(@.*|^[^:]*:\d+(\/\d*)?)\?\w+=/;
 
 /** A URL without a scheme or a login takes that of the first. Throws `TypeError`. */
 export function parseAddresses(list: string, settings: Login): Address[] {
@@ -37,7 +39,8 @@ export function parseAddresses(list: string, settings: Login): Address[] {
     return urls.map(({ scheme = first.scheme === 'rediss' ? 'rediss' : 'redis', login, location }, index) => {
         const refusal = (problem: string) => new TypeError(`URL ${index + 1}: ${problem}`);
         const address = locate(`${scheme}://${location}`);
-        if (!address) throw refusal(`it is invalid, or has a query; write ${FORM}`);
+        if (!address || AMBIGUOUS_LOGIN.test(login ?? ''))
+            throw refusal(`it is invalid, or has a query; write ${FORM}`);
         if (address.db !== (firstDb ??= address.db))
             throw refusal('all URLs must name the same database, as in a/2,b/2');
 

@@ -22,8 +22,8 @@ test('the first login passes on, but not out of TLS and not over the settings', 
 });
 
 test('a bad URL is refused without its password', () => {
-    const bad = ['', 'a,', 'a,,b', 'a:0', 'a:65536', 'a:x', '::1', '[a]', 'a b', 'a/1,b/2', 'a?db=2'];
-    const whole = ['http://:secret@a', 'u:secret,x@a', 'a?password=a@secret', 'unix://secret'];
+    const bad = ['', 'a,', 'a,,b', 'a:0', 'a:65536', 'a:x', '::1', '[a]', 'a b', 'a/1,b/2', 'a?db=2', 'a?b=c@d'];
+    const whole = ['http://:secret@a', 'u:secret,x@a', 'a?password=a@secret', 'a:7?password=a@secret', 'unix://secret'];
     for (const urls of [...bad.map((rest) => `redis://:secret@${rest}`), ...whole]) {
         const isRefusal = (error) => /^TypeError: URL \d/.test(error) && !inspect(error).includes('secret');
         assert.throws(() => parseAddresses(urls, {}), isRefusal, urls);

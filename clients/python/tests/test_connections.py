@@ -36,7 +36,9 @@ def test_url_is_read(urls, last):
     assert from_urls(urls, {})[-1].settings == last
 
 
-@pytest.mark.parametrize("rest", ["h:0", "h:65536", "h:x", "h,", "", "[::1", "h?db=hunter2", "h?tls=1", "h?hunter2=1"])
+@pytest.mark.parametrize(
+    "rest", ["h:0", "h:65536", "h:x", "h,", "", "[::1", "h?db=hunter2", "h?tls=1", "h?hunter2=1", "h?client_name=a@b"]
+)
 def test_refused_url_shows_no_password(rest):
     url = f"redis://:hunter2@{rest}"
     with pytest.raises(ValueError, match="URL .: ") as caught:

@@ -34,6 +34,13 @@ fn is_unix(scheme: &str) -> bool {
     scheme.ends_with("unix")
 }
 
+/// Whether `text` is an address with an option. An `@` in its value must not send the password to another host.
+fn has_query(text: &str) -> bool {
+    text.split_once('?').is_some_and(|(address, query)| {
+        query.contains('=') && format!("redis://{address}").into_connection_info().is_ok()
+    })
+}
+
 impl<'a> Address<'a> {
     /// The login is cut off before redis-rs reads the rest, because a password may contain `/`, `?`, `#` and `@`.
     fn split(text: &'a str) -> Self {
@@ -42,7 +49,7 @@ impl<'a> Address<'a> {
             _ => (None, text),
         };
         let parts = rest.rsplit_once('@').filter(|_| !rest.starts_with('/'));
-        let parts = parts.filter(|(login, _)| login.split(':').next().is_some_and(|user| !user.contains('?')));
+        let parts = parts.filter(|(login, _)| !has_query(login));
         Self { scheme, login: parts.map(|(login, _)| login), location: parts.map_or(rest, |(_, location)| location) }
     }
 
@@ -126,7 +133,8 @@ mod tests {
             "a:65536",
             "a/1,b/2",
             ":secret,word@a",
-            "a?pass=b@secret",
+            "a:7?pass=b@secret",
+            ":secret@a?b=c@d",
         ] {
             assert!(matches!(parse(urls), Err(Error::Invalid(text)) if !text.contains("secret")), "{urls}");
         }

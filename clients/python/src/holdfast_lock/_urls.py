@@ -14,6 +14,8 @@ from ._addresses import Address, Node, is_setting
 _FORM = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS"
 # The login is cut off before redis-py reads the rest, because a password may contain `/`, `?`, `#` and `@`.
 _PARTS = re.compile(r"(?s)(?:([a-zA-Z][a-zA-Z0-9+.-]*)://)?((?:[^/:?][^:?]*)?(?::.*)?@)?([^?]*)(.*)")
+# A login that may end in the value of an option. The password would then go to the wrong host.
+_AMBIGUOUS_LOGIN = re.compile(r"(@.*|^[^:]*:[0-9]+(/[0-9]*)?)\?\w+=")
 # redis-py would replace port 0 and a database such as `/db2` with its defaults.
 _LOCATION = re.compile(r"[^\s/#]+(?<!:0)(?P<db>/[0-9]+)?/?")
 
@@ -62,11 +64,11 @@ def _inherit(url: _Url, first: _Url, defaults: Mapping[str, Any]) -> _Url:
 
 
 def _read(url: _Url, defaults: Mapping[str, Any]) -> Node | None:
-    """Returns `None` if a part of the URL, or a setting for TLS, would be ignored."""
+    """Returns `None` if the URL is ambiguous, or if a part of it or a setting for TLS would be ignored."""
     location = _LOCATION.fullmatch(url.location)
     if not (url.location.startswith("/") if url.scheme == "unix" else location):
         return None
-    if location and location["db"] and re.search(r"[?&]db=", url.query):
+    if _AMBIGUOUS_LOGIN.search(url.login) or (location and location["db"] and re.search(r"[?&]db=", url.query)):
         return None
 
     settings = {**defaults, **parse_url(f"{url.scheme or 'redis'}://{url.location}{url.query}")}

@@ -21,6 +21,8 @@ final class Urls {
     /** The login is cut off before Lettuce reads the rest, because a password may contain any punctuation. */
     private static final Pattern PARTS =
             Pattern.compile("(?s)(?:([a-zA-Z][a-zA-Z0-9+.-]*)://)?((?:[^/:?][^:?]*)?(?::.*)?@)?([^?]*)(.*)");
+    /** A login that may end in the value of an option. The password would then go to the wrong host. */
+    private static final Pattern AMBIGUOUS_LOGIN = Pattern.compile("(@.*|^[^:]*:\\d+(/\\d*)?)\\?\\w+=");
     /** Lettuce would ignore port 0, the second of two databases, and an option that it does not know. */
     private static final Pattern UNDERSTOOD = Pattern.compile("(?i)(?!rediss?://[^/]*/\\d.*[?&](db|database)=)"
             + "(rediss?://[^/?#]+(?<!:0)(/\\d*)?|unix:///[^?#]+)"
@@ -53,7 +55,7 @@ final class Urls {
             Url url = given.inherit(urls.get(0));
             RedisURI uri = locate(url.scheme + "://" + url.location + url.query);
             String name = "URL " + (uris.size() + 1) + ": ";
-            if (uri == null) {
+            if (uri == null || AMBIGUOUS_LOGIN.matcher(url.login).find()) {
                 throw new IllegalArgumentException(name + "it is invalid, or has an unknown option; write " + FORM);
             } else if (uri.getSocket() != null && !hasNativeTransport()) {
                 throw new IllegalArgumentException(

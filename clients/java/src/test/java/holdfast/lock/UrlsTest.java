@@ -30,7 +30,8 @@ class UrlsTest {
     @Test
     void badUrlIsRefusedWithoutItsPassword() {
         for (String urls : List.of("", "a,", "http://:secret@a", "u:secret,x@a", "a/1,b/2", "a/2,b", "a:0", "a:65536",
-                "a/db2", "a/1?db=2", ":secret@a?ssl=true", "redis://", "unix://secret", "a?secret=1", "a:secret")) {
+                "a/db2", "a/1?db=2", ":secret@a?ssl=true", "redis://", "unix://secret", "a?secret=1", "a:secret",
+                ":secret@a?clientName=b@c", "a:7?password=b@secret")) {
             var error = assertThrows(IllegalArgumentException.class, () -> Urls.parse(urls), urls);
             assertFalse(Errors.describe(error).contains("secret"));
         }
