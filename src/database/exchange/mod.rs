@@ -26,6 +26,7 @@ pub(crate) use source_stream::StreamDecoder;
 pub(crate) use unsupported::Unsupported;
 
 use crate::base::limits::RESTORED_TOKEN_MAX;
+use crate::base::secrets::hash_secrets;
 use crate::base::time::{ClockAnchor, Deadline, Millis};
 use crate::data_types::rdb::{ImageError, Item, read_any_image};
 use crate::data_types::value::{EncodingLimits, Value};
@@ -215,7 +216,7 @@ impl<'a> Import<'a> {
         let mut recorder = Recorder::applying();
         let mut keys = self.state.db_handle(&mut recorder, db, self.now);
         if !self.replaces && keys.exists(&name) {
-            return Err(format!("duplicate key '{}'", name.escape_ascii()));
+            return Err(format!("duplicate key '{}'", hash_secrets(&name).escape_ascii()));
         }
         keys.put(&name, value, keep);
         keys.restore_origin(&name, origin);

@@ -142,7 +142,7 @@ pub(super) async fn read_keys(
 fn dumped_key(Found { name, mut replies, .. }: Found) -> Result<Option<DumpedKey>> {
     let (payload, ttl_ms) = match &mut replies[..] {
         [OwnedFrame::Error(reply), _] | [_, OwnedFrame::Error(reply)] => {
-            let command = format!("DUMP or PTTL for the key '{}'", shown(&name));
+            let command = format!("DUMP or PTTL for the key '{}'", shown(&hash_secrets(&name)));
             return Err(Error::Refused { server: Server::Redis, command, reply: printable(reply) });
         }
         [OwnedFrame::Null, _] | [_, OwnedFrame::Integer(-2)] => return Ok(None),
