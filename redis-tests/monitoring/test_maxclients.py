@@ -78,7 +78,7 @@ def test_engineer_gets_in(kind, entry):
             stack.enter_context(socket.create_connection((node.host, node.port)))
         assert "follower" in holdfast(node, "status")
         assert "stuck-worker" in holdfast(node, "locks")
-        holdfast(node, "unlock", "job", "--yes")
+        holdfast(node, "unlock", "job", "--now", "--yes")
         assert observer.ask("EXISTS", "job") == 0
 
         holdfast(node, "failover")
@@ -155,7 +155,7 @@ def test_engineer_gets_in_through_the_agent():
         with reconnecting(agent.connect):
             assert "follower" in holdfast(agent, "status")
             assert "stuck-worker" in holdfast(agent, "locks")
-            holdfast(agent, "unlock", "job", "--yes")
+            holdfast(agent, "unlock", "job", "--now", "--yes")
             assert observer.ask("EXISTS", "job") == 0
             with agent.connect() as silent:
                 assert error_of(silent.reply) == REFUSAL

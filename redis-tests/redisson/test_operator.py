@@ -3,6 +3,7 @@
 import contextlib
 import json
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -131,27 +132,28 @@ def test_counters_have_no_owner_and_cannot_be_released(scene):
         assert scene.entrance.ask("PEXPIRE", key, 3_600_000) == 1
     scene.lose_leader()
 
-    def check_refusals():
-        owners = {key: (lock["owners"], lock["owner"]) for key, lock in scene.listed().items()}
-        assert owners == dict.fromkeys(keys.values(), (0, ""))
+    def check_refusals(reasons):
+        assert all((lock["owners"], lock["owner"]) == (0, "") for lock in scene.listed().values())
         for key in keys.values():
             done = scene.tool("unlock", key, "--yes")
-            assert done.returncode == 1 and "a count" in done.stderr and "has ended" not in done.stderr, done
+            assert done.returncode == 1 and any(text in done.stderr for text in reasons) and "has ended" not in done.stderr, done
             assert scene.entrance.ask("EXISTS", key) == 1
 
-    check_refusals()
+    assert scene.listed() == {}
+    check_refusals(["does not count as a lock"])
     for kind, key in keys.items():
         scene.redisson("count", "use", kind, key)
 
-    awaited_while_old = set()
+    awaited_while_old, created = set(), time.monotonic()
 
     def have_all_been_awaited_while_old():
         listed = scene.listed()
         assert not any("stuck" in lock for lock in listed.values()), listed
-        old = [lock for lock in listed.values() if lock["held-ms"] > 2 * SLOW_MS]
-        awaited_while_old.update(lock["key"] for lock in old if lock["waiters"])
+        if time.monotonic() > created + 2 * SLOW_MS / 1000:
+            awaited_while_old.update(key for key, lock in listed.items() if lock["waiters"])
         return awaited_while_old == set(keys.values())
 
     wait_until("each counter is old and has a waiter", have_all_been_awaited_while_old)
-    check_refusals()
+    # A semaphore is listed only while somebody waits for it.
+    check_refusals(["a count", "does not count as a lock"])
     assert "may be stuck" not in scene.leader.log_file.read_text()

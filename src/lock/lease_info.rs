@@ -74,6 +74,13 @@ impl LeaseInfo {
         self.bits() & NX != 0
     }
 
+    /// Whether a deletion is the release of a candidate. Scripts also fill caches, so only a script releases what a
+    /// script has stored.
+    #[inline]
+    pub(crate) fn is_given_back(self, is_scripted: bool) -> bool {
+        self.is_candidate() && (self.origin() == StringOrigin::Nx || is_scripted)
+    }
+
     /// The length of the last lease: the roundest of the numbers that are stored alike, because people choose those.
     pub(crate) fn lease_ms(self) -> i64 {
         let packed = (self.bits() & LEASE) >> LEASE_SHIFT;

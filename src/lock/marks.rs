@@ -1,5 +1,18 @@
 //! What the keyspace knows of a hold besides its item.
 
+use crate::base::time::{Deadline, Millis};
+use std::collections::BTreeMap;
+
+/// The marks of an unusual hold. They end with it.
+#[derive(Default)]
+pub(crate) struct Marks {
+    pub(crate) note: Option<HoldNote>,
+    /// The deadline that `LOCK .. FINAL` has set.
+    pub(crate) final_deadline: Option<Deadline>,
+    /// The number of the [identity](super::identity) of each owner that has its lease in this item.
+    pub(crate) identities: BTreeMap<Box<[u8]>, u64>,
+}
+
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HoldEnd {
@@ -18,12 +31,12 @@ pub(crate) struct HoldNote {
     pub(crate) is_session_closed: bool,
     /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
     pub(crate) is_planned: bool,
-    /// Whether the key was listed only because clients waited for it. Set when the hold ends.
+    /// Whether the key is listed only because clients wait for it.
     pub(crate) is_promoted: bool,
     /// Whether another caller has tried to store the same value, which therefore identifies no holder.
     pub(crate) has_common_value: bool,
-    /// Whether a caller was refused when the hold had lasted for longer than one lease.
-    pub(crate) has_refused_past_lease: bool,
+    /// When a caller was last refused.
+    pub(crate) refused_at: Millis,
     /// Whether one of several holds of the key has ended, so that the others may be younger than the key.
     pub(crate) has_lost_a_holder: bool,
 }

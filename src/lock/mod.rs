@@ -56,23 +56,22 @@
 //! # Other libraries, and the view
 //!
 //! `format/` describes what each library stores, and `libraries/` how its clients wait. `names.rs` says which keys are
-//! locks by their names, `usage.rs` by what clients do with them, and `acquisition.rs` which writes take one.
-//! `overlap.rs` proves that a lock had two holders.
+//! locks by their names, `learned.rs` by what clients do with them, and `acquisition.rs` which writes take one.
+//! `overlap.rs` proves that a lock had two holders, and `identity.rs` lets an operator end exactly one hold.
 //!
 //! `view/` records what LOCKS and the metrics show. The keyspace and the commands report their events to
-//! `view/observation/`, which owns all of its tables. A guess of the view only labels a key, and decides nothing.
+//! `view/observation/`, which owns all of its tables and returns nothing to them. No other part of this module imports
+//! it, so the server could lock and evict without it.
 //!
 //! # How to add a format
 //!
 //! 1. Describe it as a `static` `Format` in a new file of `format/`. Begin with `..Format::SOLE_OWNER`, and state what
 //!    differs: its owners, the lease of each hold, and the changes of a release.
-//! 2. Return it from `Format::of_hash` or `Format::of_value`. If no data look like it, `format/recognition.rs` must
-//!    accept it whatever its name, which is already so for a hash. The list, UNLOCK, LOCKCHECK, the log, the alerts and
-//!    eviction then follow.
+//! 2. Return it from `Format::of_known_value`. The list, UNLOCK, LOCKCHECK, the log and the alerts then follow.
 //! 3. If it has keys beside the lock, add their names to `libraries/key_names.rs`, so that they are neither listed nor
 //!    evicted. If its clients wait on a channel, add a row to `libraries/channels.rs`. If its first write does not look
 //!    like taking a lock, tell `acquisition.rs`, so that it may use the reserve.
-//! 4. Add its cases to `execution/server_commands/locks/tests/holds.rs`, and a test with the real library.
+//! 4. Add its cases to `execution/server_commands/locks/tests/releases.rs`, and a test with the real library.
 //!
 //! Outside of this module, only the dashboard needs a label. `tests/tidy/libraries.rs` checks that.
 
@@ -81,8 +80,10 @@ pub(crate) mod claim;
 pub(crate) mod clients;
 pub(crate) mod deadlock;
 pub(crate) mod format;
+pub(crate) mod identity;
 #[cfg(test)]
 pub(crate) mod invariants;
+pub(crate) mod learned;
 pub(crate) mod lease_info;
 pub(crate) mod libraries;
 pub(crate) mod marks;
@@ -103,12 +104,11 @@ pub(crate) mod values;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
-pub(crate) use format::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
-pub(crate) use format::{Holders, LockKind, holders, is_lock};
+pub(crate) use format::redisson::keys_of_channel;
 pub(crate) use names::LockNames;
 pub(crate) use quoting::shorten_owner;
 
-pub(crate) use format::native::{Holder, fields, is_valid_owner};
+pub(crate) use format::native::{exclusive_owner, fields, is_valid_owner};
 pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
 pub(crate) use origin::StringOrigin;
 pub(crate) use quoting::quoted;

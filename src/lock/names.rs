@@ -17,7 +17,7 @@
 //!
 //! The answer never depends on what the server has learned from earlier requests, so it may decide a reply.
 
-use super::format::readers::{is_hold_key, is_nth_hold_key};
+use super::format::hold_key::{is_hold_key, is_nth_hold_key};
 use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_token_counter};
 use super::libraries::key_names::{is_auxiliary, is_library_lock};
 use super::spelling::{has_word_lock, mentions_lock, mentions_lock_outside_ids};
@@ -125,6 +125,12 @@ impl LockNames {
     /// Whether a pattern other than `*lock*` matches `key`.
     fn lists(&self, key: &[u8]) -> bool {
         self.matches(key, || false)
+    }
+
+    /// Whether any pattern is not `*lock*`.
+    #[inline]
+    pub(crate) fn has_own_patterns(&self) -> bool {
+        self.patterns.iter().any(|pattern| *pattern != NamePattern::Default)
     }
 
     /// Whether `*lock*` is among the patterns and matches `key`.

@@ -4,8 +4,8 @@
 //! The old owner no longer holds the lock, so its renewals fail and its UNLOCK frees nothing. Because the mark is part
 //! of the key's value, the journal, snapshots and exported files keep it without knowing of it.
 
+use super::exclusive_owner;
 use super::format::readers::admits_readers;
-use super::format::{Format, Kind, LockKind};
 use crate::data_types::value::Value;
 
 const MARK: &[u8] = b" (revoked)";
@@ -26,7 +26,6 @@ pub(crate) fn placeholder(owner: &[u8]) -> Vec<u8> {
 
 /// Whether the value is a lock that LOCK can hold, and `owner` is not among its holders.
 pub(crate) fn is_held_by_others(value: &Value, owner: &[u8]) -> bool {
-    let kind = Format::if_hash(value).map(|format| format.kind);
-    let is_of_lock = admits_readers(value) || kind == Some(Kind::Public(LockKind::Lock));
+    let is_of_lock = admits_readers(value) || exclusive_owner(value).is_some();
     is_of_lock && matches!(value, Value::Hash(hash) if !hash.contains(owner))
 }

@@ -11,7 +11,7 @@ fn release_needs_a_confirmation_and_counts_as_forced() {
     holdfast("unlock k").assert_failure(64, "--yes");
     holdfast("unlock k --yes --owner other").assert_failure(1, "other is not among the holders");
     assert!(is_held(&server, "k"));
-    let released = holdfast("unlock k --yes --json").json();
+    let released = holdfast("unlock k --now --yes --json").json();
     let hold = &holdfast("locks --history --json").json()[0];
     assert!(hold["end"] == "forced" && hold["owner"] == released["owner"], "{hold}");
     job.finish().assert_failure(76, "another client has released it");
@@ -32,7 +32,7 @@ fn only_one_holder_is_released_and_data_stay() {
         assert!(!admin.ask(request).starts_with('-'));
     }
     let url = format!("oncall@127.0.0.1:{}", server.port);
-    let unlock = |words: &str| run(&mut client(server.port, &format!("unlock --url {url} -y {words}")));
+    let unlock = |words: &str| run(&mut client(server.port, &format!("unlock --url {url} --now -y {words}")));
     unlock("report").assert_failure(64, "2 holders: choose one with --owner");
     unlock("report --owner b").assert_is(0, "Released the hold of b on report.\n");
     unlock("report").assert_is(0, "Released the hold of a on report.\n");
@@ -42,14 +42,55 @@ fn only_one_holder_is_released_and_data_stay() {
 }
 
 #[test]
-fn a_hold_that_cannot_be_released_is_not_called_ended() {
+fn each_listed_lock_is_released_by_the_name_that_is_shown() {
     let server = Server::start(&[]);
     let mut admin = server.connect();
-    for request in ["HSET lock worker 1", "HEXPIRE lock 600 FIELDS 1 worker", "EXPIRE lock 600"] {
+    for (request, name) in [
+        (r#"SET users~lock "" NX"#, "users~lock"),
+        (r#"SET "\xac\xed\x00\x05t\x00\x06lock:7" a NX"#, "lock:7 (Java-serialized)"),
+        (r#"SET "lock:\n\xff" a NX"#, r"lock:\n\xff"),
+        ("HSET lock:row xid 7a branch 8b", "lock:row"),
+    ] {
         assert!(!admin.ask(request).starts_with('-'));
+        assert!(run(&mut client(server.port, "locks")).output.contains(name), "{name}");
+        for command in ["locks", "unlock --yes"] {
+            let done = run(client(server.port, command).arg(name));
+            assert!(done.output.contains(name), "{command} {name}: {}", done.errors);
+        }
+        assert_eq!(admin.ask("DBSIZE"), ":0");
     }
-    run(&mut client(server.port, "unlock lock --yes")).assert_failure(1, "is still listed, but the server cannot");
-    assert_eq!(admin.ask("EXISTS lock"), ":1");
+}
+
+#[test]
+fn revocation_of_a_reader_says_nothing_of_the_next_owner() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    for owner in ["a", "b"] {
+        assert!(admin.ask(&format!("LOCK k {owner} PX 600000 SHARED")).starts_with(':'));
+    }
+    let output = run(&mut client(server.port, "unlock k --owner a --yes")).output;
+    assert!(output.ends_with("and another owner still holds the lock.\n"), "{output}");
+}
+
+#[test]
+fn absent_waiters_are_removed_from_a_free_fair_lock() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    assert_eq!(admin.ask("RPUSH redisson_lock_queue:{k} 5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47"), ":1");
+    assert!(run(&mut client(server.port, "locks k")).output.contains("nobody listens"));
+    run(&mut client(server.port, "unlock k")).assert_failure(64, "--yes");
+    run(&mut client(server.port, "unlock k --yes")).assert_is(0, "Removed 1 waiter from the queue of k.\n");
+    assert_eq!(admin.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn json_cannot_control_the_terminal() {
+    let server = Server::start(&[]);
+    assert!(server.connect().ask("LOCK k a\u{9b}\u{202e} PX 600000").starts_with(':'));
+    for words in ["locks", "locks k", "unlock k --yes", "locks --history"] {
+        let output = run(&mut client(server.port, &format!("{words} --json"))).output;
+        assert!(output.contains(r"a\u009b\u202e") && output.is_ascii(), "{output}");
+    }
 }
 
 #[test]
@@ -57,13 +98,15 @@ fn a_revoked_job_ends_and_its_lock_stays_for_the_rest_of_the_lease() {
     let server = Server::start(&[]);
     let holdfast = |words: &str| run(&mut client(server.port, words));
     let (job, _) = Running::holding(server.port, "--ttl 600 k", WAITS);
-    let revoked = holdfast("unlock k --revoke --yes --json").json();
+    let revoked = holdfast("unlock k --yes --json").json();
     assert!(revoked["left-ms"].as_i64() > Some(300_000), "{revoked}");
     job.finish().assert_failure(76, "the lock was lost");
     let owner = format!("{} (revoked)", revoked["owner"].as_str().expect("an owner"));
     assert_eq!(holdfast("locks k --json").json()["lock"]["owner"], owner);
     assert!(holdfast("unlock k --revoke --yes").output.starts_with("Revoked the hold of"));
-    holdfast("unlock k --yes").assert_is(0, &format!("Released the hold of {owner} on k.\n"));
+    let again = holdfast("unlock k").output;
+    assert!(again.contains("The next owner can get the lock in 9m") && again.contains("add --now"), "{again}");
+    holdfast("unlock k --now --yes").assert_is(0, &format!("Released the hold of {owner} on k.\n"));
 }
 
 #[test]
@@ -92,13 +135,13 @@ fn a_key_that_exists_is_never_reported_as_not_held() {
     let server = Server::start(&[]);
     let holdfast = |words: &str| run(&mut client(server.port, words));
     let mut admin = server.connect();
-    for request in ["SET orders:42 a PX 600000", "HSET uniquejobs:5e:LOCKED a 1.5"] {
+    for request in ["SET orders:42 a PX 600000", "HSET uniquejobs:5e:QUEUED a 1.5"] {
         assert!(!admin.ask(request).starts_with('-'));
     }
     for command in ["locks", "unlock --yes"] {
         holdfast(&format!("{command} orders:42"))
             .assert_failure(1, "exists in database 0, as a string that expires in");
-        holdfast(&format!("{command} uniquejobs:5e:LOCKED")).assert_failure(1, "as a hash without a TTL");
+        holdfast(&format!("{command} uniquejobs:5e:QUEUED")).assert_failure(1, "as a hash without a TTL");
     }
     assert!(holdfast("locks orders:42 --json").output.contains(r#""type": "string""#));
     assert_eq!(admin.ask("CONFIG SET lock-names orders:*"), "+OK");
@@ -110,17 +153,17 @@ fn a_key_that_exists_is_never_reported_as_not_held() {
 fn answer_applies_only_to_the_hold_that_was_shown() {
     let server = Server::start(&[]);
     let (mut shell, mut holder) = (super::terminal::Shell::start(&server), server.connect());
-    assert!(holder.ask("LOCK k worker-a PX 600000").starts_with(':'));
+    assert_eq!(holder.ask("SET k worker-a NX PX 600000"), "+OK");
     for (takes_again, answer, result) in
         [(false, "\n", "nothing was changed"), (true, "y\n", "has ended meanwhile"), (false, "y\n", "Released")]
     {
         shell.press("$H unlock k\n");
         assert!(shell.expect("[y/N]").contains("worker-a"));
         if takes_again {
-            assert!(holder.ask("UNLOCK k worker-a") == ":1" && holder.ask("LOCK k worker-a PX 600000") != "nil");
+            assert!(holder.ask("UNLOCK k worker-a") == ":1" && holder.ask("SET k worker-a NX PX 600000") == "+OK");
         }
         shell.press(answer);
         shell.expect(result);
-        assert_eq!(is_held(&server, "k"), result != "Released");
+        assert_eq!(holder.ask("EXISTS k") == ":1", result != "Released");
     }
 }

@@ -21,7 +21,7 @@ const LIBRARY_WORDS: &[&str] = &[
     "registry_lock",
 ];
 /// Code that tells the variants of these types apart has a special case for a library, under another name.
-const LIBRARY_TYPES: &[&str] = &["Awaited", "LockKind"];
+const LIBRARY_TYPES: &[&str] = &["Awaited"];
 const LIBRARY_FOLDERS: &[&str] = &["src/lock/", "src/tools/"];
 
 const EXCEPTIONS_MAX: usize = 10;
@@ -46,7 +46,7 @@ pub(crate) const RULES: &[Rule] = &[Rule {
     bad: &[
         &[("src/database/keyspace/db.rs", "fn f() { is_redisson_owner(field) }")],
         &[("src/execution/pubsub/mod.rs", "fn f() { name.starts_with(\"redisson_sc\") }")],
-        &[("src/execution/pubsub/mod.rs", "fn f() { kind == LockKind::Multi }")],
+        &[("src/execution/pubsub/mod.rs", "fn f() { kind == Awaited::Latch }")],
         &[("src/execution/planned_failover/libraries.rs", "fn f() {}")],
     ],
     good: &[

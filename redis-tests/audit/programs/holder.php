@@ -16,10 +16,10 @@ $laravel = new Illuminate\Redis\Connections\PredisConnection($client);
 
 while ([$verb, $key, $leaseS] = fscanf(STDIN, '%s %s %d')) {
     if ($verb === 'take') {
-        $lock = $framework === 'symfony'
+        $lock = str_starts_with($framework, 'symfony')
             ? $symfony->createLock($key, $leaseS)
             : new Illuminate\Cache\RedisLock($laravel, $key, $leaseS);
-        echo json_encode($lock->acquire()), "\n";
+        echo json_encode($framework === 'symfony_reader' ? $lock->acquireRead() : $lock->acquire()), "\n";
     } else {
         $lock->release();
         echo "released\n";

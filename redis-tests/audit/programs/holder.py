@@ -23,6 +23,13 @@ def python_redis_lock(key, lease_s):
     return lock.acquire(blocking=False) and lock.release
 
 
+def python_redis_lock_waiter(key, lease_s):
+    import redis_lock
+
+    lock = redis_lock.Lock(redis.Redis.from_url(URL, socket_timeout=None), key, expire=lease_s)
+    return lock.acquire() and lock.release
+
+
 def django(key, lease_s):
     from django.conf import settings
     from django.core.cache import cache

@@ -142,7 +142,6 @@ pub(crate) fn apply_with(
     apply_effects(state, recorder, entry.effects.borrowed(), entry.at, limits, drop)?;
     // The recorder must not grow with the number of entries.
     recorder.garbage.clear();
-    recorder.locks.events.clear();
     Ok(())
 }
 

@@ -2,14 +2,13 @@
 
 use super::field_expiry::FieldExpiry;
 use super::key::{AccessTime, Key};
-use super::locks::Contention;
+use super::locks::MarkedHolds;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
-use crate::lock::StringOrigin;
 use crate::lock::lease_info::LeaseInfo;
 use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::tokens::Tokens;
@@ -75,7 +74,9 @@ pub(crate) struct Db {
     pub(super) lock_count: usize,
     /// The number of other strings that `SET .. NX` created. They may be locks under an unknown name.
     pub(super) unlisted_nx_count: usize,
-    pub(super) contention: Contention,
+    pub(super) marked: MarkedHolds,
+    /// The items that may be locks without a deadline, until [`State::judge_new_keys`](super::State::judge_new_keys).
+    pub(super) new_keys: Vec<super::locks::NewKey>,
     pub(super) tokens: Tokens,
     /// `None` until a script creates a string, or the watchdog has a lock.
     pub(super) watched: Option<Box<WatchedHolds>>,
@@ -98,7 +99,8 @@ impl Db {
             long_expiring_key_bytes: 0,
             lock_count: 0,
             unlisted_nx_count: 0,
-            contention: Contention::default(),
+            marked: MarkedHolds::default(),
+            new_keys: Vec::new(),
             tokens: Tokens::default(),
             watched: None,
             announced_locks: AnnouncedLocks::default(),
@@ -250,10 +252,6 @@ impl Db {
         debug_assert!(
             self.wheel.len() + self.wall_wheel.as_ref().map_or(0, |wheel| wheel.len()) <= self.volatile,
             "each linked timer belongs to a key with a deadline"
-        );
-        debug_assert!(
-            !self.items[handle].lease.has_begun() || self.items[handle].lease.origin() == StringOrigin::Nx,
-            "other holds need a deadline"
         );
         true
     }

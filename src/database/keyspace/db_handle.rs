@@ -179,7 +179,11 @@ impl DbHandle<'_> {
     /// [`WrongType`] when the key holds another type.
     pub(crate) fn write_or_create<T: Typed>(&mut self, key: &[u8]) -> Result<&mut T, WrongType> {
         let (hash, found) = self.find(key);
-        let handle = found.unwrap_or_else(|| self.create(hash, key, T::empty()));
+        let handle = found.unwrap_or_else(|| {
+            let handle = self.create(hash, key, T::empty());
+            self.note_new_key(handle);
+            handle
+        });
         self.capture_before_change(handle);
         let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
@@ -239,6 +243,8 @@ impl DbHandle<'_> {
             self.set_item_deadline(handle, deadline, Renewer::Holder);
         } else if found.is_some() || by == StringOrigin::Nx {
             self.begin_hold_without_new_deadline(handle);
+        } else {
+            self.note_new_key(handle);
         }
         logged_origin
     }
@@ -271,12 +277,15 @@ impl DbHandle<'_> {
         true
     }
 
-    /// Deletes the key with event `del` if its value has become empty, without counting another change.
+    /// Deletes the key with event `del` if its value has become empty, without counting another change. Each command
+    /// calls this after it has removed elements.
     pub(crate) fn remove_if_empty(&mut self, key: &[u8]) -> bool {
         let (hash, found) = self.find(key);
-        let Some(handle) = found.filter(|&handle| self.state.dbs[self.db].items[handle].value.is_empty()) else {
+        let Some(handle) = found else { return false };
+        if !self.state.dbs[self.db].items[handle].value.is_empty() {
+            self.elements_removed(handle);
             return false;
-        };
+        }
         self.remove_item(hash, handle, HoldEnd::Released);
         self.recorder.write(hash);
         self.recorder.record(self.db, key, Some(DELETED), ChangeKind::Modified);
@@ -327,10 +336,15 @@ impl DbHandle<'_> {
     /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
     /// caller must delete the key instead. Records no event and no change.
     pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
+        self.set_deadline_by(key, deadline, Renewer::Anyone)
+    }
+
+    /// [`DbHandle::set_deadline`] for a command that knows more about the key.
+    pub(crate) fn set_deadline_by(&mut self, key: &[u8], deadline: Deadline, by: Renewer) -> bool {
         let (_, found) = self.find(key);
         if let Some(handle) = found {
             self.watch_deadline(handle);
-            self.set_item_deadline(handle, deadline, Renewer::Anyone);
+            self.set_item_deadline(handle, deadline, by);
         }
         found.is_some()
     }
@@ -340,10 +354,8 @@ impl DbHandle<'_> {
         let (_, found) = self.find(key);
         found.is_some_and(|handle| {
             self.capture_before_change(handle);
-            if self.db_mut().items[handle].lease.origin() != StringOrigin::Nx {
-                self.end_hold(handle, HoldEnd::Released);
-            }
             let had_deadline = self.db_mut().clear_deadline(handle);
+            self.deadline_removed(handle);
             self.recorder.has_removed_deadline |= had_deadline;
             self.restore_session_lease(handle);
             had_deadline
@@ -492,8 +504,8 @@ impl DbHandle<'_> {
         self.record_replaced(&[db]);
         self.recorder.record(db, b"", None, ChangeKind::Flushed);
         // Each string of `SET .. NX` may be a lock.
-        let lock_count = self.state.dbs[db].lock_count + self.state.dbs[db].unlisted_nx_count;
-        self.report(|events| events.flushed(db, lock_count));
+        let Db { lock_count, unlisted_nx_count, .. } = self.state.dbs[db];
+        self.report(|events| events.flushed(db, lock_count, lock_count + unlisted_nx_count));
         let dropped = self.state.take_db(db, now);
         let count = dropped.len();
         if count > 0 {

@@ -99,7 +99,7 @@ impl Db {
         let may_be_lock = item.lease.is_lock()
             || item.lease.is_candidate()
             || self.tokens.get(handle).is_some()
-            || self.contention.has_note(handle)
+            || self.marked.get(handle).is_some()
             || self.announced_locks.contains(handle)
             || self.watched.as_ref().is_some_and(|watched| watched.knows(handle))
             || belongs_to_lock(item.key.as_bytes());

@@ -235,7 +235,7 @@ impl DbHandle<'_> {
         database.tokens.get(handle).is_some()
             || database.announced_locks.contains(handle)
             || self.state.declarations(&self.recorder.locks.names).protect(item.key, item.value)
-            || self.recorder.observed().is_proven_lock(item)
+            || self.recorder.locks.is_proven_lock(item)
     }
 
     /// Deletes an item and logs that. Returns its size.

@@ -10,8 +10,8 @@ use crate::base::histogram::Histogram;
 use crate::base::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::stream::BlockLimits;
+use crate::lock::learned::KnownLocks;
 use crate::lock::libraries::announcements::Announcements;
-use crate::lock::view::activity::LockActivity;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Position};
@@ -209,8 +209,8 @@ pub(crate) struct Recorder {
     pub(crate) is_scripted: bool,
     /// Whether a transaction after WATCH runs. Its plain writes have a condition, so they may take a lock.
     pub(crate) is_watched: bool,
-    /// What happened to locks.
-    pub(crate) locks: LockActivity,
+    /// Which names are locks.
+    pub(crate) locks: KnownLocks,
     pub(crate) lock_records: LockRecords,
     /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
     pub(crate) observation: Option<Box<Observation>>,
@@ -279,7 +279,7 @@ impl Recorder {
             elapsed_ms: 0,
             is_scripted: false,
             is_watched: false,
-            locks: LockActivity::default(),
+            locks: KnownLocks::default(),
             lock_records: LockRecords::default(),
             observation: None,
             holders: None,

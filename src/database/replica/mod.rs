@@ -277,7 +277,7 @@ impl Replica {
 /// Finds the keys that are locks: entries do not know `lock-names`.
 fn find_locks(state: &mut State, recorder: &Recorder, now: Millis) {
     let mut cursor = LockCursor::default();
-    while state.recheck_observed_locks(&mut cursor, usize::MAX, recorder, now) {}
+    while state.recheck_locks(&mut cursor, usize::MAX, recorder, now) {}
 }
 
 #[cfg(test)]

@@ -23,10 +23,11 @@ mod tests;
 
 use super::Name;
 use super::claim::{Claim, Order};
+use super::exclusive_owner;
+use super::format::Format;
 use super::format::native::owners;
 use super::format::readers::as_shared;
 use super::format::redisson::WRITER_SUFFIX;
-use super::format::{Format, Kind, LockKind};
 use super::nesting::enclosing_owners;
 use super::quoted;
 use crate::base::limits::DEADLOCK_WAITS_SHOWN_MAX;
@@ -160,15 +161,15 @@ impl WaitGraph {
         self.read_locks += 1;
         self.steps += 1;
         let Some(value) = value_of(*db, key) else { return true };
-        let kind = Format::if_hash(value).map(|format| format.kind);
+        let format = Format::if_hash(value);
         let is_shared = as_shared(value).is_some();
         match value {
             Value::String(owner) => self.add_hold(index, owner.scalar().bytes(&mut IntBuffer::new())),
-            Value::Hash(hash) if kind.is_some() => {
+            Value::Hash(hash) if format.is_some() => {
+                let suffix = format.and_then(|format| format.owner_suffix);
                 self.steps += hash.len();
                 for (owner, _) in owners(hash) {
-                    let thread =
-                        owner.strip_suffix(WRITER_SUFFIX).filter(|_| kind == Some(Kind::Public(LockKind::Write)));
+                    let thread = suffix.and_then(|suffix| owner.strip_suffix(suffix));
                     self.add_hold(index, thread.unwrap_or(owner));
                 }
             }
@@ -182,8 +183,7 @@ impl WaitGraph {
         for need in needs.iter().filter(|_| !holders.is_empty()) {
             let need = &mut self.needs[*need];
             let node @ WaitNode { wait, .. } = &self.waits[need.wait];
-            let has_mode =
-                if wait.claim.mode.is_shared() { is_shared } else { kind == Some(Kind::Public(LockKind::Lock)) };
+            let has_mode = if wait.claim.mode.is_shared() { is_shared } else { exclusive_owner(value).is_some() };
             if wait.order.is_some() && has_mode && holders.binary_search(&node.owner()).is_ok() {
                 need.tolerated_holds = None;
             } else if !is_shared {

@@ -1,14 +1,15 @@
 //! [`Lock`]: a key together with the keys beside it, read as its [format](super::Format) says.
 
-use super::native::is_valid_owner;
-use super::{Content, Format, Release, Sharing, readers, unknown};
+use super::redisson::group::FIELDS_PER_LOCK;
+use super::{Content, Format, Owners, Release, Sharing, readers};
+use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::lock::lease_info::{LeaseInfo, NEVER};
 use crate::lock::marks::HoldNote;
 use crate::lock::tokens::Token;
-use crate::lock::view::owner::OwnerSource;
 use crate::lock::{HoldId, StringOrigin};
+use ahash::AHashSet;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
@@ -22,6 +23,7 @@ pub(crate) trait Keys {
     fn by_id(&self, id: HoldId) -> Option<HeldLock<'_>>;
     /// The fencing token that LOCK has given to a key.
     fn token(&self, db: usize, key: &[u8]) -> Option<Token>;
+    fn origin(&self, db: usize, key: &[u8]) -> StringOrigin;
     fn note(&self, db: usize, key: &[u8]) -> Option<HoldNote>;
     /// Unix time minus server time.
     fn wall_offset_ms(&self) -> i64;
@@ -52,6 +54,11 @@ impl HeldLock<'_> {
     pub(crate) fn is_nx(&self) -> bool {
         self.lease.origin() == StringOrigin::Nx
     }
+
+    /// Whether the key was taken as locks are: with a deadline, or by `SET .. NX`.
+    pub(crate) fn was_taken(&self) -> bool {
+        self.deadline != NEVER || self.is_nx()
+    }
 }
 
 /// What one owner has of a lock.
@@ -78,13 +85,12 @@ pub(crate) struct Lock<'a> {
 
 impl<'a> Lock<'a> {
     pub(crate) fn format(self) -> Option<&'static Format> {
-        Format::of(self.item.value, self.item.lease.origin())
+        Format::of(self)
     }
 
-    /// The format, if anything suggests that the key is a lock. A hash in the format of a lock needs no deadline.
+    /// The format, if anything suggests that the key is a lock.
     pub(crate) fn shown_format(self) -> Option<&'static Format> {
-        let HeldLock { lease, value, .. } = self.item;
-        self.format().filter(|_| lease.is_lock() || lease.is_candidate() || Format::if_hash(value).is_some())
+        self.format().filter(|_| self.item.lease.is_lock() || self.item.lease.is_candidate())
     }
 
     /// Another key of the same database.
@@ -92,35 +98,76 @@ impl<'a> Lock<'a> {
         self.keys.living(self.item.db, key, self.now)
     }
 
-    /// The holds of the first 1,000 owners, oldest first.
-    ///
-    /// An owner whose own lease has ended stays in the value of a busy lock, but holds nothing. If that applies to all
-    /// of them, the key alone keeps others out, so they have its lease.
+    /// The key with the lease of one of its owners, which ends at this Unix time; `None` if that has passed.
+    pub(super) fn until_unix_ms(self, unix_ms: i64) -> Option<HeldLock<'a>> {
+        let end = Millis(unix_ms.saturating_sub(self.keys.wall_offset_ms()));
+        let deadline = Deadline { at: end.min(self.item.deadline.at), wall: false };
+        (end >= self.now).then_some(HeldLock { deadline, ..self.item })
+    }
+
+    /// The holds of the first 1,000 owners, oldest first. An owner whose own lease has ended stays in the value of a
+    /// busy lock, but holds nothing.
     pub(crate) fn holds(self) -> Vec<Hold<'a>> {
+        self.holds_from(0)
+    }
+
+    /// [`Lock::holds`], for the owners after the first `skipped`.
+    pub(crate) fn holds_from(self, skipped: usize) -> Vec<Hold<'a>> {
         let Some(format) = self.format() else { return Vec::new() };
-        let owners = (format.owners)(self.item.value);
+        let mut holds = self.living(format, (format.owners)(self.item.value, skipped));
+        holds.sort_by_key(|hold| Reverse(hold.item.lease.age_ms(self.now)));
+        holds
+    }
+
+    /// What to skip for the owners after those of [`Lock::holds_from`]; `None` if there are no more.
+    pub(crate) fn next_page(self, skipped: usize) -> Option<usize> {
+        let elements_per_owner = match self.format()?.sharing {
+            Sharing::Exclusive => return None,
+            Sharing::Readers => 1,
+            Sharing::Group => FIELDS_PER_LOCK,
+        };
+        let next = skipped.saturating_add(LOCK_OWNERS_MAX);
+        (self.item.value.len().div_ceil(elements_per_owner) > next).then_some(next)
+    }
+
+    /// The hold of one owner. O(1), except in a group.
+    pub(crate) fn hold_of(self, owner: &'a [u8]) -> Option<Hold<'a>> {
+        let format = self.format()?;
+        let count = (format.count_of)(self.item.value, owner)?;
+        self.living(format, vec![(owner.into(), count)]).pop()
+    }
+
+    fn living(self, format: &Format, owners: Owners<'a>) -> Vec<Hold<'a>> {
         let is_shared = format.sharing != Sharing::Exclusive;
-        let is_exact = owners.len() == 1 && format.sharing != Sharing::Group;
-        let with_lease_of_key = |(owner, count)| Hold { owner, count, is_shared, item: self.item, is_exact };
-        let all: Vec<_> = owners.into_iter().map(with_lease_of_key).collect();
-
-        let mut living = (format.living)(self, all.clone());
-        if living.is_empty() {
-            return all;
+        let is_exact = !is_shared || self.item.value.len() == 1;
+        let holds =
+            owners.into_iter().map(|(owner, count)| Hold { owner, count, is_shared, item: self.item, is_exact });
+        match format.living {
+            Some(living) => living(self, holds.collect()),
+            None => holds.collect(),
         }
-        living.sort_by_key(|hold| Reverse(hold.item.lease.age_ms(self.now)));
-        living
     }
 
-    /// The key that has the age of the oldest hold. O(1) unless the lock has readers.
-    pub(crate) fn oldest(self) -> HeldLock<'a> {
-        let has_readers = readers::as_shared(self.item.value).is_some();
-        has_readers.then(|| self.holds().first().map(|hold| hold.item)).flatten().unwrap_or(self.item)
+    /// What stands for the holder if the key alone keeps others out: its format is unknown, or all leases in it have
+    /// ended. That hold has an empty owner, and only an operator ends it.
+    pub(crate) fn hold_without_owner(self) -> Option<Hold<'a>> {
+        let is_held = self.format()?.content != Content::Count && self.next_page(0).is_none();
+        let hold = Hold { owner: Cow::default(), count: 0, is_shared: false, item: self.item, is_exact: true };
+        (is_held && self.holds().is_empty()).then_some(hold)
     }
 
-    /// How long the lock has had its oldest present holder.
+    /// Returns whether the value still names an owner, whatever its lease. Each answer is O(1) for the first 1,000.
+    pub(crate) fn owner_filter(self) -> impl Fn(&[u8]) -> bool {
+        let (format, value, has_more) = (self.format(), self.item.value, self.next_page(0).is_some());
+        let first = format.into_iter().flat_map(|format| (format.owners)(value, 0));
+        let first: AHashSet<_> = first.map(|(owner, _)| owner).collect();
+        move |owner| first.contains(owner) || has_more && format.and_then(|it| (it.count_of)(value, owner)).is_some()
+    }
+
+    /// How long the lock has had its oldest present holder. O(1) unless the lock has readers.
     pub(crate) fn age_ms(self) -> i64 {
-        self.oldest().lease.age_ms(self.now)
+        let holds = if readers::as_shared(self.item.value).is_some() { self.holds() } else { Vec::new() };
+        holds.first().map_or(self.item, |oldest| oldest.item).lease.age_ms(self.now)
     }
 
     /// Whether the key only counts something, such as free permits, so that its age says nothing.
@@ -128,43 +175,25 @@ impl<'a> Lock<'a> {
         self.format().is_some_and(|format| format.content == Content::Count)
     }
 
-    pub(crate) fn owner_source(self) -> OwnerSource {
-        match self.format().map_or(Content::OnlyLocks, |format| format.content) {
-            Content::OnlyLocks => OwnerSource::Lock,
-            Content::MaybeString | Content::Count => OwnerSource::String(self.item.lease.origin()),
-            Content::MaybeCollection => OwnerSource::Element,
-        }
-    }
-
-    /// The format for a request that names an owner, which needs no guess about the key.
-    fn format_for_owner(self) -> &'static Format {
-        Format::of_value(self.item.value).unwrap_or(&unknown::COLLECTION)
-    }
-
-    /// Whether LOCKCHECK accepts `owner`. Only a string needs no deadline.
+    /// Whether an owner has a hold, also under the name that its library has derived.
     pub(crate) fn is_held_by(self, owner: &[u8]) -> bool {
-        let may_hold =
-            matches!(self.item.value, Value::String(_)) || self.item.deadline != NEVER && is_valid_owner(owner);
-        may_hold && (self.format_for_owner().is_holder)(self, owner)
+        let derived = || Some([owner, self.format()?.owner_suffix?].concat());
+        self.hold_of(owner).is_some() || derived().is_some_and(|owner| self.hold_of(&owner).is_some())
     }
 
     /// The fencing token of a holder; `None` if it has none.
     pub(crate) fn token(self, owner: &[u8]) -> Option<i64> {
-        (self.format_for_owner().token)(self, owner)
+        (self.format()?.token)(self, owner)
     }
 
     /// The other key on which [`Lock::is_held_by`] and [`Lock::token`] depend.
     pub(crate) fn key_beside(self, owner: &[u8]) -> Option<Vec<u8>> {
-        (self.format_for_owner().key_beside)(self.item.key, owner)
-    }
-
-    /// Whether the key is a lock even without a deadline. Otherwise UNLOCK takes such a key for data.
-    pub(crate) fn needs_no_deadline(self) -> bool {
-        self.item.is_nx() || super::redisson::has_owner_of_redisson(self.item.value)
+        (Format::of_value(self.item.value)?.key_beside)(self.item.key, owner)
     }
 
     /// What ends the hold of an owner that has not taken it with LOCK; `None` if it has none.
     pub(crate) fn release(self, owner: &[u8]) -> Option<Release> {
-        (self.format_for_owner().release)(self, owner).map(|changes| Release::new(self, changes))
+        self.hold_of(owner)?;
+        Some(Release::new(self, (self.format()?.release)(self, owner)))
     }
 }

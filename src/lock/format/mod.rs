@@ -6,7 +6,7 @@
 //! | format | value | file |
 //! |---|---|---|
 //! | LOCK | `{owner: 1, mode: lock}` | `native.rs` |
-//! | LOCK .. SHARED, Redisson's read lock | `{mode: read, owner: count, ..}`, and hold keys | `readers.rs` |
+//! | LOCK .. SHARED, Redisson's read lock | `{mode: read, owner: count, ..}` | `readers.rs`, `hold_key.rs` |
 //! | Redisson's plain, fair, spin and fenced lock | `{owner: count}` | `redisson/mod.rs` |
 //! | Redisson's write lock | `{mode: write, owner:write: count}` | `redisson/mod.rs` |
 //! | Redisson's group of locks | `{value: owner, ..}` | `redisson/group.rs` |
@@ -15,10 +15,12 @@
 //! | Spring's registry | such a string, whose end its waiters must learn | `registry.rs` |
 //! | a counter, or any small collection | no known owner | `string.rs`, `unknown.rs` |
 //!
-//! A string or a collection may just as well be data. `recognition.rs` decides which keys count as locks.
+//! [`Format::of`] says what a key is, and [`Lock::hold_of`] whether an owner holds it. The list, LOCKCHECK and UNLOCK
+//! all ask these two, so they agree. A string or a collection may just as well be data, so `recognition.rs` decides
+//! which keys count as locks.
 
 mod hold;
-mod kinds;
+pub(crate) mod hold_key;
 pub(crate) mod native;
 pub(crate) mod readers;
 pub(crate) mod recognition;
@@ -26,55 +28,49 @@ pub(crate) mod redisson;
 pub(super) mod registry;
 mod release;
 mod string;
-pub(crate) mod symfony;
+pub(super) mod symfony;
 #[cfg(test)]
 mod tests;
 mod unknown;
 
 pub(crate) use hold::HeldLock;
 pub(crate) use hold::{Hold, Keys, Lock};
-pub(crate) use kinds::{Holders, LockKind, holders, is_lock};
-pub(crate) use release::{Change, Release, release_command};
+pub(crate) use release::{Change, Release};
 
-use super::StringOrigin;
-use crate::data_types::value::{Hash, IntBuffer, Scalar, Value};
-use native::{Holder, MODE};
+use crate::data_types::value::{Hash, Scalar, Value};
+use native::{MODE, Mode};
 use redisson::{group, is_redisson_owner};
 use std::borrow::Cow;
 
-/// The first 1,000 owners of a lock, each with the number of times that it holds the lock.
+/// Up to 1,000 owners of a lock, each with the number of times that it holds the lock.
 pub(crate) type Owners<'a> = Vec<(Cow<'a, [u8]>, i64)>;
 
 /// The description of one format.
 pub(crate) struct Format {
-    pub(in crate::lock) kind: Kind,
+    /// The name in the replies of LOCKS. Without one, the type of the value stands for the format.
+    kind: Option<&'static str>,
     pub(in crate::lock) sharing: Sharing,
     pub(in crate::lock) content: Content,
     pub(in crate::lock) renewal: Renewal,
     /// Whether the [watchdog](super::watchdog) may extend a hash of this format. For a string, its origin decides.
     pub(in crate::lock) is_extendable: bool,
-    /// The owners that the value names, whether or not their leases have ended.
-    pub(in crate::lock) owners: fn(&Value) -> Owners<'_>,
-    /// Gives each hold its own age, client and lease, if the key of the lock does not have them. Leaves out those whose
-    /// lease has ended.
-    living: for<'a> fn(Lock<'a>, Vec<Hold<'a>>) -> Vec<Hold<'a>>,
-    /// Whether LOCKCHECK accepts this owner.
-    is_holder: fn(Lock<'_>, &[u8]) -> bool,
+    /// Whether only a key with a deadline is certainly in this format, because data may look like it.
+    needs_deadline: bool,
+    /// The owners that the value names, whether or not their leases have ended. Skips this many.
+    pub(in crate::lock) owners: fn(&Value, usize) -> Owners<'_>,
+    /// How often the value says that this owner holds the lock; `None` if it does not name the owner.
+    count_of: fn(&Value, &[u8]) -> Option<i64>,
+    /// Gives each hold its own age, client and lease, and leaves out those whose lease has ended. `None` if the key of
+    /// the lock has all that.
+    living: Option<for<'a> fn(Lock<'a>, Vec<Hold<'a>>) -> Vec<Hold<'a>>>,
+    /// What the library appends to the owner that an application knows.
+    pub(in crate::lock) owner_suffix: Option<&'static [u8]>,
     /// The fencing token of this holder.
     token: fn(Lock<'_>, &[u8]) -> Option<i64>,
-    /// The other key that `is_holder` and `token` read, for the key of the lock and an owner.
+    /// The other key that `living` or `token` reads, for the key of the lock and an owner.
     key_beside: fn(&[u8], &[u8]) -> Option<Vec<u8>>,
-    /// The changes with which the library would end all holds of this owner; `None` if it has none.
-    release: fn(Lock<'_>, &[u8]) -> Option<Vec<Change>>,
-}
-
-/// The name of a format in the replies of LOCKS.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::lock) enum Kind {
-    Public(LockKind),
-    Other(&'static str),
-    /// The type of the value stands for a format without known owners.
-    TypeName,
+    /// The changes with which the library would end the hold of this owner, which has one.
+    release: fn(Lock<'_>, &[u8]) -> Vec<Change>,
 }
 
 /// How many holds one key has.
@@ -110,55 +106,67 @@ pub(in crate::lock) enum Renewal {
 impl Format {
     /// The defaults: one owner, whose release deletes the key.
     const SOLE_OWNER: Self = Self {
-        kind: Kind::TypeName,
+        kind: None,
         sharing: Sharing::Exclusive,
         content: Content::OnlyLocks,
         renewal: Renewal::ByHolder,
         is_extendable: false,
-        owners: |_| Owners::new(),
-        living: |_, holds| holds,
-        is_holder: is_sole_owner,
+        needs_deadline: true,
+        owners: |_, _| Owners::new(),
+        count_of: |_, _| None,
+        living: None,
+        owner_suffix: None,
         token: |lock, _| lock.keys.token(lock.item.db, lock.item.key).map(|token| token.number as i64),
         key_beside: |_, _| None,
-        release: |lock, owner| is_sole_owner(lock, owner).then(|| vec![Change::DeleteLock]),
+        release: |_, _| vec![Change::DeleteLock],
     };
 
-    /// The format of a key with this value and origin. `None` for a large collection without a known format, and for a
-    /// hash whose last owner a script has just removed.
-    pub(crate) fn of(value: &Value, origin: StringOrigin) -> Option<&'static Self> {
-        match value {
-            Value::String(string) if string::is_counter(string, origin) => Some(&string::COUNTER),
-            _ => Self::of_value(value),
+    /// The format of a key, if it is a lock. `None` for a large collection without a known format, and for a hash whose
+    /// last owner a script has just removed.
+    fn of(lock: Lock<'_>) -> Option<&'static Self> {
+        Self::known(lock).or_else(|| unknown::format_of(lock.item.value))
+    }
+
+    /// [`Format::of_known_value`], corrected by what else the keyspace knows.
+    #[inline]
+    fn known(lock: Lock<'_>) -> Option<&'static Self> {
+        match Self::of_known_value(lock.item.value)? {
+            _ if string::is_counter(lock) => Some(&string::COUNTER),
+            format if std::ptr::eq(format, &readers::SHARED) && !readers::has_first_hold_key(lock) => None,
+            format => Some(format),
         }
     }
 
-    /// Like [`Format::of`], but takes each string for an owner.
-    pub(crate) fn of_value(value: &Value) -> Option<&'static Self> {
-        let known = match value {
+    #[inline]
+    fn of_known_value(value: &Value) -> Option<&'static Self> {
+        match value {
             Value::String(_) => Some(&string::STRING),
             Value::Hash(hash) => Self::of_hash(hash),
             Value::SortedSet(set) => symfony::format_of(set),
             _ => None,
-        };
-        known.or_else(|| unknown::may_be_lock(value).then_some(&unknown::COLLECTION))
+        }
+    }
+
+    /// Like [`Format::of`], as far as the value alone says. So it takes each string for an owner.
+    pub(crate) fn of_value(value: &Value) -> Option<&'static Self> {
+        Self::of_known_value(value).or_else(|| unknown::format_of(value))
     }
 
     /// The format of a hash that can only be a lock. O(1), because each hash that gets a deadline comes here.
     pub(in crate::lock) fn of_hash(hash: &Hash) -> Option<&'static Self> {
         let mut pairs = hash.iter();
-        let (owner, mode) = match (pairs.next()?, pairs.next()) {
+        let ((owner, count), mode) = match (pairs.next()?, pairs.next()) {
             ((owner, _), None) => return is_redisson_owner(owner).then_some(&redisson::PLAIN),
-            ((MODE, mode), Some((owner, _))) | ((owner, _), Some((MODE, mode))) => (owner, mode),
+            ((MODE, mode), Some(holder)) | (holder, Some((MODE, mode))) => (holder, mode),
             (first, _) if group::has_pair(hash, first) => return Some(&group::GROUP),
-            ((owner, _), _) => (owner, hash.get(MODE)?),
+            (holder, _) => (holder, hash.get(MODE)?),
         };
 
-        match mode.bytes(&mut IntBuffer::new()) {
-            b"lock" => Some(&native::LOCK),
-            b"read" if is_redisson_owner(owner) => Some(&readers::READ),
-            b"read" if hash.get(owner)?.as_int() == Some(1) => Some(&readers::SHARED),
-            b"write" if is_redisson_owner(owner) => Some(&redisson::WRITE),
-            _ => None,
+        match Mode::parse(mode)? {
+            Mode::Lock => native::is_lock(hash, count).then_some(&native::LOCK),
+            Mode::Read if is_redisson_owner(owner) => Some(&readers::READ),
+            Mode::Read => (count.as_int() == Some(1)).then_some(&readers::SHARED),
+            Mode::Write => is_redisson_owner(owner).then_some(&redisson::WRITE),
         }
     }
 
@@ -169,16 +177,8 @@ impl Format {
 
     /// The name in the replies of LOCKS.
     pub(crate) fn name(&self, value: &Value) -> &'static str {
-        match self.kind {
-            Kind::Public(kind) => kind.name(),
-            Kind::Other(name) => name,
-            Kind::TypeName => value.type_name(),
-        }
+        self.kind.unwrap_or(value.type_name())
     }
-}
-
-fn is_sole_owner(lock: Lock<'_>, owner: &[u8]) -> bool {
-    matches!(Holder::of(lock.item.value, owner), Some(Holder::Owner | Holder::OwnerInOtherFormat))
 }
 
 /// The first owner that a value names, if it is read as a lock.
@@ -186,9 +186,9 @@ pub(crate) fn first_owner(value: &Value) -> Option<Cow<'_, [u8]>> {
     named_owners(value).into_iter().next().map(|(owner, _)| owner)
 }
 
-/// All owners that a value names, if it is read as a lock.
+/// The first 1,000 owners that a value names, if it is read as a lock.
 pub(crate) fn named_owners(value: &Value) -> Owners<'_> {
-    Format::of_value(value).map_or_else(Owners::new, |format| (format.owners)(value))
+    Format::of_value(value).map_or_else(Owners::new, |format| (format.owners)(value, 0))
 }
 
 /// The owner of a string, of an exclusive lock of LOCK, or of Redisson's plain lock; and whether it has counted its
@@ -209,7 +209,7 @@ pub(in crate::lock) fn sole_owner(value: &Value) -> Option<(Scalar<'_>, bool)> {
 pub(crate) fn is_renewed_for_others(key: &[u8], value: &Value) -> bool {
     match value {
         Value::Hash(hash) => Format::of_hash(hash).is_some_and(|format| format.sharing != Sharing::Exclusive),
-        _ => readers::is_hold_key(key),
+        _ => hold_key::is_hold_key(key),
     }
 }
 

@@ -1,69 +1,77 @@
-//! The lock of LOCK: the hash `{owner: 1, mode: lock}` with a deadline.
+//! The lock of LOCK: the hash `{owner: 1, mode: lock}` with a deadline, and nothing else.
 //!
 //! Redisson stores its locks as such hashes too, so the two exclude each other. Because of the mode, Redisson does not
 //! take this one for a read or write lock. LOCK .. SHARED has the format of Redisson's [readers](super::readers).
 
-use super::{Format, Kind, Lock, LockKind, Owners};
+use super::{Format, Owners};
 use crate::base::limits::LOCK_OWNERS_MAX;
-use crate::data_types::value::{Hash, IntBuffer, Value};
+use crate::data_types::value::{Hash, Scalar, Value};
 
 /// The field that is no owner.
 pub(in crate::lock) const MODE: &[u8] = b"mode";
 
-pub(super) static LOCK: Format = Format { kind: Kind::Public(LockKind::Lock), ..HASH_OF_OWNERS };
+/// The value of that field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Lock,
+    Read,
+    Write,
+}
+
+impl Mode {
+    #[inline]
+    pub(super) fn parse(value: Scalar<'_>) -> Option<Self> {
+        match value {
+            Scalar::Bytes(b"lock") => Some(Self::Lock),
+            Scalar::Bytes(b"read") => Some(Self::Read),
+            Scalar::Bytes(b"write") => Some(Self::Write),
+            _ => None,
+        }
+    }
+}
+
+pub(super) static LOCK: Format = Format { kind: Some("lock"), ..HASH_OF_OWNERS };
 
 /// What the formats have in common whose fields are owners.
 pub(super) const HASH_OF_OWNERS: Format =
-    Format { owners: owners_in_fields, is_holder: has_field, ..Format::SOLE_OWNER };
+    Format { owners: owners_in_fields, count_of: count_in_field, ..Format::SOLE_OWNER };
 
 /// The owners in the hash of a lock, each with the number of times that it holds the lock.
 pub(crate) fn owners(hash: &Hash) -> impl Iterator<Item = (&[u8], i64)> {
     hash.iter().filter(|(field, _)| *field != MODE).map(|(owner, count)| (owner, count.as_int().unwrap_or(0)))
 }
 
-fn owners_in_fields(value: &Value) -> Owners<'_> {
+fn owners_in_fields(value: &Value, skipped: usize) -> Owners<'_> {
     let Value::Hash(hash) = value else { return Owners::new() };
-    owners(hash).take(LOCK_OWNERS_MAX).map(|(owner, count)| (owner.into(), count)).collect()
+    owners(hash).skip(skipped).take(LOCK_OWNERS_MAX).map(|(owner, count)| (owner.into(), count)).collect()
 }
 
-pub(super) fn has_field(lock: Lock<'_>, owner: &[u8]) -> bool {
-    matches!(lock.item.value, Value::Hash(hash) if hash.contains(owner))
+pub(super) fn count_in_field(value: &Value, owner: &[u8]) -> Option<i64> {
+    let Value::Hash(hash) = value else { return None };
+    hash.get(owner).filter(|_| owner != MODE).map(|count| count.as_int().unwrap_or(0))
 }
 
-/// The holder of a lock, seen from one owner.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holder {
-    /// The lock is free: the key is missing.
-    None,
-    /// This owner, which took the lock with LOCK.
-    Owner,
-    /// This owner, which took the lock with Redisson or SET NX.
-    OwnerInOtherFormat,
-    /// Another owner, or several.
-    OtherOwner,
+/// Whether LOCK has stored a hash in which [`Mode::Lock`] stands beside an owner with this `count`. The deadline of a
+/// field could end a hold before its lease.
+#[inline]
+pub(super) fn is_lock(hash: &Hash, count: Scalar<'_>) -> bool {
+    count.as_int() == Some(1) && hash.len() == 2 && !hash.has_deadlines()
 }
 
-/// Whether an owner can have this name: it is not empty, and not the name of the other field of the hash.
+/// The owner of a value in the format [`LOCK`]; `None` for other values.
+#[inline]
+pub(crate) fn exclusive_owner(value: &Value) -> Option<&[u8]> {
+    let Value::Hash(hash) = value else { return None };
+    let mut pairs = hash.iter();
+    let (((owner, count), (MODE, mode)) | ((MODE, mode), (owner, count))) = (pairs.next()?, pairs.next()?) else {
+        return None;
+    };
+    (Mode::parse(mode) == Some(Mode::Lock) && is_lock(hash, count)).then_some(owner)
+}
+
+/// Whether an owner of LOCK can have this name: it is not empty, and not the name of the other field of the hash.
 pub(crate) fn is_valid_owner(owner: &[u8]) -> bool {
     !owner.is_empty() && owner != MODE
-}
-
-impl Holder {
-    /// Compares the holder of a key that has `value` and a deadline with `owner`; `None` if the value is data.
-    pub(crate) fn of(value: &Value, owner: &[u8]) -> Option<Self> {
-        Some(match value {
-            // The deadline of a field could end a hold before its lease.
-            Value::Hash(hash) if hash.contains(owner) && !hash.has_deadlines() => match hash.get(MODE) {
-                Some(mode) if mode.bytes(&mut IntBuffer::new()) == b"lock" => Self::Owner,
-                // A read lock may have several owners.
-                _ if hash.iter().all(|(field, _)| field == owner || field == MODE) => Self::OwnerInOtherFormat,
-                _ => Self::OtherOwner,
-            },
-            Value::String(string) if string.scalar() == *owner => Self::OwnerInOtherFormat,
-            Value::Hash(_) | Value::String(_) => Self::OtherOwner,
-            _ => return None,
-        })
-    }
 }
 
 /// The fields and values of the hash that LOCK stores for `owner`.

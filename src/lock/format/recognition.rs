@@ -3,10 +3,10 @@
 //! The view may guess, because a wrong label harms nobody. The reserve and eviction must not: they go only by the
 //! format of a key, by the names that an operator has listed, and by releases that compare an owner.
 
-use super::redisson::PERMITS_SUFFIX;
+use super::redisson::{PERMITS_SUFFIX, is_token_counter};
 use super::registry::is_registry_lock;
 use super::unknown::is_small;
-use super::{Content, Format, HeldLock, symfony};
+use super::{Content, Format, HeldLock, Lock, string, symfony};
 use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
 use crate::lock::lease_info::{LeaseInfo, NEVER};
@@ -14,44 +14,62 @@ use crate::lock::libraries::key_names;
 use crate::lock::watchdog::Rules;
 use crate::lock::{Certainty, LockNames, Shape, StringOrigin, belongs_to_lock, is_auxiliary_string};
 
-/// Whether the view shows a key that has a deadline, or that `SET .. NX` created: its format is that of a lock, or it
-/// is small and has the name of one. O(length of the key).
+/// Whether its format or its name makes a key a lock. The answer depends on no earlier request, so it may decide a
+/// reply. O(length of the key).
 #[inline]
-pub(crate) fn is_shown(key: &[u8], value: &Value, origin: StringOrigin, names: &LockNames) -> bool {
-    match value {
-        _ if names.excludes(key) => false,
-        // A condition or a script suggests a lock, so `redlock:1` is enough then.
-        Value::String(owner) => {
-            let shape = if origin == StringOrigin::Plain { Shape::Small } else { Shape::Token };
-            names.may_be_lock(key, shape) && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
-        }
-        Value::Hash(hash) if Format::of_hash(hash).is_some() => true,
-        _ => is_collection_shown(key, value, names),
-    }
+pub(crate) fn is_lock(lock: Lock<'_>, names: &LockNames) -> bool {
+    let HeldLock { key, value, lease, deadline, .. } = lock.item;
+    let Value::String(owner) = value else {
+        let is_proof = |it: &Format| it.content == Content::OnlyLocks && (deadline != NEVER || !it.needs_deadline);
+        return Format::known(lock).is_some_and(is_proof) || is_named_collection(key, value, names);
+    };
+
+    // A condition or a script suggests a lock, so `redlock:1` is enough then.
+    let shape = if lease.origin() == StringOrigin::Plain { Shape::Small } else { Shape::Token };
+    names.may_be_lock(key, shape)
+        && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
+        && (lock.item.is_nx() || !string::is_counter(lock) && !is_token_counter(key))
 }
 
 #[inline(never)]
-fn is_collection_shown(key: &[u8], value: &Value, names: &LockNames) -> bool {
-    if let Value::SortedSet(set) = value {
-        if symfony::format_of(set).is_some_and(|format| format.content == Content::OnlyLocks) {
-            return true;
-        }
-        if key.ends_with(PERMITS_SUFFIX) && key.contains(&b'{') {
-            return false;
-        }
-    }
-    names.may_be_lock(key, Shape::Small) && is_small(value) && !key_names::is_auxiliary(key)
+fn is_named_collection(key: &[u8], value: &Value, names: &LockNames) -> bool {
+    let has_permits = || matches!(value, Value::SortedSet(_)) && key.ends_with(PERMITS_SUFFIX) && key.contains(&b'{');
+    names.may_be_lock(key, Shape::Small) && is_small(value) && !key_names::is_auxiliary(key) && !has_permits()
 }
 
-/// Whether its format or `lock-names` makes a key in the view certainly a lock.
-pub(in crate::lock) fn is_declared(key: &[u8], value: &Value, names: &LockNames) -> bool {
-    let has_format = match value {
-        Value::String(_) => false,
-        Value::Hash(hash) if Format::of_hash(hash).is_some() => true,
-        // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
-        _ => !names.may_be_lock(key, Shape::Small),
+/// Whether a value may make its key a lock, whatever the name. O(1).
+pub(crate) fn has_lock_format(value: &Value) -> bool {
+    Format::if_hash(value).is_some()
+}
+
+/// [`is_lock`], unless an operator has hidden the key from the view.
+#[inline]
+pub(crate) fn is_shown(lock: Lock<'_>, names: &LockNames) -> bool {
+    !names.excludes(lock.item.key) && is_lock(lock, names)
+}
+
+/// Whether UNLOCK looks for an owner in this key. A string or a single field that was taken like a lock needs no name,
+/// because the request knows all that the key contains.
+pub(crate) fn may_have_owner(lock: Lock<'_>, names: &LockNames) -> bool {
+    let is_only_owner = match lock.item.value {
+        Value::Hash(hash) => hash.len() == 1,
+        value => matches!(value, Value::String(_)),
     };
-    names.classify(key, if has_format { Shape::Lock } else { Shape::Token }) == Certainty::Certain
+    is_only_owner && lock.item.was_taken() || is_lock(lock, names)
+}
+
+/// Whether its format or `lock-names` makes a key in the view certainly a lock. Data have the word `lock` in their
+/// names too, so a key without a deadline needs more: a pattern of its own, or a client that `has_tried` to take it.
+pub(in crate::lock) fn is_declared(item: HeldLock<'_>, has_tried: bool, names: &LockNames) -> bool {
+    let shape = match item.value {
+        Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
+        _ if !item.was_taken() && !has_tried => Shape::Unproven,
+        Value::String(_) => Shape::Token,
+        // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
+        _ if !names.may_be_lock(item.key, Shape::Small) => Shape::Lock,
+        _ => Shape::Token,
+    };
+    names.classify(item.key, shape) == Certainty::Certain
 }
 
 #[inline]

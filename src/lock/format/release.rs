@@ -1,6 +1,6 @@
 //! [`Release`]: what ending one hold changes.
 
-use super::{Kind, Lock, readers, symfony};
+use super::{Lock, hold_key, readers};
 use crate::base::time::Millis;
 
 /// One step of a release.
@@ -14,6 +14,18 @@ pub(crate) enum Change {
     SetField([&'static [u8]; 2]),
     /// Lets the lock end with the longest of the remaining leases.
     ExpireAt(Millis),
+    /// Removes a member from a sorted set.
+    RemoveMember {
+        key: Vec<u8>,
+        member: Vec<u8>,
+    },
+    /// Removes the first such element from a list.
+    RemoveElement {
+        key: Vec<u8>,
+        element: Vec<u8>,
+    },
+    /// Pushes an element onto a new list that soon expires, for a waiter that is blocked on it.
+    Signal(Vec<u8>),
     /// Wakes the waiters although the key remains, because some of them can enter now.
     Wake,
 }
@@ -26,22 +38,14 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    pub(super) fn new(lock: Lock<'_>, changes: Vec<Change>) -> Self {
+    pub(crate) fn new(lock: Lock<'_>, changes: Vec<Change>) -> Self {
         let is_hold = lock.item.lease.has_begun() && readers::as_shared(lock.item.value).is_none();
         let deletes_hold = changes.iter().any(|change| match change {
             Change::DeleteLock => is_hold,
-            Change::DeleteHoldKey(name) => readers::is_hold_key(name),
+            Change::RemoveMember { .. } => is_hold && lock.item.value.len() == 1,
+            Change::DeleteHoldKey(name) => hold_key::is_hold_key(name),
             _ => false,
         });
         Self { changes, deletes_hold }
-    }
-}
-
-/// The words before the key and the owner in the request that releases a hold. `kind` is the name of its format in the
-/// replies of LOCKS. The reply is 1 if the hold was released, and otherwise 0.
-pub(crate) fn release_command(kind: &[u8]) -> &'static [&'static [u8]] {
-    match symfony::EXCLUSIVE.kind {
-        Kind::Other(name) if name.as_bytes() == kind => &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"],
-        _ => &[b"UNLOCK"],
     }
 }

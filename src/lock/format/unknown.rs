@@ -1,25 +1,32 @@
 //! A small collection that only its name makes a lock.
 
 use super::native::MODE;
-use super::{Content, Format, Owners};
+use super::{Content, Format};
 use crate::base::limits::{NAMED_LOCK_BYTES_MAX, NAMED_LOCK_ELEMENTS_MAX};
 use crate::data_types::value::Value;
 
-pub(super) static COLLECTION: Format =
-    Format { content: Content::MaybeCollection, owners: counting_owner, ..Format::SOLE_OWNER };
+static COLLECTION: Format = Format {
+    content: Content::MaybeCollection,
+    owners: |value, skipped| {
+        counting_owner(value).into_iter().skip(skipped).map(|(owner, count)| (owner.into(), count)).collect()
+    },
+    count_of: |value, owner| counting_owner(value).filter(|(only, _)| *only == owner).map(|(_, count)| count),
+    ..Format::SOLE_OWNER
+};
 
 pub(super) fn is_small(collection: &Value) -> bool {
     collection.len() <= NAMED_LOCK_ELEMENTS_MAX && collection.memory_usage() <= NAMED_LOCK_BYTES_MAX
 }
 
 /// A hash without owners is the rest of a known format, because Redisson removes the last owner before the key.
-pub(super) fn may_be_lock(collection: &Value) -> bool {
-    is_small(collection) && !matches!(collection, Value::Hash(hash) if hash.iter().all(|(field, _)| field == MODE))
+pub(super) fn format_of(collection: &Value) -> Option<&'static Format> {
+    let is_rest = matches!(collection, Value::Hash(hash) if hash.iter().all(|(field, _)| field == MODE));
+    (!is_rest && is_small(collection)).then_some(&COLLECTION)
 }
 
 /// The usual reentrant lock has one field: its owner, with the number of its holds.
-fn counting_owner(value: &Value) -> Owners<'_> {
-    let Value::Hash(hash) = value else { return Owners::new() };
-    let only_field = hash.nth(0).filter(|_| hash.len() == 1);
-    only_field.and_then(|(owner, count)| Some((owner.into(), count.as_int()?))).into_iter().collect()
+fn counting_owner(value: &Value) -> Option<(&[u8], i64)> {
+    let Value::Hash(hash) = value else { return None };
+    let (owner, count) = hash.nth(0).filter(|_| hash.len() == 1)?;
+    Some((owner, count.as_int()?))
 }

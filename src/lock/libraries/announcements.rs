@@ -80,7 +80,7 @@ impl Announcements {
         for (audience, key) in std::mem::take(&mut self.0) {
             if audience == Audience::AllFairWaiters {
                 let prefix = Awaited::channel_of_fair_waiter(&key, b"");
-                wakeups.extend(channels.with_prefix(&prefix).map(|channel| Wakeup::Signal(channel.to_vec(), b"0")));
+                wakeups.extend(channels.with_prefix(prefix).map(|channel| Wakeup::Signal(channel.to_vec(), b"0")));
                 continue;
             }
             for format in Awaited::Registry.formats() {

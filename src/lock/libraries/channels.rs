@@ -154,8 +154,8 @@ impl AwaitedChannels {
         self.names.contains_key(name)
     }
 
-    pub(in crate::lock) fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
-        let names = self.names.range(Name::from(prefix)..).map(|(name, _)| &**name);
-        names.take_while(move |name| name.starts_with(prefix))
+    pub(in crate::lock) fn with_prefix(&self, prefix: Vec<u8>) -> impl Iterator<Item = &[u8]> {
+        let names = self.names.range(Name::from(&prefix[..])..).map(|(name, _)| &**name);
+        names.take_while(move |name| name.starts_with(&prefix))
     }
 }

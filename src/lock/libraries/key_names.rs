@@ -14,8 +14,10 @@ const UNIQUE_JOB_PARTS: [&[u8]; 2] = [b"uniquejobs:", b":LOCKED"];
 /// `DisableConcurrentExecution` of Hangfire appends `Class.Method`. Its data have a colon in the rest, or no dot.
 const HANGFIRE_PREFIX: &[u8] = b"{hangfire}:";
 
-/// Collections beside a lock: the signal of python-redis-lock, and the queue of Redisson's fair lock.
-const AUXILIARY_PREFIXES: [&[u8]; 3] = [b"lock-signal:", b"redisson_lock_queue:", b"redisson_lock_timeout:"];
+/// The waiters of python-redis-lock for `lock:NAME` block on the list `lock-signal:NAME`.
+const SIGNAL_PREFIX: &[u8] = b"lock-signal:";
+/// Collections beside a lock: that signal, and the queue of Redisson's fair lock.
+const AUXILIARY_PREFIXES: [&[u8]; 3] = [SIGNAL_PREFIX, b"redisson_lock_queue:", b"redisson_lock_timeout:"];
 
 /// Whether a library gives its locks this name, although it lacks the word `lock`.
 pub(in crate::lock) fn is_library_lock(key: &[u8]) -> bool {
@@ -30,6 +32,11 @@ pub(in crate::lock) fn is_library_lock(key: &[u8]) -> bool {
 /// Whether a library gives this name to a collection that is no lock.
 pub(in crate::lock) fn is_auxiliary(key: &[u8]) -> bool {
     AUXILIARY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// The list on which clients may be blocked until the lock `key` is free.
+pub(crate) fn signal_of(key: &[u8]) -> Option<Vec<u8>> {
+    Some([SIGNAL_PREFIX, key.strip_prefix(b"lock:")?].concat())
 }
 
 #[cfg(test)]

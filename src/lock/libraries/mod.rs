@@ -1,13 +1,14 @@
 //! How the clients of other lock libraries wait. [`format`](super::format) has what they store.
 //!
-//! `channels.rs` and `key_names.rs` know how these libraries name things. `waiting.rs` says who waits, `wakeups.rs` and
-//! `announcements.rs` have the messages for them, and `turns.rs` shares a lock between these clients and the queue.
+//! `channels.rs` and `key_names.rs` know how these libraries name things, and `fair_queue.rs` reads a queue that one of
+//! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, and `turns.rs` shares a lock between
+//! these clients and the queue.
 //! `token_sharing.rs` joins Redisson's tokens with ours.
 
 pub(crate) mod announcements;
 pub(crate) mod channels;
-pub(super) mod key_names;
+pub(crate) mod fair_queue;
+pub(crate) mod key_names;
 pub(crate) mod token_sharing;
 pub(super) mod turns;
-pub(crate) mod waiting;
 pub(crate) mod wakeups;

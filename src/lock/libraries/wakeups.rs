@@ -9,6 +9,7 @@
 //! `peek` returns the value of a key that has not expired.
 
 use super::channels::{Awaited, AwaitedChannels};
+use super::fair_queue::listeners;
 use crate::base::limits::{LOCK_OWNERS_MAX, SEMAPHORE_MESSAGES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::lock::format::redisson::{PERMITS_SUFFIX, fair_queue, fair_timeouts, redisson_keys, without_owner};
@@ -107,6 +108,10 @@ pub(crate) fn wakeups_of<'a>(
                 break;
             }
         }
+    } else {
+        // The order of these waiters is unknown, so all try again.
+        let waiters = listeners(channels, key).map(|owner| Awaited::channel_of_fair_waiter(key, owner));
+        signals.extend(waiters.map(|channel| (channel, &b"0"[..])));
     }
 
     let heard = signals.into_iter().filter(|(channel, _)| channels.contains(channel));

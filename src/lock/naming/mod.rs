@@ -15,6 +15,7 @@ pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
 /// The name of the keys that have no other.
 pub(super) const ANY: &[u8] = b"*";
 const UUID_BYTES: usize = 36;
+pub(crate) const JAVA_REMARK: &[u8] = b" (Java-serialized)";
 
 fn ends_segment(byte: u8) -> bool {
     matches!(byte, b':' | b'/' | b'|' | b'#' | b'=' | b',' | b' ' | b'{' | b'}')
@@ -82,7 +83,13 @@ pub(crate) fn java_text(key: &[u8]) -> Option<&[u8]> {
 
 /// A key or an owner for people to read: a Java string has a remark instead of its binary header.
 pub(crate) fn readable(key: &[u8]) -> Cow<'_, [u8]> {
-    java_text(key).map_or(key.into(), |text| [text, b" (Java-serialized)"].concat().into())
+    java_text(key).map_or(key.into(), |text| [text, JAVA_REMARK].concat().into())
+}
+
+/// The string that Java stores for a text, which may be [`readable`] already; `None` if it is too long for that form.
+pub(crate) fn java_serialized(text: &[u8]) -> Option<Vec<u8>> {
+    let text = text.strip_suffix(JAVA_REMARK).unwrap_or(text);
+    Some([JAVA_STRING_MARK, &u16::try_from(text.len()).ok()?.to_be_bytes(), text].concat())
 }
 
 /// What remains of a key that may contain a secret: the [label](label_of) of its name.

@@ -6,53 +6,28 @@
 use super::history::EndedHold;
 use super::owner::OwnerSource;
 use crate::base::histogram::Histogram;
-use crate::base::limits::EVENTS_PER_COMMAND_MAX;
-use crate::lock::NAME_BYTES_MAX;
 use crate::lock::marks::{HoldEnd, HoldNote};
-use crate::lock::names::LockNames;
 use crate::lock::usage::Evidence;
 
 /// Something that happened to one lock.
-#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyEvent {
+    pub(crate) key: Box<[u8]>,
+    /// Empty if it is unknown, as for the attempt of a script, or if a library has removed it before the key.
+    pub(crate) owner: Box<[u8]>,
+    pub(crate) what: LockEvent,
+}
+
 pub(crate) enum LockEvent {
     /// A client tried to take the lock, but another owner holds it.
-    Refused {
-        /// Its database.
-        db: usize,
-        /// Its key.
-        key: Box<[u8]>,
-        /// The owner for which the client tried. Empty if the client used a script.
-        owner: Box<[u8]>,
-    },
-    /// A client took the lock while [`LockActivity::reports_taken`] was set.
-    Taken {
-        /// Its database.
-        db: usize,
-        /// Its key.
-        key: Box<[u8]>,
-    },
+    Refused { db: usize },
+    /// The hold of the key has begun, and somebody may have waited for it.
+    Taken { db: usize },
+    /// The owner has got a lock of a group.
+    Joined { db: usize },
     /// A hold ended that was long or had waiters, that expired, or that another client ended.
-    Ended {
-        /// Its database.
-        db: usize,
-        /// Its key.
-        key: Box<[u8]>,
-        /// The owner that held the lock. Empty if Redisson has removed it before the key.
-        owner: Vec<u8>,
-        /// [`LeaseInfo::client`](crate::database::keyspace::LeaseInfo::client).
-        client: u64,
-        /// The duration of the hold.
-        held_ms: i64,
-        /// How the hold ended.
-        end: HoldEnd,
-    },
-    /// A database with locks was emptied.
-    Flushed {
-        /// The database.
-        db: usize,
-        /// The number of its locks, and of the other strings that `SET .. NX` created.
-        count: usize,
-    },
+    Ended(HoldEnd, EndDetails),
+    /// A database was emptied, with so many locks and other strings that `SET .. NX` created. This event has no key.
+    Flushed { db: usize, count: usize },
 }
 
 /// How a hold that has ended was stored.
@@ -70,7 +45,7 @@ pub(crate) enum Stored {
     Other,
 }
 
-/// What a [`LockEvent::Ended`] lacks.
+/// A hold that has ended.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EndDetails {
     pub(crate) hold: EndedHold,
@@ -82,16 +57,9 @@ pub(crate) struct EndDetails {
     pub(crate) is_by_holder: bool,
 }
 
-/// What has happened to locks since the server started. The keyspace updates it. The engine removes the events after
-/// each command and passes them on.
+/// What has happened to locks since the server started.
 #[derive(Debug, Default)]
-pub(crate) struct LockActivity {
-    /// Which names make a key a lock.
-    pub(crate) names: LockNames,
-    /// The duration from which on a hold or a wait is slow; [`i64::MAX`] if none is.
-    pub(crate) slow_ms: i64,
-    /// Whether each lock that a client takes causes an event.
-    pub(crate) reports_taken: bool,
+pub(crate) struct Totals {
     /// The number of successful attempts to take a lock.
     pub(crate) taken: u64,
     /// The number of failed attempts.
@@ -102,57 +70,12 @@ pub(crate) struct LockActivity {
     pub(crate) holds: Histogram,
     /// The durations of the waits after which a client got the lock.
     pub(crate) waits: Histogram,
-    /// The events of the running command, in order.
-    pub(crate) events: Vec<LockEvent>,
 }
 
-impl LockActivity {
-    #[cold]
-    pub(crate) fn report_taken(&mut self, db: usize, key: &[u8]) {
-        if self.accepts(key, b"") {
-            self.events.push(LockEvent::Taken { db, key: key.into() });
-        }
-    }
-
-    pub(crate) fn count_refused(&mut self, db: usize, key: &[u8], owner: &[u8]) {
-        self.refused += 1;
-        if self.accepts(key, owner) {
-            self.events.push(LockEvent::Refused { db, key: key.into(), owner: owner.into() });
-        }
-    }
-
+impl Totals {
     /// Only the expiry of a hold that `has_lease` counts. A client may let a string expire on purpose.
-    pub(crate) fn count_end(&mut self, held_ms: i64, end: HoldEnd, has_lease: bool) {
+    pub(super) fn count_end(&mut self, held_ms: i64, end: HoldEnd, has_lease: bool) {
         self.holds.record(held_ms);
         self.expired += u64::from(end == HoldEnd::Expired && has_lease);
-    }
-
-    /// Returns false if there is no room for the event.
-    pub(crate) fn report_end(&mut self, key: &[u8], owner: Vec<u8>, hold: &EndedHold, end: HoldEnd) -> bool {
-        let EndedHold { db, client, held_ms, .. } = *hold;
-        let is_accepted = self.accepts(key, &owner);
-        if is_accepted {
-            self.events.push(LockEvent::Ended { db, key: key.into(), owner, client, held_ms, end });
-        }
-        is_accepted
-    }
-
-    fn accepts(&self, key: &[u8], owner: &[u8]) -> bool {
-        self.events.len() < EVENTS_PER_COMMAND_MAX && key.len() + owner.len() <= NAME_BYTES_MAX
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn events_have_limited_memory() {
-        let mut activity = LockActivity::default();
-        let long = vec![b'x'; NAME_BYTES_MAX];
-        activity.count_refused(0, &long, b"me");
-        assert!(activity.events.is_empty() && activity.refused == 1);
-        (0..2 * EVENTS_PER_COMMAND_MAX).for_each(|_| activity.count_refused(0, &long, b""));
-        assert_eq!(activity.events.len(), EVENTS_PER_COMMAND_MAX);
     }
 }

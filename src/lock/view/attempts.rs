@@ -116,19 +116,17 @@ impl Attempts {
     }
 
     /// Whether the `next` attempt of a thread of Redisson belongs to another call, so that the thread has given up this
-    /// one. A call tries twice at its start, and later only after a release, or when the lease should have ended.
+    /// one. A call tries twice at its start, and later only after a release, or when the lease should have ended. A
+    /// caller that gets the lock must never count, so in doubt the wait continues.
     fn is_given_up_before(&self, next: &Self) -> bool {
         /// The timer of a client can be early.
         const SLACK_MS: i64 = 100;
-        /// A late message also causes an attempt, so a younger wait is assumed to continue.
-        const WAIT_MS_MIN: i64 = 400;
+        /// A message can be late, and an asynchronous call tries once for each message that its process has not used.
+        const SILENCE_MS_MIN: i64 = 400;
         let Retries::AfterMessage(left_ms) = self.retries else { return false };
         let silent_ms = next.last.since(self.last);
         let is_second = self.progress != Progress::Retrying && silent_ms <= POLLING_WAITER_MS_MAX;
-        !is_second
-            && self.ended_holds == next.ended_holds
-            && silent_ms < left_ms - SLACK_MS
-            && next.last.since(self.first) >= WAIT_MS_MIN
+        !is_second && self.ended_holds == next.ended_holds && (SILENCE_MS_MIN..left_ms - SLACK_MS).contains(&silent_ms)
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a
@@ -200,9 +198,6 @@ impl FailedAttempts {
         attempt.ended_holds = *ended_holds;
         match owners.get_mut(owner).filter(|known| known.db == attempt.db) {
             Some(known) if known.is_given_up_before(&attempt) && is_subscribed_thread() => {
-                // If a release has explained the first attempt of the new call, this is its second.
-                let is_second = attempt.last.since(known.last) <= POLLING_WAITER_MS_MAX;
-                attempt.progress = if is_second { Progress::Waiting } else { Progress::Tried };
                 return Some(std::mem::replace(known, attempt));
             }
             Some(known) => {

@@ -1,6 +1,7 @@
 //! [`OwnerSource`]: who may see the owner of a key that may be data.
 
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
+use crate::lock::format::{Content, Lock};
 use crate::lock::{Certainty, LockNames, Shape, StringOrigin, has_default_name};
 
 /// Where the name of an owner comes from. The log and the metrics show only [`OwnerSource::Lock`].
@@ -15,6 +16,16 @@ pub(crate) enum OwnerSource {
 }
 
 impl OwnerSource {
+    pub(crate) fn of(lock: Lock<'_>) -> Self {
+        match lock.format().map_or(Content::OnlyLocks, |format| format.content) {
+            Content::OnlyLocks => Self::Lock,
+            Content::MaybeCollection => Self::Element,
+            // Only its name makes this string a lock, as after a plain SET.
+            Content::MaybeString | Content::Count if !lock.item.was_taken() => Self::String(StringOrigin::Plain),
+            Content::MaybeString | Content::Count => Self::String(lock.item.lease.origin()),
+        }
+    }
+
     /// Whether a user who may not read `key` may see its `owner`. Any client can make a string look awaited, so only
     /// its name counts.
     pub(crate) fn is_public(self, key: &[u8], owner: &[u8], names: &LockNames) -> bool {

@@ -177,8 +177,11 @@ pub(super) struct UnlockArguments {
     /// The owner that loses the lock [default: the only holder]
     #[arg(long)]
     pub(super) owner: Option<OsString>,
-    /// Revoke instead of releasing, which is safer: the holder's renewals fail, and the next owner gets the lock when
-    /// the lease expires
+    /// Free the lock at once, even if its holder could be told first. Stop the holder before you use this
+    #[arg(long, conflicts_with = "revoke")]
+    pub(super) now: bool,
+    /// Fail unless the hold can be revoked, which is the default for a lease of LOCK: the holder's renewals fail, and
+    /// the next owner gets the lock when the lease ends
     #[arg(long)]
     pub(super) revoke: bool,
     /// Do not ask for confirmation

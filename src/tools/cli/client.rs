@@ -72,13 +72,6 @@ pub(super) enum ClientError {
     Refused(String),
 }
 
-impl ClientError {
-    /// Whether the server has an older version, which lacks an option of the request.
-    pub(super) fn is_unknown_option(&self) -> bool {
-        matches!(self, Self::Refused(error) if error.starts_with("ERR syntax error"))
-    }
-}
-
 impl From<ClientError> for Outcome {
     fn from(error: ClientError) -> Self {
         match error {

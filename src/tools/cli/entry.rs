@@ -1,6 +1,6 @@
 //! An entry in a reply of LOCKS, and its values as text for a terminal or as JSON.
 
-use crate::lock::naming::readable;
+use crate::lock::naming::{java_serialized, readable};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::Value;
 
@@ -90,6 +90,57 @@ pub(super) fn shown(bytes: &[u8]) -> String {
     decode(&readable(bytes), printable)
 }
 
+/// The names for which [`shown`] may have printed `text`, and `text` itself. The most literal one comes first.
+pub(super) fn meanings_of(text: &[u8]) -> Vec<Vec<u8>> {
+    let unescaped = str::from_utf8(text).ok().and_then(unescape).unwrap_or_else(|| text.to_vec());
+    let serialized = java_serialized(&unescaped);
+    let mut names: Vec<_> = [text.to_vec(), unescaped].into_iter().chain(serialized).collect();
+    names.dedup();
+    names
+}
+
+/// The opposite of [`decode`] with [`printable`]; `None` if they do not write such a text.
+fn unescape(mut text: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while let Some((plain, escape)) = text.split_once('\\') {
+        bytes.extend(plain.bytes());
+        let (kind, rest) = escape.split_at_checked(1)?;
+        text = match kind {
+            "x" => {
+                bytes.push(u8::from_str_radix(rest.get(..2)?, 16).ok()?);
+                &rest[2..]
+            }
+            "u" => {
+                let (digits, rest) = rest.strip_prefix('{')?.split_once('}')?;
+                bytes.extend(char::from_u32(u32::from_str_radix(digits, 16).ok()?)?.to_string().bytes());
+                rest
+            }
+            _ => {
+                bytes.push(b"\\\n\r\t\0"["\\nrt0".find(kind)?]);
+                rest
+            }
+        };
+    }
+    Some([&bytes, text.as_bytes()].concat())
+}
+
+/// A JSON text without the characters that control a terminal or reorder its text. `serde_json` escapes only the first
+/// 32, and the others occur only inside strings.
+pub(super) fn printable_json(json: &str) -> String {
+    let escape = |char: char| match char {
+        '\u{7f}'..='\u{9f}'
+        | '\u{61c}'
+        | '\u{200e}'
+        | '\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2066}'..='\u{2069}' => {
+            format!("\\u{:04x}", u32::from(char))
+        }
+        _ => char.to_string(),
+    };
+    json.chars().map(escape).collect()
+}
+
 /// A negative time is the lease of a lock without a TTL.
 pub(super) fn duration(ms: i64) -> String {
     let (seconds, minutes, hours) = (ms / 1000, ms / 60_000, ms / 3_600_000);
@@ -125,5 +176,21 @@ mod tests {
     fn no_name_can_control_the_terminal() {
         assert_eq!(printable("\x1b[2J\r\t\u{9b}\u{202e}\\'\""), r#"\u{1b}[2J\r\t\u{9b}\u{202e}\\'""#);
         assert_eq!(printable("ключ ล็อก ताला"), "ключ ล็อก ताला");
+    }
+
+    #[test]
+    fn json_keeps_its_meaning_but_cannot_control_the_terminal() {
+        let name = "订单\u{9b}2J\u{202e}\u{2066}\n";
+        let json = printable_json(&Value::from(name).to_string());
+        assert_eq!(json, r#""订单\u009b2J\u202e\u2066\n""#);
+        assert_eq!(serde_json::from_str::<Value>(&json).expect("JSON"), name);
+    }
+
+    #[test]
+    fn each_name_is_among_the_meanings_of_what_is_shown() {
+        for name in [&b"App\\Jobs\\new"[..], b"a\n\0\xff'\"", "é\u{202e}".as_bytes(), b"\xac\xed\0\x05t\0\x03a\t1", b""]
+        {
+            assert!(meanings_of(shown(name).as_bytes()).contains(&name.to_vec()), "{}", shown(name));
+        }
     }
 }

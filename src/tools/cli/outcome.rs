@@ -1,5 +1,6 @@
 //! How a subcommand ends: its exit code and its output.
 
+use super::entry::printable_json;
 use std::fmt::Display;
 
 /// What the process must print, and its exit code.
@@ -25,7 +26,7 @@ impl Outcome {
 
     /// A success, for a program or for a person.
     pub(super) fn done(as_json: bool, json: &serde_json::Value, text: impl Display) -> Self {
-        Self::with_output(if as_json { format!("{json:#}\n") } else { format!("{text}\n") })
+        Self::with_output(if as_json { printable_json(&format!("{json:#}\n")) } else { format!("{text}\n") })
     }
 
     /// The exit code that shells report for a process that a signal has ended.

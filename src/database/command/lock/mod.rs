@@ -4,16 +4,16 @@
 mod release;
 mod shared;
 
-pub(crate) use release::{Releasable, releasable, release};
+pub(crate) use release::{Releasable, apply, releasable, release};
 pub(crate) use shared::{allowed_deadline, check_hold_key, is_shared_hold_key, repair_holds};
 
 use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
 use crate::data_types::value::{EncodingLimits, Hash, Value};
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, Token};
-use crate::lock::format::readers::hold_key;
+use crate::database::keyspace::{DbHandle, Event, NewDeadline, Renewer, Token};
+use crate::lock::format::hold_key::hold_key;
 use crate::lock::request::{Action, Occupancy};
-use crate::lock::{Holder, fields};
+use crate::lock::{exclusive_owner, fields};
 use crate::protocol::request::ClientId;
 
 use super::CommandError;
@@ -31,10 +31,25 @@ pub(crate) struct Terms<'a> {
     pub(crate) session: Option<ClientId>,
 }
 
+/// The holder of a lock, seen from one owner.
+#[derive(Clone, Copy)]
+enum Holder {
+    /// The lock is free: the key is missing.
+    None,
+    /// This owner, which took the lock exclusively with LOCK.
+    Owner,
+    /// Anybody else, readers, or this owner in another format.
+    Other,
+}
+
 /// Compares the holder of the lock `key` with `owner`. Deletes the key if it has expired.
 fn holder(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Holder, CommandError> {
     let Some((value, has_deadline)) = keys.find_value(key) else { return Ok(Holder::None) };
-    has_deadline.then(|| Holder::of(value, owner)).flatten().ok_or(CommandError::WrongType)
+    match value {
+        Value::Hash(_) if has_deadline && exclusive_owner(value) == Some(owner) => Ok(Holder::Owner),
+        Value::Hash(_) | Value::String(_) if has_deadline => Ok(Holder::Other),
+        _ => Err(CommandError::WrongType),
+    }
 }
 
 #[inline]
@@ -42,7 +57,7 @@ fn occupancy_of(holder: Holder, keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -
     match holder {
         Holder::None => Occupancy::Free,
         Holder::Owner => Occupancy::Own { is_shared: false },
-        Holder::OwnerInOtherFormat | Holder::OtherOwner => shared::occupancy(keys, key, owner),
+        Holder::Other => shared::occupancy(keys, key, owner),
     }
 }
 
@@ -115,10 +130,7 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
     {
         keys.state.sessions.adopt(hold, deadline, keys.now);
     }
-    set_deadline(keys, lease_key, terms.deadline);
-    if old.is_some() {
-        keys.state.set_client(keys.db, lease_key, keys.recorder.author);
-    }
+    set_deadline(keys, lease_key, terms.deadline, if terms.is_shared { Renewer::Holder } else { Renewer::Lock });
     let number = old.map_or_else(|| keys.next_lock_token(key), |token| token.number);
     let token = Token { number, session: terms.session.is_some() };
     if old != Some(token) {
@@ -130,8 +142,8 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
     number
 }
 
-fn set_deadline(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline) {
-    keys.set_deadline(key, deadline);
+fn set_deadline(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline, by: Renewer) {
+    keys.set_deadline_by(key, deadline, by);
     keys.changed(key, Event::new(EventClasses::GENERIC, "expire"));
     if keys.recorder.is_recording() {
         log_words(&[b"PEXPIREAT", key], deadline, |words| keys.log(words));

@@ -1,15 +1,19 @@
 //! Ends a hold for UNLOCK. For a hold of another library, its [format](crate::lock::format) says what to change.
 
-use super::{FIELDS_SET, current_holds, delete, set_deadline, shared};
+use super::{FIELDS_SET, Holder, current_holds, delete, set_deadline, shared};
 use crate::base::event::EventClasses;
-use crate::data_types::value::{EncodingLimits, Hash};
+use crate::base::time::Millis;
+use crate::data_types::value::{EncodingLimits, Hash, List, SortedSet};
 use crate::database::command::CommandError;
-use crate::database::keyspace::{DbHandle, Event, Token};
-use crate::lock::Holder;
+use crate::database::keyspace::{DbHandle, Event, Renewer, Token};
+use crate::lock::format::recognition::may_have_owner;
 use crate::lock::format::{Change, Release};
 use crate::lock::request::Occupancy;
 
 const FIELDS_REMOVED: Event = Event::new(EventClasses::HASH, "hdel");
+
+/// How long the list of a [`Change::Signal`] lasts, as in the library.
+const SIGNAL_MS: i64 = 1000;
 
 /// A hold that UNLOCK can release.
 pub(crate) enum Releasable {
@@ -29,7 +33,7 @@ impl Releasable {
 /// What UNLOCK would release; `None` if `owner` does not hold the lock `key`.
 ///
 /// # Errors
-/// As [`occupancy`](super::occupancy), except for a lock that needs no deadline.
+/// As [`occupancy`](super::occupancy), except for a lock in another format.
 #[inline]
 pub(crate) fn releasable(
     keys: &mut DbHandle<'_>,
@@ -52,10 +56,10 @@ fn releasable_in_other_format(
     error: Option<CommandError>,
 ) -> Result<Option<Releasable>, CommandError> {
     let Some(lock) = keys.peek_lock(key) else { return Ok(None) };
-    match error {
-        Some(error) if !lock.needs_no_deadline() => Err(error),
-        _ => Ok(lock.release(owner).map(Releasable::OtherFormat)),
+    if !may_have_owner(lock, &keys.recorder.locks.names) {
+        return error.map_or(Ok(None), Err);
     }
+    Ok(lock.release(owner).map(Releasable::OtherFormat))
 }
 
 /// Releases the hold of `owner` on the lock `key`.
@@ -74,7 +78,7 @@ pub(crate) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8], hold: R
 }
 
 /// Makes these changes to the lock `key`, and logs them as the commands that every release knows.
-pub(super) fn apply(keys: &mut DbHandle<'_>, key: &[u8], changes: Vec<Change>) {
+pub(crate) fn apply(keys: &mut DbHandle<'_>, key: &[u8], changes: Vec<Change>) {
     for change in changes {
         match change {
             Change::DeleteLock => delete(keys, key),
@@ -88,12 +92,29 @@ pub(super) fn apply(keys: &mut DbHandle<'_>, key: &[u8], changes: Vec<Change>) {
             }
             Change::ExpireAt(end) => {
                 // No hold of LOCK remains, so no session keeps the hash any more.
-                set_deadline(keys, key, shared::server_deadline(end));
+                set_deadline(keys, key, shared::server_deadline(end), Renewer::Anyone);
                 if let Some(token) = keys.state.token(keys.db, key).filter(|token| token.session) {
                     keys.set_token(key, Token { session: false, ..token });
                 }
             }
-            Change::Wake => {}
+            Change::RemoveMember { key, member } => {
+                if keys.write_as::<SortedSet>(&key).is_ok_and(|set| set.is_some_and(|set| set.remove(&member))) {
+                    log_removal(keys, Event::new(EventClasses::SORTED_SET, "zrem"), &[b"ZREM", &key, &member]);
+                }
+            }
+            Change::RemoveElement { key, element } => {
+                let Ok(Some(list)) = keys.write_as::<List>(&key) else { continue };
+                if list.remove_from_front(&element, 1) > 0 {
+                    log_removal(keys, Event::new(EventClasses::LIST, "lrem"), &[b"LREM", &key, b"1", &element]);
+                }
+            }
+            Change::Signal(key) if !keys.exists(&key) => {
+                keys.write_or_create::<List>(&key).expect("the key is missing").push_front(b"1");
+                keys.changed(&key, Event::new(EventClasses::LIST, "lpush"));
+                keys.log(&[b"LPUSH", &key, b"1"]);
+                set_deadline(keys, &key, shared::server_deadline(Millis(keys.now.0 + SIGNAL_MS)), Renewer::Anyone);
+            }
+            Change::Signal(_) | Change::Wake => {}
         }
     }
 }
@@ -103,7 +124,13 @@ fn remove_fields(keys: &mut DbHandle<'_>, key: &[u8], fields: &[Vec<u8>]) {
     let removed: Vec<_> = fields.iter().map(Vec::as_slice).filter(|field| hash.remove(field)).collect();
     if !removed.is_empty() {
         keys.fields_removed(key, &removed);
-        keys.changed(key, FIELDS_REMOVED);
-        keys.log(&[&[b"HDEL", key], &removed[..]].concat());
+        log_removal(keys, FIELDS_REMOVED, &[&[b"HDEL", key], &removed[..]].concat());
     }
+}
+
+/// Finishes a removal of elements, which `effect` repeats.
+fn log_removal(keys: &mut DbHandle<'_>, event: Event, effect: &[&[u8]]) {
+    keys.changed(effect[1], event);
+    keys.log(effect);
+    keys.remove_if_empty(effect[1]);
 }

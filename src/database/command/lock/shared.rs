@@ -9,8 +9,9 @@ use crate::base::event::EventClasses;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{EncodingLimits, Hash, StringValue, Value};
 use crate::database::command::CommandError;
-use crate::database::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Token};
-use crate::lock::format::readers::{self, SHARED_MODE, SharedHolder, admits_readers, as_shared, hold_key};
+use crate::database::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Renewer, Token};
+use crate::lock::format::hold_key::{SharedHolder, hold_key};
+use crate::lock::format::readers::{self, SHARED_MODE, admits_readers, as_shared};
 use crate::lock::request::{Action, Occupancy};
 
 /// What has the name of a hold key.
@@ -80,7 +81,7 @@ pub(super) fn store(
     }
     let number = set_lease(keys, &name, key, terms);
     let old = keys.deadline(key).flatten().map_or(terms.deadline.at, |old| old.at);
-    set_deadline(keys, key, server_deadline(old.max(terms.deadline.at)));
+    set_deadline(keys, key, server_deadline(old.max(terms.deadline.at)), Renewer::Lock);
     // The token of the hash is no fencing token. It marks the hash, and lets sessions keep it.
     let old = keys.state.token(keys.db, key);
     if old.is_none_or(|old| terms.session.is_some() && !old.session) {

@@ -86,7 +86,7 @@ fn increment(cx: &mut DataContext<'_>, out: &mut dyn Sink, by: i64) -> CommandRe
             value.set_int(sum);
             // Counters begin at 0 or 1, so later increments need no second lookup.
             if matches!(old, 0 | 1) {
-                cx.keys.report(|events| events.used_as_data(key));
+                cx.keys.used_as_data(key);
             }
             sum
         }

@@ -495,7 +495,7 @@ pub(super) const GETDEL: DataCommand = Command::new(
 fn getdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let key = cx.args[1];
     write_string(cx.keys.read_as(key)?, out);
-    cx.keys.report(|events| events.used_as_data(key));
+    cx.keys.used_as_data(key);
     if cx.keys.delete(key) {
         cx.keys.log(&[b"DEL", key]);
     }

@@ -9,9 +9,11 @@ use crate::protocol::request::ClientId;
 
 /// Who gives a key a new deadline.
 #[derive(Clone, Copy)]
-pub(in crate::database::keyspace) enum Renewer {
+pub(crate) enum Renewer {
     /// A client that has named the owner.
     Holder,
+    /// The same with LOCK, so that the key is certainly a lock.
+    Lock,
     /// A command such as PEXPIRE, which an operator may send, too.
     Anyone,
     /// No client.
@@ -25,7 +27,7 @@ impl Item {
         // The script of a library checks the owner first.
         let is_checked = || recorder.is_scripted && !is_renewed_for_others(self.key.as_bytes(), &self.value);
         let replaces = match by {
-            Renewer::Holder => true,
+            Renewer::Holder | Renewer::Lock => true,
             // A former leader forgets the client, which may have another connection by now.
             Renewer::Anyone => self.lease.client() == 0 || recorder.mode == RecorderMode::Applying || is_checked(),
             Renewer::Server => false,

@@ -1,27 +1,27 @@
 //! How the keyspace and the commands report to the [view](crate::lock::view::observation), and what `lock` may read.
 
 use crate::base::time::Millis;
-use crate::database::keyspace::{Db, DbHandle, HeldLock, Recorder, State, Token};
-use crate::lock::HoldId;
+use crate::database::keyspace::{Db, DbHandle, HeldLock, Recorder, RecorderMode, State, Token};
 use crate::lock::format::{Keys, Lock};
 use crate::lock::lease_info::NEVER;
 use crate::lock::marks::HoldNote;
 use crate::lock::view::observation::Events;
+use crate::lock::{HoldId, StringOrigin};
 use crate::protocol::request::Argv;
 
 impl Recorder {
     /// `None` while entries are applied.
     #[inline(always)]
     pub(super) fn lock_events<'a>(&'a mut self, state: &'a State, db: usize, now: Millis) -> Option<Events<'a>> {
-        let Self { observation, locks: activity, author: client, is_scripted, .. } = self;
+        let Self { observation, locks: known, author: client, is_scripted, .. } = self;
         let tables = observation.as_deref_mut()?;
-        Some(Events { tables, activity, keys: state, db, client: *client, is_scripted: *is_scripted, now })
+        Some(Events { tables, known, keys: state, db, client: *client, is_scripted: *is_scripted, now })
     }
 
     /// Whether the running command has something to tell the observers.
     #[inline]
     pub(crate) fn has_lock_events(&self) -> bool {
-        !self.locks.events.is_empty() || self.observation.as_ref().is_some_and(|it| !it.late_holders.is_empty())
+        self.observation.as_ref().is_some_and(|observation| observation.has_events())
     }
 }
 
@@ -65,15 +65,24 @@ impl DbHandle<'_> {
         if self.recorder.lock_records.has_claimed {
             self.confirm_claims(keys, args);
         }
+        self.recorder.locks.learned.judge_releases(keys, args);
         self.report(|events| events.script_ended(name, keys, args, has_written));
     }
 
     /// Deletes `key` for a command that has found `owner` in it. Returns whether it existed.
     pub(crate) fn delete_compared(&mut self, key: &[u8], owner: &[u8]) -> bool {
-        self.report(|events| events.tables.comparison_began());
+        self.recorder.locks.is_comparing = true;
         let existed = self.delete(key);
-        self.report(|events| events.tables.comparison_ended(key, owner));
+        self.recorder.locks.is_comparing = false;
+        self.recorder.locks.learned.judge_releases(&[key], &[owner]);
         existed
+    }
+
+    /// A command has used the value of `key` in a way in which no lock is used.
+    pub(crate) fn used_as_data(&mut self, key: &[u8]) {
+        if let Some(item) = self.state.stored(self.db, key).filter(|_| self.recorder.mode == RecorderMode::Executing) {
+            self.recorder.locks.used_as_data(item, self.recorder.is_scripted);
+        }
     }
 }
 
@@ -94,6 +103,10 @@ impl State {
 
     pub(super) fn item_as_lock(&self, db: usize, handle: u32) -> HeldLock<'_> {
         HeldLock { deadline: self.deadline(db, handle).unwrap_or(NEVER), ..self.dbs[db].as_lock(db, handle) }
+    }
+
+    pub(super) fn lock_at(&self, db: usize, handle: u32, now: Millis) -> Lock<'_> {
+        Lock { item: self.item_as_lock(db, handle), keys: self, now }
     }
 
     /// Any key with the keys beside it, as if it were a lock; `None` if it is missing. It may have expired.
@@ -120,8 +133,12 @@ impl Keys for State {
         State::token(self, db, key)
     }
 
+    fn origin(&self, db: usize, key: &[u8]) -> StringOrigin {
+        State::origin(self, db, key)
+    }
+
     fn note(&self, db: usize, key: &[u8]) -> Option<HoldNote> {
-        self.dbs[db].contention.find_note(self.handle_of(db, key)?)
+        self.dbs[db].marked.find_note(self.handle_of(db, key)?)
     }
 
     fn wall_offset_ms(&self) -> i64 {

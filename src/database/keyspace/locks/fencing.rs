@@ -5,7 +5,7 @@ use crate::base::time::Millis;
 use crate::data_types::value::{StringValue, Value};
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode, State, Token};
 use crate::lock::HoldId;
-use crate::lock::format::readers::is_hold_key;
+use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::format::redisson::{is_token_counter, token_counter};
 use crate::lock::libraries::token_sharing::shared_token;
 use crate::lock::tokens::next_token;

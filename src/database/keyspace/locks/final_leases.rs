@@ -11,18 +11,19 @@ impl DbHandle<'_> {
         if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun())
             && let Some(deadline) = db.deadline(handle)
         {
-            db.contention.note(handle);
-            db.contention.final_deadlines.insert(handle, deadline);
+            db.marked.note(handle);
+            db.marked.marks(handle).final_deadline = Some(deadline);
         }
     }
 
     /// How the hold of an item ends whose deadline has passed.
     pub(in crate::database::keyspace) fn end_of_lease(&mut self, handle: u32) -> HoldEnd {
         let db = &mut self.state.dbs[self.db];
-        if db.contention.final_deadlines.get(&handle).is_none_or(|planned| db.deadline(handle) != Some(*planned)) {
+        let planned = db.marked.get(handle).and_then(|marks| marks.final_deadline);
+        if planned.is_none() || planned != db.deadline(handle) {
             return HoldEnd::Expired;
         }
-        db.contention.note(handle).is_planned = true;
+        db.marked.note(handle).is_planned = true;
         HoldEnd::Released
     }
 }

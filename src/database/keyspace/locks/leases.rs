@@ -2,8 +2,9 @@
 
 use crate::base::time::Deadline;
 use crate::database::keyspace::State;
-use crate::lock::Holder;
-use crate::lock::format::readers::{as_shared, hold_key};
+use crate::lock::exclusive_owner;
+use crate::lock::format::hold_key::hold_key;
+use crate::lock::format::readers::as_shared;
 
 impl State {
     /// The deadline of the hold of `owner`, if that is a lease which only LOCK renews; `None` for a session lock and
@@ -14,7 +15,7 @@ impl State {
             Some(hash) if hash.contains(owner) => {
                 (self.shared_hold(db, key, owner)?.deadline, self.token(db, &hold_key(key, owner)))
             }
-            _ if Holder::of(value, owner) == Some(Holder::Owner) => (self.deadline_of(db, key)?, self.token(db, key)),
+            _ if exclusive_owner(value) == Some(owner) => (self.deadline_of(db, key)?, self.token(db, key)),
             _ => return None,
         };
         token.is_none_or(|token| !token.session).then_some(deadline)

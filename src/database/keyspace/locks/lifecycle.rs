@@ -3,18 +3,70 @@
 //! A hold begins with the first deadline of an item, or when `SET .. NX` creates it. It ends when the item is deleted,
 //! gets another owner, or loses a deadline without which it cannot be a lock.
 //!
+//! Any other key without a deadline is *adopted* if it is a lock by its name or format, as after an import. That
+//! happens a little later, because most such keys get a deadline with the next command.
+//!
 //! This file keeps the marks of each item and the counts of each database, and reports each beginning and end.
 //! Followers run it too, but report nothing, and a new leader checks the marks again.
 
 use super::clients::Renewer;
-use crate::base::time::Deadline;
+use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::db::{Db, Item, LONG_KEY_BYTES};
-use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, RecorderMode};
-use crate::lock::format::recognition::{is_shown, may_be_scripted_lock};
+use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, RecorderMode, State};
+use crate::lock::format::Lock;
+use crate::lock::format::recognition::{has_lock_format, is_shown, may_be_scripted_lock};
 use crate::lock::lease_info::NEVER;
 use crate::lock::marks::HoldNote;
 use crate::lock::usage::Evidence;
-use crate::lock::{HoldId, StringOrigin};
+use crate::lock::{HoldId, LockNames, StringOrigin, has_default_name};
+use crate::protocol::request::ClientId;
+
+/// A database judges its [`NewKey`]s when it has this many.
+const NEW_KEYS_MAX: usize = 64;
+
+/// An item that has got a value without a deadline. Its handle may be free or reused by now.
+#[derive(Clone, Copy)]
+pub(in crate::database::keyspace) struct NewKey {
+    pub(super) handle: u32,
+    pub(super) client: ClientId,
+    pub(super) at: Millis,
+}
+
+impl State {
+    /// Adopts the locks among the new keys of all databases. A report calls this before it reads the locks.
+    pub(crate) fn judge_new_keys(&mut self, names: &LockNames) {
+        (0..self.dbs.len()).for_each(|db| self.judge_new_keys_of(db, names));
+    }
+
+    #[inline(never)]
+    fn judge_new_keys_of(&mut self, db: usize, names: &LockNames) {
+        // The newest comes first, because it has the client of a reused handle.
+        while let Some(new) = self.dbs[db].new_keys.pop() {
+            let Some(item) = self.dbs[db].items.get(new.handle).filter(|item| !item.has_deadline()) else { continue };
+
+            // Each write of data comes here, so cheap tests come first. A plain SET has already looked at the name.
+            let has_default_name = || match item.key.is_cache_entry() {
+                true => item.lease.origin() == StringOrigin::Plain,
+                false => has_default_name(item.key.as_bytes()),
+            };
+            if !item.lease.is_lock() && (has_default_name() || names.has_own_patterns() || has_lock_format(&item.value))
+            {
+                self.adopt_if_lock(db, new, names);
+            }
+        }
+    }
+
+    /// Makes an item without a deadline a lock if its name or its format says so.
+    pub(super) fn adopt_if_lock(&mut self, db: usize, NewKey { handle, client, at }: NewKey, names: &LockNames) {
+        if is_shown(self.lock_at(db, handle, at), names) {
+            let lease = &mut self.dbs[db].items[handle].lease;
+            if !lease.has_begun() {
+                lease.begin(client, at, NEVER, false);
+            }
+            self.dbs[db].set_lock(handle, true);
+        }
+    }
+}
 
 impl Db {
     /// Changes whether an item whose hold has begun counts as a lock.
@@ -43,7 +95,7 @@ impl Db {
         }
 
         // The note must go, because the next item may get the same handle.
-        Some((lease, self.contention.remove(handle)))
+        Some((lease, self.marked.remove(handle)))
     }
 }
 
@@ -51,7 +103,7 @@ impl DbHandle<'_> {
     /// Notes that an item gets a deadline, which begins or renews its hold.
     pub(in crate::database::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         let item = &mut self.state.dbs[self.db].items[handle];
-        if item.lease.has_begun() {
+        if item.lease.has_begun() && (item.has_deadline() || item.lease.origin() == StringOrigin::Nx) {
             item.lease.renew(self.now, deadline);
             if !item.lease.is_client(self.recorder.author) {
                 item.note_other_client(by, self.recorder);
@@ -60,6 +112,10 @@ impl DbHandle<'_> {
                 return;
             }
         } else {
+            if item.lease.is_lock() {
+                // It was adopted, but only now its grant is reported.
+                self.state.dbs[self.db].set_lock(handle, false);
+            }
             self.begin_hold(handle, deadline, by);
         }
 
@@ -77,10 +133,28 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         let lease = db.items[handle].lease;
         match db.deadline(handle) {
-            _ if lease.has_begun() => {}
+            Some(_) if lease.has_begun() => {}
             Some(deadline) => self.update_lease(handle, deadline, Renewer::Holder),
-            None if lease.origin() == StringOrigin::Nx => self.begin_hold(handle, NEVER, Renewer::Holder),
-            None => {}
+            None if lease.origin() != StringOrigin::Nx => self.note_new_key(handle),
+            None if lease.has_begun() => {}
+            None => self.begin_hold(handle, NEVER, Renewer::Holder),
+        }
+    }
+
+    /// Remembers an item that has got a value without a deadline, for [`State::judge_new_keys`].
+    #[inline(always)]
+    pub(in crate::database::keyspace) fn note_new_key(&mut self, handle: u32) {
+        if self.state.dbs[self.db].new_keys.len() == NEW_KEYS_MAX {
+            self.state.judge_new_keys_of(self.db, &self.recorder.locks.names);
+        }
+        self.state.dbs[self.db].new_keys.push(NewKey { handle, client: self.recorder.author, at: self.now });
+    }
+
+    /// An item has lost its deadline. Its hold ends, unless it is a lock without one too.
+    pub(in crate::database::keyspace) fn deadline_removed(&mut self, handle: u32) {
+        let lock = self.state.lock_at(self.db, handle, self.now);
+        if !lock.item.is_nx() && !is_shown(lock, &self.recorder.locks.names) {
+            self.end_hold(handle, HoldEnd::Released);
         }
     }
 
@@ -88,9 +162,7 @@ impl DbHandle<'_> {
     #[inline(always)]
     fn begin_hold(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         let recorder = &mut *self.recorder;
-        let db = &mut self.state.dbs[self.db];
-        let Item { key, value, lease, .. } = &mut db.items[handle];
-        let key = key.as_bytes();
+        let Item { key, value, lease, .. } = &mut self.state.dbs[self.db].items[handle];
 
         // A script needs no NX, because it can test the key first. So a string that it stores together with a deadline
         // is a candidate too. A separate PEXPIRE (`Renewer::Anyone`) does not count: rate limiters send it after INCR.
@@ -98,19 +170,24 @@ impl DbHandle<'_> {
             && recorder.mode == RecorderMode::Executing
             && matches!(by, Renewer::Holder)
             && lease.origin() == StringOrigin::Unknown
-            && may_be_scripted_lock(key, value)
+            && may_be_scripted_lock(key.as_bytes(), value)
         {
             lease.mark_scripted();
         }
 
         // Format and name come first, so that most locks need no lookup of their usage.
         let names = &recorder.locks.names;
-        let item = HeldLock { db: self.db, key, value, deadline, lease: *lease };
-        let evidence = match &mut recorder.observation {
-            _ if is_shown(key, value, lease.origin(), names) => Some(Evidence::Declared),
-            Some(observation) => observation.judge_new_hold(item, names),
-            None => None,
+        let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
+        let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
+        let evidence = match recorder.mode {
+            _ if matches!(by, Renewer::Lock) => (!names.excludes(item.key)).then_some(Evidence::Declared),
+            _ if is_shown(Lock { item, keys: self.state, now: self.now }, names) => Some(Evidence::Declared),
+            RecorderMode::Executing => recorder.locks.judge_new_hold(item),
+            RecorderMode::Applying => None,
         };
+
+        let db = &mut self.state.dbs[self.db];
+        let lease = &mut db.items[handle].lease;
         lease.begin(recorder.author, self.now, deadline, evidence.is_some());
         if evidence.is_some() {
             db.lock_count += 1;
@@ -147,9 +224,9 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         if end == HoldEnd::Released
             && db.items[handle].lease.is_candidate()
-            && let Some(mut events) = self.recorder.lock_events(self.state, self.db, self.now)
+            && self.recorder.mode == RecorderMode::Executing
         {
-            events.deleted(db.as_lock(self.db, handle));
+            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.is_scripted);
         }
         self.end_hold(handle, end);
 

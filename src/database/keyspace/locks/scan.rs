@@ -1,11 +1,13 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
+use super::NewKey;
+use crate::base::limits::NAMED_LOCK_ELEMENTS_MAX;
 use crate::base::time::Millis;
+use crate::data_types::value::Value;
 use crate::database::keyspace::{Db, HeldLock, LeaseInfo, Recorder, State};
 use crate::lock::format::Keys;
-use crate::lock::format::readers::is_hold_key;
+use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::format::recognition::{Declarations, is_shown};
-use crate::lock::view::observation::Observation;
 use crate::lock::{Certainty, LockNames, StringOrigin};
 
 /// The progress of a scan. A scan begins with the default.
@@ -52,18 +54,9 @@ impl State {
         self.stored(db, key).map_or(Certainty::NoLock, classify)
     }
 
-    /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
+    /// Visits the locks among the next `count` handles, and `with_nx` all strings that `SET .. NX` created. Returns
+    /// false when the scan is complete.
     pub(crate) fn scan_locks<'a>(
-        &'a self,
-        cursor: &mut LockCursor,
-        count: usize,
-        visit: impl FnMut(HeldLock<'a>),
-    ) -> bool {
-        self.scan_holds(cursor, count, false, visit)
-    }
-
-    /// [`State::scan_locks`], which also visits all strings that `SET .. NX` created if `with_nx`.
-    pub(crate) fn scan_holds<'a>(
         &'a self,
         cursor: &mut LockCursor,
         count: usize,
@@ -75,8 +68,16 @@ impl State {
             if db.lock_count == 0 && !with_nx {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
             } else if let Some(handles) = cursor.next_handles(db, count) {
-                let wanted = handles.filter(|handle| db.items.get(*handle).is_some_and(|item| is_wanted(item.lease)));
-                wanted.for_each(|handle| visit(self.item_as_lock(cursor.db, handle)));
+                for handle in handles.filter(|handle| db.items.get(*handle).is_some_and(|item| is_wanted(item.lease))) {
+                    let lock = self.item_as_lock(cursor.db, handle);
+                    visit(lock);
+
+                    // Each of many holders takes as long as a key, so the caller must get to read its clock.
+                    if !matches!(lock.value, Value::String(_)) && lock.value.len() > NAMED_LOCK_ELEMENTS_MAX {
+                        cursor.next_handle = handle + 1;
+                        break;
+                    }
+                }
                 return true;
             }
         }
@@ -98,71 +99,47 @@ impl State {
     }
 
     /// Checks again which of the next `count` handles have locks. Returns false when the scan is complete. Such a scan
-    /// is necessary after `names` have changed, after State was rebuilt, and at least every 24 days: it also calls
+    /// is necessary after `lock-names` has changed, after State was rebuilt, and at least every 24 days: it also calls
     /// `LeaseInfo::limit_age`.
     pub(crate) fn recheck_locks(
-        &mut self,
-        cursor: &mut LockCursor,
-        count: usize,
-        names: &LockNames,
-        now: Millis,
-    ) -> bool {
-        self.recheck_next(cursor, count, names, None, now)
-    }
-
-    /// [`State::recheck_locks`], which also knows the names that clients use as locks.
-    pub(crate) fn recheck_observed_locks(
         &mut self,
         cursor: &mut LockCursor,
         count: usize,
         recorder: &Recorder,
         now: Millis,
     ) -> bool {
-        match recorder.observation.as_deref() {
-            None => self.recheck_locks(cursor, count, &recorder.locks.names, now),
-            observation => self.recheck_next(cursor, count, &recorder.locks.names, observation, now),
-        }
-    }
-
-    fn recheck_next(
-        &mut self,
-        cursor: &mut LockCursor,
-        count: usize,
-        names: &LockNames,
-        observation: Option<&Observation>,
-        now: Millis,
-    ) -> bool {
-        while let Some(db) = self.dbs.get_mut(cursor.db) {
+        while let Some(db) = self.dbs.get(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
-            handles.for_each(|handle| db.recheck_lock(cursor.db, handle, names, observation, now));
+            handles.for_each(|handle| self.recheck_item(cursor.db, handle, recorder, now));
             return true;
         }
         false
     }
 
-    /// [`State::recheck_observed_locks`] for one key.
+    /// [`State::recheck_locks`] for one key.
     pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], recorder: &Recorder, now: Millis) {
-        if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
-            self.dbs[db].recheck_lock(db, handle, &recorder.locks.names, recorder.observation.as_deref(), now);
+        if let Some(handle) = self.handle_of(db, key) {
+            self.recheck_item(db, handle, recorder, now);
         }
     }
-}
 
-impl Db {
-    fn recheck_lock(&mut self, db: usize, at: u32, names: &LockNames, observation: Option<&Observation>, now: Millis) {
-        if let Some(item) = self.items.get_mut(at).filter(|item| item.lease.has_begun()) {
+    fn recheck_item(&mut self, db: usize, handle: u32, recorder: &Recorder, now: Millis) {
+        let Some(item) = self.dbs[db].items.get_mut(handle) else { return };
+        if item.lease.has_begun() {
             item.lease.limit_age(now);
-            self.judge_lock(db, at, names, observation);
+            self.judge_lock(db, handle, recorder, now);
+        } else {
+            self.adopt_if_lock(db, NewKey { handle, client: 0, at: now }, &recorder.locks.names);
         }
     }
 
     /// Decides again whether an item whose hold has begun counts as a lock.
-    pub(super) fn judge_lock(&mut self, db: usize, handle: u32, names: &LockNames, observation: Option<&Observation>) {
-        let item = self.as_lock(db, handle);
-        let is_lock = is_shown(item.key, item.value, item.lease.origin(), names)
-            || observation.is_some_and(|it| it.is_used_as_lock(item, names))
-            || self.contention.is_promoted(handle)
-            || !names.excludes(item.key) && self.was_extended(handle);
-        self.set_lock(handle, is_lock);
+    pub(super) fn judge_lock(&mut self, db: usize, handle: u32, recorder: &Recorder, now: Millis) {
+        let (lock, names) = (self.lock_at(db, handle, now), &recorder.locks.names);
+        let is_lock = is_shown(lock, names)
+            || recorder.locks.is_used_as_lock(lock.item)
+            || self.dbs[db].marked.is_promoted(handle)
+            || !names.excludes(lock.item.key) && self.dbs[db].was_extended(handle);
+        self.dbs[db].set_lock(handle, is_lock);
     }
 }

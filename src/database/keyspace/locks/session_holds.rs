@@ -75,7 +75,7 @@ impl State {
         let holds = self.sessions.take_ended(|hold| dbs[hold.db()].items[hold.item()].key.as_bytes().len());
         let take = |(hold, lease): (HoldId, Millis)| {
             self.db_handle(recorder, hold.db(), now).keep_lease(hold.item(), lease);
-            self.dbs[hold.db()].contention.note(hold.item()).is_session_closed = true;
+            self.dbs[hold.db()].marked.note(hold.item()).is_session_closed = true;
             self.describe_hold(hold).0
         };
         holds.into_iter().map(take).collect()

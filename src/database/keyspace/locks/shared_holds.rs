@@ -8,9 +8,10 @@ use crate::base::time::Deadline;
 use crate::data_types::value::Value;
 use crate::database::keyspace::{DbHandle, RecorderMode, State};
 use crate::lock::format::ends_hold_within_key;
+use crate::lock::format::hold_key::{SharedHolder, hold_key, is_hold_key};
 use crate::lock::format::native::owners;
-use crate::lock::format::readers::{SharedHolder, as_shared, hold_key, is_hold_key};
-use crate::lock::{Holder, Name};
+use crate::lock::format::readers::as_shared;
+use crate::lock::{Name, exclusive_owner};
 
 /// A hold that LOCK .. SHARED has taken. Its deadline may have passed.
 #[derive(Debug, Clone, Copy)]
@@ -67,6 +68,7 @@ impl DbHandle<'_> {
     pub(crate) fn fields_removed(&mut self, key: &[u8], fields: &[&[u8]]) {
         if ends_hold_within_key(fields) {
             self.state.note_hold(self.db, key, |note| note.has_lost_a_holder = true);
+            self.report(|events| events.part_released(key));
         }
         if self.state.token(self.db, key).is_none() {
             return;
@@ -100,10 +102,9 @@ impl DbHandle<'_> {
                 let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
                 self.recorder.lock_records.broken_holds.extend(broken);
             }
-            Value::Hash(hash) if has_token() => {
-                let shared = owners(hash).filter(|(owner, _)| Holder::of(value, owner) != Some(Holder::Owner));
+            Value::Hash(hash) if has_token() && exclusive_owner(value).is_none() => {
                 let mut key = None;
-                for (owner, _) in shared {
+                for (owner, _) in owners(hash) {
                     let key = Name::clone(key.get_or_insert_with(|| name.into()));
                     self.recorder.lock_records.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
                 }

@@ -5,10 +5,10 @@ use crate::database::keyspace::{LockCursor, State};
 use crate::execution::engine::Engine;
 use crate::execution::pubsub::PubSub;
 use crate::execution::session::Session;
+use crate::lock::learned::KnownLocks;
 use crate::lock::marks::HoldNote;
 use crate::lock::queue::Queues;
 use crate::lock::usage::Evidence;
-use crate::lock::view::activity::LockActivity;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::Rules;
 use crate::protocol::request::ClientId;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The records of the diagnosis, together with what it may read while it writes them.
 pub(crate) struct LockDiagnosis<'a> {
     pub(crate) observation: &'a mut Observation,
-    pub(crate) activity: &'a mut LockActivity,
+    pub(crate) known: &'a mut KnownLocks,
     pub(crate) state: &'a State,
     pub(crate) queues: &'a Queues,
     pub(crate) pubsub: &'a PubSub<Arc<Session>>,
@@ -29,7 +29,7 @@ impl Engine {
         self.replica.recorder.observed()
     }
 
-    pub(crate) fn lock_activity(&self) -> &LockActivity {
+    pub(crate) fn known_locks(&self) -> &KnownLocks {
         &self.replica.recorder.locks
     }
 
@@ -45,7 +45,7 @@ impl Engine {
 
     /// See [`State::is_unconfirmed_lock`].
     pub(crate) fn is_unconfirmed_lock(&self, db: usize, key: &[u8]) -> bool {
-        self.replica.state.is_unconfirmed_lock(db, key, &self.replica.recorder)
+        self.replica.state.is_unconfirmed_lock(db, key, &self.replica.recorder, self.replica.now)
     }
 }
 
@@ -55,7 +55,7 @@ impl Engine {
         let recorder = &mut self.replica.recorder;
         LockDiagnosis {
             observation: recorder.observation.as_deref_mut().expect("no command runs while an entry is applied"),
-            activity: &mut recorder.locks,
+            known: &mut recorder.locks,
             state: &self.replica.state,
             queues: self.local.waiters.locks(),
             pubsub: self.local.clients.pubsub(),
@@ -64,13 +64,13 @@ impl Engine {
 
     /// A reader has joined the lock `key`, although its attempt was counted as refused.
     pub(crate) fn count_joined_reader(&mut self, db: usize, key: &[u8]) {
-        self.replica.recorder.locks.refused -= 1;
+        self.replica.recorder.observed_mut().totals.refused -= 1;
         self.replica.db_handle(db).report(|events| events.joined(key));
     }
 
     /// See [`State::note_contention`].
-    pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], waited_ms: Option<i64>) {
-        self.replica.state.note_contention(db, key, waited_ms);
+    pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], change: impl FnOnce(&mut HoldNote)) {
+        self.replica.state.note_contention(db, key, change);
     }
 
     /// See [`State::note_hold`].
@@ -85,7 +85,7 @@ impl Engine {
 
     /// See [`State::demote_lock`].
     pub(crate) fn demote_lock(&mut self, db: usize, key: &[u8]) {
-        self.replica.state.demote_lock(db, key, &self.replica.recorder);
+        self.replica.state.demote_lock(db, key, &self.replica.recorder, self.replica.now);
     }
 
     /// Decides again whether `key` is a lock.
@@ -95,6 +95,6 @@ impl Engine {
 
     /// Does that for the next `count` keys. Returns false after the last one.
     pub(crate) fn recheck_locks(&mut self, cursor: &mut LockCursor, count: usize) -> bool {
-        self.replica.state.recheck_observed_locks(cursor, count, &self.replica.recorder, self.replica.now)
+        self.replica.state.recheck_locks(cursor, count, &self.replica.recorder, self.replica.now)
     }
 }

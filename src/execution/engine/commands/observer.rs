@@ -6,7 +6,6 @@
 use super::{Context, RegisteredCommand, ServerCommand};
 use crate::base::time::Millis;
 use crate::config::Config;
-use crate::database::keyspace::LockEvent;
 use crate::execution::engine::{Engine, Local};
 use crate::execution::session::{Client, Session};
 use crate::lock::clients::HandedHolds;
@@ -78,7 +77,7 @@ pub(crate) trait Observer: Any + Send {
 
     /// Something happened to locks that the recorder reports. `call` is what did it; `None` for a deadline that passed,
     /// or for a client that had waited.
-    fn locks_changed(&mut self, _: &mut Engine, _: &[LockEvent], _call: Option<Call<'_>>) {}
+    fn locks_changed(&mut self, _: &mut Engine, _call: Option<Call<'_>>) {}
 
     /// An owner has given up its place in the queue of a lock with UNLOCK.
     fn queue_left(&mut self, _: &mut Engine, _db: usize, _key: &[u8], _owner: &[u8]) {}

@@ -41,8 +41,7 @@ impl Local {
         replica.recorder.events = published_events(config);
         replica.recorder.locks.names =
             LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
-        replica.recorder.observed_mut().lock_names_changed(&config.lock_names);
-        replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
+        replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
         replica.recorder.settings.shares_tokens = config.private().lock_shared_tokens;
         replica.recorder.settings.sparse_hyperloglog_bytes_max = config.private().hll_sparse_max_bytes;
         replica.recorder.settings.stream_blocks = block_limits(config);

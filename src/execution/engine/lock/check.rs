@@ -1,6 +1,6 @@
 //! LOCKCHECK and LOCKWATCH: ask which owner holds a lock, without a place in its queue.
 
-use crate::data_types::value::{Hash, Value};
+use crate::data_types::value::Value;
 use crate::database::command::args::{self, is};
 use crate::database::command::{Access, CommandError, DataContext, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::DbHandle;
@@ -12,8 +12,8 @@ use crate::execution::engine::commands::{Context, Flow, ServerCommand, ServerCon
 use crate::execution::engine::request::permissions;
 use crate::execution::engine::waiters::{ANY_STATE, Wait};
 use crate::execution::session::Client;
-use crate::lock::format::native::owners;
-use crate::lock::{Holder, is_revoked};
+use crate::lock::format::recognition::may_have_owner;
+use crate::lock::{exclusive_owner, is_revoked};
 use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::{Argv, Owned};
 
@@ -45,7 +45,11 @@ fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
     };
 
     depend_on_hold(keys, key, owner);
-    let Some(lock) = keys.peek_lock(key).filter(|lock| lock.is_held_by(owner)) else {
+    // A check changes nothing, so it accepts any string whose value the request knows.
+    let names = &keys.recorder.locks.names;
+    let lock =
+        keys.peek_lock(key).filter(|lock| matches!(lock.item.value, Value::String(_)) || may_have_owner(*lock, names));
+    let Some(lock) = lock.filter(|lock| lock.is_held_by(owner)) else {
         return Err(CommandError::Text("NOTHELD the owner does not hold the lock"));
     };
     if wanted.is_some() && lock.token(owner) != wanted {
@@ -120,11 +124,8 @@ fn watch(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 fn reply_if_changed(cx: &mut DataContext<'_>, key: &[u8], out: &mut dyn Sink) -> Result<bool, CommandError> {
     let known = args::int(cx.args[2])?;
     let token = cx.keys.exists(key).then(|| cx.keys.state.token(cx.keys.db, key)).flatten();
-    let value = cx.keys.peek(key);
-    let holder = match value {
-        Some(value @ Value::Hash(hash)) => exclusive_owner(value, hash).zip(token),
-        _ => None,
-    };
+    // A revoked owner no longer leads an election.
+    let holder = cx.keys.peek(key).and_then(exclusive_owner).filter(|owner| !is_revoked(owner)).zip(token);
     let number = holder.map_or(0, |(_, token)| token.number as i64);
     if number == known {
         return Ok(false);
@@ -136,10 +137,4 @@ fn reply_if_changed(cx: &mut DataContext<'_>, key: &[u8], out: &mut dyn Sink) ->
         None => out.nil(),
     }
     Ok(true)
-}
-
-/// A revoked owner no longer leads an election.
-fn exclusive_owner<'a>(value: &Value, hash: &'a Hash) -> Option<&'a [u8]> {
-    let (owner, _) = owners(hash).next()?;
-    (Holder::of(value, owner) == Some(Holder::Owner) && !is_revoked(owner)).then_some(owner)
 }

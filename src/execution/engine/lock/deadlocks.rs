@@ -87,7 +87,7 @@ fn read_holders(graph: &mut WaitGraph, state: &State, now: Millis, steps: usize)
 
 impl Engine {
     /// An owner did not get a lock: makes sure that a search follows.
-    pub(in crate::execution::engine) fn expect_long_wait(&mut self) {
+    pub(crate) fn expect_long_wait(&mut self) {
         let search = self.local.waiters.deadlock_search_mut();
         search.has_waits = true;
         if search.next_slice.is_none() {

@@ -1,11 +1,13 @@
 //! LOCK, UNLOCK and their forms for several keys. [`lock`](crate::lock) has their rules; `driver.rs` passes events to
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
-//! QUEUE, `revoke.rs` has LOCKREVOKE, and `check.rs` has the commands that only read.
+//! QUEUE, `revoke.rs` has LOCKREVOKE, `forced.rs` has the releases of operators, and `check.rs` has the commands that
+//! only read.
 
 mod check;
 mod deadlocks;
 mod driver;
+mod forced;
 #[cfg(test)]
 pub(super) mod invariants;
 mod invitations;
@@ -22,9 +24,11 @@ pub(super) use deadlocks::DeadlockSearch;
 
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
+use crate::database::command::lock::Releasable;
 use crate::database::command::{Access, Flags, Group, KeySpec, Spec, lock};
 use crate::execution::session::SessionFlags;
-use crate::lock::format::readers::hold_key;
+use crate::lock::format::hold_key::hold_key;
+use crate::lock::is_valid_owner;
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
 use crate::protocol::reply::Sink;
 use parse::Form;
@@ -151,11 +155,13 @@ const UNLOCK: ServerCommand = ServerCommand::engine(
     Spec {
         keys: &[KeySpec::one(1, RELEASES)],
         since: "7.2.4",
-        summary: "Releases a lock, or removes an owner from its queue. Returns whether the owner held the lock.",
-        syntax: "key owner",
-        ..Spec::new("unlock", 3, Group::Generic, Flags::WRITE.union(Flags::FAST))
+        summary: "Releases a lock, or removes an owner from its queue. Returns whether the owner held the lock. \
+                  With HOLD, releases only the hold to which LOCKS GET has given this identity. With ABSENT, removes \
+                  only a waiter of a fair lock for which nobody listens.",
+        syntax: "key owner condition=[HOLD identity | ABSENT]",
+        ..Spec::new("unlock", -3, Group::Generic, Flags::WRITE.union(Flags::FAST))
     },
-    |cx, out| unlock(cx, out, Form::OneKey),
+    |cx, out| if cx.args.len() == 3 { unlock(cx, out, Form::OneKey) } else { forced::unlock(cx, out) },
 );
 
 const MUNLOCK: ServerCommand = ServerCommand::engine(
@@ -183,15 +189,13 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
             calls.into_iter().for_each(|call| engine.end_wait_with(call, |_, out| out.nil()));
             engine.notify(|observer, engine| observer.queue_left(engine, db, key, owner));
         }
-        if let Some(hold) = lock::releasable(&mut engine.replica.db_handle(db), key, owner)? {
-            let needs_wakeups = hold.needs_wakeups();
-            lock::release(&mut engine.begin_release(db, key), key, owner, hold);
-            if needs_wakeups {
-                engine.wake_subscribers(db, key);
-            }
-            released += 1;
-        } else {
-            engine.replica.db_handle(db).report(|events| events.owner_missing(key, owner));
+        let hold = lock::releasable(&mut engine.replica.db_handle(db), key, owner)?;
+        released += i64::from(hold.is_some());
+        match hold {
+            Some(hold @ Releasable::OtherFormat(_)) => engine.force_release(db, key, owner, hold),
+            Some(hold) => lock::release(&mut engine.begin_release(db, key), key, owner, hold),
+            None if !is_valid_owner(owner) => return Err(parse::INVALID_OWNER),
+            None => engine.replica.db_handle(db).report(|events| events.owner_missing(key, owner)),
         }
     }
     out.int(released);

@@ -4,13 +4,13 @@ use crate::base::limits::{LOCK_ARGUMENT_BYTES_MAX, MLOCK_KEYS_MAX, QUEUE_CHANNEL
 use crate::database::command::CommandError;
 use crate::database::command::args::{self, is};
 use crate::execution::engine::commands::blocking::timeout_ms;
-use crate::lock::format::readers::can_share_both;
+use crate::lock::format::hold_key::can_share_both;
 use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
 use crate::lock::{NAME_BYTES_MAX, is_valid_owner};
 use crate::protocol::request::Argv;
 
-const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
+pub(super) const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
 const INVALID_CHANNEL: CommandError =
     CommandError::Text("ERR the channel of QUEUE must begin with 'holdfast_queue:' and have at most 256 bytes");
 
@@ -43,12 +43,14 @@ fn key_count(arg: &[u8]) -> Result<usize, CommandError> {
     count.ok_or_else(|| CommandError::Owned(format!("ERR numkeys must be between 1 and {MLOCK_KEYS_MAX}")))
 }
 
-/// The keys and the owner of UNLOCK, MUNLOCK or LOCKREVOKE.
+/// The keys and the owner of UNLOCK or MUNLOCK without options. Only a lock of another library has an owner that LOCK
+/// would refuse, and UNLOCK must find that out.
 #[inline]
 pub(super) fn release(form: Form, argv: Argv<'_>) -> Result<(Argv<'_>, &[u8]), CommandError> {
     match form.split(argv)? {
         (_, _, [_, ..]) => Err(CommandError::Syntax),
-        (keys, owner, []) => is_valid_owner(owner).then_some((keys, owner)).ok_or(INVALID_OWNER),
+        (_, owner, []) if form == Form::CountedKeys && !is_valid_owner(owner) => Err(INVALID_OWNER),
+        (keys, owner, []) => Ok((keys, owner)),
     }
 }
 

@@ -1,8 +1,9 @@
 //! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::revocation) that lasts for the rest of its lease.
 
-use super::parse::{self, Form};
+use super::parse::INVALID_OWNER;
 use super::{RELEASES, mark_leases_final};
 use crate::base::time::Deadline;
+use crate::database::command::args::is;
 use crate::database::command::lock::{self, Releasable, Terms};
 use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::DbHandle;
@@ -10,7 +11,8 @@ use crate::database::replica::Replica;
 use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::execution::engine::quota::LockChange;
 use crate::lock::format::Keys;
-use crate::lock::format::readers::hold_key;
+use crate::lock::format::hold_key::hold_key;
+use crate::lock::is_valid_owner;
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
 use crate::lock::revocation::{NOT_REVOCABLE, is_held_by_others, is_revoked, placeholder};
 use crate::protocol::reply::Sink;
@@ -20,9 +22,10 @@ pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::one(1, RELEASES)],
         since: "7.2.4",
         summary: "Ends the hold of an owner, whose renewals then fail, and keeps the lock taken for the rest of its \
-                  lease. Returns that time in milliseconds.",
-        syntax: "key owner",
-        ..Spec::new("lockrevoke", 3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
+                  lease. Returns that time in milliseconds. With HOLD, revokes only the hold to which LOCKS GET has \
+                  given this identity.",
+        syntax: "key owner [HOLD identity]",
+        ..Spec::new("lockrevoke", -3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
     revoke,
 );
@@ -35,7 +38,13 @@ struct Hold {
 }
 
 fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (keys, owner) = parse::release(Form::OneKey, cx.args)?;
+    let keys = &cx.args[1..2];
+    let owner = &match cx.args[2..] {
+        [owner] if is_valid_owner(owner) => owner.to_vec(),
+        [_] => return Err(INVALID_OWNER),
+        [owner, word, id] if is(word, "hold") => cx.engine.owner_of_shown_hold(cx.client.db, keys[0], owner, id)?,
+        _ => return Err(CommandError::Syntax),
+    };
     let (mut database, placeholder) = (cx.engine.replica.db_handle(cx.client.db), placeholder(owner));
     let hold = find_hold(&mut database, keys[0], owner)?.filter(|_| !is_revoked(owner));
     let earlier = find_hold(&mut database, keys[0], &placeholder)?;

@@ -234,7 +234,7 @@ impl Engine {
 
         if recorder.locks.names.excludes(key) {
             certainty.min(Certainty::Possible)
-        } else if certainty == Certainty::Possible && recorder.observed().usage_of(key).is_certain() {
+        } else if certainty == Certainty::Possible && recorder.locks.learned.usage(key).is_certain() {
             Certainty::Certain
         } else {
             certainty

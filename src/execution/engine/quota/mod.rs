@@ -28,7 +28,7 @@ use crate::database::command::{CommandResult, Flags, Group};
 use crate::database::quota::{LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST};
 use crate::execution::session::Client;
 use crate::lock::Certainty;
-use crate::lock::format::readers::hold_key;
+use crate::lock::format::hold_key::hold_key;
 use crate::lock::request::LockRequest;
 use crate::protocol::request::{Argv, Owned};
 use crate::storage::journal::{Full, WriteClass};

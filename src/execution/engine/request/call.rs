@@ -3,7 +3,7 @@
 //! It does not check whether a command may run (`admission.rs`), and it does not write the journal (`finish.rs`).
 
 use crate::database::command::{CommandError, DataContext, Flags};
-use crate::database::keyspace::{ExpiredKeys, LockEvent};
+use crate::database::keyspace::ExpiredKeys;
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::connection_context::{ConnectionContext, Runner};
 use crate::execution::engine::commands::observer::{Call, Observer, Observers};
@@ -218,11 +218,7 @@ impl Engine {
     /// Notifies the observers of what the recorder reports about locks.
     #[cold]
     pub(in crate::execution::engine) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
-        let events = std::mem::take(&mut self.replica.recorder.locks.events);
-        if events.iter().any(|event| matches!(event, LockEvent::Refused { .. })) {
-            self.expect_long_wait();
-        }
-        self.notify(|observer, engine| observer.locks_changed(engine, &events, call));
+        self.notify(|observer, engine| observer.locks_changed(engine, call));
     }
 
     /// Notifies each observer of an event.

@@ -41,7 +41,7 @@ impl Engine {
         if self.replica.recorder.is_recording() {
             self.append_entry();
         }
-        if !self.replica.recorder.locks.events.is_empty() {
+        if self.replica.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
         if !self.replica.recorder.lock_records.announcements.is_empty() {

@@ -181,7 +181,7 @@ impl Engine {
         self.local.waiters.shrink_if_sparse();
         self.replica.recorder.listened_keys = Vec::new();
         self.replica.recorder.changes.shrink_if_sparse();
-        self.replica.recorder.locks.events.shrink_if_sparse();
+        self.replica.recorder.observed_mut().events.shrink_if_sparse();
         if self.out_of_memory(&[]) {
             self.local.scripts.free_garbage();
         }

@@ -168,6 +168,11 @@ impl Waiters {
         dbs.flat_map(|(db, queues)| queues.keys().map(move |key| (db, key.clone()))).chain(self.locks.locks())
     }
 
+    /// Whether a command such as BLPOP waits for this key.
+    pub(in crate::execution::engine) fn has_blocked_client(&self, db: usize, key: &[u8]) -> bool {
+        self.next_waiting(db, key, "list", 0).is_some()
+    }
+
     pub(crate) fn get(&self, id: ClientId) -> Option<&BlockedClient> {
         self.by_client.get(&id)
     }

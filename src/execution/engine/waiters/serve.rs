@@ -125,7 +125,7 @@ impl Engine {
         self.notify_of_changes(None);
         self.finish_changes();
         self.local.clients.serve(None);
-        if !self.replica.recorder.locks.events.is_empty() {
+        if self.replica.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
     }

@@ -4,13 +4,12 @@ use super::monitor::{LockMonitor, PAUSE_MS};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
 use crate::execution::engine::{Call, Engine};
-use crate::lock::format::readers::{SharedHolder, hold_key};
+use crate::lock::format::hold_key::{SharedHolder, hold_key};
 use crate::lock::format::{Format, first_owner};
-use crate::lock::libraries::waiting::{Refusal, sign_of_waiting};
 use crate::lock::values::identifies_caller;
 use crate::lock::view::attempts::{Attempts, Caller, Retries, Sign};
 use crate::lock::view::slow::SlowEntry;
-use crate::lock::view::stuck::Stuck;
+use crate::lock::view::waiting::{Refusal, sign_of_waiting};
 
 /// The minimum time between two sweeps of the failed attempts, and the number of owners that add a millisecond to it.
 const SWEEP_PAUSE_MS: i64 = 250;
@@ -20,25 +19,21 @@ impl LockMonitor {
     /// A client failed to take a lock.
     pub(super) fn refused(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), call: Call<'_>) {
         let now = engine.replica.now;
-        let refusal @ Refusal { owner, has_read_lease } = Refusal::of(owner, call.argv);
+        let refusal @ Refusal { owner, has_read_lease, .. } = Refusal::of(owner, call.argv);
         let lock = engine.replica.state.read_lock(db, key, now);
         let has_tried = || engine.replica.recorder.observed().attempts.get(db, key, owner).is_some();
         let retries = match lock {
             _ if engine.local.waiters.locks().has_place(db, key, owner) => Retries::Queued,
             None => return,
             Some(lock) if refusal.has_joined(lock.item) => {
-                engine.replica.recorder.locks.refused -= 1;
+                engine.replica.recorder.observed_mut().totals.refused -= 1;
                 engine.replica.db_handle(db).report(|events| events.joined(key));
                 return self.taken_by(engine, (db, key, owner), &hold_key(key, owner));
             }
-            Some(lock) => refusal.retries(lock.item, has_tried, now),
+            Some(lock) => refusal.retries(lock, has_tried),
         };
 
-        let past_lease = lock.and_then(Stuck::hold_past_lease).map(|hold| hold.key.to_vec());
-        engine.replica.state.note_contention(db, key, None);
-        if let Some(hold) = past_lease {
-            engine.replica.state.note_hold(db, &hold, |note| note.has_refused_past_lease = true);
-        }
+        engine.replica.state.note_contention(db, key, |note| note.refused_at = now);
 
         let mut attempts = Attempts::new(db, call.client.session.id, now, retries);
         attempts.owner_is_value =
@@ -66,7 +61,7 @@ impl LockMonitor {
         if value == held {
             replica.state.note_hold(db, key, |note| note.has_common_value = true);
         }
-        if replica.state.is_unconfirmed_lock(db, key, &replica.recorder) {
+        if replica.state.is_unconfirmed_lock(db, key, &replica.recorder, replica.now) {
             Caller::MaybeDuplicate
         } else if is_identified {
             Caller::Identified
@@ -98,12 +93,11 @@ impl LockMonitor {
         }
 
         let owner_count = engine.replica.recorder.observed().attempts.len();
-        engine.replica.recorder.locks.reports_taken = owner_count > 0;
         let (view, mut unwanted, mut is_wanted) = (self.view(engine), Vec::new(), false);
         for (db, key) in engine.replica.state.promoted_locks() {
             if view.is_wanted(db, &key) { is_wanted = true } else { unwanted.push((db, key)) }
         }
-        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &engine.replica.recorder));
+        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &engine.replica.recorder, now));
         let pause_ms = SWEEP_PAUSE_MS.max((owner_count / SWEPT_OWNERS_PER_MS) as i64);
         self.next_sweep = (is_wanted || owner_count > 0).then_some(Millis(now.0 + pause_ms));
     }
@@ -118,25 +112,25 @@ impl LockMonitor {
             && let Some(value) = state.value(db, key).filter(|value| Format::of_value(value).is_some())
         {
             let owner = first_owner(value).unwrap_or_default().into_owned();
-            engine.replica.state.note_contention(db, key, None);
+            engine.replica.state.note_contention(db, key, |_| {});
             self.taken_by(engine, (db, key, &owner), key);
         }
     }
 
     /// An owner took a lock, and the key `hold` has its lease. If it has waited for the lock, records the wait.
-    fn taken_by(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), hold: &[u8]) {
+    pub(super) fn taken_by(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), hold: &[u8]) {
         let attempts = engine.replica.recorder.observed_mut().attempts.remove(db, key, owner);
         let Some(attempts) = attempts.filter(|it| it.caller != Caller::Anonymous) else { return };
 
         let (now, recorder) = (engine.replica.now, &mut engine.replica.recorder);
         let waited_ms = now.since(attempts.first);
-        engine.replica.state.note_contention(db, hold, Some(waited_ms));
+        engine.replica.state.note_contention(db, hold, |note| note.waited_ms = waited_ms);
         if attempts.caller == Caller::MaybeDuplicate {
             return;
         }
-        recorder.locks.waits.record(waited_ms);
+        recorder.observed_mut().totals.waits.record(waited_ms);
         recorder.observed_mut().wait_succeeded(key, waited_ms, now);
-        if waited_ms >= recorder.locks.slow_ms {
+        if waited_ms >= recorder.observed().slow_ms {
             let wait = self.view(engine).ongoing_wait(key, owner, &attempts);
             engine.replica.recorder.observed_mut().slow_ended(SlowEntry { end: Some((now, "taken")), ..wait }, now);
         }

@@ -11,12 +11,12 @@ use crate::execution::session::ip_of;
 use crate::lock::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::format::removed_owner;
 use crate::lock::marks::HoldNote;
-use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::{Certainty, Shape};
+use crate::lock::{is_revoked, quoted};
 
 /// The name of the connections on which the page releases locks. Each release on such a connection is forced.
 pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
@@ -42,7 +42,9 @@ impl Ending<'_> {
 
     /// Whether `call`, which has released the lock, comes from another program than the holder.
     fn is_forced(&self, call: Call<'_>, Participants { holder, ended_by }: &Participants) -> bool {
-        let had_holder = !self.owner.is_empty() || self.details.stored == Stored::Other;
+        // Redisson's own release removes the owner before the key.
+        let had_holder =
+            !self.owner.is_empty() || self.details.stored != Stored::Lock || ended_by.as_ref().is_some_and(is_operator);
         let Some(ender) = ended_by.as_ref().filter(|_| had_holder) else { return false };
         // Any client may be the holder of a copied lock.
         let holder = holder.as_ref().map(|holder| if holder.name == MIGRATE_CLIENT_NAME { ender } else { holder });
@@ -88,14 +90,15 @@ impl LockMonitor {
             None => hold.ended_by = 0,
             Some(call) if call.row.spec.name == "lockrevoke" => {
                 outcome = Outcome::Revoked;
-                log_intervention("revoked", &ending, call, &Participants::of(&hold, engine, &self.clients));
+                let participants = Participants::of(&hold, engine, &self.clients);
+                report_intervention(engine, "revoked", &ending, call, &participants);
             }
             Some(_) if is_by_holder => {}
             Some(call) => {
                 let participants = Participants::of(&hold, engine, &self.clients);
                 if ending.is_forced(call, &participants) {
                     outcome = Outcome::Forced;
-                    log_intervention("released by force", &ending, call, &participants);
+                    report_intervention(engine, "released by force", &ending, call, &participants);
                 }
             }
         }
@@ -104,6 +107,10 @@ impl LockMonitor {
         }
         self.note_slow_ending(engine, &ending);
         let Ending { key, owner, .. } = ending;
+        if is_revoked(owner) && outcome != Outcome::Forced {
+            // The hold has got its entry when it was revoked.
+            return;
+        }
         let is_awaited = || engine.replica.recorder.observed().attempts.of(hold.db, key).next().is_some();
         let note = match stored {
             // The reader gets its entry when its hold key ends. But an operator must find the intervention.
@@ -121,7 +128,7 @@ impl LockMonitor {
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
     /// purpose.
     fn note_slow_ending(&self, engine: &mut Engine, ending: &Ending<'_>) {
-        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
+        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.observed().slow_ms);
         let is_confirmed = ending.end == HoldEnd::Released || ending.details.note.is_none_or(|note| !note.is_promoted);
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
@@ -160,7 +167,7 @@ impl LockMonitor {
 
             let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
             let is_declared = self.names.classify(&key, shape) == Certainty::Certain;
-            let evidence = Evidence::of(is_declared, engine.replica.recorder.observed().usage_of(&key));
+            let evidence = Evidence::of(is_declared, engine.replica.recorder.locks.learned.usage(&key));
 
             let report = LateReport { late, client, next_client };
             report.log(&key, evidence, &engine.replica.watchdog);
@@ -178,12 +185,19 @@ impl LockMonitor {
     }
 }
 
-/// Unlike other lines about locks, this one has no rate limit.
-fn log_intervention(what: &str, ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
+/// Counts and logs that somebody other than its holder has ended a hold. Unlike other lines about locks, this one has
+/// no rate limit.
+fn report_intervention(engine: &mut Engine, what: &str, ending: &Ending<'_>, call: Call<'_>, clients: &Participants) {
+    let Participants { holder, ended_by } = clients;
+
     // Any host may delete a cache entry or a token. But what an operator has done is no guess.
     let evidence = ending.details.evidence;
     if !evidence.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
         return;
+    }
+
+    if evidence.is_certain() && !is_revoked(ending.owner) {
+        engine.replica.recorder.observed_mut().hold_forced(ending.key, ending.details.hold.ended);
     }
 
     let seconds = ending.details.hold.held_ms as f64 / 1000.0;

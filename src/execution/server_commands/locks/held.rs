@@ -4,6 +4,7 @@ use super::readable::ShowsOwner;
 use crate::lock::format::{Hold, Lock};
 use crate::lock::shorten_owner;
 use crate::lock::view::digest::digest;
+use crate::lock::view::owner::OwnerSource;
 
 /// A key that counts as a lock, as one user may see it.
 pub(super) struct Held<'a> {
@@ -19,7 +20,8 @@ impl<'a> Held<'a> {
     pub(super) fn of(lock: Lock<'a>, shows_owner: impl ShowsOwner) -> Option<Self> {
         let kind = lock.shown_format()?.name(lock.item.value);
         let holds = lock.holds();
-        let hides_owners = holds.first().is_some_and(|it| !shows_owner(lock.item.key, &it.owner, lock.owner_source()));
+        let hides_owners =
+            holds.first().is_some_and(|it| !shows_owner(lock.item.key, &it.owner, OwnerSource::of(lock)));
         Some(Self { lock, kind, holds, hides_owners })
     }
 
@@ -27,4 +29,13 @@ impl<'a> Held<'a> {
         let owner = shorten_owner(&hold.owner);
         if self.hides_owners { digest(&owner).into_bytes() } else { owner }
     }
+}
+
+/// The holds that LOCKS GET lists, and that an operator can end, after `skipped` owners.
+pub(super) fn listed_holds(lock: Lock<'_>, skipped: usize) -> Vec<Hold<'_>> {
+    let mut holds = lock.shown_format().map(|_| lock.holds_from(skipped)).unwrap_or_default();
+    if holds.is_empty() && skipped == 0 && lock.item.lease.is_lock() {
+        holds.extend(lock.hold_without_owner());
+    }
+    holds
 }

@@ -1,5 +1,7 @@
-//! LOCKS LIST: the locks that are held longest, those that have the most waiters, or a page of all. It scans the locks
-//! in slices, and the engine serves other clients between them.
+//! LOCKS LIST: the locks that are held longest, those that have the most waiters, or a page of all.
+//!
+//! A request first *scans* the keys for its locks, then adds the other keys for which owners wait, and then *describes*
+//! each. It does that in slices, and the engine serves other clients between them.
 
 use super::cursor::{ListCursor, NO_CURSOR};
 use super::fields::text;
@@ -20,20 +22,20 @@ use indexmap::IndexMap;
 /// The number of handles that a scan with a pattern visits before it reads the clock.
 const MATCH_HANDLES_PER_CLOCK_READ: usize = 16;
 
-/// The order of the locks in the reply.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ListOrder {
+/// Which locks the reply has.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Selection {
     #[default]
-    Age,
-    Waiters,
+    Oldest,
+    MostAwaited,
+    /// The next ones, in no order.
+    Page(ListCursor),
 }
 
 /// The options of LOCKS LIST, except COUNT.
 #[derive(Default)]
 pub(super) struct ListOptions {
-    pub(super) order: ListOrder,
-    /// With a cursor, the reply has the next locks instead of the first in the order.
-    pub(super) page: Option<ListCursor>,
+    pub(super) selection: Selection,
     pub(super) search: Search,
     pub(super) readable: ReadableKeys,
     /// Adds the readable strings that `SET .. NX` created and that are no locks.
@@ -53,97 +55,146 @@ impl ListOptions {
     }
 }
 
-/// A LOCKS LIST request and the progress of its scan.
+/// A LOCKS LIST request and its progress.
 pub(super) struct ListRequest {
     options: ListOptions,
-    cursor: LockCursor,
-    found: TopLocks,
+    stage: Stage,
     /// The wait of the client for the reply.
     pub(super) wait: WaitId,
 }
 
+enum Stage {
+    Scanning(Scan),
+    Describing(Rows),
+}
+
+struct Scan {
+    cursor: LockCursor,
+    found: TopLocks,
+}
+
+struct Rows {
+    /// The keys that have no row yet.
+    remaining: std::vec::IntoIter<LockName>,
+    rows: Vec<Reply>,
+    /// Of all keys, for WITHTOTALS.
+    waiters: usize,
+    /// `None` after the last page.
+    next_page: Option<ListCursor>,
+}
+
 impl ListRequest {
     pub(super) fn new(options: ListOptions, count: usize) -> Self {
-        let cursor = options.page.unwrap_or_default().locks;
-        Self { options, cursor, found: TopLocks::new(count), wait: WaitId::default() }
+        let cursor = if let Selection::Page(page) = options.selection { page.locks } else { LockCursor::default() };
+        Self { options, stage: Stage::Scanning(Scan { cursor, found: TopLocks::new(count) }), wait: WaitId::default() }
     }
 
-    /// Scans for one slice of time. Returns true when the scan is complete, or the page is full.
-    pub(super) fn scan(&mut self, engine: &mut Engine, monitor: &LockMonitor) -> bool {
-        let Self { options, cursor, found, .. } = self;
-        scan_slice(engine, |engine, count| {
-            let view = monitor.view(engine);
-            let may_read = options.with_nx.then(|| options.readable.filter(engine));
-            let shows_owner = options.readable.owner_filter(engine);
-            // One match can take milliseconds.
-            let count = if options.search.is_empty() { count } else { count.min(MATCH_HANDLES_PER_CLOCK_READ) };
-            let count = if options.page.is_some() { count.min(found.room()) } else { count };
-            let visit = |lock: HeldLock<'_>| {
-                if options.search.matches_key(lock.key)
-                    && (lock.lease.is_lock() || may_read.as_ref().is_some_and(|may| may(lock.key)))
-                    && options.matches_holder(view, lock, &shows_owner)
-                {
-                    let rank = match options.order {
-                        ListOrder::Age => view.read(lock).age_ms(),
-                        ListOrder::Waiters => view.count_named_waiters(lock.db, lock.key) as i64,
-                    };
-                    found.offer(rank, lock.db, lock.key);
+    /// Works for one slice of time. Returns the reply when it is complete.
+    pub(super) fn advance(&mut self, engine: &mut Engine, monitor: &LockMonitor) -> Option<Reply> {
+        let is_complete = scan_slice(engine, |engine, count| self.step(monitor.view(engine), count));
+        let (Stage::Describing(done), true) = (&mut self.stage, is_complete) else { return None };
+
+        let rows = Reply::Array(std::mem::take(&mut done.rows));
+        let found = if self.options.with_totals { with_totals(engine, done.waiters, rows) } else { rows };
+        let Selection::Page(_) = self.options.selection else { return Some(found) };
+        let next = done.next_page.map(|next| next.to_text(engine.replica.term()));
+        Some(Reply::Array(vec![text(next.as_deref().unwrap_or(NO_CURSOR)), found]))
+    }
+
+    /// Visits `count` handles, or describes one key. Returns false when nothing is left to do.
+    fn step(&mut self, view: LockView<'_>, count: usize) -> bool {
+        match &mut self.stage {
+            Stage::Scanning(scan) => {
+                if !scan.visit_keys(view, &self.options, count) {
+                    self.stage = Stage::Describing(scan.add_awaited(view, &self.options));
                 }
-            };
-            count > 0 && engine.replica.state.scan_holds(cursor, count, options.with_nx, visit)
-        })
-    }
-
-    /// The reply, from the locks that the scan has found and the other keys for which owners wait.
-    pub(super) fn into_reply(self, engine: &Engine, monitor: &LockMonitor) -> Reply {
-        let Self { options, cursor, mut found, .. } = self;
-        let (view, state) = (monitor.view(engine), &engine.replica.state);
-        let shows_owner = options.readable.owner_filter(engine);
-        let mut awaited: Vec<_> = view.awaited().collect();
-        let all_waiters: usize = awaited.iter().map(|(_, waiters)| *waiters).sum();
-        awaited.retain(|((db, key), _)| {
-            let matches = |lock| options.matches_holder(view, lock, &shows_owner);
-            options.search.matches_key(key)
-                && state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
-                && (options.order == ListOrder::Waiters || state.lock(*db, key).is_none())
-        });
-        let reply = |found: TopLocks| {
-            let reports = found.into_names().filter_map(|(db, key)| view.report(db, &key, false, &shows_owner));
-            let found = Reply::Array(reports.collect());
-            if options.with_totals { with_totals(engine, all_waiters, found) } else { found }
-        };
-        let Some(page) = options.page else { return reply(with_awaited(found, awaited, options.order)) };
-        // The page has room only after the last lock.
-        let next = ListCursor { locks: cursor, awaited: page.awaited.saturating_add(found.room()) };
-        awaited.sort_unstable();
-        awaited.iter().take(next.awaited).skip(page.awaited).for_each(|((db, key), _)| found.offer(0, *db, key));
-        let next = if found.room() == 0 { &next.to_text(engine.replica.term()) } else { NO_CURSOR };
-        Reply::Array(vec![text(next), reply(found)])
+            }
+            Stage::Describing(Rows { remaining, rows, .. }) => {
+                let Some((db, key)) = remaining.next() else { return false };
+                rows.extend(view.report(db, &key, None, self.options.readable.owner_filter(view.engine)));
+            }
+        }
+        true
     }
 }
 
-/// The first in the `order` among the locks that were `found`, and the keys with these numbers of waiters.
-fn with_awaited(found: TopLocks, awaited: Vec<(LockName, usize)>, order: ListOrder) -> TopLocks {
+impl Scan {
+    /// Returns false after the last key, or when the page is full.
+    fn visit_keys(&mut self, view: LockView<'_>, options: &ListOptions, count: usize) -> bool {
+        // One match can take milliseconds. And a page must have room for each lock that its cursor has passed.
+        let count = if options.search.is_empty() { count } else { count.min(MATCH_HANDLES_PER_CLOCK_READ) };
+        let count = if let Selection::Page(_) = options.selection { count.min(self.found.room()) } else { count };
+
+        let may_read = options.with_nx.then(|| options.readable.filter(view.engine));
+        let shows_owner = options.readable.owner_filter(view.engine);
+        let visit = |lock: HeldLock<'_>| {
+            if options.search.matches_key(lock.key)
+                && (lock.lease.is_lock() || may_read.as_ref().is_some_and(|may| may(lock.key)))
+                && options.matches_holder(view, lock, &shows_owner)
+            {
+                let rank = match options.selection {
+                    Selection::Oldest | Selection::Page(_) => view.read(lock).age_ms(),
+                    Selection::MostAwaited => view.count_named_waiters(lock.db, lock.key) as i64,
+                };
+                self.found.offer(rank, lock.db, lock.key);
+            }
+        };
+        count > 0 && view.engine.replica.state.scan_locks(&mut self.cursor, count, options.with_nx, visit)
+    }
+
+    /// Ends the scan, which cannot find the missing keys and the data for which owners wait.
+    fn add_awaited(&mut self, view: LockView<'_>, options: &ListOptions) -> Rows {
+        let (state, shows_owner) = (&view.engine.replica.state, options.readable.owner_filter(view.engine));
+        let mut awaited: Vec<_> = view.awaited().collect();
+        let waiters = awaited.iter().map(|(_, waiters)| *waiters).sum();
+
+        // The scan has ranked each lock, but has not counted its subscribers as waiters.
+        let ranks_again = matches!(options.selection, Selection::MostAwaited);
+        awaited.retain(|((db, key), _)| {
+            let matches = |lock| options.matches_holder(view, lock, &shows_owner);
+            options.search.matches_key(key)
+                && (ranks_again || state.lock(*db, key).is_none())
+                && state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
+        });
+
+        let found = std::mem::replace(&mut self.found, TopLocks::new(0));
+        let (found, next_page) = match options.selection {
+            Selection::Oldest => (merge(found, awaited.into_iter().map(|(name, _)| (name, 0))), None),
+            Selection::MostAwaited => (merge(found, awaited), None),
+            Selection::Page(page) => fill_page(found, awaited, ListCursor { locks: self.cursor, ..page }),
+        };
+        Rows { remaining: found.into_names().collect::<Vec<_>>().into_iter(), rows: Vec::new(), waiters, next_page }
+    }
+}
+
+/// The highest ranks among the locks that were `found` and these other keys. A key among both gets its new rank.
+fn merge(found: TopLocks, others: impl IntoIterator<Item = (LockName, usize)>) -> TopLocks {
     let mut top = TopLocks::new(found.count());
     let mut ranks: IndexMap<_, _, ahash::RandomState> = found.into_ranked().collect();
-    for (name, waiters) in awaited {
-        let rank = ranks.entry(name).or_insert(0);
-        if order == ListOrder::Waiters {
-            *rank = waiters as i64;
-        }
-    }
+    ranks.extend(others.into_iter().map(|(name, rank)| (name, rank as i64)));
     ranks.iter().for_each(|((db, key), rank)| top.offer(*rank, *db, key));
     top
+}
+
+/// Fills the room that a page has after the last lock. Returns it with the cursor of the next page, if it is full.
+fn fill_page(
+    mut page: TopLocks,
+    mut awaited: Vec<(LockName, usize)>,
+    at: ListCursor,
+) -> (TopLocks, Option<ListCursor>) {
+    let next = ListCursor { awaited: at.awaited.saturating_add(page.room()), ..at };
+    awaited.sort_unstable();
+    awaited.iter().take(next.awaited).skip(at.awaited).for_each(|((db, key), _)| page.offer(0, *db, key));
+    let next = (page.room() == 0).then_some(next);
+    (page, next)
 }
 
 impl LockMonitor {
     /// Continues the oldest request. Returns true if no request is left.
     pub(super) fn continue_list_request(&mut self, engine: &mut Engine) -> bool {
         let mut request = self.list_requests.remove(0);
-        if request.scan(engine, self) {
-            let wait = request.wait;
-            let reply = request.into_reply(engine, self);
-            engine.reply_to_blocked_client(wait, &reply);
+        if let Some(reply) = request.advance(engine, self) {
+            engine.reply_to_blocked_client(request.wait, &reply);
         } else {
             self.list_requests.insert(0, request);
         }

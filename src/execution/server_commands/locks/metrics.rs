@@ -43,7 +43,7 @@ pub(crate) struct LockMetrics {
 /// Reads all values. O(number of waiters).
 pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
     let waiters = with_monitor(engine, |engine, monitor| monitor.count_waiters(engine));
-    let (locks, journal) = (&engine.replica.recorder.locks, &engine.journal);
+    let (locks, journal) = (&engine.replica.recorder.observed().totals, &engine.journal);
     let (last, status) = (journal.last(), journal.status());
     LockMetrics {
         locks: engine.replica.state.lock_count(),

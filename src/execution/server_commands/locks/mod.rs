@@ -32,12 +32,12 @@ pub(super) use monitor::LockMonitor;
 
 use crate::base::limits::LOCKS_COUNT_MAX;
 use crate::base::number;
-use crate::database::command::args::is;
+use crate::database::command::args::{self, is};
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Reply, Sink};
 use cursor::ListCursor;
-use list::{ListOptions, ListOrder, ListRequest};
+use list::{ListOptions, ListRequest, Selection};
 use readable::ReadableKeys;
 use search::Search;
 
@@ -49,12 +49,13 @@ const ADMIN_BLOCKING: Flags = ADMIN.union(Flags::NO_MULTI);
 
 const GET_SPEC: Spec = Spec {
     since: "7.0.0",
-    summary: "Shows who holds a lock and who waits for it.",
-    complexity: "O(N) where N is the number of owners that hold the lock or wait for it",
-    syntax: "key",
+    summary: "Shows who holds a lock and who waits for it. Gives each hold an identity for UNLOCK and LOCKREVOKE. \
+              FROM skips so many owners of a lock that has more than 1,000.",
+    complexity: "O(N) where N is the number of holders and waiters returned",
+    syntax: "key [FROM count]",
     keys: &[KeySpec::one(2, Access::RO.union(Access::ACCESS))],
     tips: &["nondeterministic_output"],
-    ..Spec::new("get", 3, Group::Server, Flags::READONLY)
+    ..Spec::new("get", -3, Group::Server, Flags::READONLY)
 };
 
 const LOCKS: ServerCommand = Command {
@@ -99,7 +100,7 @@ const LOCKS: ServerCommand = Command {
                 summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
                           others wait. REDACT hides the keys and values that may be secret, as the log does.",
                 complexity: "O(N) where N is the number of entries returned",
-                syntax: "[COUNT count] [REDACT] [WITHTOTALS]",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count] [REDACT] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("slow", -2, Group::Server, ADMIN)
             },
@@ -148,6 +149,7 @@ fn count(arg: &[u8]) -> Result<usize, CommandError> {
 
 /// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
 fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockMonitor) -> T) -> T {
+    engine.replica.state.judge_new_keys(&engine.replica.recorder.locks.names);
     let mut monitor = std::mem::take(engine.local.observer::<LockMonitor>());
     let outcome = run(engine, &mut monitor);
     *engine.local.observer::<LockMonitor>() = monitor;
@@ -156,17 +158,17 @@ fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockM
 
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let mut options = ListOptions { readable: ReadableKeys::new(cx, "locks|list"), ..ListOptions::default() };
-    let (mut max_count, mut order) = (DEFAULT_COUNT, None);
+    let (mut max_count, mut order, mut page) = (DEFAULT_COUNT, None, None);
     let mut words = cx.args[2..].iter().copied();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(CommandError::Syntax);
         match word {
             _ if is(word, "cursor") && order.is_none() => {
-                options.page = Some(ListCursor::parse(value()?, cx.engine.replica.term())?);
+                page = Some(Selection::Page(ListCursor::parse(value()?, cx.engine.replica.term())?));
             }
-            _ if is(word, "by") && options.page.is_none() => match value()? {
-                name if is(name, "age") => order = Some(ListOrder::Age),
-                name if is(name, "waiters") => order = Some(ListOrder::Waiters),
+            _ if is(word, "by") && page.is_none() => match value()? {
+                name if is(name, "age") => order = Some(Selection::Oldest),
+                name if is(name, "waiters") => order = Some(Selection::MostAwaited),
                 _ => return Err(CommandError::Syntax),
             },
             _ if is(word, "count") => max_count = count(value()?)?,
@@ -175,16 +177,17 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             _ => options.search.set(word, value()?)?,
         }
     }
-    options.order = order.unwrap_or_default();
+    options.selection = page.or(order).unwrap_or_default();
     // The reply depends on all keys.
     cx.engine.replica.recorder.touch_all();
     let mut request = ListRequest::new(options, max_count);
     // Only one request at a time collects keys, however many clients wait.
     let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
-    if is_first
-        && with_monitor(cx.engine, |engine, monitor| monitor.finish_recheck(engine) && request.scan(engine, monitor))
-    {
-        with_monitor(cx.engine, |engine, monitor| request.into_reply(engine, monitor)).replay(out);
+    let advance = |engine: &mut Engine, monitor: &mut LockMonitor| {
+        (is_first && monitor.finish_recheck(engine)).then(|| request.advance(engine, monitor))?
+    };
+    if let Some(reply) = with_monitor(cx.engine, advance) {
+        reply.replay(out);
         return Ok(Flow::Next);
     }
     request.wait = cx.wait_for_reply(Reply::Array(Vec::new()));
@@ -196,12 +199,19 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
+    let skipped = match cx.args[3..] {
+        [] => 0,
+        [word, count] if is(word, "from") => args::count(count)?,
+        _ => return Err(CommandError::Syntax),
+    };
     cx.engine.replica.db_handle(db).depend_on(key);
-    // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
-    cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder, now);
-    // The key is an argument, so the user may read it.
     let report = with_monitor(cx.engine, |engine, monitor| {
-        monitor.view(engine).report(db, key, true, |_: &[u8], _: &[u8], _| true)
+        // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
+        engine.replica.state.recheck_lock(db, key, &engine.replica.recorder, now);
+        monitor.identify_holds(engine, db, key, skipped);
+
+        // The key is an argument, so the user may read it.
+        monitor.view(engine).report(db, key, Some(skipped), |_: &[u8], _: &[u8], _| true)
     });
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
@@ -209,19 +219,20 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (mut max_count, mut redacts, mut with_totals) = (DEFAULT_COUNT, false, false);
-    let mut options = cx.args[2..].iter();
-    while let Some(word) = options.next() {
+    let (mut search, mut words) = (Search::default(), cx.args[2..].iter().copied());
+    while let Some(word) = words.next() {
+        let mut value = || words.next().ok_or(CommandError::Syntax);
         match word {
-            _ if is(word, "count") => max_count = count(options.next().ok_or(CommandError::Syntax)?)?,
+            _ if is(word, "count") => max_count = count(value()?)?,
             _ if is(word, "redact") => redacts = true,
             _ if is(word, "withtotals") => with_totals = true,
-            _ => return Err(CommandError::Syntax),
+            _ => search.set(word, value()?)?,
         }
     }
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let found = slow_reply::reply(monitor.view(engine), max_count, redacts, readable.owner_filter(engine));
+        let found = slow_reply::reply(monitor.view(engine), max_count, &search, redacts, readable.owner_filter(engine));
         if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);

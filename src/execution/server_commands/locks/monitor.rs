@@ -3,17 +3,19 @@
 
 use super::clients::ClientLabels;
 use super::endings::Ending;
+use super::held::listed_holds;
 use super::list::ListRequest;
 use super::slow_scan::SlowScan;
 use super::waits::LockView;
 use crate::base::time::Millis;
 use crate::config::Config;
-use crate::database::keyspace::{LockCursor, LockEvent};
+use crate::database::keyspace::LockCursor;
 use crate::execution::engine::{Call, Engine, Observer};
 use crate::execution::session::Session;
 use crate::lock::LockNames;
 use crate::lock::clients::HandedHolds;
 use crate::lock::deadlock::{Cycle, Wait};
+use crate::lock::view::activity::{KeyEvent, LockEvent};
 
 /// Scans run in slices of this length. The engine serves other clients between them, for at least `PAUSE_MS`.
 const SLICE_US: i64 = 500;
@@ -43,6 +45,8 @@ pub(in crate::execution::server_commands) struct LockMonitor {
     recheck_pause_end: Millis,
     /// When the running scan continues; `None` if no scan runs.
     next_slice: Option<Millis>,
+    /// The number of the newest [identity](crate::lock::identity). It outlasts State, so that no number is used twice.
+    last_identity: u64,
 }
 
 /// Repeats `step` until it returns false, at most for one slice of time. Returns true if the scan is complete.
@@ -59,6 +63,17 @@ pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, 
 impl LockMonitor {
     pub(super) fn view<'a>(&'a self, engine: &'a Engine) -> LockView<'a> {
         LockView { engine, clients: &self.clients }
+    }
+
+    /// Gives an identity to each hold that LOCKS GET is about to show.
+    pub(super) fn identify_holds(&mut self, engine: &mut Engine, db: usize, key: &[u8], skipped: usize) {
+        let state = &mut engine.replica.state;
+        let holds = state.read_lock(db, key, engine.replica.now).into_iter().flat_map(|it| listed_holds(it, skipped));
+        let holds: Vec<_> = holds.map(|hold| (hold.item.key.to_vec(), hold.owner.into_owned())).collect();
+        for (lease_key, owner) in holds {
+            self.last_identity += 1;
+            state.identify(db, &lease_key, &owner, self.last_identity);
+        }
     }
 
     /// Adds a request. [`Observer::timers_run`] continues its scan and replies.
@@ -78,7 +93,7 @@ impl LockMonitor {
         let cursor = self.recheck.get_or_insert_default();
         let now = engine.replica.now;
         let done = scan_slice(engine, |engine, count| {
-            engine.replica.state.recheck_observed_locks(cursor, count, &engine.replica.recorder, now)
+            engine.replica.state.recheck_locks(cursor, count, &engine.replica.recorder, now)
         });
         self.recheck_pause_end = Millis(self.recheck_pause_end.max(now).0 + RECHECK_PAUSE_MS_PER_SLICE);
         if done {
@@ -92,26 +107,25 @@ impl LockMonitor {
 }
 
 impl Observer for LockMonitor {
-    fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let details = std::mem::take(&mut engine.replica.recorder.observed_mut().end_details);
-        for (index, event) in events.iter().enumerate() {
-            match event {
-                LockEvent::Refused { db, key, owner } => {
+    fn locks_changed(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
+        for KeyEvent { key, owner, what } in &std::mem::take(&mut engine.replica.recorder.observed_mut().events) {
+            match *what {
+                LockEvent::Refused { db } => {
+                    engine.expect_long_wait();
                     if let Some(call) = call.filter(|_| !self.names.excludes(key)) {
-                        self.refused(engine, (*db, key, owner), call);
+                        self.refused(engine, (db, key, owner), call);
                     }
                 }
-                LockEvent::Taken { db, key } => self.taken(engine, *db, key),
-                LockEvent::Ended { key, owner, end, .. } => {
-                    let Some(&Some(details)) = details.get(index) else { continue };
+                LockEvent::Taken { db } => self.taken(engine, db, key),
+                LockEvent::Joined { db } => self.taken_by(engine, (db, key, owner), key),
+                LockEvent::Ended(end, details) => {
                     engine.replica.recorder.observed_mut().attempts.hold_ended(key);
-                    self.hold_ended(engine, Ending { key, owner, end: *end, details }, call);
+                    self.hold_ended(engine, Ending { key, owner, end, details }, call);
                 }
-                LockEvent::Flushed { db, count } => self.locks_flushed(engine, *db, *count, call),
+                LockEvent::Flushed { db, count } => self.locks_flushed(engine, db, count, call),
             }
         }
         self.report_late_holders(engine, call);
-        engine.replica.recorder.locks.reports_taken = !engine.replica.recorder.observed().attempts.is_empty();
     }
 
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
@@ -140,12 +154,13 @@ impl Observer for LockMonitor {
         if self.next_sweep.is_some_and(|next| next <= now) {
             self.sweep(engine);
         }
-        if self.recheck.is_none() && engine.replica.recorder.observed_mut().take_verdict_change() {
+        if self.recheck.is_none() && engine.replica.recorder.locks.learned.take_change() {
             self.next_recheck = self.next_recheck.min(self.recheck_pause_end.max(now));
         }
         if self.next_timer().is_none_or(|next| next > now) {
             return;
         }
+        engine.replica.state.judge_new_keys(&engine.replica.recorder.locks.names);
         let done = if !self.list_requests.is_empty() {
             self.finish_recheck(engine) && self.continue_list_request(engine)
         } else if self.recheck.is_some() || self.next_recheck <= now {

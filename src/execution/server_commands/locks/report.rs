@@ -1,37 +1,39 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
 use super::fields::{client_fields, map, text};
-use super::held::Held;
+use super::held::{Held, listed_holds};
 use super::readable::ShowsOwner;
 use super::waits::{LockView, Waiter};
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
 use crate::lock::clients::ClientLabel;
-use crate::lock::format::Hold;
-use crate::lock::libraries::waiting::awaited_kind;
+use crate::lock::format::{Hold, Lock};
+use crate::lock::is_revoked;
 use crate::lock::usage::Evidence;
 use crate::lock::view::stuck::Stuck;
+use crate::lock::view::waiting::awaited_kind;
 use crate::protocol::reply::Reply;
 
 const HOW_TO_CONFIRM: &str = "If this is a lock, add a pattern for it to lock-names, so that it can raise alerts";
 
 impl LockView<'_> {
     /// The description of a lock, of a string that `SET .. NX` created, or of any key for which owners wait; `None` for
-    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise.
+    /// other keys. With `holders_from`, lists the waiters, and the holders after that many owners.
     pub(super) fn report(
         self,
         db: usize,
         key: &[u8],
-        is_detailed: bool,
+        holders_from: Option<usize>,
         shows_owner: impl ShowsOwner,
     ) -> Option<Reply> {
+        let is_detailed = holders_from.is_some();
         let now = self.engine.replica.now;
         let lock = self.engine.replica.state.read_lock(db, key, now);
         let held = lock.and_then(|lock| Held::of(lock, shows_owner));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
-        let is_lock = held.as_ref().is_some_and(|held| held.lock.item.lease.is_lock());
+        let is_lock = held.as_ref().is_some_and(|held| held.lock.item.lease.is_lock() && !held.lock.is_counter());
         if waiters == 0 && !is_lock && held.as_ref().is_none_or(|held| !held.lock.item.is_nx()) {
             return None;
         }
@@ -59,13 +61,14 @@ impl LockView<'_> {
         ];
         pairs.extend(client_fields(item.and_then(|item| self.client(item))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
-        if is_detailed {
+        if let Some(skipped) = holders_from {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));
-            let holders = held.iter().flat_map(|held| holds.iter().map(|hold| self.holder(held, hold)));
-            pairs.push(("holders", Reply::Array(holders.collect())));
+            pairs.push(("holders", Reply::Array(held.as_ref().map_or(Vec::new(), |held| self.holders(held, skipped)))));
+            let next = held.as_ref().and_then(|held| held.lock.next_page(skipped));
+            pairs.extend(next.map(|next| ("next-from", Reply::Int(next as i64))));
         }
 
-        if self.engine.replica.state.is_unconfirmed_lock(db, key, &self.engine.replica.recorder) {
+        if self.is_unconfirmed(db, key) {
             pairs.push(("unconfirmed", Reply::Int(1)));
         } else if is_lock && !self.evidence(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
@@ -73,7 +76,7 @@ impl LockView<'_> {
         if let Some((past_ms, left_ms)) = self.engine.replica.state.extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
-        pairs.extend(self.stuck(db, key).map(|_| ("stuck", Reply::Int(1))));
+        pairs.extend(lock.and_then(|lock| self.stuck(lock, holds.first())).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
     }
 
@@ -81,12 +84,21 @@ impl LockView<'_> {
         self.engine.replica.state.evidence(db, key, &self.engine.replica.recorder)
     }
 
-    /// Why the lock `key` may be stuck now; `None` also if only failed attempts suggest that it is a lock.
-    pub(super) fn stuck(self, db: usize, key: &[u8]) -> Option<Stuck> {
+    /// Whether only failed attempts suggest that a key is a lock.
+    pub(super) fn is_unconfirmed(self, db: usize, key: &[u8]) -> bool {
         let replica = &self.engine.replica;
-        let lock =
-            replica.state.lock(db, key).filter(|_| !replica.state.is_unconfirmed_lock(db, key, &replica.recorder))?;
-        Stuck::of(self.read(lock), self.count_waiters(db, key), replica.recorder.locks.slow_ms)
+        replica.state.is_unconfirmed_lock(db, key, &replica.recorder, replica.now)
+    }
+
+    /// Why the `oldest` hold of a lock may be stuck now; `None` also if the key may just as well be data.
+    pub(super) fn stuck(self, lock: Lock<'_>, oldest: Option<&Hold<'_>>) -> Option<Stuck> {
+        let HeldLock { db, key, lease, .. } = lock.item;
+        let may_be_data =
+            self.is_unconfirmed(db, key) || !lock.item.was_taken() && !self.evidence(db, key).is_certain();
+        if !lease.is_lock() || may_be_data {
+            return None;
+        }
+        Stuck::of(lock, oldest, self.count_waiters(db, key), self.engine.replica.recorder.observed().slow_ms)
     }
 
     /// The format of a lock. For data and for a counter, what its waiters take it for.
@@ -98,6 +110,10 @@ impl LockView<'_> {
         let by_subscriber = self.subscribers(db, key).first().map(|(awaited, _)| *awaited);
         let has_queue = self.engine.local.waiters.locks().owner_count(db, key) > 0;
         awaited_kind(by_subscriber, has_queue, self.value(db, key))
+    }
+
+    fn holders(self, held: &Held<'_>, skipped: usize) -> Vec<Reply> {
+        listed_holds(held.lock, skipped).iter().map(|hold| self.holder(held, hold)).collect()
     }
 
     fn holder(self, held: &Held<'_>, hold: &Hold<'_>) -> Reply {
@@ -113,6 +129,11 @@ impl LockView<'_> {
 
         let extension = state.extension_ms(db, hold.item.key, now);
         pairs.extend(extension.map(|(_, left_ms)| ("watchdog-left-ms", Reply::Int(left_ms))));
+
+        let identity = state.identity(hold).map(|number| self.engine.identity_issuer().identity(number));
+        pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
+        pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
+        pairs.extend(is_revoked(&hold.owner).then_some(("revoked", Reply::Int(1))));
         map(pairs)
     }
 
@@ -131,6 +152,7 @@ impl Waiter {
         let waited_ms = self.since.map_or(Reply::Nil, |since| Reply::Int(now.since(since)));
         let mut pairs = vec![("owner", Reply::Bulk(self.owner)), ("waited-ms", waited_ms)];
         pairs.extend(client_fields(self.client));
+        pairs.extend(self.is_absent.then_some(("absent", Reply::Int(1))));
         map(pairs)
     }
 }

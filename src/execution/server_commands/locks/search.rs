@@ -1,4 +1,4 @@
-//! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST and LOCKS HISTORY.
+//! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST, HISTORY and SLOW.
 
 use crate::base::glob;
 use crate::database::command::CommandError;

@@ -2,15 +2,23 @@
 
 use super::fields::{client_fields, text};
 use super::readable::ShowsOwner;
+use super::search::Search;
 use super::waits::LockView;
 use crate::base::secrets::hash_unless_host_name;
+use crate::lock::clients::ClientLabel;
 use crate::lock::view::slow::{SlowEntry, SlowKind};
 use crate::protocol::reply::Reply;
 
-/// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
-/// others wait, then the waits, then other holds, which may last long on purpose. If it `redacts`, it has only what
-/// the log and the metrics may show.
-pub(super) fn reply(view: LockView<'_>, count: usize, redacts: bool, shows_owner: impl ShowsOwner) -> Reply {
+/// The reply of LOCKS SLOW: at most `count` entries that match. First come those that have not ended: the holds for
+/// which others wait, then the waits, then other holds, which may last long on purpose. If it `redacts`, it has only
+/// what the log and the metrics may show.
+pub(super) fn reply(
+    view: LockView<'_>,
+    count: usize,
+    search: &Search,
+    redacts: bool,
+    shows_owner: impl ShowsOwner,
+) -> Reply {
     let observation = view.engine.replica.recorder.observed();
     let mut ongoing: Vec<_> = observation.slow_now().collect();
     ongoing.sort_by_key(|slow| match slow.kind {
@@ -21,19 +29,28 @@ pub(super) fn reply(view: LockView<'_>, count: usize, redacts: bool, shows_owner
     });
     let entries =
         ongoing.into_iter().chain(observation.slow_earlier()).filter(|slow| !redacts || slow.evidence.is_certain());
-    let hides_owner = |slow: &SlowEntry| redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
-    Reply::Array(entries.take(count).map(|slow| slow.reply(view, redacts, hides_owner(slow))).collect())
-}
 
-impl SlowEntry {
-    fn reply(&self, view: LockView<'_>, redacts: bool, hides_owner: bool) -> Reply {
-        let key = if redacts { self.evidence.logged_key(&self.key) } else { self.key.to_vec() };
-        let mut client = self.client.clone();
+    // The search compares only what the reply may show. Otherwise patterns would reveal the rest.
+    let found = entries.filter_map(|slow| {
+        let key = if redacts { slow.evidence.logged_key(&slow.key) } else { slow.key.to_vec() };
+        let is_hidden = redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
+        let owner = if is_hidden { slow.owner.redacted() } else { slow.owner.name.clone() };
+        let mut client = slow.client.clone();
         if let Some(client) = client.as_mut().filter(|_| redacts) {
             client.name = hash_unless_host_name(&client.name);
         }
 
-        let is_stuck = self.kind == SlowKind::Hold && self.end.is_none() && view.stuck(self.db, &self.key).is_some();
+        let matches = search.is_empty() || search.matches_key(&key) && search.matches_holder(&owner, || client.clone());
+        matches.then(|| slow.reply(view, key, owner, client))
+    });
+    Reply::Array(found.take(count).collect())
+}
+
+impl SlowEntry {
+    fn reply(&self, view: LockView<'_>, key: Vec<u8>, owner: Vec<u8>, client: Option<ClientLabel>) -> Reply {
+        let is_held = self.kind == SlowKind::Hold && self.end.is_none();
+        let lock = view.engine.replica.state.lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
+        let is_stuck = lock.is_some_and(|lock| view.stuck(lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
         let marks = [("likely", !self.evidence.is_certain()), ("stuck", is_stuck)];
         let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
 
@@ -42,7 +59,7 @@ impl SlowEntry {
             ("what", text(what)),
             ("key", Reply::Bulk(key)),
             ("db", Reply::Int(self.db as i64)),
-            ("owner", Reply::Bulk(if hides_owner { self.owner.redacted() } else { self.owner.name.clone() })),
+            ("owner", Reply::Bulk(owner)),
             ("ms", Reply::Int(self.ms(view.engine.replica.now))),
             ("state", text(self.end.map_or("lasts", |(_, end)| end))),
         ];

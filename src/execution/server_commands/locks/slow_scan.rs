@@ -18,11 +18,12 @@ use crate::lock::format::Lock;
 use crate::lock::usage::Evidence;
 use crate::lock::view::attempts::Attempts;
 use crate::lock::view::fair_order::fair_order;
+use crate::lock::view::owner::OwnerSource;
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::view::stuck::Stuck;
 use crate::lock::view::top_locks::OldestLocks;
 use crate::lock::{LockName, shorten_owner};
-use indexmap::IndexMap;
+use indexmap::IndexSet;
 
 /// The minimum time between two scans for slow holds, and this time as a multiple of the duration of the last scan.
 const SLOW_SCAN_PAUSE_MS: i64 = 100;
@@ -36,6 +37,9 @@ pub(super) struct SlowScan {
     others: OldestLocks,
     /// The first time at which another hold can become slow.
     next: Millis,
+    /// After the last key, the locks of all groups that have no entry yet. One with many readers takes long to read.
+    chosen: Option<std::vec::IntoIter<LockName>>,
+    entries: Vec<SlowEntry>,
 }
 
 /// The key, the owner and the attempts of a wait.
@@ -49,25 +53,39 @@ impl SlowScan {
             stuck: OldestLocks::new(SLOW_LOCKS_MAX),
             others: OldestLocks::new(SLOW_LOCKS_MAX),
             next: Millis(now.0.saturating_add(slow_ms)),
+            chosen: None,
+            entries: Vec::new(),
         }
     }
 
-    /// Visits the next `count` handles. Returns false when the scan is complete.
-    fn step(&mut self, engine: &Engine, count: usize) -> bool {
+    /// Visits the next `count` handles, or makes one entry. Returns false when the scan is complete.
+    fn step(&mut self, view: LockView<'_>, count: usize) -> bool {
+        if let Some(chosen) = &mut self.chosen {
+            return chosen.next().map(|(db, key)| self.entries.extend(view.ongoing_hold(db, &key))).is_some();
+        }
+        if !self.visit_keys(view.engine, count) {
+            self.chosen = Some(view.choose_slow_holds(self).into_iter());
+        }
+        true
+    }
+
+    /// Returns false after the last key.
+    fn visit_keys(&mut self, engine: &Engine, count: usize) -> bool {
         let (state, recorder, now) = (&engine.replica.state, &engine.replica.recorder, engine.replica.now);
-        let slow_ms = recorder.locks.slow_ms;
-        state.scan_locks(&mut self.cursor, count, |item| {
+        let slow_ms = recorder.observed().slow_ms;
+        state.scan_locks(&mut self.cursor, count, false, |item| {
             // No hold is older than its key, so only an old key needs a look at its holds.
             let lock = Lock { item, keys: state, now };
             let key_age_ms = item.lease.age_ms(now);
-            let held_ms = if key_age_ms < slow_ms { key_age_ms } else { lock.age_ms() };
+            let holds = if key_age_ms < slow_ms { Vec::new() } else { lock.holds() };
+            let held_ms = holds.first().map_or(key_age_ms, |oldest| oldest.item.lease.age_ms(now));
             if held_ms < slow_ms {
                 self.next = self.next.min(Millis(now.0.saturating_add(slow_ms - held_ms)));
                 return;
             }
 
-            let is_alarming =
-                Stuck::of(lock, 0, slow_ms).is_some() && state.evidence(item.db, item.key, recorder).is_certain();
+            let is_alarming = Stuck::of(lock, holds.first(), 0, slow_ms).is_some()
+                && state.evidence(item.db, item.key, recorder).is_certain();
             let group = if is_alarming { &mut self.stuck } else { &mut self.others };
             group.offer(held_ms, item.db, item.key);
         })
@@ -77,9 +95,9 @@ impl SlowScan {
 impl LockMonitor {
     /// Scans for slow holds for one slice of time. Returns true when the scan is complete.
     pub(super) fn continue_slow_scan(&mut self, engine: &mut Engine) -> bool {
-        let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
+        let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.observed().slow_ms);
         let mut scan = self.slow_scan.take().unwrap_or_else(|| SlowScan::new(now, slow_ms));
-        if !scan_slice(engine, |engine, count| scan.step(engine, count)) {
+        if !scan_slice(engine, |engine, count| scan.step(self.view(engine), count)) {
             self.slow_scan = Some(scan);
             return false;
         }
@@ -90,7 +108,11 @@ impl LockMonitor {
         let for_holds = scan.next.max(Millis(now.0 + pause_ms));
         let for_waits = view.next_slow_wait().map(|at| at.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
 
-        let ongoing = view.slow_entries(scan);
+        // A hold may have ended while the scan paused.
+        let mut ongoing = scan.entries;
+        let lock = |slow: &SlowEntry| view.engine.replica.state.lock(slow.db, &slow.key);
+        ongoing.retain(|slow| lock(slow).is_some_and(|lock| lock.lease.age_ms(now) >= slow_ms));
+        ongoing.extend(view.slow_waits().iter().map(|(key, owner, attempts)| view.ongoing_wait(key, owner, attempts)));
         self.next_slow_scan = for_waits.map_or(for_holds, |at| at.min(for_holds));
         engine.replica.recorder.observed_mut().slow_locks_found(ongoing, now);
         true
@@ -108,7 +130,7 @@ fn fair_share<T>(mut items: Vec<T>, key_of: impl Fn(&T) -> &[u8]) -> Vec<T> {
 
 impl<'a> LockView<'a> {
     fn slow_ms(self) -> i64 {
-        self.engine.replica.recorder.locks.slow_ms
+        self.engine.replica.recorder.observed().slow_ms
     }
 
     fn next_slow_wait(self) -> Option<Millis> {
@@ -116,22 +138,21 @@ impl<'a> LockView<'a> {
         times.filter(|at| *at > self.engine.replica.now).min()
     }
 
-    /// The holds of the four groups, and then the waits.
-    fn slow_entries(self, scan: SlowScan) -> Vec<SlowEntry> {
-        let waits = self.slow_waits();
-        let stuck: Vec<LockName> = scan.stuck.into_names().collect();
-        let others: Vec<LockName> = scan.others.into_names().collect();
+    /// The locks of the four groups.
+    fn choose_slow_holds(self, scan: &mut SlowScan) -> Vec<LockName> {
+        let names = |group: &mut OldestLocks| -> Vec<_> {
+            std::mem::replace(group, OldestLocks::new(0)).into_names().collect()
+        };
+        let (stuck, others) = (names(&mut scan.stuck), names(&mut scan.others));
         let groups = [
-            self.slow_holds(waits.iter().map(|(key, _, attempts)| (attempts.db, *key))),
-            self.slow_holds(self.attempts().keys()),
-            self.slow_holds(stuck.iter().map(|(db, key)| (*db, &**key))),
-            self.slow_holds(others.iter().map(|(db, key)| (*db, &**key))),
+            self.old_locks(self.slow_waits().iter().map(|(key, _, attempts)| (attempts.db, *key))),
+            self.old_locks(self.attempts().keys()),
+            self.old_locks(stuck.iter().map(|(db, key)| (*db, &**key))),
+            self.old_locks(others.iter().map(|(db, key)| (*db, &**key))),
         ];
 
-        let locks: IndexMap<_, _, ahash::RandomState> =
-            groups.into_iter().flatten().map(|lock| ((lock.db, lock.key), lock)).collect();
-        let holds = locks.into_values().filter_map(|lock| self.ongoing_hold(self.read(lock)));
-        holds.chain(waits.iter().map(|(key, owner, attempts)| self.ongoing_wait(key, owner, attempts))).collect()
+        let locks: IndexSet<_, ahash::RandomState> = groups.iter().flatten().map(|lock| (lock.db, lock.key)).collect();
+        locks.into_iter().map(|(db, key)| (db, key.into())).collect()
     }
 
     /// A fair share of the waits that have lasted for long.
@@ -143,13 +164,13 @@ impl<'a> LockView<'a> {
         fair_share(waits, |(key, ..)| key)
     }
 
-    /// A fair share of the locks with these keys that have been held for long.
-    fn slow_holds<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
+    /// A fair share of the locks with these keys that have existed for long. Their present holders may be younger.
+    fn old_locks<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
         let replica = &self.engine.replica;
-        let keys = keys.filter(|(db, key)| !replica.state.is_unconfirmed_lock(*db, key, &replica.recorder));
+        let keys = keys.filter(|(db, key)| !self.is_unconfirmed(*db, key));
         let locks = keys.filter_map(|(db, key)| replica.state.lock(db, key));
 
-        let aged = locks.map(|lock| (self.read(lock).age_ms(), lock));
+        let aged = locks.map(|lock| (lock.lease.age_ms(replica.now), lock));
         let mut slow: Vec<_> = aged.filter(|(age_ms, _)| *age_ms >= self.slow_ms()).collect();
         slow.sort_by_key(|(age_ms, _)| -age_ms);
         fair_share(slow.into_iter().map(|(_, lock)| lock).collect(), |lock| lock.key)
@@ -170,20 +191,20 @@ impl<'a> LockView<'a> {
         }
     }
 
-    /// The oldest hold of a lock; `None` for a counter, which nobody holds.
-    fn ongoing_hold(self, lock: Lock<'_>) -> Option<SlowEntry> {
+    /// The oldest hold of a lock, if it is slow; `None` for a counter, which nobody holds.
+    fn ongoing_hold(self, db: usize, key: &[u8]) -> Option<SlowEntry> {
+        let lock = self.read(self.engine.replica.state.lock(db, key)?);
         lock.shown_format().filter(|_| !lock.is_counter())?;
-        let HeldLock { db, key, .. } = lock.item;
         let oldest = lock.holds().into_iter().next();
-        let (name, item) = oldest.map_or((Vec::new(), lock.item), |hold| (shorten_owner(&hold.owner), hold.item));
+        let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));
 
-        Some(SlowEntry {
+        (item.lease.age_ms(lock.now) >= self.slow_ms()).then(|| SlowEntry {
             kind: SlowKind::Hold,
             db,
             key: key.into(),
-            owner: Owner { name, source: lock.owner_source() },
+            owner: Owner { name, source: OwnerSource::of(lock) },
             evidence: self.evidence(db, key),
-            stuck: self.stuck(db, key),
+            stuck: self.stuck(lock, oldest.as_ref()),
             began: Millis(lock.now.0 - item.lease.age_ms(lock.now)),
             end: None,
             client: self.client(item),

@@ -10,7 +10,8 @@ use crate::base::number;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::execution::engine::{Engine, Flow, ServerContext, ServerResult};
-use crate::lock::format::Lock;
+use crate::lock::format::readers::as_shared;
+use crate::lock::view::slow::SlowKind;
 use crate::lock::view::stats::{Counts, MINUTE_MS, Period};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
@@ -95,7 +96,7 @@ fn write_stats(
     out.bulk(b"found");
     out.array(found.len());
     for (name, running, sum, minutes, is_guess) in found {
-        out.map(4 + PERIOD_FIELDS + FINDING_FIELDS + usize::from(options.with_minutes) + usize::from(is_guess));
+        out.map(5 + PERIOD_FIELDS + FINDING_FIELDS + usize::from(options.with_minutes) + usize::from(is_guess));
         out.bulk(b"name");
         out.bulk(name);
         write_number(out, "waiters", running.waiters as i64);
@@ -113,6 +114,7 @@ fn write_stats(
         write_findings(out, &sum, view, &may_read);
         write_number(out, "waiting-ms", running.waiting_ms);
         write_number(out, "holding-ms", running.holding_ms);
+        write_number(out, "forced", sum.counts.forced as i64);
         if is_guess {
             write_number(out, "likely", 1);
         }
@@ -131,21 +133,29 @@ struct Running {
 
 /// Each of these names has a row afterwards.
 fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u8>, Running> {
-    let mut locks: Vec<_> = monitor.view(engine).awaited().collect();
-    locks.extend(engine.replica.recorder.observed().slow_now().map(|slow| ((slow.db, slow.key.clone()), 0)));
+    let mut locks: Vec<_> = monitor.view(engine).awaited().map(|(lock, waiters)| (lock, waiters, None)).collect();
+    let slow = engine.replica.recorder.observed().slow_now();
+    locks.extend(slow.map(|it| ((it.db, it.key.clone()), 0, (it.kind == SlowKind::Hold).then_some(it.began))));
     let (state, recorder, now) = (&engine.replica.state, &mut engine.replica.recorder, engine.replica.now);
-    locks.retain(|((db, key), _)| !state.is_unconfirmed_lock(*db, key, recorder));
+    locks.retain(|((db, key), ..)| !state.is_unconfirmed_lock(*db, key, recorder, now));
 
     let observation = recorder.observed_mut();
     observation.time_passed(now);
     let mut by_name = AHashMap::<_, Running>::new();
-    for ((db, key), waiters) in locks {
+    for ((db, key), waiters, slow_hold) in locks {
         let running = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
         let waits = observation.attempts.of(db, &key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
         running.waiters += waiters;
         running.waiting_ms += waits.map(|(_, attempts)| now.since(attempts.first)).sum::<i64>();
+
+        // Finding the oldest reader takes long, so only the scan for slow holds does that.
         let lock = state.read_lock(db, &key, now).filter(|lock| lock.item.lease.is_lock() && !lock.is_counter());
-        running.holding_ms = running.holding_ms.max(lock.map_or(0, Lock::age_ms));
+        let held_ms = match lock {
+            Some(lock) if as_shared(lock.item.value).is_none() => lock.item.lease.age_ms(now),
+            Some(_) => slow_hold.map_or(0, |began| now.since(began)),
+            None => 0,
+        };
+        running.holding_ms = running.holding_ms.max(held_ms);
     }
     by_name
 }

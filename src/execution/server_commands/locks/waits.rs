@@ -5,7 +5,7 @@
 use super::clients::ClientLabels;
 use crate::base::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
 use crate::base::time::Millis;
-use crate::data_types::value::{IntBuffer, List, Value};
+use crate::data_types::value::Value;
 use crate::database::keyspace::HeldLock;
 use crate::execution::engine::Engine;
 use crate::execution::pubsub::Kind;
@@ -15,11 +15,12 @@ use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::Wait;
 use crate::lock::format::Lock;
 use crate::lock::libraries::channels::Awaited;
-use crate::lock::libraries::waiting::{has_subscribers, stored_queue};
 use crate::lock::request::Mode;
 use crate::lock::view::attempts::{Attempts, Caller, FailedAttempts};
+use crate::lock::view::waiting::has_subscribers;
 use crate::lock::{self, LockName, NAME_BYTES_MAX};
 use crate::protocol::request::ClientId;
+use ahash::AHashSet;
 use indexmap::{IndexMap, IndexSet};
 use std::sync::Arc;
 
@@ -31,6 +32,8 @@ pub(super) struct Waiter {
     /// fair lock.
     pub(super) since: Option<Millis>,
     pub(super) client: Option<ClientLabel>,
+    /// Whether it has a place in the queue of a fair lock, although nobody listens for it.
+    pub(super) is_absent: bool,
 }
 
 /// The start of the wait and the client of each owner that waits, if they are known.
@@ -102,10 +105,6 @@ impl<'a> LockView<'a> {
         found
     }
 
-    fn fair_queue(self, db: usize, key: &[u8]) -> Option<&'a List> {
-        stored_queue(&self.engine.replica.state, db, key)
-    }
-
     /// The owners that have failed to take a lock and may try again. If it is free, those that poll have probably given
     /// up.
     fn recent_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
@@ -138,7 +137,7 @@ impl<'a> LockView<'a> {
     fn count_unqueued(self, db: usize, key: &[u8]) -> usize {
         let queues = self.engine.local.waiters.locks();
         let trying = self.trying_owners(db, key).filter(|(owner, _)| !queues.has_place(db, key, owner));
-        trying.count().max(self.fair_queue(db, key).map_or(0, List::len))
+        trying.count().max(self.engine.fair_queue(db, key).len())
     }
 
     /// The number of owners that wait for a key. Subscribers count if no attempt of theirs is known: those of a
@@ -149,38 +148,48 @@ impl<'a> LockView<'a> {
             + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
     }
 
-    /// The number of owners in the queue of a fair lock that [`LockView::waiters`] leaves out.
+    /// The number of owners in the queues that [`LockView::waiters`] leaves out.
     pub(super) fn unread_waiters(self, db: usize, key: &[u8]) -> usize {
-        self.fair_queue(db, key).map_or(0, List::len).saturating_sub(LOCK_OWNERS_MAX)
+        let queues = [self.engine.local.waiters.locks().owner_count(db, key), self.engine.fair_queue(db, key).len()];
+        queues.iter().map(|len| len.saturating_sub(LOCK_OWNERS_MAX)).sum()
     }
 
-    /// The owners that wait for a key: first the queue of LOCK, then the first [`LOCK_OWNERS_MAX`] in the queue of
+    /// The owners that wait for a key: the first [`LOCK_OWNERS_MAX`] in the queue of LOCK and in that of
     /// Redisson's fair lock, then the owners that try again and again, or else the subscribers.
     pub(super) fn waiters(self, db: usize, key: &[u8]) -> Vec<Waiter> {
         let label = |client| self.clients.get(self.engine, client);
+        let queue = self.engine.fair_queue(db, key);
+        let absent: AHashSet<_> = queue.owners().into_iter().filter(|owner| queue.is_absent(owner)).collect();
         let named = self.waits_by_owner(db, key).into_iter().map(|(owner, known)| Waiter {
+            is_absent: absent.contains(&owner),
             owner,
             since: known.and_then(|(since, _)| since),
             client: known.and_then(|(_, client)| label(client)),
         });
         let subscribers = if self.count_unqueued(db, key) == 0 { self.subscribers(db, key) } else { Vec::new() };
-        let unnamed =
-            subscribers.into_iter().map(|(_, id)| Waiter { owner: Vec::new(), since: None, client: label(id) });
+        let unnamed = subscribers.into_iter().map(|(_, id)| Waiter {
+            owner: Vec::new(),
+            since: None,
+            client: label(id),
+            is_absent: false,
+        });
         named.chain(unnamed).collect()
     }
 
     fn waits_by_owner(self, db: usize, key: &[u8]) -> WaitsByOwner {
         let seen =
             |attempts: &Attempts| ((attempts.caller != Caller::Anonymous).then_some(attempts.first), attempts.client);
-        let queue = self.engine.local.waiters.locks().owners(db, key);
+        let queues = self.engine.local.waiters.locks();
+        let queue = queues.owners(db, key).take(LOCK_OWNERS_MAX);
         let mut owners: WaitsByOwner =
             queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((Some(since), client)))).collect();
-        for owner in self.fair_queue(db, key).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {
-            let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
+        for owner in self.engine.fair_queue(db, key).owners() {
+            let owner = lock::shorten_owner(&owner);
             let known = self.attempts().get(db, key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }
-        let mut trying: Vec<_> = self.trying_owners(db, key).collect();
+        let mut trying: Vec<_> =
+            self.trying_owners(db, key).filter(|(owner, _)| !queues.has_place(db, key, owner)).collect();
         trying.sort_by_key(|(_, attempts)| attempts.first);
         for (owner, attempts) in trying {
             owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));

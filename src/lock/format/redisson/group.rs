@@ -9,21 +9,23 @@
 
 use super::{is_redisson_owner, without_owner};
 use crate::base::limits::LOCK_OWNERS_MAX;
-use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{Hash, Scalar, Value};
-use crate::lock::format::{Change, Format, HeldLock, Hold, Kind, Lock, LockKind, Owners, Sharing};
-use ahash::AHashMap;
+use crate::lock::format::{Change, Format, Hold, Lock, Owners, Sharing};
+use crate::protocol::request::Argv;
+use ahash::{AHashMap, AHashSet};
 use indexmap::IndexMap;
 
 const LEASE_END: &[u8] = b":expire_time";
 const COUNT: &[u8] = b":lock_count";
-const FIELDS_PER_LOCK: usize = 3;
+pub(in crate::lock::format) const FIELDS_PER_LOCK: usize = 3;
 
-pub(in crate::lock) static GROUP: Format = Format {
-    kind: Kind::Public(LockKind::Multi),
+pub(in crate::lock::format) static GROUP: Format = Format {
+    kind: Some("redisson-multi"),
     sharing: Sharing::Group,
+    needs_deadline: false,
     owners,
-    living,
+    count_of,
+    living: Some(living),
     release,
     ..Format::SOLE_OWNER
 };
@@ -54,51 +56,86 @@ pub(in crate::lock::format) fn is_release(fields: &[&[u8]]) -> bool {
     fields.last().is_some_and(|field| field.strip_suffix(COUNT).and_then(without_owner).is_some())
 }
 
-/// The value and the owner of each lock among the first `count` fields.
-fn locks(hash: &Hash, count: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
-    hash.iter().take(count).filter_map(|(value, owner)| Some((value, as_owner(owner)?)))
+/// A run of a script that takes some locks of a group. Its refusal reads no lease, so only its arguments show it.
+#[derive(Clone, Copy)]
+pub(in crate::lock) struct Attempt<'a> {
+    pub(in crate::lock) owner: &'a [u8],
+    values: Argv<'a>,
 }
 
-fn owners(value: &Value) -> Owners<'_> {
+impl<'a> Attempt<'a> {
+    /// `None` for the keys and arguments of other scripts.
+    #[inline]
+    pub(in crate::lock) fn of(keys: Argv<'a>, args: Argv<'a>) -> Option<Self> {
+        // The first two are the lease and the time, in either order.
+        let ([_], [_, _, owner, values @ ..]) = (keys, args) else { return None };
+        (!values.is_empty() && is_redisson_owner(owner)).then_some(Self { owner, values })
+    }
+
+    /// The Unix time until which other owners hold any of these locks; `None` if they hold none.
+    pub(in crate::lock) fn blocked_until(self, group: &Value) -> Option<i64> {
+        let Value::Hash(hash) = group else { return None };
+        let lease_end = |value: &&[u8]| {
+            let holder = as_owner(hash.get(value)?).filter(|holder| *holder != self.owner)?;
+            hash.get(&field_of(value, holder, LEASE_END))?.as_int()
+        };
+        self.values.iter().filter_map(lease_end).max()
+    }
+
+    /// Whether the owner now holds these locks for the first time.
+    pub(in crate::lock) fn has_entered(self, group: &Value) -> bool {
+        let count = field_of(self.values[0], self.owner, COUNT);
+        matches!(group, Value::Hash(hash) if hash.get(&count).and_then(|count| count.as_int()) == Some(1))
+    }
+}
+
+/// The value and the owner of each lock among these fields.
+fn locks<'a>(fields: impl Iterator<Item = (&'a [u8], Scalar<'a>)>) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    fields.filter_map(|(value, owner)| Some((value, as_owner(owner)?)))
+}
+
+/// Skips locks rather than owners. So an owner of many locks can be on two pages.
+fn owners(value: &Value, skipped: usize) -> Owners<'_> {
     let Value::Hash(hash) = value else { return Owners::new() };
+    let fields = hash.iter().skip(skipped.saturating_mul(FIELDS_PER_LOCK)).take(FIELDS_PER_LOCK * LOCK_OWNERS_MAX);
     let mut counts = IndexMap::<_, i64, ahash::RandomState>::default();
-    for (_, owner) in locks(hash, FIELDS_PER_LOCK * LOCK_OWNERS_MAX) {
+    for (_, owner) in locks(fields) {
         *counts.entry(owner).or_default() += 1;
     }
-    counts.into_iter().take(LOCK_OWNERS_MAX).map(|(owner, count)| (owner.into(), count)).collect()
+    counts.into_iter().map(|(owner, count)| (owner.into(), count)).collect()
+}
+
+/// O(size of the group), like the next two.
+fn count_of(value: &Value, owner: &[u8]) -> Option<i64> {
+    let Value::Hash(hash) = value else { return None };
+    Some(locks(hash.iter()).filter(|(_, holder)| *holder == owner).count() as i64).filter(|count| *count > 0)
 }
 
 /// An owner has the longest lease of its locks.
 fn living<'a>(lock: Lock<'a>, holds: Vec<Hold<'a>>) -> Vec<Hold<'a>> {
     let Value::Hash(hash) = lock.item.value else { return holds };
-    let mut ends = AHashMap::<&[u8], Millis>::new();
-    for (value, owner) in locks(hash, FIELDS_PER_LOCK * LOCK_OWNERS_MAX) {
+    let owners: AHashSet<&[u8]> = holds.iter().map(|hold| &*hold.owner).collect();
+    let mut ends = AHashMap::<&[u8], i64>::new();
+    for (value, owner) in locks(hash.iter()).filter(|(_, owner)| owners.contains(owner)) {
         let unix_ms = hash.get(&field_of(value, owner, LEASE_END)).and_then(|end| end.as_int()).unwrap_or(0);
         let end = ends.entry(owner).or_default();
-        *end = Millis(unix_ms.saturating_sub(lock.keys.wall_offset_ms())).max(*end);
+        *end = unix_ms.max(*end);
     }
 
     // An earlier owner has either released a lock, or left fields behind.
     let had_release = lock.keys.note(lock.item.db, lock.item.key).is_some_and(|note| note.has_lost_a_holder);
     let with_own_lease = |hold: Hold<'a>| {
-        let end = *ends.get(&*hold.owner).filter(|end| **end >= lock.now)?;
-        let deadline = Deadline { at: end.min(lock.item.deadline.at), wall: false };
         let is_exact = !had_release && hash.len() == FIELDS_PER_LOCK * hold.count as usize;
-        Some(Hold { item: HeldLock { deadline, ..lock.item }, is_exact, ..hold })
+        Some(Hold { item: lock.until_unix_ms(*ends.get(&*hold.owner)?)?, is_exact, ..hold })
     };
     holds.into_iter().filter_map(with_own_lease).collect()
 }
 
-/// O(size of the group).
-fn release(lock: Lock<'_>, owner: &[u8]) -> Option<Vec<Change>> {
-    let Value::Hash(hash) = lock.item.value else { return None };
-    let values = locks(hash, hash.len()).filter(|(_, holder)| *holder == owner).map(|(value, _)| value);
+fn release(lock: Lock<'_>, owner: &[u8]) -> Vec<Change> {
+    let Value::Hash(hash) = lock.item.value else { return Vec::new() };
+    let values = locks(hash.iter()).filter(|(_, holder)| *holder == owner).map(|(value, _)| value);
     let fields = values.flat_map(|it| [it.to_vec(), field_of(it, owner, LEASE_END), field_of(it, owner, COUNT)]);
     let fields: Vec<_> = fields.filter(|field| hash.contains(field)).collect();
 
-    match fields.len() {
-        0 => None,
-        count if count == hash.len() => Some(vec![Change::DeleteLock]),
-        _ => Some(vec![Change::RemoveFields(fields), Change::Wake]),
-    }
+    if fields.len() == hash.len() { vec![Change::DeleteLock] } else { vec![Change::RemoveFields(fields), Change::Wake] }
 }

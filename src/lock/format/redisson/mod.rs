@@ -6,17 +6,18 @@ mod names;
 
 pub(crate) use names::*;
 
-use super::native::{HASH_OF_OWNERS, has_field};
+use super::native::HASH_OF_OWNERS;
 use super::readers::{self, SHARED_MODE};
-use super::{Change, Format, Hold, Kind, Lock, LockKind, Renewal};
+use super::{Change, Format, Hold, Lock, Renewal};
 use crate::data_types::value::Value;
 
-const COMMON: Format = Format { renewal: Renewal::InBackground, is_extendable: true, ..HASH_OF_OWNERS };
+const COMMON: Format =
+    Format { renewal: Renewal::InBackground, is_extendable: true, needs_deadline: false, ..HASH_OF_OWNERS };
 
 /// `RLock`, and the fair, spin and fenced locks. The queue of a fair lock and the counter of a fenced one outlast a
 /// release.
 pub(super) static PLAIN: Format = Format {
-    kind: Kind::Public(LockKind::Redisson),
+    kind: Some("redisson"),
     token: counted_token,
     key_beside: |key, _| Some(token_counter(key).to_vec()),
     ..COMMON
@@ -24,18 +25,12 @@ pub(super) static PLAIN: Format = Format {
 
 /// The thread that holds a write lock may also read. It then has a second field, without [`WRITER_SUFFIX`].
 pub(super) static WRITE: Format = Format {
-    kind: Kind::Public(LockKind::Write),
-    living: |lock, holds| holds.into_iter().filter_map(|hold| lease_of_writer(lock, hold)).collect(),
-    is_holder: |lock, owner| has_field(lock, owner) || has_field(lock, &[owner, WRITER_SUFFIX].concat()),
+    kind: Some("redisson-write"),
+    living: Some(|lock, holds| holds.into_iter().filter_map(|hold| lease_of_writer(lock, hold)).collect()),
+    owner_suffix: Some(WRITER_SUFFIX),
     release: release_of_writer,
     ..COMMON
 };
-
-/// Whether the value has one of Redisson's formats. No data look like these.
-pub(super) fn has_owner_of_redisson(value: &Value) -> bool {
-    let kind = Format::if_hash(value).map(|format| format.kind);
-    matches!(kind, Some(Kind::Public(LockKind::Redisson | LockKind::Read | LockKind::Write | LockKind::Multi)))
-}
 
 /// `RFencedLock` increments its counter with each grant, so the counter has the token of the holder.
 fn counted_token(lock: Lock<'_>, _: &[u8]) -> Option<i64> {
@@ -46,22 +41,18 @@ fn counted_token(lock: Lock<'_>, _: &[u8]) -> Option<i64> {
 /// A reader cannot become a writer, so the writer has created the key.
 fn lease_of_writer<'a>(lock: Lock<'a>, hold: Hold<'a>) -> Option<Hold<'a>> {
     if hold.owner.ends_with(WRITER_SUFFIX) {
-        return Some(Hold { is_exact: true, ..hold });
+        return Some(hold);
     }
     readers::lease_of_reader(lock, hold)
 }
 
-fn release_of_writer(lock: Lock<'_>, owner: &[u8]) -> Option<Vec<Change>> {
-    if !has_field(lock, owner) || !is_redisson_owner(owner) {
-        return None;
-    }
-
+fn release_of_writer(lock: Lock<'_>, owner: &[u8]) -> Vec<Change> {
     let remove_owner = Change::RemoveFields(vec![owner.to_vec()]);
     let is_alone = lock.item.value.len() == 2;
-    Some(match owner.ends_with(WRITER_SUFFIX) {
+    match owner.ends_with(WRITER_SUFFIX) {
         _ if is_alone => vec![Change::DeleteLock],
         // The thread still reads, and other readers can join it.
         true => vec![remove_owner, Change::SetField(SHARED_MODE), Change::Wake],
         false => readers::delete_hold_keys(lock, owner).chain([remove_owner]).collect(),
-    })
+    }
 }

@@ -47,10 +47,12 @@ pub(in crate::lock) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]>
     inner.filter(|key| !key.contains(&b'{')).into_iter().chain(name.contains(&b'{').then_some(name))
 }
 
-/// The name in the channel of a fair lock without its end, which is the owner that waits. `None` for other names.
+/// A name without the owner at its end, as in the channel of a fair lock or in a hold key; `None` for other names. In a
+/// transaction, an owner has its id as a third part.
 pub(in crate::lock) fn without_owner(name: &[u8]) -> Option<&[u8]> {
-    let colon = memchr::memrchr_iter(b':', name).nth(1)?;
-    is_redisson_owner(&name[colon + 1..]).then_some(&name[..colon])
+    let is_owner = |end: &[u8]| is_redisson_owner(end) && !end.contains(&b'}');
+    let colon = memchr::memrchr_iter(b':', name).skip(1).take(2).find(|colon| is_owner(&name[colon + 1..]))?;
+    Some(&name[..colon])
 }
 
 /// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.
@@ -86,11 +88,10 @@ pub(in crate::lock) fn fair_timeouts(key: &[u8]) -> Vec<u8> {
     redisson_name("redisson_lock_timeout", key)
 }
 
-/// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts. `None` if it
-/// is too long to be copied for each event.
-pub(in crate::lock) fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
-    let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
-    argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
+/// The second of these arguments of a script, which is the owner in Redisson's scripts. `None` if it is too long to be
+/// copied for each event.
+pub(in crate::lock) fn script_owner(args: Argv<'_>) -> Option<&[u8]> {
+    args.get(1).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
 }
 
 /// Whether `owner` is the thread that these arguments name where the scripts that take a lock have it.

@@ -1,4 +1,4 @@
-//! The events of holds: granted, deleted and ended.
+//! The events of holds: granted and ended.
 //!
 //! Each key with a TTL has a hold, also a cache entry. The view follows only three kinds of keys:
 //!
@@ -10,13 +10,16 @@
 use super::Events;
 use crate::base::limits::{LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
-use crate::lock::format::readers::{SharedHolder, as_shared, is_hold_key, oldest_foreign_hold};
+use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
+use crate::lock::format::readers::has_later_lease;
+use crate::lock::format::readers::{as_shared, oldest_foreign_hold};
 use crate::lock::format::recognition::is_lock_if_awaited;
 use crate::lock::format::{Content, Format, HeldLock, Lock, sole_owner};
 use crate::lock::lease_info::LeaseInfo;
 use crate::lock::marks::{HoldEnd, HoldNote};
+use crate::lock::naming::ANY;
 use crate::lock::overlap::KeyClass;
-use crate::lock::usage::{Evidence, Use};
+use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, LockEvent, Stored};
 use crate::lock::view::history::EndedHold;
 use crate::lock::view::owner::OwnerSource;
@@ -34,16 +37,16 @@ impl Events<'_> {
             Some(_) if self.tables.is_revoking => return,
             Some(evidence) => {
                 self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
-                self.activity.taken += 1;
+                self.tables.totals.taken += 1;
             }
             None if is_lock_if_awaited(key, value, lease) || is_hold_key(key) => {}
             // Ordinary data with a TTL.
             None => return,
         }
 
-        if self.activity.reports_taken {
+        if !self.tables.attempts.is_empty() {
             // Its owner may have waited for it.
-            self.activity.report_taken(self.db, key);
+            self.tables.report(key, b"", LockEvent::Taken { db: self.db });
         }
         // When the script ends, the server learns from this that it is one that takes a lock.
         if self.is_scripted && (lease.is_lock() || lease.is_candidate()) {
@@ -56,53 +59,10 @@ impl Events<'_> {
 
     /// A further reader has got the lock `key`. Only the first one has created that key.
     pub(crate) fn joined(&mut self, key: &[u8]) {
-        if !self.tables.is_revoking && !self.activity.names.excludes(key) {
-            self.activity.taken += 1;
+        if !self.tables.is_revoking && !self.known.names.excludes(key) {
+            self.tables.totals.taken += 1;
             self.tables.stats.count_grant(key, false, self.now);
         }
-    }
-}
-
-/// The uses from which the server learns whether the candidates of a name are locks.
-impl Events<'_> {
-    /// A client is about to delete a key.
-    #[inline(always)]
-    pub(crate) fn deleted(&mut self, item: HeldLock<'_>) {
-        if self.learns_from(item) {
-            self.count_release(item);
-        }
-    }
-
-    #[inline(never)]
-    fn count_release(&mut self, item: HeldLock<'_>) {
-        let may_compare = self.is_scripted || self.tables.is_comparing;
-        match item.value {
-            Value::String(owner) if may_compare => {
-                self.tables.names.count_conditional_release(item.key, owner.bytes(&mut IntBuffer::new()));
-            }
-            _ => drop(self.tables.names.count(item.key, Use::Release)),
-        }
-    }
-
-    /// A command has used the value of `key` in a way in which no lock is used.
-    pub(crate) fn used_as_data(&mut self, key: &[u8]) {
-        if self.keys.stored(self.db, key).is_some_and(|item| self.learns_from(item)) {
-            self.tables.names.count(key, Use::Data);
-        }
-    }
-
-    /// The usage of a name that `*lock*` matches would decide nothing.
-    #[inline(always)]
-    fn learns_from(&self, item: HeldLock<'_>) -> bool {
-        let names = &self.activity.names;
-        self.is_given_back(item.lease) && !names.matches_default(item.key) && super::is_judged_by_use(item, names)
-    }
-
-    /// Whether a deletion by the running command is the release of a candidate. Scripts also fill caches, so only a
-    /// script releases what a script has stored.
-    #[inline]
-    fn is_given_back(&self, lease: LeaseInfo) -> bool {
-        lease.is_candidate() && (lease.origin() == StringOrigin::Nx || self.is_scripted)
     }
 }
 
@@ -118,7 +78,11 @@ impl Events<'_> {
         watchdog: impl FnOnce() -> ExpiryReason,
     ) {
         let HeldLock { key, lease, .. } = item;
-        if self.activity.names.excludes(key) {
+        if self.known.names.excludes(key) {
+            return;
+        }
+
+        if end == HoldEnd::Expired && has_later_lease(self.keys, item, self.now) {
             return;
         }
 
@@ -132,7 +96,7 @@ impl Events<'_> {
 
         // A candidate that a client has deleted may have been a lock, whatever its name. But if its value is too long
         // for an owner and nobody has waited, it was a cache entry.
-        let is_released = end == HoldEnd::Released && self.is_given_back(lease);
+        let is_released = end == HoldEnd::Released && lease.is_given_back(self.is_scripted);
         if is_lock || note.is_some() || is_released && item.value.len() <= STRING_LOCK_OWNER_BYTES_MAX {
             self.count_end(item, end, note);
         }
@@ -152,14 +116,14 @@ impl Events<'_> {
         if end == HoldEnd::Released
             && is_by_holder
             && note.is_none()
-            && hold.held_ms < LONG_HOLD_MS_MIN.min(self.activity.slow_ms)
+            && hold.held_ms < LONG_HOLD_MS_MIN.min(self.tables.slow_ms)
             && (lease.is_lock() || lease.is_candidate())
             && let Some((owner, _)) = sole
         {
             let mut buffer = IntBuffer::new();
             let owner = owner.bytes(&mut buffer);
             if lease.is_lock() {
-                self.activity.holds.record(hold.held_ms);
+                self.tables.totals.holds.record(hold.held_ms);
             } else {
                 // The grant of a candidate was not counted.
                 self.tables.stats.count_grant(key, true, self.now);
@@ -190,8 +154,8 @@ impl Events<'_> {
         // A hold key stands for the hold of its reader on the shared lock.
         if is_hold_key(item.key) && !item.lease.is_lock() {
             let reader = SharedHolder::of(self.keys, self.db, item.key);
-            if let Some(reader) = reader.filter(|reader| !self.activity.names.excludes(reader.key)) {
-                self.activity.count_end(details.hold.held_ms, end, true);
+            if let Some(reader) = reader.filter(|reader| !self.known.names.excludes(reader.key)) {
+                self.tables.totals.count_end(details.hold.held_ms, end, true);
                 self.report_end(reader.key, reader.owner, end, details);
             }
             return;
@@ -209,20 +173,20 @@ impl Events<'_> {
         }
 
         if item.lease.is_lock() {
-            self.activity.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
+            self.tables.totals.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
         }
         details.stored = stored_as(lock);
-        details.source = lock.owner_source();
-        details.evidence = self.tables.evidence(item, details.is_promoted(), &self.activity.names);
-        let owners = lock.format().map(|format| (format.owners)(item.value)).unwrap_or_default();
+        details.source = OwnerSource::of(lock);
+        details.evidence = self.known.evidence(item, details.note);
+        let owners = lock.format().map(|format| (format.owners)(item.value, 0)).unwrap_or_default();
         self.report_end(item.key, owners.first().map_or(&[], |(owner, _)| owner), end, details);
     }
 
     /// UNLOCK is about to remove `owner` from a lock, without deleting a key that stands for its hold.
     pub(crate) fn owner_removed(&mut self, key: &[u8], owner: &[u8]) {
-        let Some(item) = self.keys.stored(self.db, key).filter(|_| !self.activity.names.excludes(key)) else { return };
+        let Some(item) = self.keys.stored(self.db, key).filter(|_| !self.known.names.excludes(key)) else { return };
 
-        // A lock without a deadline has no age.
+        // A key that nobody has listed has no age.
         let hold = self.ended_hold(item.lease);
         let hold = EndedHold { held_ms: if item.lease.has_begun() { hold.held_ms } else { 0 }, ..hold };
         self.report_end(key, owner, HoldEnd::Released, EndDetails::of_lock(hold, None, false));
@@ -243,18 +207,21 @@ impl Events<'_> {
             self.tables.stats.count_hold(key, &owner, &hold, end == HoldEnd::Expired);
         }
 
-        // The type of the event is public, so it cannot carry the details.
-        let event_index = self.activity.events.len();
-        if self.activity.report_end(key, owner, &hold, end) {
-            self.tables.end_details.resize(event_index, None);
-            self.tables.end_details.push(Some(details));
-        }
+        self.tables.report(key, &owner, LockEvent::Ended(end, details));
     }
 
-    /// The database `db` is about to be emptied. It has `count` keys that may be locks.
-    pub(crate) fn flushed(&mut self, db: usize, count: usize) {
+    /// An owner has released some locks of the group `key`, which wakes all who wait for one.
+    pub(crate) fn part_released(&mut self, key: &[u8]) {
+        self.tables.attempts.hold_ended(key);
+    }
+
+    /// The database `db` is about to be emptied. It has so many `locks`, and `count` keys that may be one.
+    pub(crate) fn flushed(&mut self, db: usize, locks: usize, count: usize) {
+        if locks > 0 {
+            self.tables.stats.count_forced(ANY, locks as u64, self.now);
+        }
         if count > 0 {
-            self.activity.events.push(LockEvent::Flushed { db, count });
+            self.tables.report(b"", b"", LockEvent::Flushed { db, count });
         }
     }
 }

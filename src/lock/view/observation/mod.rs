@@ -4,36 +4,37 @@
 //! RDB file, has no `Observation`. Each table is bounded and may forget, so no grant and no expiry may depend on one.
 //!
 //! The keyspace and the commands report what happens through [`Events`], and know nothing of what becomes of it.
-//! `LockMonitor` adds what needs the clients. LOCKS, the metrics and the quota ask *questions*. Only the totals of
-//! [`LockActivity`] are kept elsewhere, because they are public fields.
+//! `LockMonitor` adds what needs the clients. LOCKS and the metrics ask *questions*.
 
 mod holds;
 mod overlaps;
 mod requests;
 
-use super::activity::{EndDetails, LockActivity};
+use super::activity::{KeyEvent, LockEvent, Totals};
 use super::attempts::{Attempts, Caller, FailedAttempts, Refusals};
 use super::deadlocks::{Deadlock, DeadlockCounts, DeadlockLog};
 use super::extensions::ExtensionCounts;
 use super::history::{Grantee, History, LateReport, NewEntry, Participants, PastHold};
-use super::learned::{LearnedNames, LearnedScripts};
+use super::scripts::LearnedScripts;
 use super::slow::{SlowEntry, SlowLockLog};
 use super::stats::{Counts, LockStats, MINUTE_MS, Period};
+use crate::base::limits::{EVENTS_PER_COMMAND_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
+use crate::lock::LockName;
 use crate::lock::deadlock::Cycle;
-use crate::lock::format::recognition::{is_declared, is_short_string};
-use crate::lock::format::registry::is_registry_lock;
-use crate::lock::format::{HeldLock, Keys};
+use crate::lock::format::Keys;
+use crate::lock::learned::KnownLocks;
 use crate::lock::overlap::{LateHolder, LostHolds};
-use crate::lock::usage::{Evidence, Usage, Use};
 use crate::lock::watchdog::ExtensionEnd;
-use crate::lock::{LockName, LockNames};
 use crate::protocol::request::ClientId;
 use requests::ScriptTrace;
 
 /// The tables behind LOCKS and the metrics.
 #[derive(Default)]
 pub(crate) struct Observation {
+    /// The duration from which on a hold or a wait is slow; [`i64::MAX`] if none is.
+    pub(crate) slow_ms: i64,
+    pub(crate) totals: Totals,
     /// The owners that have failed to take a lock, and may be waiting for it.
     pub(crate) attempts: FailedAttempts,
     refusals: Refusals,
@@ -42,7 +43,6 @@ pub(crate) struct Observation {
     slow: SlowLockLog,
     deadlocks: DeadlockLog,
     extensions: ExtensionCounts,
-    names: LearnedNames,
     scripts: LearnedScripts,
     lost_holds: LostHolds<Grantee>,
     ended_count: u64,
@@ -50,12 +50,10 @@ pub(crate) struct Observation {
 
     // The running request.
     script: ScriptTrace,
-    /// Set while a command such as DELIFEQ deletes a key whose value it has compared.
-    is_comparing: bool,
     /// Set while LOCKREVOKE stores a placeholder, which is no grant.
     pub(crate) is_revoking: bool,
-    /// The details of each [`LockEvent::Ended`](super::activity::LockEvent::Ended), at the index of that event.
-    pub(crate) end_details: Vec<Option<EndDetails>>,
+    /// What the monitor must complete after the command, in order.
+    pub(crate) events: Vec<KeyEvent>,
     /// The holders that have returned after their leases.
     pub(crate) late_holders: Vec<(LockName, LateHolder<Grantee>)>,
 }
@@ -63,7 +61,7 @@ pub(crate) struct Observation {
 /// Takes the events of one command in one database. It changes no key.
 pub(crate) struct Events<'a> {
     pub(crate) tables: &'a mut Observation,
-    pub(crate) activity: &'a mut LockActivity,
+    pub(crate) known: &'a mut KnownLocks,
     pub(crate) keys: &'a dyn Keys,
     pub(crate) db: usize,
     /// The client whose command runs; 0 for none.
@@ -91,8 +89,23 @@ impl Observation {
         Self { history: history.without_fast_holds(), slow, deadlocks, ..Self::default() }
     }
 
-    pub(crate) fn lock_names_changed(&mut self, setting: &[u8]) {
-        self.stats.set_patterns(setting);
+    pub(crate) fn settings_changed(&mut self, lock_names: &[u8], slow_ms: Option<i64>) {
+        self.stats.set_patterns(lock_names);
+        self.slow_ms = slow_ms.unwrap_or(i64::MAX);
+    }
+
+    /// Whether the running command has something to tell the monitor.
+    #[inline]
+    pub(crate) fn has_events(&self) -> bool {
+        !self.events.is_empty() || !self.late_holders.is_empty()
+    }
+
+    /// Passes an event on to the monitor, as far as there is room.
+    #[cold]
+    fn report(&mut self, key: &[u8], owner: &[u8], what: LockEvent) {
+        if self.events.len() < EVENTS_PER_COMMAND_MAX && key.len() + owner.len() <= NAME_BYTES_MAX {
+            self.events.push(KeyEvent { key: key.into(), owner: owner.into(), what });
+        }
     }
 
     #[inline]
@@ -106,6 +119,17 @@ impl Observation {
     /// It is now known how a hold has ended. A [routine](NewEntry::is_routine) one needs no `participants`.
     pub(crate) fn outcome_decided(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
         self.history.add(entry, participants);
+    }
+
+    /// Somebody other than its holder has ended a hold of `key`, which is certainly a lock.
+    pub(crate) fn hold_forced(&mut self, key: &[u8], now: Millis) {
+        self.stats.count_forced(key, 1, now);
+    }
+
+    /// The request of one of the [`Observation::late_holders`] came from the holder, and not from an operator.
+    pub(crate) fn late_holder_confirmed(&mut self, db: usize, key: &[u8], report: LateReport) {
+        self.stats.count_late_holder(key, report.late.successor.is_some(), report.late.returned_at);
+        self.history.add_late(db, key, report);
     }
 
     /// A hold that the watchdog had extended has ended. `name` becomes a label of the metrics.
@@ -164,80 +188,6 @@ impl Observation {
     pub(crate) fn deadlock_refused(&mut self, cycle: &Cycle, found: Deadlock) {
         self.deadlocks.add_refused(cycle, found);
     }
-}
-
-/// Whether a key is a candidate that could be a lock, so that the use of its name decides.
-#[inline]
-fn is_judged_by_use(item: HeldLock<'_>, names: &LockNames) -> bool {
-    item.lease.is_candidate() && is_short_string(item.value) && !names.excludes(item.key)
-}
-
-/// What the server learns from the use of keys.
-impl Observation {
-    /// A hold begins whose format and name say nothing. Returns the evidence if clients use that name as a lock.
-    #[inline]
-    pub(crate) fn judge_new_hold(&mut self, item: HeldLock<'_>, names: &LockNames) -> Option<Evidence> {
-        let usage = is_judged_by_use(item, names).then(|| self.names.count(item.key, Use::Take))?;
-        usage.is_lock().then(|| Evidence::of(false, usage))
-    }
-
-    /// A command that compares an owner begins to delete a key.
-    pub(crate) fn comparison_began(&mut self) {
-        self.is_comparing = true;
-    }
-
-    pub(crate) fn comparison_ended(&mut self, key: &[u8], owner: &[u8]) {
-        self.is_comparing = false;
-        self.names.judge_releases(&[key], &[owner]);
-    }
-
-    /// The request of one of the [`Observation::late_holders`] came from the holder, and not from an operator.
-    pub(crate) fn late_holder_confirmed(&mut self, db: usize, key: &[u8], report: LateReport) {
-        self.stats.count_late_holder(key, report.late.successor.is_some(), report.late.returned_at);
-        self.history.add_late(db, key, report);
-    }
-
-    /// What clients do with the keys that have the same name as `key`.
-    #[inline]
-    pub(crate) fn usage_of(&self, key: &[u8]) -> Usage {
-        self.names.usage(key)
-    }
-
-    /// Whether clients use the name of this key as that of a lock. That may be a guess, so it only labels the key.
-    pub(crate) fn is_used_as_lock(&self, item: HeldLock<'_>, names: &LockNames) -> bool {
-        is_judged_by_use(item, names) && self.usage_of(item.key).is_lock()
-    }
-
-    /// Whether releases that compare an owner prove that the keys of this name are locks.
-    pub(crate) fn is_proven_lock(&self, item: HeldLock<'_>) -> bool {
-        item.lease.is_candidate() && is_short_string(item.value) && self.usage_of(item.key).is_certain()
-    }
-
-    /// Whether more than refusals suggests that a candidate without the name of a lock is one.
-    pub(crate) fn confirms(&self, item: HeldLock<'_>, names: &LockNames) -> bool {
-        self.is_used_as_lock(item, names) || is_compared_by_waiters(item)
-    }
-
-    /// The evidence for a key that the view shows. It `is_promoted` if it is shown only because clients wait for it.
-    pub(crate) fn evidence(&self, item: HeldLock<'_>, is_promoted: bool, names: &LockNames) -> Evidence {
-        if is_declared(item.key, item.value, names) {
-            Evidence::Declared
-        } else if is_promoted && is_compared_by_waiters(item) {
-            Evidence::Use
-        } else {
-            Evidence::of(false, self.usage_of(item.key))
-        }
-    }
-
-    /// Whether a name has become a lock, or stopped being one, since the last call.
-    pub(crate) fn take_verdict_change(&mut self) -> bool {
-        self.names.take_change()
-    }
-}
-
-/// The script with which a registry takes a lock compares its owner.
-fn is_compared_by_waiters(item: HeldLock<'_>) -> bool {
-    !item.is_nx() && is_registry_lock(item.key, item.value)
 }
 
 /// Questions of LOCKS and the metrics.
@@ -299,5 +249,19 @@ impl Observation {
     /// How the extensions of the watchdog have ended.
     pub(crate) fn ended_extensions(&self) -> &ExtensionCounts {
         &self.extensions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_have_limited_memory() {
+        let (mut observation, long) = (Observation::default(), vec![b'x'; NAME_BYTES_MAX]);
+        observation.report(&long, b"me", LockEvent::Refused { db: 0 });
+        assert!(!observation.has_events());
+        (0..2 * EVENTS_PER_COMMAND_MAX).for_each(|_| observation.report(&long, b"", LockEvent::Refused { db: 0 }));
+        assert_eq!(observation.events.len(), EVENTS_PER_COMMAND_MAX);
     }
 }

@@ -4,7 +4,8 @@ use super::Events;
 use crate::base::limits::{FAILOVER_DELAY_MS_MAX, NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::data_types::value::{IntBuffer, Value};
-use crate::lock::format::readers::{SharedHolder, as_shared, is_hold_key};
+use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
+use crate::lock::format::readers::as_shared;
 use crate::lock::format::redisson::WRITER_SUFFIX;
 use crate::lock::format::{HeldLock, Lock, Sharing, named_owners, sole_owner};
 use crate::lock::overlap::{Grant, KeyClass, LostHold};
@@ -60,7 +61,7 @@ impl Events<'_> {
         visit_hold(Lock { item, keys, now }, |key, owner, is_shared| {
             let has_lock_format = is_shared || !is_string;
             let is_owner = has_lock_format || owner.len() <= STRING_LOCK_OWNER_BYTES_MAX && may_identify_holder(owner);
-            if !is_owner || key.len() + owner.len() > NAME_BYTES_MAX || self.activity.names.excludes(key) {
+            if !is_owner || key.len() + owner.len() > NAME_BYTES_MAX || self.known.names.excludes(key) {
                 return;
             }
 
@@ -108,7 +109,7 @@ impl Events<'_> {
 
         let names = |owner: &[u8]| args.contains(&owner) && !names_holder();
         if let Some(late) = self.tables.lost_holds.returned(db, key, names, now) {
-            self.tables.names.count(key, Use::CheckedRelease);
+            self.known.learned.count(key, Use::CheckedRelease);
             self.tables.late_holders.push(((db, key.into()), late));
         }
     }

@@ -6,10 +6,12 @@
 
 use super::Events;
 use crate::data_types::value::{IntBuffer, Value};
+use crate::lock::format::redisson::group::Attempt;
 use crate::lock::format::redisson::is_acquiring_thread;
 use crate::lock::format::registry::registry_attempt;
 use crate::lock::format::{Format, Sharing, first_owner, symfony};
-use crate::lock::view::learned::AcquiringScript;
+use crate::lock::view::activity::LockEvent;
+use crate::lock::view::scripts::AcquiringScript;
 use crate::lock::{HoldId, NAME_BYTES_MAX};
 use crate::protocol::request::Argv;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -30,7 +32,12 @@ impl Events<'_> {
     /// The lock `key` was refused to `owner`.
     pub(crate) fn refused(&mut self, key: &[u8], owner: &[u8]) {
         self.tables.script.is_refused = true;
-        self.activity.count_refused(self.db, key, owner);
+        self.count_refusal(key, owner);
+    }
+
+    fn count_refusal(&mut self, key: &[u8], owner: &[u8]) {
+        self.tables.totals.refused += 1;
+        self.tables.report(key, owner, LockEvent::Refused { db: self.db });
     }
 
     /// A client has failed to store `value` under `key`, which exists. That is a refusal if the key is a lock, or if it
@@ -105,10 +112,10 @@ impl Events<'_> {
         match trace.taken {
             Some(taken) if self.tables.scripts.get(name).is_none() => self.learn_script(name, keys, args, taken),
             None if !has_written && !trace.is_refused => self.count_refused_script(name, keys, args),
-            _ => {}
+            None => Attempt::of(keys, args).into_iter().for_each(|attempt| self.count_entry(keys[0], attempt)),
+            Some(_) => {}
         }
 
-        self.tables.names.judge_releases(keys, args);
         if !self.tables.lost_holds.is_empty() {
             self.match_lost_holds(name, keys, args, trace);
         }
@@ -138,8 +145,17 @@ impl Events<'_> {
         }
     }
 
-    /// Counts a script that has written nothing, if it has tried to take a lock. Those of a registry and of Symfony
-    /// need not be learned, so their waiters are also seen right after a failover.
+    /// A script has taken locks of a group whose key existed.
+    #[cold]
+    fn count_entry(&mut self, key: &[u8], attempt: Attempt<'_>) {
+        if self.keys.stored(self.db, key).is_some_and(|group| attempt.has_entered(group.value)) {
+            self.joined(key);
+            self.tables.report(key, attempt.owner, LockEvent::Joined { db: self.db });
+        }
+    }
+
+    /// Counts a script that has written nothing, if it has tried to take a lock. Those of a registry, of Symfony and of
+    /// a group need not be learned, so their waiters are also seen right after a failover.
     fn count_refused_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>) {
         let Self { keys: stored, db, now, .. } = *self;
         let peek = |key: &[u8]| Some(stored.living(db, key, now)?.value);
@@ -148,13 +164,17 @@ impl Events<'_> {
             && matches!(peek(key), Some(Value::String(holder)) if holder.scalar() != *owner)
         {
             // A renewal has the same arguments, so this erases no lost hold.
-            self.activity.count_refused(db, key, owner);
+            self.count_refusal(key, owner);
         } else if let Some((key, owner)) = symfony::attempt(keys, args)
             && let Some(Value::SortedSet(set)) = peek(key)
             && symfony::format_of(set).is_some()
             && !set.contains(owner)
         {
             self.found_taken(key, owner);
+        } else if let Some(attempt) = Attempt::of(keys, args)
+            && peek(keys[0]).is_some_and(|group| attempt.blocked_until(group).is_some())
+        {
+            self.refused(keys[0], b"");
         } else if let Some(script) = self.tables.scripts.get(name)
             && let Some((key, value)) = keys.iter().skip(script.key).find_map(|key| Some((key, peek(key)?)))
         {

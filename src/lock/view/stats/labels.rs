@@ -31,7 +31,7 @@ impl LabelTotals {
         }
 
         // A guess gets no label. Its callers count as refused, because those that give up raise an alert.
-        if row.is_guess() && counts.overlaps == 0 {
+        if row.is_guess() && counts.overlaps + counts.forced == 0 {
             let counts = Counts { refused: counts.refused + counts.gave_up, gave_up: 0, ..counts };
             self.other = self.other.combine(counts, u64::saturating_add);
             return;
@@ -42,8 +42,11 @@ impl LabelTotals {
         let is_whole = row.is_pattern || *short == *ANY;
         let label = if is_whole { name.into() } else { short };
         let text = if row.is_pattern { label_text(&label) } else { label_text(&hash_secrets_of_label(&label)) };
-        let deserves_label =
-            || row.is_pattern || counts.overlaps > 0 || !is_whole && row.callers() >= STATS_LABEL_CALLERS_MIN;
+        let deserves_label = || {
+            row.is_pattern
+                || counts.overlaps + counts.forced > 0
+                || !is_whole && row.callers() >= STATS_LABEL_CALLERS_MIN
+        };
         let has_label = self.by_label.contains_key(&text)
             || *label != *ANY && text != OTHER && self.by_label.len() < STATS_LABELS_MAX && deserves_label();
         let totals = if has_label {

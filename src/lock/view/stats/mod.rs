@@ -126,6 +126,11 @@ impl LockStats {
         counts.outlived += u64::from(!is_overlap);
     }
 
+    /// Somebody other than their holders has ended so many holds.
+    pub(crate) fn count_forced(&mut self, key: &[u8], count: u64, now: Millis) {
+        self.row(key, now).current.counts.forced += count;
+    }
+
     /// Time has passed. The statistics begin with the first call.
     #[inline]
     pub(crate) fn advance(&mut self, now: Millis) {

@@ -23,6 +23,8 @@ pub(crate) struct Counts {
     pub(crate) outlived: u64,
     /// The refusals that may belong to waits which `wait_ms` lacks.
     pub(crate) unknown_waits: u64,
+    /// Holds that somebody other than their holder has released, revoked, deleted or flushed.
+    pub(crate) forced: u64,
 }
 
 impl Counts {
@@ -38,6 +40,7 @@ impl Counts {
             overlaps: combine(self.overlaps, other.overlaps),
             outlived: combine(self.outlived, other.outlived),
             unknown_waits: combine(self.unknown_waits, other.unknown_waits),
+            forced: combine(self.forced, other.forced),
         }
     }
 

@@ -2,7 +2,7 @@
 //! under names that the server cannot tell from data.
 
 use crate::tools::cli::client::{Client, ClientError, Timing};
-use crate::tools::cli::entry::{Entry, duration, shown};
+use crate::tools::cli::entry::{Entry, duration, meanings_of, shown};
 use crate::tools::cli::outcome::{Exit, Outcome};
 use redis_protocol::resp2::types::OwnedFrame;
 
@@ -23,10 +23,42 @@ pub(super) enum Found {
     Unknown(String),
 }
 
-pub(super) async fn find(client: &mut Client, key: &[u8]) -> Result<Found, ClientError> {
+/// `name` is a key, or what the tables show for one.
+pub(super) async fn find(client: &mut Client, name: &[u8]) -> Result<Found, ClientError> {
+    let found = find_key(client, name).await?;
+    if matches!(found, Found::Missing | Found::Unknown(_)) {
+        for key in meanings_of(name).iter().skip(1) {
+            match read_lock(client, key).await {
+                Ok(Some(fields)) => return Ok(Found::Lock(fields)),
+                // The user need not have the permission for a key that is only a guess.
+                Ok(None) | Err(ClientError::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The fields of LOCKS GET, with the holders of all pages.
+async fn read_lock(client: &mut Client, key: &[u8]) -> Result<Option<Vec<OwnedFrame>>, ClientError> {
+    let OwnedFrame::Array(mut fields) = ask(client, &[b"LOCKS", b"GET", key]).await? else { return Ok(None) };
+    let mut next = Entry(&fields).number("next-from");
+    while let Some(from) = next.map(|from| from.to_string()) {
+        let page = ask(client, &[b"LOCKS", b"GET", key, b"FROM", from.as_bytes()]).await?;
+        let Some(page) = Entry::of(&page) else { break };
+        let holders = fields.chunks_exact_mut(2).find(|pair| pair[0] == OwnedFrame::BulkString(b"holders".into()));
+        if let (Some([_, OwnedFrame::Array(all)]), Some(OwnedFrame::Array(more))) = (holders, page.field("holders")) {
+            all.extend_from_slice(more);
+        }
+        next = page.number("next-from");
+    }
+    Ok(Some(fields))
+}
+
+async fn find_key(client: &mut Client, key: &[u8]) -> Result<Found, ClientError> {
     let mut found = Found::Missing;
     for _ in 0..CONFIRMATIONS {
-        if let OwnedFrame::Array(fields) = ask(client, &[b"LOCKS", b"GET", key]).await? {
+        if let Some(fields) = read_lock(client, key).await? {
             return Ok(Found::Lock(fields));
         }
         found = match describe(client, key).await {
@@ -49,7 +81,7 @@ async fn describe(client: &mut Client, key: &[u8]) -> Result<Found, ClientError>
     })
 }
 
-async fn ask(client: &mut Client, words: &[&[u8]]) -> Result<OwnedFrame, ClientError> {
+pub(super) async fn ask(client: &mut Client, words: &[&[u8]]) -> Result<OwnedFrame, ClientError> {
     Ok(client.ask(|| words.iter().map(|word| word.to_vec()).collect(), Timing::of_operator()).await?.reply)
 }
 
@@ -60,15 +92,10 @@ impl Found {
         Err(Exit::NOT_DONE.because(match self {
             Self::Lock(fields) => return Ok(Entry(fields)),
             Self::Missing => format!("{key} is not held in database {db}. `holdfast locks` lists all databases"),
-            Self::Other { type_name, ttl_ms: ..0 } => format!(
-                "{key} exists in database {db}, as a {type_name} without a TTL, but does not count as a lock. A lock \
-                 needs a TTL and a name that matches the option lock-names. If this is a lock whose holder has \
-                 crashed, release it with its library, or delete the key"
-            ),
             Self::Other { type_name, ttl_ms } => format!(
-                "{key} exists in database {db}, as a {type_name} that expires in {}, but does not count as a lock. If \
-                 it is one, add a pattern for its name to the option lock-names. Only small keys count as locks",
-                duration(*ttl_ms)
+                "{key} exists in database {db}, as a {type_name} {}, but does not count as a lock. If it is one, add a \
+                 pattern for its name to the option lock-names. Only small keys count as locks",
+                if *ttl_ms < 0 { "without a TTL".to_owned() } else { format!("that expires in {}", duration(*ttl_ms)) }
             ),
             Self::Unknown(why) => format!(
                 "{key} is missing in database {db}, or does not count as a lock. With the permissions +type +pttl, \

@@ -9,12 +9,12 @@ pub(super) mod unlock;
 use super::arguments::{LocksArguments, Order};
 use super::client::{Client, ClientError, Timing};
 use super::connection::Request;
-use super::entry::{Entry, duration, json_text, shown};
+use super::entry::{Entry, duration, json_text, meanings_of, printable_json, shown};
 use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::agent_protocol::newcomer::LOCKS_CLIENT_NAME;
 use crate::base::limits::LOCKS_COUNT_MAX;
-use crate::lock::naming::name_of;
+use crate::lock::naming::{JAVA_REMARK, name_of};
 use indexmap::IndexSet;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
@@ -26,11 +26,16 @@ use std::os::unix::ffi::OsStrExt;
 const EARLIER_HOLDS: i64 = 10;
 
 pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
+    let outcome = show(&arguments).await?;
+    Ok(if arguments.json { Outcome { output: printable_json(&outcome.output), ..outcome } } else { outcome })
+}
+
+async fn show(arguments: &LocksArguments) -> Result<Outcome, Outcome> {
     let client = checked_client(&arguments.servers, Some(LOCKS_CLIENT_NAME)).await?;
     if arguments.stats {
-        return stats::show(client, &arguments).await;
+        return stats::show(client, arguments).await;
     }
-    let mut query = Query { client, arguments: &arguments };
+    let mut query = Query { client, arguments, key: arguments.lock.as_ref().map(|key| likely_key(key.as_bytes())) };
     let is_past = arguments.history || arguments.overlaps;
     let is_search = is_past || arguments.owner.is_some() || arguments.client.is_some();
     if let Some(key) = arguments.lock.as_ref().filter(|_| !is_search) {
@@ -103,29 +108,24 @@ fn order_words(order: Order) -> (&'static str, &'static str) {
 struct Query<'a> {
     client: Client,
     arguments: &'a LocksArguments,
+    /// The key that the argument KEY stands for.
+    key: Option<Vec<u8>>,
 }
 
 impl Query<'_> {
     /// Sends LOCKS with these words and with the user's filters, and returns the elements of the reply.
     async fn rows(&mut self, words: &[&str], count: i64) -> Result<Vec<OwnedFrame>, ClientError> {
-        let LocksArguments { lock, pattern, owner, client, with_nx, .. } = self.arguments;
+        let LocksArguments { pattern, owner, client, with_nx, .. } = self.arguments;
         let mut request: Request = ["LOCKS"].iter().chain(words).copied().map(Vec::from).collect();
         request.extend([b"COUNT".into(), count.to_string().into()]);
-        request.extend(lock.iter().flat_map(|key| [b"MATCH".into(), literal_pattern(key.as_bytes())]));
+        request.extend(self.key.iter().flat_map(|key| [b"MATCH".into(), literal_pattern(key)]));
         for (option, pattern) in [("MATCH", pattern), ("OWNER", owner), ("CLIENT", client)] {
             request.extend(pattern.iter().flat_map(|pattern| [option.into(), pattern.as_bytes().into()]));
         }
         request.extend(with_nx.then(|| b"WITHNX".into()));
-        match self.client.ask(|| request.clone(), Timing::of_operator()).await.map(|answer| answer.reply) {
-            Ok(OwnedFrame::Array(rows)) => Ok(rows),
-            Ok(_) => Err(no_list()),
-            Err(error) if error.is_unknown_option() && self.arguments.overlaps => {
-                Err(ClientError::Refused("--overlaps needs a server of version 0.5.0".to_owned()))
-            }
-            Err(error) if error.is_unknown_option() => {
-                Err(ClientError::Refused("--owner, --client and --all need a server of version 0.2.0".to_owned()))
-            }
-            Err(error) => Err(error),
+        match self.client.ask(|| request.clone(), Timing::of_operator()).await?.reply {
+            OwnedFrame::Array(rows) => Ok(rows),
+            _ => Err(no_list()),
         }
     }
 
@@ -164,6 +164,8 @@ impl Query<'_> {
             Ok(lock) => (Some(lock), Outcome::default()),
             Err(why) => (None, why),
         };
+        let key = lock.and_then(|lock| lock.bytes("key")).map_or_else(|| likely_key(key), Vec::from);
+        self.key = Some(key.clone());
         let history = match self.rows(&["HISTORY"], LOCKS_COUNT_MAX).await {
             Err(ClientError::Refused(why)) => {
                 outcome = outcome.with_message(format_args!("cannot show earlier holds: {why}"));
@@ -176,7 +178,7 @@ impl Query<'_> {
         history.truncate(self.arguments.count.unwrap_or(EARLIER_HOLDS) as usize);
         outcome.output = if self.arguments.json {
             let history: Vec<_> = history.into_iter().map(Entry::to_json).collect();
-            let (key, lock) = (json_text(key), lock.map(Entry::to_json));
+            let (key, lock) = (json_text(&key), lock.map(Entry::to_json));
             format!("{:#}\n", json!({ "key": key, "lock": lock, "type": found.other_type(), "history": history }))
         } else {
             tables::details(lock, &history)
@@ -187,6 +189,11 @@ impl Query<'_> {
 
 fn no_list() -> ClientError {
     ClientError::Refused("the reply of the server is no list of locks".to_owned())
+}
+
+/// What a name stands for if no lock is there to show it.
+fn likely_key(name: &[u8]) -> Vec<u8> {
+    meanings_of(name).pop().filter(|_| name.ends_with(JAVA_REMARK)).unwrap_or_else(|| name.to_vec())
 }
 
 /// The pattern that matches only `key`.

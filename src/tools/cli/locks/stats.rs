@@ -4,7 +4,7 @@ use super::tables;
 use crate::base::limits::LOCKS_COUNT_MAX;
 use crate::base::time::local_date;
 use crate::tools::cli::arguments::LocksArguments;
-use crate::tools::cli::client::{Client, ClientError, Timing};
+use crate::tools::cli::client::{Client, Timing};
 use crate::tools::cli::connection::Request;
 use crate::tools::cli::entry::Entry;
 use crate::tools::cli::outcome::Outcome;
@@ -19,12 +19,7 @@ pub(super) async fn show(mut client: Client, arguments: &LocksArguments) -> Resu
     request.extend(arguments.pattern.iter().flat_map(|pattern| [b"MATCH".into(), pattern.as_bytes().into()]));
     request.extend(arguments.minutes.iter().flat_map(|minutes| [b"MINUTES".into(), minutes.to_string().into()]));
     request.extend(arguments.json.then(|| b"WITHMINUTES".into()));
-    let reply = match client.ask(|| request.clone(), Timing::of_operator()).await {
-        Err(ClientError::Refused(error)) if error.starts_with("ERR unknown subcommand") => {
-            return Err(ClientError::Refused("--stats needs a server of version 0.4.0".to_owned()).into());
-        }
-        answer => answer?.reply,
-    };
+    let reply = client.ask(|| request.clone(), Timing::of_operator()).await?.reply;
     let stats = Entry::of(&reply).ok_or_else(super::no_list)?;
     if arguments.json {
         return Ok(Outcome::with_output(format!("{}\n", stats.to_json())));

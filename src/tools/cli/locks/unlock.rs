@@ -1,138 +1,182 @@
-//! `holdfast unlock`: revokes or releases the hold that the user has seen, and no other.
+//! `holdfast unlock`: revokes or releases the hold that the user has seen, and no other. For a free fair lock, it
+//! removes the waiters for whom nobody listens.
 
-use super::lookup::{self, Found};
-use super::tables;
+use super::{lookup, tables};
 use crate::lock::clients::UNLOCK_CLIENT_NAME;
-use crate::lock::format::release_command;
-use crate::lock::revocation::{NOT_REVOCABLE, is_revoked};
+use crate::lock::identity::{HAS_ENDED, IS_UNKNOWN};
+use crate::lock::revocation::NOT_REVOCABLE;
 use crate::tools::cli::arguments::UnlockArguments;
-use crate::tools::cli::client::{Client, ClientError, Timing};
+use crate::tools::cli::client::{Client, ClientError};
 use crate::tools::cli::console;
-use crate::tools::cli::entry::{Entry, duration, json_text, shown};
+use crate::tools::cli::entry::{Entry, duration, json_text, meanings_of, shown};
 use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::survey::checked_client;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
 use std::os::unix::ffi::OsStrExt;
 
-const REVOCATION: &str =
-    "The holder finds out at its next renewal, and the next owner gets the lock when the lease expires.";
+const NO_IDENTITY: &str = "the leader runs a version before 0.10.0, which cannot make sure that a release ends only \
+                           the hold that is shown. Upgrade it, or stop the holder and send UNLOCK KEY OWNER with \
+                           redis-cli";
 
 pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Outcome, Outcome> {
-    let key = arguments.lock.as_bytes();
     let mut client = checked_client(&arguments.servers, Some(UNLOCK_CLIENT_NAME)).await?;
-    let found = lookup::find(&mut client, key).await?;
-    let lock = found.lock(key, client.db())?;
+    let found = lookup::find(&mut client, arguments.lock.as_bytes()).await?;
+    let lock = found.lock(arguments.lock.as_bytes(), client.db())?;
     if !arguments.yes {
         console::write(&format!("{}\n", tables::details(Some(lock), &[])));
     }
-    let hold = choose(lock, arguments.owner.as_deref().map(OsStrExt::as_bytes))?;
-    if arguments.revoke && hold.is_revocable == Some(false) {
-        return Err(not_revocable());
+
+    let key = lock.bytes("key").unwrap_or_default();
+    let holders = lock.list("holders");
+    if holders.is_empty() {
+        return remove_absent_waiters(&mut client, lock, &arguments).await;
     }
-    let name = format!("the hold of {} on {}", shown(hold.owner), shown(key));
-    let has_ended = || Exit::NOT_DONE.because(format_args!("{name} has ended meanwhile. Nothing was changed"));
-    if !arguments.yes {
-        console::confirm(&question(hold, &name, arguments.revoke))?;
-        // While the user was reading, the same owner may have taken the lock again.
-        if !is_listed(&mut client, key, hold).await? {
-            return Err(has_ended());
-        }
+    let holder = choose(key, &holders, arguments.owner.as_deref().map(OsStrExt::as_bytes))?;
+    let hold = Hold::of(key, holder, holders.len() - 1).ok_or_else(|| Exit::Unavailable.because(NO_IDENTITY))?;
+    if arguments.revoke && !hold.is_revocable {
+        return Err(Exit::NOT_DONE.because(NOT_REVOCABLE.trim_start_matches("ERR ")));
     }
-    let kind = lock.bytes("kind").unwrap_or_default();
-    let command: &[&[u8]] = if arguments.revoke { &[b"LOCKREVOKE"] } else { release_command(kind) };
-    let request = || command.iter().chain(&[key, hold.owner]).map(|word| word.to_vec()).collect();
-    let answer = client.ask(request, Timing::of_operator()).await.map_err(|error| match error {
-        ClientError::Refused(why) if why == NOT_REVOCABLE => not_revocable(),
-        ClientError::Refused(why) if why.starts_with("WRONGTYPE") => not_releasable(&name),
-        ClientError::Refused(why) if arguments.revoke && why.starts_with("ERR unknown command") => {
-            Exit::Unavailable.because("--revoke needs a server of version 0.4.0")
-        }
-        error => error.into(),
-    })?;
-    let mut result =
-        json!({ "key": json_text(key), "db": client.db(), "owner": json_text(hold.owner), "token": hold.token });
-    let text = match answer.reply {
-        OwnedFrame::Integer(left_ms) if arguments.revoke => {
+
+    // A hold that is revoked already stays as it is, so nothing needs a confirmation.
+    let revokes = hold.is_revocable && !arguments.now;
+    if !(arguments.yes || revokes && hold.is_revoked) {
+        console::confirm(&hold.question(revokes))?;
+    }
+    let reply = hold.end(&mut client, revokes).await?;
+
+    let (owner, token) = (json_text(hold.owner), holder.number("token"));
+    let mut result = json!({ "key": json_text(key), "db": client.db(), "owner": owner, "token": token });
+    let text = match reply {
+        OwnedFrame::Integer(left_ms) if revokes => {
             result["left-ms"] = left_ms.into();
-            format!("Revoked {name}. Its lease ends in {}.", duration(left_ms))
+            hold.describe_revocation(left_ms)
         }
-        _ if arguments.revoke => return Err(has_ended()),
-        OwnedFrame::Integer(0) if is_listed(&mut client, key, hold).await? => return Err(not_releasable(&name)),
-        // The first of several attempts may have released it.
-        OwnedFrame::Integer(0) if !answer.is_repeated => return Err(has_ended()),
-        _ => format!("Released {name}."),
+        _ => format!("Released {}.", hold.name),
     };
-    Ok(Outcome::done(arguments.json, &result, format_args!("{text}")))
+    Ok(Outcome::done(arguments.json, &result, text))
 }
 
-async fn is_listed(client: &mut Client, key: &[u8], hold: Hold<'_>) -> Result<bool, ClientError> {
-    Ok(matches!(lookup::find(client, key).await?, Found::Lock(lock) if holds(Entry(&lock)).contains(&hold)))
-}
-
-/// Servers before 0.9.0 cannot release readers and groups, and none can release a hash whose fields have TTLs.
-fn not_releasable(name: &str) -> Outcome {
-    Exit::NOT_DONE.because(format_args!(
-        "{name} is still listed, but the server cannot release a lock in this form. Release it with the library that \
-         took it, or delete the key"
-    ))
-}
-
-fn not_revocable() -> Outcome {
-    Exit::NOT_DONE.because(NOT_REVOCABLE.trim_start_matches("ERR "))
-}
-
-/// The prompt. That of a release says what is safe for this kind of lock.
-fn question(hold: Hold<'_>, name: &str, revokes: bool) -> String {
-    if revokes {
-        return format!("{REVOCATION}\nRevoke {name}?");
-    }
-    let advice = match hold.is_revocable {
-        _ if is_revoked(hold.owner) => "This hold is revoked, and ends with its lease.\n",
-        Some(true) => &format!("It is safer to answer no, and to add --revoke. {REVOCATION}\n"),
-        Some(false) => "The holder of this kind of lock is not notified, so stop it first.\n",
-        None => "",
-    };
-    format!("{advice}If the holder is still running, two clients may do the same work at once. Release {name}?")
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Hold<'a> {
-    owner: &'a [u8],
-    token: Option<i64>,
-    /// `None` if the server is older than LOCKREVOKE.
-    is_revocable: Option<bool>,
-}
-
-fn holds<'a>(lock: Entry<'a>) -> Vec<Hold<'a>> {
-    let hold = |holder: Entry<'a>| {
-        let is_revocable = holder.number("revocable").map(|flag| flag == 1);
-        Some(Hold { owner: holder.bytes("owner")?, token: holder.number("token"), is_revocable })
-    };
-    lock.list("holders").into_iter().filter_map(hold).collect()
-}
-
-/// The hold of `owner`, or the only one.
-fn choose<'a>(lock: Entry<'a>, owner: Option<&[u8]>) -> Result<Hold<'a>, Outcome> {
-    let key = lock.text("key").unwrap_or_default();
-    match (&holds(lock)[..], owner) {
-        ([], _) => {
-            let why = match lock.bytes("kind") {
-                Some(b"redisson-semaphore" | b"redisson-latch") => ", because a semaphore or latch stores only a count",
-                Some(b"string") => ", because it stores a count or other data, and no owner",
-                _ => "",
-            };
-            Err(Exit::NOT_DONE.because(format_args!(
-                "the server knows no holder of {key}{why}. Release it with the library that took it, or delete the key"
-            )))
-        }
+/// The holder with this `owner`, or the only one.
+fn choose<'a>(key: &[u8], holders: &[Entry<'a>], owner: Option<&[u8]>) -> Result<Entry<'a>, Outcome> {
+    let key = shown(key);
+    match (holders, owner) {
         ([only], None) => Ok(*only),
         (all, None) => {
             Err(Exit::Usage.because(format_args!("{key} has {} holders: choose one with --owner", all.len())))
         }
-        (all, Some(owner)) => all.iter().copied().find(|hold| hold.owner == owner).ok_or_else(|| {
-            Exit::NOT_DONE
-                .because(format_args!("{} is not among the holders that `holdfast locks {key}` shows", shown(owner)))
-        }),
+        (all, Some(owner)) => {
+            let find = |owner: &Vec<u8>| all.iter().copied().find(|holder| holder.bytes("owner") == Some(owner));
+            meanings_of(owner).iter().find_map(find).ok_or_else(|| {
+                let owner = shown(owner);
+                Exit::NOT_DONE
+                    .because(format_args!("{owner} is not among the holders that `holdfast locks {key}` shows"))
+            })
+        }
     }
+}
+
+/// A hold as the server has shown it.
+struct Hold<'a> {
+    key: &'a [u8],
+    owner: &'a [u8],
+    identity: &'a [u8],
+    /// For messages.
+    name: String,
+    is_revocable: bool,
+    is_revoked: bool,
+    other_holders: usize,
+}
+
+impl<'a> Hold<'a> {
+    /// `None` if it has no identity.
+    fn of(key: &'a [u8], holder: Entry<'a>, other_holders: usize) -> Option<Self> {
+        let name = match holder.text("owner") {
+            Some(owner) => format!("the hold of {owner} on {}", shown(key)),
+            None => format!("the lock {}", shown(key)),
+        };
+        let [is_revocable, is_revoked] = ["revocable", "revoked"].map(|flag| holder.number(flag) == Some(1));
+        let (owner, identity) = (holder.bytes("owner")?, holder.bytes("hold")?);
+        Some(Self { key, owner, identity, name, is_revocable, is_revoked, other_holders })
+    }
+
+    fn question(&self, revokes: bool) -> String {
+        let name = &self.name;
+        if revokes {
+            return format!(
+                "The holder finds out at its next renewal, and has the rest of its lease to stop.\nRevoke {name}?"
+            );
+        }
+        let advice = match (self.is_revocable, self.owner) {
+            (true, _) => "",
+            (false, b"") => "The server knows no owner, and will delete the key. Stop the holder first.\n",
+            (false, _) => "The holder of this kind of lock is not notified, so stop it first.\n",
+        };
+        format!("{advice}If the holder is still running, two clients may do the same work at once. Release {name}?")
+    }
+
+    /// Sends the request, which the server refuses if this hold has ended.
+    async fn end(&self, client: &mut Client, revokes: bool) -> Result<OwnedFrame, Outcome> {
+        let command: &[u8] = if revokes { b"LOCKREVOKE" } else { b"UNLOCK" };
+        let reply = lookup::ask(client, &[command, self.key, self.owner, b"HOLD", self.identity]).await;
+
+        // If a reply was lost, an earlier attempt may have ended the hold. So no message says that nothing has changed.
+        reply.map_err(|error| match &error {
+            ClientError::Refused(why) if why == HAS_ENDED => {
+                Exit::NOT_DONE.because(format_args!("{} has ended meanwhile. No later hold was touched", self.name))
+            }
+            ClientError::Refused(why) if why == IS_UNKNOWN => {
+                Exit::NOT_DONE.because("the server has restarted or the leader has changed, so run the command again")
+            }
+            ClientError::Refused(why) if revokes && why.starts_with("NOPERM") => {
+                Outcome::from(error).with_message("or stop the holder, and free the lock with --now")
+            }
+            _ => error.into(),
+        })
+    }
+
+    fn describe_revocation(&self, left_ms: i64) -> String {
+        let left = duration(left_ms);
+        let next = match self.other_holders {
+            0 => format!("The next owner can get the lock in {left}."),
+            1 => format!("Its lease ends in {left}, and another owner still holds the lock."),
+            count => format!("Its lease ends in {left}, and {count} other owners still hold the lock."),
+        };
+        let advice = if self.is_revoked { " To end it at once, stop the holder and add --now." } else { "" };
+        format!("Revoked {}. {next}{advice}", self.name)
+    }
+}
+
+/// For a key without a holder.
+async fn remove_absent_waiters(
+    client: &mut Client,
+    lock: Entry<'_>,
+    arguments: &UnlockArguments,
+) -> Result<Outcome, Outcome> {
+    let (key, mut absent) = (lock.bytes("key").unwrap_or_default(), lock.list("waiting"));
+    absent.retain(|waiter| waiter.number("absent") == Some(1));
+    let name = shown(key);
+    if absent.is_empty() || arguments.owner.is_some() {
+        return Err(Exit::NOT_DONE.because(match lock.number("left-ms") {
+            Some(0) => format!("{name} is free, so there is no hold to release"),
+            _ => {
+                format!("{name} stores a count or other data, and no owner. Correct it with the library that wrote it")
+            }
+        }));
+    }
+
+    let waiters = |count: usize| format!("{count} {}", if count == 1 { "waiter" } else { "waiters" });
+    if !arguments.yes {
+        let absent = waiters(absent.len());
+        console::confirm(&format!("{name} is free, but nobody listens for {absent} in its queue. Remove them?"))?;
+    }
+
+    // The server checks each one again, because it may have reconnected.
+    let mut removed = 0;
+    for owner in absent.iter().filter_map(|waiter| waiter.bytes("owner")) {
+        let reply = lookup::ask(client, &[b"UNLOCK", key, owner, b"ABSENT"]).await?;
+        removed += usize::from(reply == OwnedFrame::Integer(1));
+    }
+    let result = json!({ "key": json_text(key), "db": client.db(), "removed-waiters": removed });
+    Ok(Outcome::done(arguments.json, &result, format_args!("Removed {} from the queue of {name}.", waiters(removed))))
 }

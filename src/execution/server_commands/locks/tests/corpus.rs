@@ -94,7 +94,7 @@ impl Pattern {
 #[test]
 fn after_a_few_holds_each_lock_is_listed_except_the_counters() {
     let unlisted = patterns(true).into_iter().filter(|lock| listed(&mut lock.after(3), "LOCKS LIST").len() != 1);
-    assert_eq!(unlisted.map(|lock| lock.id).collect::<Vec<_>>(), ["directus", "magento"]);
+    assert_eq!(unlisted.map(|lock| lock.id).collect::<Vec<_>>(), ["magento"]);
 }
 
 #[test]
@@ -109,7 +109,12 @@ fn other_keys_raise_no_alert_however_often_they_refuse() {
             assert_eq!(ask(&mut stage, "A", "LOCKS SLOW"), "[]", "{}", pattern.id);
         }
         let alarming = lock_totals(&mut stage.engine).into_iter().map(|(_, it)| it.gave_up + it.overlaps + it.refused);
-        assert_eq!(alarming.sum::<u64>() + stage.engine.replica.recorder.locks.expired, 0, "{}", pattern.id);
+        assert_eq!(
+            alarming.sum::<u64>() + stage.engine.replica.recorder.observed().totals.expired,
+            0,
+            "{}",
+            pattern.id
+        );
     }
 }
 
@@ -117,7 +122,7 @@ fn other_keys_raise_no_alert_however_often_they_refuse() {
 fn only_unnamed_locks_whose_releases_compare_no_owner_are_likely() {
     let likely =
         patterns(true).into_iter().filter(|lock| ask(&mut lock.after(3), "A", "LOCKS LIST").contains("likely"));
-    assert_eq!(likely.map(|lock| lock.id).collect::<Vec<_>>(), ["n8n", "util-5", "stock-demo"]);
+    assert_eq!(likely.map(|lock| lock.id).collect::<Vec<_>>(), ["n8n", "directus", "util-5", "stock-demo"]);
 }
 
 /// The work takes five leases, and another client keeps trying.

@@ -7,20 +7,20 @@ use crate::testing::transcript::{BEGINNING, Stage, config_of};
 
 const WAITER: &str = "S: SUBSCRIBE redisson_rwlock:{rw} redisson_lock__channel:{group}\nS~ [\"sub";
 
-fn server() -> Stage {
+pub(super) fn server() -> Stage {
     let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
     send(&mut stage, "operator", &["CLIENT SETNAME holdfast-unlock"]);
     stage
 }
 
 /// Runs the commands in one script, as a library does.
-fn run(stage: &mut Stage, client: &str, commands: &[String]) {
+pub(super) fn run(stage: &mut Stage, client: &str, commands: &[String]) {
     let calls = commands.iter().map(|command| format!("redis.call('{}') ", command.replace(' ', "', '")));
     send(stage, client, &[&format!("EVAL \"{}\" 0", calls.collect::<String>())]);
 }
 
 /// `owner` takes the read lock `rw` for the `nth` time.
-fn read(stage: &mut Stage, client: &str, owner: &str, nth: u32, lease_ms: u32) {
+pub(super) fn read(stage: &mut Stage, client: &str, owner: &str, nth: u32, lease_ms: u32) {
     let hold_key = format!("{{rw}}:{owner}:rwlock_timeout:{nth}");
     run(
         stage,
@@ -36,7 +36,7 @@ fn read(stage: &mut Stage, client: &str, owner: &str, nth: u32, lease_ms: u32) {
     );
 }
 
-fn take_in_group(stage: &mut Stage, value: &str, owner: &str, lease_ms: i64) {
+pub(super) fn take_in_group(stage: &mut Stage, value: &str, owner: &str, lease_ms: i64) {
     let fields = format!("{value} {owner} {value}:{owner}:expire_time {}", BEGINNING.0 + lease_ms);
     run(stage, "A", &[format!("HSET group {fields} {value}:{owner}:lock_count 1"), "PEXPIRE group 90000".into()]);
 }
@@ -47,7 +47,7 @@ fn wait(stage: &mut Stage) {
     while stage.next_reply("S").is_some() {}
 }
 
-fn forced_owners(stage: &mut Stage) -> Vec<String> {
+pub(super) fn forced_owners(stage: &mut Stage) -> Vec<String> {
     let history = ask(stage, "A", "LOCKS HISTORY");
     let forced = history.split(r#""owner", ""#).filter(|entry| entry.contains(r#""end", "forced""#));
     forced.map(|entry| entry.split('"').next().expect("an owner").to_owned()).collect()
@@ -69,7 +69,7 @@ fn each_reader_has_its_own_age_and_client_and_ends_with_its_lease() {
     pass(&mut stage, 9600);
     stage.play(&format!(
         r#"A: LOCKS GET rw
-        A~ .*"owner", "{OTHER}", "owners", :1, .*"held-ms", :9600, .*"client-name", "slow", .*"revocable", :0]]]"#
+        A~ .*"owner", "{OTHER}", "owners", :1, .*"held-ms", :9600, .*"client-name", "slow", .*"revocable", :0, "held-ms", :9600, "hold", .*]]]"#
     ));
     assert_eq!(ask(&mut stage, "A", "LOCKS SLOW"), "[]");
 
@@ -223,8 +223,8 @@ fn counter_has_no_owner_and_is_never_stuck() {
         ["SET lock:permits 1 PX 90000", "ZADD {lock:permits}:timeout 9 a", "PEXPIRE {lock:permits}:timeout 90000"];
     run(&mut stage, "A", &permits.map(String::from));
     send(&mut stage, "A", &["SET lock:constant 1 NX PX 90000"]);
-    assert_eq!(listed(&mut stage, "LOCKS LIST"), ["lock:constant", "lock:permits"]);
-    stage.play("B: LOCKS GET lock:permits\nB~ .*\"kind\", \"string\", \"owner\", \"\", \"owners\", :0,");
+    assert_eq!(listed(&mut stage, "LOCKS LIST"), ["lock:constant"]);
+    stage.play("B: LOCKS GET lock:permits\nB= nil");
     stage.play("B: LOCKS GET lock:constant\nB~ .*\"owner\", \"1\",");
 
     stage.play("S: SUBSCRIBE redisson_sc:{lock:permits}");

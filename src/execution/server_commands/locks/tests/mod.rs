@@ -3,10 +3,12 @@
 mod clients;
 mod corpus;
 mod evidence;
+mod formats;
 mod history;
 mod holds;
 mod names;
 mod overlaps;
+mod releases;
 mod search;
 mod stats;
 mod strings;
@@ -82,7 +84,7 @@ fn locks_of_redisson_and_strings_are_shown() {
         D: LOCKS LIST MATCH my* BY AGE
         D~ [["key", "my-lock", .*]]
         D: LOCKS GET orders:42
-        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing", "revocable", :0]]]
+        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing", "revocable", :0, "held-ms", :3200, "hold", .*]]]
         D: LOCKS GET other
         D~ ["key", "other", "db", :0, "kind", "string", "owner", "token-b", .*
         D: LOCKS GET nosuch
@@ -168,7 +170,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         D= nil
         advance 900
         E: LOCKS GET orders:42
-        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*"revocable", :1]]]
+        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*"revocable", :1, "held-ms", :9.*]]]
         E: UNLOCK orders:42 worker-c
         E= :0
         C= nil

@@ -1,8 +1,8 @@
 //! Keys of any type that count as locks because of their names, and the locks of Symfony.
 
 use super::{ask, listed, send};
-use crate::lock::format::symfony::RELEASE_SCRIPT;
 use crate::storage::journal::Memory;
+use crate::testing::transcript::BEGINNING;
 use crate::testing::transcript::{Stage, config_of};
 
 const FIRST: &str = "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=";
@@ -15,11 +15,18 @@ fn create(stage: &mut Stage, key: &str, request: &str) {
 }
 
 #[test]
-fn small_key_of_each_type_needs_a_ttl_and_the_whole_word() {
-    let locks = ["LOCK_1", "OrderLock", "a.lock.b", "block-lock", "lock", "lock7", "lockOrder"];
+fn small_key_of_each_type_needs_the_whole_word() {
+    let locks = ["LOCK_1", "OrderLock", "a.lock.b", "block-lock", "lock", "lock7", "lock:forever", "lockOrder"];
     for request in CREATIONS {
         let mut stage = Stage::with_journal(config_of(&["--enable-debug-command", "yes"]), Box::new(Memory::keeping()));
-        for key in locks.iter().chain(&["blocklist", "BLOCK", "Clock", "locked:1", "unlock-code", "orders"]) {
+        for key in locks.iter().filter(|key| **key != "lock:forever").chain(&[
+            "blocklist",
+            "BLOCK",
+            "Clock",
+            "locked:1",
+            "unlock-code",
+            "orders",
+        ]) {
             create(&mut stage, key, request);
         }
         send(&mut stage, "A", &[&request.replace('@', "lock:forever")]);
@@ -27,7 +34,10 @@ fn small_key_of_each_type_needs_a_ttl_and_the_whole_word() {
         send(&mut stage, "A", &["DEBUG LOADAOF"]);
         assert_eq!(listed(&mut stage, "LOCKS LIST"), locks, "{request}, after a restart");
         stage.advance(60_001);
-        assert_eq!((stage.engine.replica.state.lock_count(), stage.engine.replica.recorder.locks.expired), (0, 0));
+        assert_eq!(
+            (stage.engine.replica.state.lock_count(), stage.engine.replica.recorder.observed().totals.expired),
+            (1, 0)
+        );
     }
 }
 
@@ -104,10 +114,10 @@ fn only_a_deletion_forces_the_release_of_what_may_be_data() {
 
 #[test]
 fn lock_of_symfony_has_holders_waiters_and_a_history() {
-    let (mut stage, release) = (Stage::new(), RELEASE_SCRIPT.escape_ascii());
-    create(&mut stage, "invoice", &format!("ZADD @ 9 {FIRST} 9 __write__"));
+    let (mut stage, end) = (Stage::new(), BEGINNING.0 + 9000);
+    create(&mut stage, "invoice", &format!("ZADD @ {end} {FIRST} {end} __write__"));
     for key in ["prices-lock", "digests"] {
-        create(&mut stage, key, &format!("ZADD @ 8 {FIRST} 9 {SECOND}"));
+        create(&mut stage, key, &format!("ZADD @ {} {FIRST} {end} {SECOND}", end - 1));
     }
     assert_eq!(listed(&mut stage, "LOCKS LIST"), ["invoice", "prices-lock"]);
     stage.play(&format!(
@@ -120,13 +130,13 @@ fn lock_of_symfony_has_holders_waiters_and_a_history() {
         A~ .*"kind", "symfony", "owner", "{FIRST}", "owners", :1, .*"waiting", [["owner", "{SECOND}",
         A: LOCKS GET prices-lock
         A~ .*"kind", "symfony", "owner", "{SECOND}", "owners", :2,
-        A: UNLOCK invoice {FIRST}
+        A: UNLOCK digests {FIRST}
         A~ -WRONGTYPE
         A: LOCKCHECK invoice {FIRST}
-        A~ -NOTHELD
-        A: EVAL "{release}" 1 invoice {SECOND}
+        A= +OK
+        A: UNLOCK invoice {SECOND}
         A= :0
-        A: EVAL "{release}" 1 invoice {FIRST}
+        A: UNLOCK invoice {FIRST}
         A= :1
         A: LOCKS HISTORY
         A~ [["key", "invoice", "db", :0, "owner", "{FIRST}", .*"end", "released",

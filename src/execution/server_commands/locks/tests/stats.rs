@@ -43,7 +43,7 @@ fn holds_of_all_kinds_count_under_one_name() {
     stage.play(
         r#"
         A: LOCKS STATS
-        A~ ["since", :1700000000000, "now", :1700000001600, "found", [["name", "stock:*", "waiters", :0, "granted", :6, "gave-up", :0, "refused", :0, "expired", :1, "wait-ms", :0, "holds", :6, "mean-hold-ms", :400, "longest-hold-ms", :1600, "longest-hold-key", "stock:5", "longest-hold-owner", "crashed", "busiest-key", "stock:4", "overlaps", :0, "outlived", :0, "unknown-waits", :0, "longest-hold-client-addr", "127.0.0.1:.*", "longest-hold-client-name", "", "waiting-ms", :0, "holding-ms", :0]]]
+        A~ ["since", :1700000000000, "now", :1700000001600, "found", [["name", "stock:*", "waiters", :0, "granted", :6, "gave-up", :0, "refused", :0, "expired", :1, "wait-ms", :0, "holds", :6, "mean-hold-ms", :400, "longest-hold-ms", :1600, "longest-hold-key", "stock:5", "longest-hold-owner", "crashed", "busiest-key", "stock:4", "overlaps", :0, "outlived", :0, "unknown-waits", :0, "longest-hold-client-addr", "127.0.0.1:.*", "longest-hold-client-name", "", "waiting-ms", :0, "holding-ms", :0, "forced", :0]]]
         "#,
     );
 }

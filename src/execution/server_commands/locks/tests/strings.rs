@@ -5,7 +5,7 @@ use crate::storage::journal::Memory;
 use crate::testing::transcript::{Scratch, Stage, config_of};
 
 /// Creates keys of each origin. Returns those that are locks.
-fn create_keys(stage: &mut Stage) -> [&'static str; 7] {
+fn create_keys(stage: &mut Stage) -> [&'static str; 8] {
     let requests = [
         "SETNX a:lock x",
         "SET b:OrderLock x NX",
@@ -28,7 +28,7 @@ fn create_keys(stage: &mut Stage) -> [&'static str; 7] {
         "SET seen:1 x NX EX 600",
     ];
     send(stage, "A", &requests);
-    ["JOBS:2", "a:lock", "b:OrderLock", "c:lock", "d:lock", "e:lock", "jobs:1"]
+    ["JOBS:2", "a:lock", "b:OrderLock", "c:lock", "d:lock", "e:lock", "jobs:1", "jobs:data"]
 }
 
 #[test]
@@ -47,20 +47,6 @@ fn name_and_origin_decide_also_after_each_kind_of_restart() {
     }
     assert_eq!(stage.engine.replica.state.lock_count(), locks.len());
     stage.play("A: LOCKS GET blocklist:1\nA= nil\nA: SET blocklist:1 x PLAIN\nA= -ERR syntax error");
-}
-
-#[test]
-fn a_cluster_with_an_old_node_gets_only_effects_that_it_knows() {
-    let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
-    stage.lead_cluster();
-    create_keys(&mut stage);
-    let mut entries = stage.engine.recovered();
-    crate::database::command::snapshot(&stage.engine.replica.state, stage.engine.replica.now, |entry| {
-        entries.push(entry)
-    });
-    assert!(entries.iter().all(|entry| entry.effects.borrowed().all(|(_, argv)| !argv.contains(&&b"PLAIN"[..]))));
-    stage.assert_replays();
-    assert_eq!(listed(&mut stage, "LOCKS LIST MATCH [abc]:*"), ["a:lock", "b:OrderLock", "c:lock"]);
 }
 
 #[test]
@@ -157,7 +143,10 @@ fn excluded_names_leave_the_view() {
         send(&mut stage, "B", &[&format!("LOCK {key} b PX 9000"), &format!("UNLOCK {key} a"), "SETNX lock:old b"]);
     }
     assert!(listed(&mut stage, "LOCKS LIST").is_empty() && listed(&mut stage, "LOCKS HISTORY").is_empty());
-    assert!(!ask(&mut stage, "A", "LOCKS STATS").contains("quiet") && stage.engine.replica.recorder.locks.expired == 0);
+    assert!(
+        !ask(&mut stage, "A", "LOCKS STATS").contains("quiet")
+            && stage.engine.replica.recorder.observed().totals.expired == 0
+    );
 }
 
 #[test]

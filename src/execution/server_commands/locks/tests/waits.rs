@@ -33,13 +33,13 @@ fn keys_without_a_holder_are_shown_while_clients_wait() {
 }
 
 #[test]
-fn a_lock_of_redisson_without_a_ttl_is_shown_while_a_client_waits() {
+fn a_lock_of_redisson_without_a_ttl_is_shown() {
     check(&format!(
         r#"
         A: HSET orders {OWNER} 1
         A= :1
         A: LOCKS GET orders
-        A= nil
+        A~ .*"kind", "redisson", .*"waiters", :0,
         B: SUBSCRIBE redisson_lock__channel:{{orders}}
         A: LOCKS LIST
         A~ [["key", "orders", "db", :0, "kind", "redisson", "owner", "{OWNER}", .*"left-ms", :-1, .*"waiters", :1]]
@@ -63,7 +63,7 @@ fn a_free_key_is_shown_while_mlock_waits_for_it() {
 #[test]
 fn a_group_of_locks_shows_each_owner() {
     let lock = |value: &str, owner: &str| {
-        format!("{value} {owner} {value}:{owner}:expire_time 1 {value}:{owner}:lock_count 1")
+        format!("{value} {owner} {value}:{owner}:expire_time 1700000009000 {value}:{owner}:lock_count 1")
     };
     let locks = [lock("a", OWNER), lock("b", OWNER), lock("c", OTHER)].join(" ");
     check(&format!(

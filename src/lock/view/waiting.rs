@@ -1,13 +1,12 @@
 //! How the clients of each library wait for a lock, so that the view can count them.
 
-use super::channels::{Awaited, Subscriptions};
-use crate::base::time::Millis;
-use crate::data_types::value::{List, Value};
-use crate::lock::LockKind;
-use crate::lock::format::redisson::{fair_queue, is_redisson_owner, script_owner};
+use super::attempts::{Attempts, Retries, Sign};
+use crate::data_types::value::Value;
+use crate::lock::format::redisson::group::Attempt;
+use crate::lock::format::redisson::{is_redisson_owner, script_owner};
 use crate::lock::format::registry::{REGISTRY_WAIT_MS, is_registry_owner, registries_of};
-use crate::lock::format::{HeldLock, Keys};
-use crate::lock::view::attempts::{Attempts, Retries, Sign};
+use crate::lock::format::{HeldLock, Lock};
+use crate::lock::libraries::channels::{Awaited, Subscriptions};
 use crate::lock::watchdog::VISIBLE_TTL_MS;
 use crate::protocol::request::Argv;
 
@@ -17,13 +16,21 @@ pub(crate) struct Refusal<'a> {
     pub(crate) owner: &'a [u8],
     /// Whether the only sign of it is that a script has read the lease, as those of Redisson do.
     pub(crate) has_read_lease: bool,
+    in_group: Option<Attempt<'a>>,
 }
 
 impl<'a> Refusal<'a> {
     /// `owner` is that of the event, and `argv` the whole request.
     pub(crate) fn of(owner: &'a [u8], argv: Argv<'a>) -> Self {
         let has_read_lease = owner.is_empty();
-        Self { owner: if has_read_lease { script_owner(argv).unwrap_or_default() } else { owner }, has_read_lease }
+        let script = || argv.get(3..)?.split_at_checked(str::from_utf8(argv[2]).ok()?.parse().ok()?);
+        let Some((keys, args)) = has_read_lease.then(script).flatten() else {
+            return Self { owner, has_read_lease, in_group: None };
+        };
+
+        let in_group = Attempt::of(keys, args);
+        let owner = in_group.map(|attempt| attempt.owner).or_else(|| script_owner(args)).unwrap_or_default();
+        Self { owner, has_read_lease, in_group }
     }
 
     /// Whether the request has in fact got the lock. Redisson's script reads the lease after a reader has joined.
@@ -32,7 +39,10 @@ impl<'a> Refusal<'a> {
     }
 
     /// When the owner will try again. `has_tried` says whether this is not its first attempt.
-    pub(crate) fn retries(self, lock: HeldLock<'_>, has_tried: impl FnOnce() -> bool, now: Millis) -> Retries {
+    pub(crate) fn retries(self, Lock { item: lock, keys, now }: Lock<'_>, has_tried: impl FnOnce() -> bool) -> Retries {
+        if let Some(unix_ms) = self.in_group.and_then(|attempt| attempt.blocked_until(lock.value)) {
+            return Retries::AfterMessage(unix_ms.saturating_sub(keys.wall_offset_ms()).saturating_sub(now.0));
+        }
         if self.has_read_lease && matches!(lock.value, Value::Hash(_)) {
             let is_extended = lock.deadline.passed(now);
             return Retries::AfterMessage(if is_extended { VISIBLE_TTL_MS } else { lock.deadline.at.since(now) });
@@ -75,22 +85,13 @@ pub(crate) fn sign_of_waiting(subscriptions: &impl Subscriptions, key: &[u8], ow
     }
 }
 
-/// The owners that a library has queued for the lock `key` itself, as Redisson does for a fair lock. A dead one keeps
-/// the lock free for minutes.
-pub(crate) fn stored_queue<'a>(keys: &'a dyn Keys, db: usize, key: &[u8]) -> Option<&'a List> {
-    match (keys.stored(db, &fair_queue(key))?.value, keys.stored(db, key).map(|lock| lock.value)) {
-        (Value::List(queue), None | Some(Value::Hash(_))) => Some(queue),
-        _ => None,
-    }
-}
-
 /// The kind in the replies of LOCKS for a key without a known holder: what its waiters take it for.
 pub(crate) fn awaited_kind(by_subscriber: Option<Awaited>, has_queue: bool, value: Option<&Value>) -> &'static str {
     match by_subscriber {
         Some(Awaited::Semaphore) => "redisson-semaphore",
         Some(Awaited::Latch) => "redisson-latch",
-        _ if has_queue => LockKind::Lock.name(),
-        _ if matches!(value, Some(Value::String(_))) => LockKind::String.name(),
-        _ => LockKind::Redisson.name(),
+        _ if has_queue => "lock",
+        _ if matches!(value, Some(Value::String(_))) => "string",
+        _ => "redisson",
     }
 }
