@@ -6,7 +6,7 @@ use crate::base::limits::RANDOM_COUNT_MIN;
 use crate::base::number;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::IntBuffer;
-use crate::database::keyspace::{DbHandle, RecorderMode};
+use crate::database::keyspace::DbHandle;
 use smallvec::SmallVec;
 
 /// Whether `arg` is the keyword `word`, ignoring case.
@@ -120,7 +120,7 @@ impl TimeUnit {
         };
         match self {
             Self::Seconds | Self::Millis => keys.deadline_after(value_ms).ok_or(invalid),
-            _ if keys.recorder.mode == RecorderMode::Applying => Ok(Deadline { at: Millis(value_ms), wall: false }),
+            _ if keys.recorder.is_applying() => Ok(Deadline { at: Millis(value_ms), wall: false }),
             Self::UnixSeconds | Self::UnixMillis => Ok(keys.state.wall_deadline(value_ms)),
         }
     }
@@ -130,7 +130,7 @@ impl TimeUnit {
 /// `WALL` if the deadline was given as Unix time. While an entry is applied, such commands ([`TimeUnit::UnixMillis`]:
 /// `SET .. PXAT`, `PEXPIREAT`) accept this word as an option ([`is_wall`]).
 pub(crate) fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline) {
-    if keys.recorder.is_recording() && keys.recorder.mode != RecorderMode::Applying {
+    if keys.recorder.is_recording() && !keys.recorder.is_applying() {
         log_words(command, deadline, |words| keys.log(words));
     }
 }
@@ -148,5 +148,5 @@ pub(crate) fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(
 
 /// Whether `arg` is the option `WALL` of a journal entry. Always false for the request of a client.
 pub(crate) fn is_wall(arg: &[u8], keys: &DbHandle<'_>) -> bool {
-    arg == b"WALL" && keys.recorder.mode == RecorderMode::Applying
+    arg == b"WALL" && keys.recorder.is_applying()
 }

@@ -6,7 +6,7 @@ use super::lock::{allowed_deadline, is_shared_hold_key};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
-use crate::database::keyspace::{Event, RecorderMode};
+use crate::database::keyspace::Event;
 use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] =
@@ -118,7 +118,7 @@ impl Conditions {
 fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command: &'static str) -> CommandResult {
     const SET: Event = Event::new(EventClasses::GENERIC, "expire");
     let key = cx.args[1];
-    let is_executing = cx.keys.recorder.mode == RecorderMode::Executing;
+    let is_executing = !cx.keys.recorder.is_applying();
     let conditions = Conditions::parse(&cx.args[3..], !is_executing)?;
     let mut deadline = unit.deadline(args::int(cx.args[2])?, &cx.keys, command)?;
     deadline.wall |= conditions.wall;
@@ -221,7 +221,7 @@ fn write_deadline(
 }
 
 fn remaining_ms(cx: &DataContext<'_>, deadline: Deadline) -> i64 {
-    deadline.at.since(cx.keys.now).saturating_sub(cx.keys.recorder.elapsed_ms).max(0)
+    deadline.at.since(cx.keys.now).saturating_sub(cx.keys.recorder.caller().elapsed_ms).max(0)
 }
 
 /// Redis 7.0 rounds to the nearest second.

@@ -23,9 +23,9 @@ impl From<Full> for CommandError {
 /// # Errors
 /// The journal could not compact the data after that. The command must change nothing.
 pub(super) fn admit_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResult {
-    let bytes_max = recorder.unlogged_bytes_max.max(UNLOGGED_BYTES_MIN);
-    if recorder.counts_growth() && recorder.unlogged_bytes + bytes > bytes_max {
-        recorder.refused_bytes = Some(recorder.unlogged_bytes + bytes);
+    let bytes_max = recorder.caller().unlogged_bytes_max.max(UNLOGGED_BYTES_MIN);
+    if recorder.is_logging() && recorder.entry.unlogged_bytes + bytes > bytes_max {
+        recorder.output.refused_bytes = Some(recorder.entry.unlogged_bytes + bytes);
         return Err(Full::no_space().into());
     }
     recorder.count_unlogged(bytes);
@@ -34,7 +34,7 @@ pub(super) fn admit_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResul
 
 /// [`admit_bytes`] for a whole value. O(number of elements) with a journal.
 pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResult {
-    if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
+    if recorder.is_logging() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
 /// The approximate size of all keys and receipts in a snapshot of this format. O(number of keys and elements).

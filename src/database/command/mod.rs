@@ -63,8 +63,6 @@ pub(crate) struct DataContext<'a> {
     pub(crate) limits: &'a EncodingLimits,
     /// Whether the user may read every key. If not, only the permissions for the keys in the request have been checked.
     pub(crate) reads_all: bool,
-    /// Whether a script calls the command. If so, replies without a defined order are sorted.
-    pub(crate) scripted: bool,
 }
 
 /// The result of a command. On `Err` the command has written no reply and changed nothing.
@@ -141,11 +139,11 @@ pub(crate) fn apply_with(
 ) -> Result<(), String> {
     apply_effects(state, recorder, entry.effects.borrowed(), entry.at, limits, drop)?;
     // The recorder must not grow with the number of entries.
-    recorder.garbage.clear();
+    recorder.output.garbage.clear();
     Ok(())
 }
 
-/// Like [`apply`], for the effects of an entry with the time `at`. `recorder` must be in the mode for that. `discard`
+/// Like [`apply`], for the effects of an entry with the time `at`. The caller of `recorder` must be an entry. `discard`
 /// gets the large values that the effects drop. The effect that fails changes nothing, and is the last one taken.
 pub(crate) fn apply_effects<'a>(
     state: &mut State,
@@ -209,10 +207,10 @@ pub(crate) fn apply_effects<'a>(
             return Err(format!("effect '{}' has a wrong number of arguments", command.spec.name));
         }
         let keys = state.db_handle(recorder, db, at);
-        let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
+        let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true };
         (command.run)(&mut cx, &mut reply)
             .map_err(|error| format!("effect '{}' refused: {error}", String::from_utf8_lossy(name)))?;
-        recorder.garbage.drain(..).for_each(&mut discard);
+        recorder.output.garbage.drain(..).for_each(&mut discard);
         reply.clear();
     }
     Ok(())

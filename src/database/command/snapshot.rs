@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn snapshot_of_an_older_cluster_names_the_minimum_level() {
         let mut stage = Stage::new();
-        stage.engine.replica.state.feature_level = FeatureLevel(2);
+        stage.engine.state_mut().feature_level = FeatureLevel(2);
         assert_eq!(stage.copy_of_state().feature_level, FeatureLevel::MINIMUM);
     }
 
@@ -298,7 +298,7 @@ mod tests {
         let mut stage = Stage::with_options(&limits);
         let numbers = Vec::from_iter((0..2000).map(|n| format!("{n} {n}"))).join(" ");
         stage.play(&format!("A: HSET hash {numbers}\nA= :2000\nA: ZADD sorted {numbers}\nA= :2000"));
-        for (_, key, value, _) in stage.engine.replica.state.all() {
+        for (_, key, value, _) in stage.engine.state().all() {
             let mut effects = 0;
             push_value(key, value, StringOrigin::Unknown, |_| effects += 1);
             assert_eq!((value.len(), effects), (2000, 1));
@@ -317,8 +317,8 @@ mod tests {
         }
         stage.play("A: EVAL \"redis.call('SET', 'string', ('abc'):rep(1e6))\" 0\nA= nil");
         stage.play("A: PEXPIRE hash 1000\nA= :1");
-        let replica = &stage.engine.replica;
-        snapshot(&replica.state, replica.now, |entry| assert!(entry.effects.as_bytes().len() < 2 * ENTRY_BYTES));
-        assert!(replica.copy_state().is_ok_and(|copy| copy == replica.state));
+        let engine = &stage.engine;
+        snapshot(engine.state(), engine.now(), |entry| assert!(entry.effects.as_bytes().len() < 2 * ENTRY_BYTES));
+        assert!(engine.copy_state() == *engine.state());
     }
 }

@@ -4,7 +4,7 @@ use super::db::{Db, Item};
 use super::garbage::Garbage;
 use super::key::AccessTime;
 use super::locks::Renewer;
-use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
+use super::recorder::{Change, ChangeKind, Event, Recorder};
 use super::state::State;
 use super::typed::{Typed, WrongType};
 use crate::base::event::EventClasses;
@@ -55,7 +55,8 @@ impl DbHandle<'_> {
         }
     }
 
-    /// The item of `key`. An expired item counts as missing; [`Recorder::expired_keys`] says whether it is deleted.
+    /// The item of `key`. An expired item counts as missing; the [caller](super::Caller::expired_keys) says whether it
+    /// is deleted.
     fn find(&mut self, key: &[u8]) -> (u64, Option<u32>) {
         let hash = self.state.hash(key);
         self.recorder.touch(hash);
@@ -63,7 +64,7 @@ impl DbHandle<'_> {
         let found = db.find(hash, key);
         let has_field_deadlines = db.field_expiry.is_some();
         if let Some(handle) = found
-            && self.recorder.mode == RecorderMode::Executing
+            && !self.recorder.is_applying()
             && db.is_expired(handle, self.now)
             && !self.outlives_deadline(handle)
         {
@@ -131,7 +132,7 @@ impl DbHandle<'_> {
     pub(crate) fn read(&mut self, key: &[u8]) -> Option<&Value> {
         let handle = self.find_and_count(key)?;
         let now = AccessTime::at(self.now);
-        let stamp = !self.recorder.no_touch;
+        let stamp = !self.recorder.caller().no_touch;
         let db = self.db_mut();
         if stamp {
             db.items[handle].key.set_accessed(now);
@@ -205,7 +206,10 @@ impl DbHandle<'_> {
     /// The deadline for a TTL; `None` after an overflow. Even in a slow script, a lease begins with its command (Redis
     /// 7.0).
     pub(crate) fn deadline_after(&self, ttl_ms: i64) -> Option<Deadline> {
-        Deadline::after(self.now, if ttl_ms > 0 { ttl_ms.checked_add(self.recorder.elapsed_ms)? } else { ttl_ms })
+        Deadline::after(
+            self.now,
+            if ttl_ms > 0 { ttl_ms.checked_add(self.recorder.caller().elapsed_ms)? } else { ttl_ms },
+        )
     }
 
     /// Stores `value` under `key` and replaces an existing value.
@@ -228,7 +232,7 @@ impl DbHandle<'_> {
                 let loses_deadline = deadline == NewDeadline::None && self.db_mut().items[handle].has_deadline();
                 let logged_origin = self.mark_replaced(handle, &value, by, loses_deadline);
                 if loses_deadline {
-                    self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
+                    self.recorder.entry.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
                 let old = std::mem::replace(&mut self.db_mut().items[handle].value, value);
                 self.discard(old);
@@ -315,7 +319,7 @@ impl DbHandle<'_> {
     pub(crate) fn peek(&self, key: &[u8]) -> Option<&Value> {
         let db = &self.state.dbs[self.db];
         let handle = db.find(self.state.hash(key), key)?;
-        let expired = self.recorder.mode == RecorderMode::Executing && self.is_gone(handle);
+        let expired = !self.recorder.is_applying() && self.is_gone(handle);
         (!expired).then(|| &db.items[handle].value)
     }
 
@@ -356,7 +360,7 @@ impl DbHandle<'_> {
             self.capture_before_change(handle);
             let had_deadline = self.db_mut().clear_deadline(handle);
             self.deadline_removed(handle);
-            self.recorder.has_removed_deadline |= had_deadline;
+            self.recorder.entry.has_removed_deadline |= had_deadline;
             self.restore_session_lease(handle);
             had_deadline
         })
@@ -427,7 +431,7 @@ impl DbHandle<'_> {
         // Smaller values are cheaper to free than to pass to another thread. A string is a single allocation.
         let large_len = if matches!(value, Value::String(_)) { 64 << 10 } else { 64 };
         if value.len() > large_len {
-            self.recorder.garbage.push(Garbage::Value(value));
+            self.recorder.output.garbage.push(Garbage::Value(value));
         }
     }
 
@@ -455,7 +459,7 @@ impl DbHandle<'_> {
 
     /// One step of SCAN: visits keys from `cursor` on, at least `count` unless fewer are left. Returns the next
     /// cursor; 0 at the end. A key that exists during the whole scan is visited at least once. Expired keys are
-    /// deleted if [`Recorder::expired_keys`] allows it.
+    /// deleted if the [caller](super::Caller::expired_keys) allows it.
     pub(crate) fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &Value)) -> u64 {
         self.recorder.touch_all();
         let db = &self.state.dbs[self.db];
@@ -469,7 +473,7 @@ impl DbHandle<'_> {
             }
         });
         for handle in expired {
-            if self.recorder.mode == RecorderMode::Executing && !self.recorder.keeps_expired() {
+            if !self.recorder.is_applying() && !self.recorder.keeps_expired() {
                 self.delete_gone(handle);
             }
         }
@@ -512,7 +516,7 @@ impl DbHandle<'_> {
             self.recorder.dirty += count as u64;
             self.recorder.write_all();
             let free = self.state.keep_for_snapshot(dropped);
-            self.recorder.garbage.extend(free.map(|db| Garbage::Db(Box::new(db))));
+            self.recorder.output.garbage.extend(free.map(|db| Garbage::Db(Box::new(db))));
         }
         count
     }
@@ -528,7 +532,7 @@ impl DbHandle<'_> {
             return;
         }
         let mut expired = Vec::new();
-        if self.recorder.has_listeners && self.recorder.mode == RecorderMode::Executing {
+        if self.recorder.has_listeners() && !self.recorder.is_applying() {
             self.recorder.log(self.db, &[b"SWAPDB", a.to_string().as_bytes(), b.to_string().as_bytes()]);
             for (from, to) in [(a, b), (b, a)] {
                 while let Some(handle) = self.state.dbs[from].pop_due(self.now) {
@@ -545,9 +549,9 @@ impl DbHandle<'_> {
                 }
             }
         }
-        if self.recorder.mode == RecorderMode::Executing {
+        if !self.recorder.is_applying() {
             let locks = self.state.session_locks().into_iter().filter(|(db, ..)| [a, b].contains(db));
-            self.recorder.moved_session_locks.extend(locks.map(|(db, key, token)| (a + b - db, key, token)));
+            self.recorder.output.moved_session_locks.extend(locks.map(|(db, key, _)| (a + b - db, key)));
         }
         self.state.capture_tokens(a);
         self.state.capture_tokens(b);
@@ -565,10 +569,10 @@ impl DbHandle<'_> {
 
     /// Records a change of the [listened keys](Recorder::listened_keys) of these databases that any of them contains.
     fn record_replaced(&mut self, replaced: &[usize]) {
-        let Recorder { listened_keys, changes, .. } = self.recorder;
+        let Recorder { listened_keys, output, .. } = self.recorder;
         for (db, key) in listened_keys.extract_if(.., |(db, _)| replaced.contains(db)) {
             if replaced.iter().any(|&db| self.state.value(db, &key).is_some()) {
-                changes.push(Change { db, key, event: None, kind: ChangeKind::Replaced });
+                output.changes.push(Change { db, key, event: None, kind: ChangeKind::Replaced });
             }
         }
     }

@@ -143,13 +143,13 @@ mod tests {
             assert!(!stage.ask(request).starts_with('-'), "{request}");
         }
 
-        let state = &mut stage.engine.replica.state;
+        let state = stage.engine.state_mut();
         assert!(!state.defragment(&mut DefragmentationScan::default(), usize::MAX));
         let moved = state.dbs[0].items.iter().filter(|(handle, _)| *handle < 3).count();
         assert_eq!((moved, state.key_count()), (3, 4));
 
         stage.advance(1001);
-        assert_eq!(stage.engine.replica.state.key_count(), 3);
+        assert_eq!(stage.engine.state().key_count(), 3);
         assert_eq!(stage.ask("PTTL a-key-that-is-not-stored-inline"), ":3999");
         assert_eq!(
             [stage.ask("GET a-key-that-is-not-stored-inline"), stage.ask("HGET hash field")],

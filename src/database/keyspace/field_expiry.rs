@@ -9,7 +9,7 @@
 //! Invariant: each hash with deadlines has a linked timer that is not later than any of them.
 
 use super::db::{Db, after_deadline};
-use super::{ChangeKind, DbHandle, Event, HoldEnd, RecorderMode, State};
+use super::{ChangeKind, DbHandle, Event, HoldEnd, State};
 use crate::base::event::EventClasses;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
@@ -162,8 +162,9 @@ impl DbHandle<'_> {
         });
         let (server_ms, unix_ms) =
             (expiry.server_timers.set(handle, first(false)), expiry.unix_timers.set(handle, first(true)));
-        let wakeups = [earlier(server_ms, unix_ms, offset_ms), self.recorder.next_wakeup];
-        self.recorder.next_wakeup = wakeups.into_iter().flatten().min();
+        if let Some(at) = earlier(server_ms, unix_ms, offset_ms) {
+            self.recorder.wake_at(at);
+        }
     }
 
     /// Deletes the expired fields of an item, or hides them. Returns false if no field is left.
@@ -173,7 +174,7 @@ impl DbHandle<'_> {
         let Db { items, field_expiry, .. } = &mut self.state.dbs[self.db];
         let (Value::Hash(hash), Some(expiry)) = (&mut items[handle].value, field_expiry) else { return true };
         hash.reveal();
-        if self.recorder.mode == RecorderMode::Applying || !hash.has_deadlines() {
+        if self.recorder.is_applying() || !hash.has_deadlines() {
             return true;
         }
 

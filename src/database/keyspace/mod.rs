@@ -6,6 +6,7 @@
 //! effects of a command. [`State::begin_snapshot_scan`] copies the data set while commands run. This module has no
 //! commands, clients or clock: the caller passes `now`.
 
+mod caller;
 mod cluster_settings;
 mod db;
 mod db_handle;
@@ -26,6 +27,7 @@ mod snapshot_progress;
 mod snapshot_scan;
 mod source;
 mod state;
+mod tickets;
 mod typed;
 
 pub(crate) use crate::base::histogram::{BOUNDS_MS, Histogram};
@@ -34,6 +36,7 @@ pub(crate) use crate::lock::format::HeldLock;
 pub(crate) use crate::lock::lease_info::LeaseInfo;
 pub(crate) use crate::lock::marks::HoldEnd;
 pub(crate) use crate::lock::tokens::Token;
+pub(crate) use caller::{Caller, ExpiredKeys};
 pub(crate) use cluster_settings::{ClusterSettings, OVERRIDE_USER_EFFECT, SettingChange};
 pub(crate) use db::Db;
 pub(crate) use db_handle::{DbHandle, NewDeadline};
@@ -45,7 +48,7 @@ pub(crate) use libraries::LibraryChange;
 pub(crate) use locks::LockCursor;
 pub(crate) use locks::{BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, Renewer, SCRIPTED_EFFECT};
 pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
-pub(crate) use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};
+pub(crate) use recorder::{Change, ChangeKind, Event, KeyspaceStats, Recorder};
 pub(crate) use scan_order::ScanOrder;
 pub(crate) use scripts::{ScriptChange, ScriptSource, StoredScript};
 pub(crate) use snapshot_scan::CapturedItem;

@@ -53,7 +53,7 @@ fn rules_create_the_same_users_as_redis() {
             let list = ask(&mut stage, &["ACL", "LIST"]);
             let (_, line) = list.split_once("\"user t ").unwrap_or_else(|| panic!("{rules}: {answer}"));
             assert_eq!(words(line.trim_end_matches("\"]")), words(expected), "{rules}");
-            let users = &stage.engine.local.permissions.users;
+            let users = stage.engine.users();
             let (copy, errors) = copy(users);
             assert_eq!(errors, [""; 0], "{rules}");
             assert_eq!(copy.changes_since(None), users.changes_since(None), "{rules}");

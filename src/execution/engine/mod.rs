@@ -8,10 +8,17 @@
 //! caller sends them. The caller also provides the clock, the journal and an [`Environment`]. So a test or a simulator
 //! can drive the whole server.
 //!
-//! [`Engine`] has three parts: `replica` contains the data set, which the journal can rebuild; `journal` is the log of
-//! effects; `local` contains the state of this process. Most of that is in four structs with private fields, each in
-//! its folder: `clients/`, `waiters/`, `scripts/` and `persistence/`. None changes another one. Methods of the
-//! engine exist only for work that needs several of them.
+//! [`Engine`] has three private parts: `replica` contains the data set, which the journal can rebuild; `journal` is the
+//! log of effects; `local` contains the state of this process. Most of that is in four structs with private fields,
+//! each in its folder: `clients/`, `waiters/`, `scripts/` and `persistence/`. None changes another one.
+//!
+//! The methods of the engine are of four kinds:
+//!
+//! - **Events**, which the network and the cluster report: a request, a timer, a closed connection, a new leader.
+//! - **Inspection**, which changes nothing (`local/inspection.rs`).
+//! - **Operations** for server commands, each named after what it does (`commands/operations.rs`, and for LOCKS
+//!   `commands/lock_diagnosis.rs`).
+//! - **Steps** of all these, which are private. Keys change only inside one of them, [`Engine::change_data`].
 //!
 //! | folder | job |
 //! |---|---|
@@ -72,7 +79,6 @@ pub(crate) use commands::{Commands, RegisteredCommand};
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use leadership::planned_failover::{CopiedSession, Handover, IdleCopy};
 pub(crate) use local::config_check::config_errors;
-pub(crate) use local::random_hex_id;
 pub(crate) use local::stats::Durations;
 pub(crate) use persistence::SnapshotKind;
 pub(crate) use quota::{RefusedWrites, request_bytes};
@@ -88,30 +94,23 @@ pub(crate) use waiters::WaitId;
 use crate::base::time::Clock;
 use crate::config::Config;
 use crate::database::replica::Replica;
-use crate::execution::session::{Client, Registry, Session, SessionFlags};
-use crate::protocol::reply::Sink;
-use crate::protocol::request::Argv;
-use crate::protocol::resp::{Encoder, ProtocolError};
+use crate::execution::session::{Registry, Session};
 use crate::storage::journal::{Journal, Position};
 use local::Local;
 use persistence::Storage;
+use request::turn::TurnClock;
 use std::sync::Arc;
 
 /// The data set and the state of the server. The server keeps it in a mutex.
 pub(crate) struct Engine {
     /// The data set and the clock.
-    pub(crate) replica: Replica,
+    replica: Replica,
     /// The state of this process.
-    pub(crate) local: Local,
-    pub(crate) journal: Box<dyn Journal>,
-    /// The server time when the clock was last read for a request.
-    read_us: i64,
-    /// The clock was read at the end of the last command, so the next request of the turn need not read it.
-    just_read: bool,
-    /// The server time at the start of the running turn.
-    turn_start_us: Option<i64>,
+    local: Local,
+    journal: Box<dyn Journal>,
+    turn: TurnClock,
     /// The value of `Recorder::dirty` at the start of the running request.
-    dirty_before: u64,
+    dirty_before_request: u64,
     /// No command has run since the newest entry was appended.
     has_just_appended: bool,
     /// The server is shutting down. No command runs any more, because its changes would be lost.
@@ -148,15 +147,12 @@ impl Engine {
         let mut replica = Replica::new(config.databases, limits, journal.records(), clock);
         replica.set_session_timeout(config.lock_session_timeout_ms);
         let local = Local::new(config, &replica.clock, sessions, env, families)?;
-        let read_us = replica.now.0 * 1000;
         let mut engine = Self {
             replica,
             local,
             journal,
-            read_us,
-            just_read: false,
-            turn_start_us: None,
-            dirty_before: 0,
+            turn: TurnClock::default(),
+            dirty_before_request: 0,
             has_just_appended: false,
             halted: false,
         };
@@ -178,132 +174,9 @@ impl Engine {
 
     /// The part of the engine that works with files.
     #[inline]
-    pub(crate) fn storage(&mut self) -> Storage<'_> {
+    fn storage(&mut self) -> Storage<'_> {
         let Local { persistence, config, env, timer, quota, .. } = &mut self.local;
         persistence.with(&mut self.replica, &mut *self.journal, config, &**env, timer, &mut quota.memory)
-    }
-
-    /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_turn`]
-    /// after the last request of the turn.
-    pub(crate) fn execute(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
-        if self.local.pause.delay_if_transferring(client) {
-            return Flow::Paused;
-        }
-        if agent::concerns_agent(client, argv) {
-            return self.execute_for_agent(client, argv);
-        }
-        let reply_bytes_max = self.begin_request(client, argv);
-        let mut reply = std::mem::take(&mut client.reply);
-        let start = reply.len();
-        let (flow, called) = self.run_request(client, argv, &mut reply, reply_bytes_max);
-        self.finish_request(client, called.is_some(), reply, start);
-        flow
-    }
-
-    /// Does what is due before a request. Returns the maximum length of its reply.
-    #[inline(always)]
-    fn begin_request(&mut self, client: &Client, argv: Argv<'_>) -> usize {
-        let begins_turn = self.turn_start_us.is_none();
-        self.read_clock();
-        if self.local.waiters.locks().has_calls() && self.leads() {
-            self.serve_expired_locks();
-        }
-        if self.local.quota.eviction.due_batches > 0 {
-            self.evict_before_request(argv);
-        }
-        if begins_turn && self.replica.measure_wall_step(self.read_us).is_some() && self.leads() {
-            // The request may contain a Unix time.
-            self.apply_wall_clock_step();
-        }
-        self.identify_holder(&client.session);
-        let reply_bytes_max = self.local.clients.begin_request(client);
-        self.has_just_appended = false;
-        // The reply does not depend on keys that timers have changed since the last request.
-        self.replica.recorder.take_ticket();
-        self.dirty_before = self.replica.recorder.dirty;
-        reply_bytes_max
-    }
-
-    /// Runs, queues or refuses a request, and appends its reply. Also returns the command, if it has run.
-    #[inline(always)]
-    fn run_request(
-        &mut self,
-        client: &mut Client,
-        argv: Argv<'_>,
-        reply: &mut Vec<u8>,
-        reply_bytes_max: usize,
-    ) -> (Flow, Option<&'static RegisteredCommand>) {
-        let len_max = reply.len().saturating_add(reply_bytes_max);
-        let mut out = Encoder::new(reply, client.resp3).up_to(len_max);
-        let (flow, called) = self.admit(client, argv, &mut out);
-        self.end_request_quota();
-        if client.is_muted() {
-            out.drop_unkept();
-        }
-        if out.has_overflown() {
-            self.local.clients.count_output_kill();
-            client.session.interrupt();
-        }
-        if flow != Flow::Paused {
-            client.end_request();
-        }
-        if !self.local.clients.tracking().is_empty() {
-            self.local.clients.end_caching(client, self.local.commands);
-        }
-        (flow, called)
-    }
-
-    /// Appends the entry of a request, sends its messages, and gives `reply` back to the client. The output of this
-    /// request begins at `start`.
-    #[inline(always)]
-    fn finish_request(&mut self, client: &mut Client, has_run: bool, mut reply: Vec<u8>, start: usize) {
-        if has_run {
-            self.finish_command();
-        }
-        self.local.clients.end_request(&mut reply, start);
-        client.reply = reply;
-        client.ticket = client.ticket.max(self.replica.recorder.take_ticket());
-    }
-
-    #[inline]
-    fn must_log_in(&self, client: &Client) -> bool {
-        !client.authenticated && self.local.permissions.users.asks_for_password()
-    }
-
-    /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first
-    /// request, so that no message of a later turn precedes them. Returns the length of the outbox, which the caller
-    /// must flush.
-    pub(crate) fn finish_turn(&mut self, client: &mut Client) -> usize {
-        self.turn_start_us = None;
-        if self.local.pause.is_transferring() && !self.journal.is_lost() {
-            // No request has run.
-            debug_assert!(client.reply.is_empty(), "the engine was locked between the turns");
-            return client.session.outbox.lock().len();
-        }
-        let now = self.replica.now;
-        if self.recover_if_lost() {
-            client.reply.clear();
-            client.session.set_flags(SessionFlags::KILLED);
-            return self.local.clients.end_turn(client, None, false, now);
-        }
-        if self.local.clients.tracking().has_broadcasts() {
-            client.ticket = client.ticket.max(self.broadcast());
-            let end = client.reply.len();
-            self.local.clients.end_request(&mut client.reply, end);
-        }
-        // The turn may have changed the name, and may be the last one.
-        self.identify_holder(&client.session);
-        client.session.activity.set(client.activity(now));
-        self.storage().throttle_client(client);
-        let ticket =
-            if client.reply.is_empty() { None } else { self.pending_ticket(std::mem::take(&mut client.ticket)) };
-        let must_log_in = self.must_log_in(client);
-        let outbox_bytes = self.local.clients.end_turn(client, ticket, must_log_in, now);
-        if self.local.atomics.limits_clients() {
-            client.session.account(&self.local.atomics.client_bytes);
-            self.evict_clients(Some(client.session.id));
-        }
-        outbox_bytes
     }
 
     /// The commit position. Replies and messages with a greater ticket must wait.
@@ -342,34 +215,6 @@ impl Engine {
     /// The settings.
     pub(crate) fn config(&self) -> &Config {
         &self.local.config
-    }
-
-    /// The duration of the running turn up to the end of the last command.
-    #[inline]
-    pub(crate) fn turn_us(&self) -> i64 {
-        self.turn_start_us.map_or(0, |began_us| self.read_us - began_us)
-    }
-
-    /// Sets `now` for the next request. Uses the time that was read at the end of the last command of the same turn,
-    /// which saves a system call.
-    #[inline(always)]
-    fn read_clock(&mut self) {
-        if !std::mem::take(&mut self.just_read) || self.turn_start_us.is_none() {
-            self.read_us = self.replica.clock.now_us();
-        }
-        self.turn_start_us.get_or_insert(self.read_us);
-        self.replica.advance_to(self.read_us);
-    }
-
-    /// Writes the error for a request that cannot be parsed. Returns [`Flow::Close`], or like
-    /// [`Engine::execute`] [`Flow::Paused`] during a transfer of the leadership.
-    pub(crate) fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) -> Flow {
-        if self.local.pause.delay_if_transferring(client) {
-            return Flow::Paused;
-        }
-        self.local.stats.error(b"ERR");
-        agent::write_protocol_error(&client.session, error, client.is_muted(), &mut client.reply);
-        Flow::Close
     }
 
     /// Makes the server exit with this status.

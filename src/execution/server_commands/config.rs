@@ -2,13 +2,11 @@
 
 use crate::config::{Config, ConfigError};
 use crate::database::command::{Command, CommandError, Flags, Group, Spec};
-use crate::database::keyspace::KeyspaceStats;
-use crate::execution::acl::DEFAULT;
+use crate::execution::acl::{DEFAULT, Users};
 use crate::execution::engine::{DirectoryGuard, Engine, Flow, ListenError, ServerCommand, ServerContext, ServerResult};
 use crate::execution::session::SessionFlags;
 use crate::protocol::reply::Sink;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use std::sync::atomic::Ordering;
 
 pub(super) const COMMANDS: &[ServerCommand] = &[CONFIG];
 
@@ -33,7 +31,7 @@ const CONFIG: ServerCommand = Command {
                 ..Spec::new("get", -3, Group::Server, FLAGS)
             },
             |cx, out| {
-                let found = cx.engine.local.config.query(&cx.args[2..]);
+                let found = cx.engine.config().query(&cx.args[2..]);
                 out.map(found.len());
                 for (name, value) in found {
                     out.bulk(&name);
@@ -61,7 +59,7 @@ const CONFIG: ServerCommand = Command {
                 ..Spec::new("resetstat", 2, Group::Server, FLAGS)
             },
             |cx, out| {
-                reset_counters(cx.engine);
+                cx.engine.reset_statistics();
                 out.status("OK");
                 Ok(Flow::Next)
             },
@@ -108,9 +106,9 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         // The server needs no working directory: it writes to absolute paths.
         let _ = std::env::set_current_dir(&cx.engine.config().dir);
     }
-    cx.engine.storage().release_unused_directories();
+    cx.engine.release_unused_directories();
     prepared.map_err(command_error)?;
-    if cx.engine.local.persistence.is_starting_log()
+    if cx.engine.persistence().is_starting_log()
         && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"appendonly"))
     {
         return cx.await_log_start(out);
@@ -127,7 +125,7 @@ fn rewrite(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 /// CONFIG REWRITE, and DEBUG CONFIG-REWRITE-FORCE-ALL with `all`.
 pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), CommandError> {
-    let config = &cx.engine.local.config;
+    let config = cx.engine.config();
     if config.file().is_none() {
         return Err(CommandError::Text("ERR The server is running without a config file"));
     }
@@ -163,7 +161,7 @@ fn prepare_changes(engine: &mut Engine, changed: &[&'static str], config: &Confi
             .map_err(|error| ConfigError::not_applied("dir", &ConfigError::reason(&error)))?;
     }
     listen(engine, changed, config)?;
-    guard.into_iter().for_each(|guard| engine.storage().keep_directories(guard));
+    guard.into_iter().for_each(|guard| engine.keep_directories(guard));
     Ok(())
 }
 
@@ -175,19 +173,19 @@ fn complete_changes(engine: &mut Engine, changed: &[&'static str]) {
         engine.apply_fsync();
     }
     if changed.contains(&"requirepass") {
-        let mut users = (*engine.local.permissions.users).clone();
+        let mut users = Users::clone(engine.users());
         users.set_default_password(&engine.config().requirepass);
         engine.set_users(users);
     }
-    let config = &engine.local.config;
+    let config = engine.config();
     if let Some(warning) = config.memory_warning().filter(|_| changed.contains(&"maxmemory")) {
         tracing::warn!("{warning}");
     }
     if changed.contains(&"loglevel") {
-        engine.local.env.set_log_level(config.loglevel);
+        engine.environment().set_log_level(config.loglevel);
     }
     if changed.contains(&"proc-title-template") {
-        engine.local.env.set_title(config);
+        engine.environment().set_title(config);
     }
 }
 
@@ -204,7 +202,6 @@ fn lock_directories(
         return Err(ConfigError::not_applied(name, "the log cannot be moved while appendonly is yes"));
     }
     engine
-        .storage()
         .lock_directories(config)
         .map(Some)
         .map_err(|error| ConfigError::not_applied(name, &ConfigError::reason(&error)))
@@ -218,7 +215,7 @@ fn listen(engine: &Engine, changed: &[&'static str], config: &Config) -> Result<
     if tls.or(address).is_none() {
         return Ok(());
     }
-    engine.local.env.listen(config, tls.is_some()).map_err(|error| {
+    engine.environment().listen(config, tls.is_some()).map_err(|error| {
         match (error, tls.unwrap_or_default(), address.unwrap_or_default()) {
             (ListenError::Tls, name, _) => {
                 ConfigError::not_applied(name, "Unable to update TLS configuration. Check server logs.")
@@ -231,27 +228,6 @@ fn listen(engine: &Engine, changed: &[&'static str], config: &Config) -> Result<
             }
         }
     })
-}
-
-fn reset_counters(engine: &mut Engine) {
-    engine.local.stats.reset();
-    engine.local.clients.reset_counters();
-    engine.local.persistence.reset_counters();
-    engine.replica.recorder.stats = KeyspaceStats::default();
-    engine.local.quota.eviction.evicted_keys = 0;
-    let atomics = &engine.local.atomics;
-    let counters = [
-        &atomics.connections_received,
-        &atomics.rejected_connections,
-        &atomics.query_buffer_kills,
-        &atomics.reads,
-        &atomics.writes,
-        &atomics.input_bytes,
-        &atomics.output_bytes,
-        &atomics.rounds,
-        &atomics.round_us,
-    ];
-    counters.into_iter().for_each(|counter| counter.store(0, Ordering::Relaxed));
 }
 
 /// Raises the limit on open files if `maxclients` connections need more.

@@ -88,7 +88,7 @@ fn hello(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// The ids of a cluster and its nodes, or the run id of a single server, separated by spaces.
 fn ids(engine: &mut Engine) -> String {
     let ids = status(engine).ids();
-    if ids.is_empty() { engine.local.identity.run_id.clone() } else { ids.join(" ") }
+    if ids.is_empty() { engine.identity().run_id.clone() } else { ids.join(" ") }
 }
 
 const AUTH: ServerCommand = ServerCommand::connection(
@@ -145,7 +145,7 @@ fn db_index(engine: &Engine, arg: &[u8]) -> Result<usize, CommandError> {
     let index = args::int32(arg)?;
     usize::try_from(index)
         .ok()
-        .filter(|index| *index < engine.replica.state.databases())
+        .filter(|index| *index < engine.state().databases())
         .ok_or(CommandError::Text("ERR DB index is out of range"))
 }
 

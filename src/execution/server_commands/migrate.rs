@@ -10,11 +10,12 @@ use crate::base::time::Millis;
 use crate::data_types::rdb;
 use crate::database::command::args::{self, is};
 use crate::database::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec};
+use crate::database::keyspace::DbHandle;
 use crate::execution::engine::{
     Context, Engine, Flow, MigrateBatch, MigrateError, MigrateReply, Observer, ServerCommand, ServerContext,
     ServerResult, request_bytes,
 };
-use crate::execution::session::{Session, SessionFlags};
+use crate::execution::session::Session;
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::Position;
@@ -93,7 +94,7 @@ impl<'a> Options<'a> {
 }
 
 fn migrate(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    if cx.engine.local.config.is_clustered() {
+    if cx.engine.config().is_clustered() {
         // The key would be deleted here before a majority knows that the target has it, or not at all.
         return Err(CommandError::Text("ERR MIGRATE is not supported on a node of a cluster"));
     }
@@ -189,8 +190,8 @@ struct PendingMigrate {
 impl ServerContext<'_> {
     /// Adds the RESTORE request for a key; false if the key does not exist.
     fn add_restore(&mut self, key: &[u8], replace: bool, requests: &mut Requests) -> bool {
-        let (now, offset_ms) = (self.engine.replica.now, self.engine.replica.state.wall_offset_ms());
-        let mut keys = self.engine.replica.state.db_handle(&mut self.engine.replica.recorder, self.client.db, now);
+        let (now, offset_ms) = (self.engine.now(), self.engine.state().wall_offset_ms());
+        let mut keys = self.keys();
         let Some((value, deadline)) = keys.inspect(key) else { return false };
         let ttl_ms = deadline.map_or(0, |deadline| deadline.at.since(now).max(1)).to_string();
         let payload = rdb::dump(&value.in_unix_time(offset_ms));
@@ -201,50 +202,44 @@ impl ServerContext<'_> {
 
     /// Sends the batch on a thread. Meanwhile other clients run commands that do not write.
     fn send_in_background(&mut self, batch: MigrateBatch, transfer: Transfer) -> ServerResult {
-        debug_assert!(self.engine.local.observer::<Migration>().0.is_none(), "commands that write wait for MIGRATE");
+        debug_assert!(self.engine.observer::<Migration>().0.is_none(), "commands that write wait for MIGRATE");
         let (start, started) = channel();
         let (finish, reply) = channel();
-        let ticket = self.engine.replica.recorder.ticket();
-        let local = &mut self.engine.local;
-        let env = Arc::clone(&local.env);
-        let spawned = local.env.run_in_background(Box::new(move || {
+        let ticket = self.engine.read_position();
+        let env = Arc::clone(self.engine.environment());
+        let spawned = self.engine.environment().run_in_background(Box::new(move || {
             if started.recv().is_ok() {
                 // An error means that the engine has dropped the MIGRATE, so no client waits for the reply.
                 let _ = finish.send(env.send_migrate(&batch));
             }
         }));
         spawned.map_err(|error| CommandError::Owned(format!("ERR Can't start a thread for MIGRATE: {error}")))?;
-        local.pause.set_migrating(true);
-        let row = local.commands.find(self.args[0]).map_or(0, |row| row.id);
-        local.observer::<Migration>().0 = Some(PendingMigrate {
+        self.engine.begin_migration();
+        let row = self.engine.commands().find(self.args[0]).map_or(0, |row| row.id);
+        self.engine.observer::<Migration>().0 = Some(PendingMigrate {
             transfer,
             start: Some((start, ticket)),
             reply,
-            next_poll: self.engine.replica.now,
-            deadline: Millis(self.engine.replica.now.0 + MigrateBatch::DURATION_MS_MAX as i64),
+            next_poll: self.engine.now(),
+            deadline: Millis(self.engine.now().0 + MigrateBatch::DURATION_MS_MAX as i64),
             session: Arc::clone(&self.client.session),
             resp3: self.client.resp3,
             muted: self.client.is_muted(),
             row,
         });
         self.client.session.set_blocked(request_bytes(self.args), &[]);
-        local.timer.request(self.engine.replica.now);
+        self.engine.request_timer(self.engine.now());
         Ok(Flow::Blocked)
     }
 }
 
-/// Deletes the keys that the target server has stored, unless MIGRATE copies them.
-fn delete_migrated(engine: &mut Engine, transfer: &Transfer, reply: &MigrateReply) -> Result<(), CommandError> {
-    let (stored, result) = transfer.result(reply);
-    if !transfer.copy {
-        let mut keys = engine.replica.db_handle(transfer.db);
-        let mut effect: Vec<&[u8]> = vec![b"DEL"];
-        effect.extend(stored.into_iter().filter(|key| keys.delete(key)));
-        if effect.len() > 1 {
-            keys.log(&effect);
-        }
+/// Deletes the keys that the target server has stored.
+fn delete_migrated(mut keys: DbHandle<'_>, stored: Vec<&[u8]>) {
+    let mut effect: Vec<&[u8]> = vec![b"DEL"];
+    effect.extend(stored.into_iter().filter(|key| keys.delete(key)));
+    if effect.len() > 1 {
+        keys.log(&effect);
     }
-    result
 }
 
 impl Observer for Migration {
@@ -257,34 +252,31 @@ impl Observer for Migration {
         }
         let reply = match pending.reply.try_recv() {
             Ok(reply) => reply,
-            Err(TryRecvError::Empty) if engine.replica.now < pending.deadline => {
-                pending.next_poll = Millis(engine.replica.now.0 + POLL_INTERVAL_MS);
+            Err(TryRecvError::Empty) if engine.now() < pending.deadline => {
+                pending.next_poll = Millis(engine.now().0 + POLL_INTERVAL_MS);
                 self.0 = Some(pending);
                 return;
             }
             Err(TryRecvError::Empty | TryRecvError::Disconnected) => TIMED_OUT,
         };
-        let result = delete_migrated(engine, &pending.transfer, &reply);
+        let (stored, result) = pending.transfer.result(&reply);
         let mut text = Vec::new();
         let mut out = Encoder::new(&mut text, pending.resp3);
         match result {
             Ok(()) => out.status("OK"),
             Err(error) => {
                 let error = error.wire_text();
-                engine.local.stats.error(&error);
-                engine.local.stats.calls[pending.row].failed += 1;
+                engine.count_late_error(pending.row, &error);
                 out.error(&error);
             }
         }
-        let text = engine.late_reply(&pending.session, if pending.muted { &[] } else { &text }, true);
-        engine.notify_of_changes(Some(pending.session.id));
-        engine.finish_command();
-        if !text.is_empty() {
-            let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
-            pending.session.outbox.lock().push_raw(&text, ticket);
-        }
-        pending.session.clear_flags(SessionFlags::BLOCKED);
-        let mut paused = engine.local.pause.set_migrating(false);
+        engine.complete_command(&pending.session, pending.transfer.db, |keys| {
+            if !pending.transfer.copy {
+                delete_migrated(keys, stored);
+            }
+            if pending.muted { Vec::new() } else { text }
+        });
+        let mut paused = engine.end_migration();
         // Other clients first, because the next MIGRATE delays them again.
         paused.sort_by_key(|session| session.activity.activity().command == Some(pending.row as u32));
         paused.iter().for_each(|session| engine.wake(session));
@@ -295,7 +287,7 @@ impl Observer for Migration {
     /// Drops the running MIGRATE, because its reply must not delete keys of the rebuilt State.
     fn journal_lost(&mut self, engine: &mut Engine) {
         if self.0.take().is_some() {
-            engine.local.pause.set_migrating(false);
+            engine.end_migration();
         }
     }
 

@@ -26,12 +26,12 @@ impl Levels {
 impl Cluster {
     /// Raises the level if that is possible. Must be called once a second.
     pub(crate) fn follow_level(&self, engine: &mut Engine) {
-        if let Some(log) = self.log.get().filter(|_| engine.replica.state.feature_level < FeatureLevel::SUPPORTED) {
+        if let Some(log) = self.log.get().filter(|_| engine.state().feature_level < FeatureLevel::SUPPORTED) {
             let support =
                 |node| if node == self.node { Some(self.levels.own) } else { self.network.queues.support(node) };
             let members = log.members();
             engine.raise_feature_level(members.iter().map(|(node, _)| (node, support(node))), |node| self.name(node));
         }
-        self.levels.current.store(engine.replica.state.feature_level.0, Ordering::Relaxed);
+        self.levels.current.store(engine.state().feature_level.0, Ordering::Relaxed);
     }
 }

@@ -99,7 +99,7 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
     let mut next = engine.run_timers(slice_us);
     // Each call passes only a few keys to the thread of a snapshot. That thread may wait for a slow disk.
     let (mut scanned, mut progress_us) = (None, start_us);
-    while let Some(keys) = engine.local.persistence.scanned_keys() {
+    while let Some(keys) = engine.persistence().scanned_keys() {
         let now_us = clock.now_us();
         if scanned.replace(keys) != Some(keys) {
             progress_us = now_us;

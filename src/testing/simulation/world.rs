@@ -492,7 +492,7 @@ impl World {
                 server.stage.run_due_timers();
                 server.stage.run_pending();
             }
-            if server.stage.engine.local.persistence.scanned_keys().is_none() {
+            if server.stage.engine.persistence().scanned_keys().is_none() {
                 // The work has all that it waits for.
                 let work = std::mem::take(&mut *server.background.0.lock());
                 work.into_iter().for_each(|work| work());
@@ -551,7 +551,7 @@ impl Server {
     }
 
     fn holds_requests(&self) -> bool {
-        self.stage.engine.local.pause.is_transferring()
+        self.stage.engine.is_transferring()
     }
 
     /// Whether this client has waited for a reply. It gets none from this server any more.

@@ -1,6 +1,7 @@
 //! Transcripts of the bitmap commands. `redis-tests/compare` compares many more cases with Redis.
 
 use crate::config::Config;
+use crate::database::keyspace::Caller;
 use crate::database::quota::Added;
 use crate::storage::journal::Memory;
 use crate::testing::transcript::{Stage, check, check_with, replay};
@@ -119,9 +120,9 @@ fn a_far_offset_counts_as_growth() {
         assert_eq!(cost.map(|cost| cost.added), Some(added));
     }
     let mut keys = stage.engine.keys(0);
-    keys.recorder.unlogged_bytes_max = 1 << 20;
+    let _ = keys.recorder.enter(Caller { unlogged_bytes_max: 1 << 20, ..Caller::SERVER }, false);
     assert!(super::modify(&mut keys, b"k", 2 << 20, |_| true).is_err());
     assert_eq!(keys.peek(b"k").map(|value| value.len()), Some(3));
     assert_eq!(super::modify(&mut keys, b"k", 1003, |_| true), Ok(()));
-    assert_eq!(keys.recorder.unlogged_bytes, 1000);
+    assert_eq!(keys.recorder.entry.unlogged_bytes, 1000);
 }

@@ -48,7 +48,7 @@ pub(super) const FLUSHALL: DataCommand =
     Command::new(flusher("flushall", "Deletes all keys of all databases."), |cx, out| {
         let all = 0..cx.keys.state.databases();
         flush(cx, out, all)?;
-        cx.keys.recorder.flushed_all = true;
+        cx.keys.recorder.output.flushed_all = true;
         Ok(())
     });
 

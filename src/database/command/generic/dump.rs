@@ -10,7 +10,7 @@ use crate::database::command::{
     Access, Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
     growth,
 };
-use crate::database::keyspace::{Event, RecorderMode};
+use crate::database::keyspace::Event;
 use crate::protocol::reply::Sink;
 
 pub(super) const DUMP: DataCommand = Command::new(
@@ -82,7 +82,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     // The journal gets another payload if this one has expired fields, or a format that earlier versions cannot read.
     let is_converted = payload.format > Format::REDIS_7_2 || value.has_field_deadlines();
-    if cx.keys.recorder.mode == RecorderMode::Executing
+    if !cx.keys.recorder.is_applying()
         && (deadline.is_some_and(|deadline| deadline.is_too_late(cx.keys.now)) || !cx.keys.prune_fields(&mut value))
     {
         if cx.keys.delete(key) {
@@ -132,7 +132,7 @@ fn options(cx: &DataContext<'_>) -> Result<Options, CommandError> {
 fn read_value(cx: &DataContext<'_>, payload: Payload<'_>) -> Result<Value, CommandError> {
     const BAD: CommandError = CommandError::Text("ERR Bad data format");
     // Earlier versions have logged payloads of any size.
-    let is_from_client = cx.keys.recorder.mode == RecorderMode::Executing;
+    let is_from_client = !cx.keys.recorder.is_applying();
     let value = payload.value(is_from_client, cx.limits).map_err(|error| match error {
         rdb::Error::TooLarge => CommandError::Owned(format!("ERR {error}")),
         rdb::Error::Foreign(_) => {

@@ -10,7 +10,7 @@ use crate::database::command::{
     Access, Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
     growth,
 };
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::protocol::reply::Sink;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -135,8 +135,7 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
     let mut results = elements.iter().flat_map(|element| options.gets.iter().map(move |pattern| (*pattern, element)));
     if let Some(key) = options.store {
         // Earlier versions have logged commands with any result.
-        let mut bytes_left =
-            if cx.keys.recorder.mode == RecorderMode::Executing { SORT_STORE_BYTES_MAX } else { usize::MAX };
+        let mut bytes_left = if !cx.keys.recorder.is_applying() { SORT_STORE_BYTES_MAX } else { usize::MAX };
         let mut list = List::new();
         for (pattern, element) in results {
             let found = substitute(cx, pattern, element).unwrap_or_default();
@@ -163,6 +162,7 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
 
 /// The elements that LIMIT selects, in the requested order. Without sorting, only these are read.
 fn elements(cx: &mut DataContext<'_>, options: &mut Options<'_>) -> Result<Vec<Vec<u8>>, CommandError> {
+    let is_scripted = cx.keys.recorder.caller().is_scripted;
     let value = cx.keys.read(cx.args[1]);
     let is_set = matches!(value, Some(Value::Set(_)));
     let len = value.map_or(0, Value::len);
@@ -170,7 +170,7 @@ fn elements(cx: &mut DataContext<'_>, options: &mut Options<'_>) -> Result<Vec<V
     // Redis 7.0: BY with a pattern without `*` keeps the order. But a set has no defined order, so its elements are
     // sorted if they are stored or returned to a script.
     let unsorted = options.by.is_some_and(|by| !by.contains(&b'*'));
-    if unsorted && !(is_set && (options.store.is_some() || cx.scripted)) {
+    if unsorted && !(is_set && (options.store.is_some() || is_scripted)) {
         return load(value, kept, options.descending && !is_set);
     }
     if unsorted {

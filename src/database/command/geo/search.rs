@@ -12,7 +12,7 @@ use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
     keys_with_access,
 };
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::lock::StringOrigin;
 use crate::protocol::reply::Sink;
 use std::ops::Bound;
@@ -174,7 +174,7 @@ fn find<'a>(set: Option<&'a SortedSet>, Query { area, unit_m, options }: &Query)
 }
 
 fn search(cx: &mut DataContext<'_>, spec: &Spec, form: Form, out: &mut dyn Sink) -> CommandResult {
-    let is_request = cx.keys.recorder.mode == RecorderMode::Executing;
+    let is_request = !cx.keys.recorder.is_applying();
     let set = cx.keys.read_as(cx.args[form.source_at()])?;
     let query = Query::parse(form, cx.args, set)?;
     let found = find(set, &query);
@@ -227,7 +227,7 @@ fn store(keys: &mut DbHandle<'_>, key: &[u8], result: Value, event_name: &'stati
         keys.delete(key);
         return;
     }
-    if keys.recorder.counts_growth() {
+    if keys.recorder.is_logging() {
         push_value(key, &result, StringOrigin::Unknown, |effect| keys.log(effect));
     }
     keys.put(key, result, NewDeadline::None);

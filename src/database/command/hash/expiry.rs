@@ -170,7 +170,7 @@ pub(super) const HPEXPIRETIME: DataCommand = Command::new(
 fn write_deadlines(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit) -> CommandResult {
     let offset_ms = cx.keys.state.wall_offset_ms();
     let zero_ms = match unit {
-        TimeUnit::Seconds | TimeUnit::Millis => cx.keys.now.0 + cx.keys.recorder.elapsed_ms,
+        TimeUnit::Seconds | TimeUnit::Millis => cx.keys.now.0 + cx.keys.recorder.caller().elapsed_ms,
         TimeUnit::UnixSeconds | TimeUnit::UnixMillis => -offset_ms,
     };
     let unit_ms = if matches!(unit, TimeUnit::Seconds | TimeUnit::UnixSeconds) { 1000 } else { 1 };

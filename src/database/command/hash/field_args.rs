@@ -6,7 +6,7 @@ use crate::base::time::Deadline;
 use crate::data_types::value::FieldDeadline;
 use crate::database::command::args::{self, TimeUnit, is};
 use crate::database::command::{CommandError, CommandResult};
-use crate::database::keyspace::{DbHandle, RecorderMode};
+use crate::database::keyspace::DbHandle;
 
 /// The errors for a count that is not positive.
 const BAD_COUNT: CommandError = CommandError::Text("ERR Number of fields must be a positive integer");
@@ -39,7 +39,7 @@ pub(super) fn deadline(
 ) -> Result<Deadline, CommandError> {
     let time = args::int(time)?;
     // An entry has server time, which may be negative for a date.
-    let is_request = keys.recorder.mode == RecorderMode::Executing;
+    let is_request = !keys.recorder.is_applying();
     if is_request && time < 0 {
         return Err(CommandError::Text("ERR invalid expire time, must be >= 0"));
     }

@@ -5,7 +5,7 @@ use super::write::fields_deleted;
 use crate::base::time::Deadline;
 use crate::data_types::value::{FieldDeadline, Hash, IntBuffer};
 use crate::database::command::DataContext;
-use crate::database::keyspace::{DbHandle, RecorderMode};
+use crate::database::keyspace::DbHandle;
 
 /// What a snapshot needs for the deadline of a field, besides its name: two lengths and a number.
 pub(in crate::database::command) const DEADLINE_BYTES: usize = 24;
@@ -32,7 +32,7 @@ impl<'a> FieldChange<'a> {
     pub(super) fn new(deadline: Option<Deadline>, keys: &DbHandle<'_>) -> Self {
         let action = match deadline {
             None => Action::Persist,
-            Some(it) if keys.recorder.mode == RecorderMode::Executing && it.is_too_late(keys.now) => Action::Delete,
+            Some(it) if !keys.recorder.is_applying() && it.is_too_late(keys.now) => Action::Delete,
             Some(it) => Action::Expire(it, keys.state.field_deadline(it)),
         };
         Self { action, fields: Vec::new(), added_bytes: 0 }
@@ -116,6 +116,6 @@ pub(super) fn log_fields(
 
 /// Whether LOCK holds the key. Its fields are owners then, and a deadline would end their hold before its lease.
 pub(super) fn is_held_by_lock(keys: &DbHandle<'_>, key: &[u8]) -> bool {
-    keys.recorder.mode == RecorderMode::Executing
+    !keys.recorder.is_applying()
         && (keys.state.token(keys.db, key).is_some() || keys.state.shared_holds(keys.db, key).next().is_some())
 }

@@ -17,7 +17,7 @@ use super::{Access, Command, CommandError, CommandResult, DataCommand, DataConte
 use crate::base::event::EventClasses;
 use crate::base::limits::SPARSE_HYPERLOGLOG_BYTES_MAX;
 use crate::data_types::value::{Scalar, StringValue, Value};
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::protocol::reply::Sink;
 use sketch::{Corrupt, NoSketch, REGISTERS, Registers, Sketch};
 
@@ -57,7 +57,7 @@ fn modify(
     key: &[u8],
     change: impl FnOnce(&mut Sketch<&mut Vec<u8>>, usize) -> Result<u64, Corrupt>,
 ) -> Result<u64, CommandError> {
-    let sparse_bytes_max = if cx.keys.recorder.mode == RecorderMode::Applying {
+    let sparse_bytes_max = if cx.keys.recorder.is_applying() {
         SPARSE_HYPERLOGLOG_BYTES_MAX
     } else {
         cx.keys.recorder.settings.sparse_hyperloglog_bytes_max.min(SPARSE_HYPERLOGLOG_BYTES_MAX)

@@ -78,7 +78,7 @@ fn current_holds(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<(H
         if matches!(occupancy, Occupancy::Shared(_)) {
             keys.depend_on(&hold_key(key, owner));
         }
-        if keys.recorder.lock_records.broken_holds.is_empty() {
+        if keys.recorder.output.broken_holds.is_empty() {
             return Ok((holder, occupancy));
         }
         repair_holds(keys);

@@ -99,9 +99,9 @@ pub(super) fn server_deadline(at: Millis) -> Deadline {
 }
 
 pub(super) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
-    let reported = keys.recorder.lock_records.broken_holds.len();
+    let reported = keys.recorder.output.broken_holds.len();
     delete(keys, &hold_key(key, owner));
-    keys.recorder.lock_records.broken_holds.truncate(reported);
+    keys.recorder.output.broken_holds.truncate(reported);
     remove_field(keys, key, owner);
 }
 
@@ -109,7 +109,7 @@ pub(super) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
 #[cold]
 pub(crate) fn repair_holds(keys: &mut DbHandle<'_>) {
     let selected = keys.db;
-    while let Some(BrokenHold { db, key, owner, lost }) = keys.recorder.lock_records.broken_holds.pop() {
+    while let Some(BrokenHold { db, key, owner, lost }) = keys.recorder.output.broken_holds.pop() {
         keys.db = db;
         let has_field = keys.peek(&key).and_then(as_shared).is_some_and(|hash| hash.contains(&owner));
         match lost {

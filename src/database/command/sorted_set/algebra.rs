@@ -7,7 +7,7 @@ use crate::database::command::set::store;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
 };
-use crate::database::keyspace::{DbHandle, RecorderMode};
+use crate::database::keyspace::DbHandle;
 use crate::protocol::reply::Sink;
 use ahash::{AHashMap, AHashSet};
 use std::borrow::Cow;
@@ -226,7 +226,7 @@ impl<'a> Request<'a> {
         for key in keys {
             Input::of(database.read(key))?;
         }
-        let options = Options::parse(count, rest, accepted, database.recorder.mode == RecorderMode::Applying)?;
+        let options = Options::parse(count, rest, accepted, database.recorder.is_applying())?;
         let database: &DbHandle<'_> = database;
         let inputs = keys.iter().map(|key| Input::of(database.peek(key))).collect::<Result<_, _>>()?;
         Ok(Self { inputs, options })

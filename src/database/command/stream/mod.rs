@@ -26,7 +26,7 @@ use super::{Access, CommandError, DataCommand, Flags, Group, KeySpec, Spec, clip
 use crate::base::event::EventClasses;
 use crate::data_types::value::stream::{ConsumerGroup, Entries, Entry};
 use crate::data_types::value::{IntBuffer, Stream};
-use crate::database::keyspace::{DbHandle, Event, RecorderMode};
+use crate::database::keyspace::{DbHandle, Event};
 use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
@@ -82,7 +82,7 @@ fn unix_ms(keys: &DbHandle<'_>) -> i64 {
 
 /// Whether the command is an effect from the journal, or from a file or the replication stream of Redis.
 fn is_applying(keys: &DbHandle<'_>) -> bool {
-    keys.recorder.mode == RecorderMode::Applying
+    keys.recorder.is_applying()
 }
 
 /// If false, a command need not build its effects.

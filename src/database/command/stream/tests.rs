@@ -16,8 +16,7 @@ fn apply_effects(stage: &mut Stage, lines: &str) {
     for line in lines.lines().map(str::trim) {
         entry.effects.push(0, &line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
     }
-    let replica = &mut stage.engine.replica;
-    apply(&mut replica.state, &entry, &replica.limits).expect("valid effects");
+    apply(stage.engine.state_mut(), &entry, &Default::default()).expect("valid effects");
 }
 
 #[test]
@@ -162,7 +161,7 @@ fn snapshot_has_pending_entries_that_the_stream_has_lost() {
     }
     stage.assert_reloads();
     let mut entries = 0;
-    snapshot(&stage.engine.replica.state, BEGINNING, |_| entries += 1);
+    snapshot(stage.engine.state(), BEGINNING, |_| entries += 1);
     assert!(entries > 1);
 }
 
@@ -197,7 +196,7 @@ fn effects_of_later_versions_are_applied() {
         A~ -ERR unknown command.*
         "#,
     );
-    assert_eq!(stage.engine.replica.state.value(0, b"s").map(Value::len), Some(3));
+    assert_eq!(stage.engine.state().value(0, b"s").map(Value::len), Some(3));
 }
 
 #[test]
@@ -254,10 +253,10 @@ fn plus_reads_the_last_entry_that_exists_or_waits_for_the_next() {
 fn poll_of_an_empty_stream_is_a_sign_of_life_that_only_a_new_consumer_logs() {
     let mut stage = Stage::new();
     stage.play("A: XGROUP CREATE s g 0 MKSTREAM\nA= +OK");
-    let created = stage.engine.replica.recorder.dirty;
+    let created = stage.engine.change_count();
     stage.play("B: XREADGROUP GROUP g worker BLOCK 10 STREAMS s >\nadvance 5000\nB~ .*");
     stage.play("A: XINFO CONSUMERS s g\nA= [[\"name\", \"worker\", \"pending\", :0, \"idle\", :5000]]");
     stage.play("B: XREADGROUP GROUP g worker STREAMS s >\nB~ .*");
     stage.play("A: XINFO CONSUMERS s g\nA= [[\"name\", \"worker\", \"pending\", :0, \"idle\", :0]]");
-    assert_eq!(stage.engine.replica.recorder.dirty, created + 1);
+    assert_eq!(stage.engine.change_count(), created + 1);
 }

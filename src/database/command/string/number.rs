@@ -91,7 +91,8 @@ fn increment(cx: &mut DataContext<'_>, out: &mut dyn Sink, by: i64) -> CommandRe
             sum
         }
         None => {
-            let origin = if cx.scripted { StringOrigin::Script } else { StringOrigin::Unknown };
+            let origin =
+                if cx.keys.recorder.caller().is_scripted { StringOrigin::Script } else { StringOrigin::Unknown };
             cx.keys.put_by(key, Value::String(StringValue::from(by)), NewDeadline::None, origin);
             by
         }

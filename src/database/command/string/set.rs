@@ -8,12 +8,11 @@ use crate::base::time::Deadline;
 use crate::data_types::value::{StringValue, Value};
 use crate::database::command::args::{self, TimeUnit, is};
 use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
-use crate::database::command::lock::is_shared_hold_key;
-use crate::database::command::lock::log_session_lease;
+use crate::database::command::lock::{is_shared_hold_key, log_session_lease};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::lock::StringOrigin;
 use crate::lock::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
@@ -134,7 +133,7 @@ impl<'a> Options<'a> {
                 options.keeps_deadline = true;
             } else if args::is_wall(word, keys) {
                 options.wall = true;
-            } else if word == b"PLAIN" && keys.recorder.mode == RecorderMode::Applying {
+            } else if word == b"PLAIN" && keys.recorder.is_applying() {
                 options.is_plain = true;
             } else {
                 options.add_condition(word, &mut rest)?;
@@ -196,7 +195,7 @@ fn time_unit(word: &[u8]) -> Option<TimeUnit> {
 #[inline]
 fn deadline(keys: &DbHandle<'_>, unit: TimeUnit, time: &[u8], command: &'static str) -> Result<Deadline, CommandError> {
     let value = args::int(time)?;
-    if value <= 0 && keys.recorder.mode == RecorderMode::Executing {
+    if value <= 0 && !keys.recorder.is_applying() {
         return Err(CommandError::InvalidExpire(command));
     }
     unit.deadline(value, keys, command)
@@ -298,9 +297,9 @@ fn store_cost(cx: &mut CostContext<'_>, purpose: Purpose, value: &[u8], sets_dea
 #[inline]
 fn unconditional(cx: &DataContext<'_>) -> StringOrigin {
     let recorder = &*cx.keys.recorder;
-    if cx.scripted || recorder.mode == RecorderMode::Applying {
+    if cx.keys.recorder.caller().is_scripted || recorder.is_applying() {
         StringOrigin::Unknown
-    } else if recorder.is_watched {
+    } else if recorder.caller().is_watched {
         StringOrigin::Plain
     } else {
         StringOrigin::Cache
@@ -316,7 +315,8 @@ fn store_unlogged(
     keep: NewDeadline,
     by: StringOrigin,
 ) -> StringOrigin {
-    let by = if cx.scripted && by == StringOrigin::Unknown { StringOrigin::Script } else { by };
+    let by =
+        if cx.keys.recorder.caller().is_scripted && by == StringOrigin::Unknown { StringOrigin::Script } else { by };
     let origin = cx.keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
     cx.keys.changed(key, SET_EVENT);
     origin
@@ -561,7 +561,7 @@ fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: StringOrigin) -> Comma
     };
     let origins: SmallVec<[StringOrigin; 16]> =
         pairs.iter().map(|[key, value]| store_unlogged(cx, key, value, NewDeadline::None, by)).collect();
-    if !cx.keys.recorder.counts_growth() {
+    if !cx.keys.recorder.is_logging() {
         return Ok(());
     }
 

@@ -3,7 +3,7 @@
 //! The journal does not name clients. So after a restart or a crash, a hold has no client until its next renewal.
 
 use crate::database::keyspace::db::Item;
-use crate::database::keyspace::{LeaseInfo, Recorder, RecorderMode, State};
+use crate::database::keyspace::{LeaseInfo, Recorder, State};
 use crate::lock::format::is_renewed_for_others;
 use crate::protocol::request::ClientId;
 
@@ -25,15 +25,15 @@ impl Item {
     #[cold]
     pub(super) fn note_other_client(&mut self, by: Renewer, recorder: &Recorder) {
         // The script of a library checks the owner first.
-        let is_checked = || recorder.is_scripted && !is_renewed_for_others(self.key.as_bytes(), &self.value);
+        let is_checked = || recorder.caller().is_scripted && !is_renewed_for_others(self.key.as_bytes(), &self.value);
         let replaces = match by {
             Renewer::Holder | Renewer::Lock => true,
             // A former leader forgets the client, which may have another connection by now.
-            Renewer::Anyone => self.lease.client() == 0 || recorder.mode == RecorderMode::Applying || is_checked(),
+            Renewer::Anyone => self.lease.client() == 0 || recorder.is_applying() || is_checked(),
             Renewer::Server => false,
         };
         if replaces {
-            self.lease.set_client(recorder.author);
+            self.lease.set_client(recorder.caller().client);
         }
     }
 }

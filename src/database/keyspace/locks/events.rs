@@ -1,7 +1,7 @@
 //! How the keyspace and the commands report to the [view](crate::lock::view::observation), and what `lock` may read.
 
 use crate::base::time::Millis;
-use crate::database::keyspace::{Db, DbHandle, HeldLock, Recorder, RecorderMode, State, Token};
+use crate::database::keyspace::{Caller, Db, DbHandle, HeldLock, Recorder, State, Token};
 use crate::lock::format::{Keys, Lock};
 use crate::lock::lease_info::NEVER;
 use crate::lock::marks::HoldNote;
@@ -13,9 +13,9 @@ impl Recorder {
     /// `None` while entries are applied.
     #[inline(always)]
     pub(super) fn lock_events<'a>(&'a mut self, state: &'a State, db: usize, now: Millis) -> Option<Events<'a>> {
-        let Self { observation, locks: known, author: client, is_scripted, .. } = self;
-        let tables = observation.as_deref_mut()?;
-        Some(Events { tables, known, keys: state, db, client: *client, is_scripted: *is_scripted, now })
+        let Caller { client, is_scripted, .. } = *self.caller();
+        let tables = self.observation.as_deref_mut()?;
+        Some(Events { tables, known: &mut self.locks, keys: state, db, client, is_scripted, now })
     }
 
     /// Whether the running command has something to tell the observers.
@@ -55,14 +55,14 @@ impl DbHandle<'_> {
     /// A script begins.
     #[inline]
     pub(crate) fn begin_script(&mut self) {
-        self.recorder.lock_records.has_claimed = false;
+        self.recorder.output.has_claimed = false;
         self.report(|events| events.script_began());
     }
 
     /// The script or function with this name has ended.
     #[inline]
     pub(crate) fn end_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
-        if self.recorder.lock_records.has_claimed {
+        if self.recorder.output.has_claimed {
             self.confirm_claims(keys, args);
         }
         self.recorder.locks.learned.judge_releases(keys, args);
@@ -80,8 +80,8 @@ impl DbHandle<'_> {
 
     /// A command has used the value of `key` in a way in which no lock is used.
     pub(crate) fn used_as_data(&mut self, key: &[u8]) {
-        if let Some(item) = self.state.stored(self.db, key).filter(|_| self.recorder.mode == RecorderMode::Executing) {
-            self.recorder.locks.used_as_data(item, self.recorder.is_scripted);
+        if let Some(item) = self.state.stored(self.db, key).filter(|_| !self.recorder.is_applying()) {
+            self.recorder.locks.used_as_data(item, self.recorder.caller().is_scripted);
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::base::event::EventClasses;
 use crate::base::time::Millis;
 use crate::data_types::value::{StringValue, Value};
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode, State, Token};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline, State, Token};
 use crate::lock::HoldId;
 use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::format::redisson::{is_token_counter, token_counter};
@@ -116,7 +116,7 @@ impl DbHandle<'_> {
 
     /// Whether INCR must set `key` to a token of the server.
     pub(crate) fn draws_token(&mut self, key: &[u8]) -> bool {
-        if !is_token_counter(key) || self.recorder.mode == RecorderMode::Applying {
+        if !is_token_counter(key) || self.recorder.is_applying() {
             return false;
         }
         self.recorder.settings.shares_tokens || self.state.last_token > 0 && self.count_of(key).is_none()
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn tokens_of_both_kinds_rise_within_one_millisecond() {
         let mut stage = Stage::with_journal(config_of(SHARED), Box::new(Memory::keeping()));
-        let first = stage.engine.replica.state.next_token(stage.engine.replica.now);
+        let first = stage.engine.state_mut().next_token(stage.clock.now());
         let increment = r#"EVAL "return redis.call('incr', KEYS[1])" 1 redisson_lock_token:{l}"#;
         for (request, token) in [increment, "LOCK l a PX 100", increment, increment].into_iter().zip(first..) {
             stage.play(&format!("A: {request}\nA= :{token}"));
@@ -153,7 +153,7 @@ mod tests {
         stage.play("A: INCR redisson_lock_tokens\nA= :1");
         stage.assert_replays();
         stage.assert_reloads();
-        assert_eq!(stage.engine.replica.state.last_token(), first + 3);
+        assert_eq!(stage.engine.state().last_token(), first + 3);
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn tokens_of_one_key_grow_whoever_takes_it() {
         let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
-        let first = stage.engine.replica.state.next_token(stage.engine.replica.now);
+        let first = stage.engine.state_mut().next_token(stage.clock.now());
         let increment = |key| format!(r#"EVAL "return redis.call('incr', KEYS[1])" 1 redisson_lock_token:{{{key}}}"#);
         for (request, reply) in [
             (increment("old"), 1),

@@ -12,7 +12,7 @@
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::db::{Db, Item, LONG_KEY_BYTES};
-use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, RecorderMode, State};
+use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, State};
 use crate::lock::format::Lock;
 use crate::lock::format::recognition::{has_lock_format, is_shown, may_be_scripted_lock};
 use crate::lock::lease_info::NEVER;
@@ -105,7 +105,7 @@ impl DbHandle<'_> {
         let item = &mut self.state.dbs[self.db].items[handle];
         if item.lease.has_begun() && (item.has_deadline() || item.lease.origin() == StringOrigin::Nx) {
             item.lease.renew(self.now, deadline);
-            if !item.lease.is_client(self.recorder.author) {
+            if !item.lease.is_client(self.recorder.caller().client) {
                 item.note_other_client(by, self.recorder);
             }
             if item.has_deadline() {
@@ -123,7 +123,7 @@ impl DbHandle<'_> {
         let db = &mut self.state.dbs[self.db];
         let Item { key, value, .. } = &db.items[handle];
         self.state.had_long_expiring_key |= key.as_bytes().len() > LONG_KEY_BYTES;
-        if self.recorder.is_scripted || self.recorder.mode == RecorderMode::Applying {
+        if self.recorder.caller().is_scripted || self.recorder.is_applying() {
             db.announced_locks.leased(handle, key.as_bytes(), value);
         }
     }
@@ -147,7 +147,7 @@ impl DbHandle<'_> {
         if self.state.dbs[self.db].new_keys.len() == NEW_KEYS_MAX {
             self.state.judge_new_keys_of(self.db, &self.recorder.locks.names);
         }
-        self.state.dbs[self.db].new_keys.push(NewKey { handle, client: self.recorder.author, at: self.now });
+        self.state.dbs[self.db].new_keys.push(NewKey { handle, client: self.recorder.caller().client, at: self.now });
     }
 
     /// An item has lost its deadline. Its hold ends, unless it is a lock without one too.
@@ -166,8 +166,8 @@ impl DbHandle<'_> {
 
         // A script needs no NX, because it can test the key first. So a string that it stores together with a deadline
         // is a candidate too. A separate PEXPIRE (`Renewer::Anyone`) does not count: rate limiters send it after INCR.
-        if recorder.is_scripted
-            && recorder.mode == RecorderMode::Executing
+        if recorder.caller().is_scripted
+            && !recorder.is_applying()
             && matches!(by, Renewer::Holder)
             && lease.origin() == StringOrigin::Unknown
             && may_be_scripted_lock(key.as_bytes(), value)
@@ -179,16 +179,16 @@ impl DbHandle<'_> {
         let names = &recorder.locks.names;
         let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
         let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
-        let evidence = match recorder.mode {
+        let evidence = match recorder.is_applying() {
             _ if matches!(by, Renewer::Lock) => (!names.excludes(item.key)).then_some(Evidence::Declared),
             _ if is_shown(Lock { item, keys: self.state, now: self.now }, names) => Some(Evidence::Declared),
-            RecorderMode::Executing => recorder.locks.judge_new_hold(item),
-            RecorderMode::Applying => None,
+            false => recorder.locks.judge_new_hold(item),
+            true => None,
         };
 
         let db = &mut self.state.dbs[self.db];
         let lease = &mut db.items[handle].lease;
-        lease.begin(recorder.author, self.now, deadline, evidence.is_some());
+        lease.begin(recorder.caller().client, self.now, deadline, evidence.is_some());
         if evidence.is_some() {
             db.lock_count += 1;
         } else {
@@ -222,11 +222,8 @@ impl DbHandle<'_> {
         // In this order, because the end of the hold erases the marks of a lock and of a scripted candidate.
         self.count_extension(handle, end);
         let db = &self.state.dbs[self.db];
-        if end == HoldEnd::Released
-            && db.items[handle].lease.is_candidate()
-            && self.recorder.mode == RecorderMode::Executing
-        {
-            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.is_scripted);
+        if end == HoldEnd::Released && db.items[handle].lease.is_candidate() && !self.recorder.is_applying() {
+            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.caller().is_scripted);
         }
         self.end_hold(handle, end);
 
@@ -255,10 +252,8 @@ impl DbHandle<'_> {
     #[inline(never)]
     fn announce_deletion(&mut self, handle: u32) {
         let Item { key, value, .. } = &self.state.dbs[self.db].items[handle];
-        if self.state.freed_locks.add(self.db, key.as_bytes(), value, self.now)
-            && self.recorder.mode == RecorderMode::Executing
-        {
-            self.recorder.lock_records.announcements.lock_freed(key.as_bytes());
+        if self.state.freed_locks.add(self.db, key.as_bytes(), value, self.now) && !self.recorder.is_applying() {
+            self.recorder.output.announcements.lock_freed(key.as_bytes());
         }
     }
 }

@@ -9,7 +9,7 @@
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::Value;
 use crate::database::keyspace::key::AccessTime;
-use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
+use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
 use crate::storage::replication::mistake::{Mistake, is_made};
 
@@ -149,7 +149,7 @@ impl DbHandle<'_> {
     #[inline]
     fn stays_cache_entry(&self, handle: u32, value: &Value) -> bool {
         self.state.dbs[self.db].items[handle].key.is_cache_entry()
-            || self.recorder.mode == RecorderMode::Applying
+            || self.recorder.is_applying()
             || value.len() > TOKEN_BYTES_MAX
     }
 

@@ -102,7 +102,7 @@ impl State {
 
     /// Gives new tokens to the session locks that SWAPDB has moved: it removes all tokens of both databases.
     pub(crate) fn renew_moved_tokens(&mut self, recorder: &mut Recorder, now: Millis) {
-        for (db, key, _) in std::mem::take(&mut recorder.moved_session_locks) {
+        for (db, key) in std::mem::take(&mut recorder.output.moved_session_locks) {
             let token = Token { number: self.next_token(now), session: true };
             self.db_handle(recorder, db, now).set_token(&key, token);
         }

@@ -6,7 +6,7 @@
 
 use crate::base::time::Deadline;
 use crate::data_types::value::Value;
-use crate::database::keyspace::{DbHandle, RecorderMode, State};
+use crate::database::keyspace::{DbHandle, State};
 use crate::lock::format::ends_hold_within_key;
 use crate::lock::format::hold_key::{SharedHolder, hold_key, is_hold_key};
 use crate::lock::format::native::owners;
@@ -76,16 +76,16 @@ impl DbHandle<'_> {
         if self.state.value(self.db, key).and_then(as_shared).is_none() {
             self.remove_token(key);
         }
-        if self.state.has_shared_holds && self.recorder.mode == RecorderMode::Executing {
+        if self.state.has_shared_holds && !self.recorder.is_applying() {
             let broken = fields.iter().map(|owner| BrokenHold::new(self.db, key.into(), owner, HoldPart::Field));
-            self.recorder.lock_records.broken_holds.extend(broken);
+            self.recorder.output.broken_holds.extend(broken);
         }
     }
 
     /// Reports the shared holds that need an item which is about to be removed, or to lose its token.
     #[inline]
     pub(in crate::database::keyspace) fn break_shared_holds(&mut self, handle: u32) {
-        if self.state.has_shared_holds && self.recorder.mode == RecorderMode::Executing {
+        if self.state.has_shared_holds && !self.recorder.is_applying() {
             self.report_broken_holds(handle);
         }
     }
@@ -100,13 +100,13 @@ impl DbHandle<'_> {
                 // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
                 let reader = SharedHolder::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
                 let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
-                self.recorder.lock_records.broken_holds.extend(broken);
+                self.recorder.output.broken_holds.extend(broken);
             }
             Value::Hash(hash) if has_token() && exclusive_owner(value).is_none() => {
                 let mut key = None;
                 for (owner, _) in owners(hash) {
                     let key = Name::clone(key.get_or_insert_with(|| name.into()));
-                    self.recorder.lock_records.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
+                    self.recorder.output.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
                 }
             }
             _ => {}

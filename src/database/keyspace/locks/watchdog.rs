@@ -20,7 +20,7 @@
 use crate::base::secrets::hash_secrets_of_label;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
-use crate::database::keyspace::{Db, DbHandle, HoldEnd, RecorderMode, State};
+use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::format::named_owners;
 use crate::lock::naming::shorten_key;
 use crate::lock::values::may_identify_holder;
@@ -180,12 +180,12 @@ impl DbHandle<'_> {
     #[inline]
     pub(in crate::database::keyspace) fn visible_deadline(&self, handle: u32) -> Option<Deadline> {
         let deadline = self.state.deadline(self.db, handle)?;
-        if !deadline.passed(self.now) || self.recorder.mode == RecorderMode::Applying {
+        if !deadline.passed(self.now) || self.recorder.is_applying() {
             return Some(deadline);
         }
 
         let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.watchdog).unwrap_or(self.now);
-        let soon = Millis(self.now.0 + self.recorder.elapsed_ms + VISIBLE_TTL_MS);
+        let soon = Millis(self.now.0 + self.recorder.caller().elapsed_ms + VISIBLE_TTL_MS);
         Some(Deadline { at: limit.min(soon), wall: false })
     }
 }
@@ -203,12 +203,13 @@ impl DbHandle<'_> {
     /// The presence of the running command's client under the rule for an item. `None` without such a rule or client.
     #[inline]
     fn author_as_holder(&mut self, handle: u32) -> Option<Presence> {
-        if self.recorder.holders.is_none() || self.recorder.mode != RecorderMode::Executing {
+        if self.recorder.holders.is_none() || self.recorder.is_applying() {
             return None;
         }
 
         let rule = self.state.watchdog.find(self.state.dbs[self.db].items[handle].key.as_bytes())?;
-        self.recorder.holders.as_mut()?.grant(self.recorder.author, rule.follows_connection)
+        let client = self.recorder.caller().client;
+        self.recorder.holders.as_mut()?.grant(client, rule.follows_connection)
     }
 
     /// The running command stores another value or deadline in an item. Returns whether its client would become the
@@ -216,17 +217,16 @@ impl DbHandle<'_> {
     #[inline]
     fn watch_change(&mut self, handle: u32) -> bool {
         let db = &mut self.state.dbs[self.db];
-        let Some(holders) = self.recorder.holders.as_ref().filter(|_| self.recorder.mode == RecorderMode::Executing)
-        else {
+        let Some(holders) = self.recorder.holders.as_ref().filter(|_| !self.recorder.is_applying()) else {
             db.watched.iter_mut().for_each(|watched| watched.forget_holder(handle));
             return false;
         };
 
         let claims = match db.watched.as_mut().filter(|watched| !watched.is_unclaimed(handle)) {
-            Some(watched) => watched.check_author(handle, |it| holders.is_holder(self.recorder.author, it)),
+            Some(watched) => watched.check_author(handle, |it| holders.is_holder(self.recorder.caller().client, it)),
             None => self.claim(handle),
         };
-        self.recorder.lock_records.has_claimed |= claims;
+        self.recorder.output.has_claimed |= claims;
         claims
     }
 
@@ -266,7 +266,8 @@ impl DbHandle<'_> {
         if let Some(holders) = &self.recorder.holders
             && named_owners(&db.items[handle].value).iter().any(|(owner, _)| is_named(owner))
         {
-            db.watched_mut().confirm_claim(handle, |claimant| holders.is_holder(self.recorder.author, claimant));
+            db.watched_mut()
+                .confirm_claim(handle, |claimant| holders.is_holder(self.recorder.caller().client, claimant));
         }
     }
 
@@ -275,7 +276,10 @@ impl DbHandle<'_> {
     pub(in crate::database::keyspace) fn watch_deadline(&mut self, handle: u32) {
         // Redisson's script creates the hash, and then gives it the first deadline.
         let is_new_hash = |db: &Db| matches!(db.items[handle].value, Value::Hash(_)) && db.deadline(handle).is_none();
-        if self.recorder.holders.is_some() && self.recorder.is_scripted && is_new_hash(&self.state.dbs[self.db]) {
+        if self.recorder.holders.is_some()
+            && self.recorder.caller().is_scripted
+            && is_new_hash(&self.state.dbs[self.db])
+        {
             self.watch_grant(handle);
         } else {
             self.watch_change(handle);
@@ -307,7 +311,7 @@ impl DbHandle<'_> {
     fn report_extension(&mut self, handle: u32, end: HoldEnd) {
         let db = &self.state.dbs[self.db];
         let key = db.items[handle].key.as_bytes();
-        self.recorder.lock_records.announcements.extension_ended(key, &db.items[handle].value);
+        self.recorder.output.announcements.extension_ended(key, &db.items[handle].value);
 
         // Without a rule, an operator has ended the extension.
         let Some(rule @ Rule { pattern, .. }) = self.state.watchdog.find(key) else { return };

@@ -50,7 +50,7 @@ impl Engine {
         if self.is_stale() {
             return Flow::Close;
         }
-        self.read_clock();
+        self.set_request_time();
         // The answer must wait until the other nodes have confirmed that this one still leads.
         self.has_just_appended = false;
         let is_link = client.session.is_link();

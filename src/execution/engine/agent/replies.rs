@@ -18,7 +18,6 @@ use crate::protocol::request::Argv;
 use crate::protocol::resp::{Encoder, ProtocolError};
 use crate::storage::journal::WriteClass;
 use crate::storage::replication::mistake::{Mistake, is_made};
-use std::borrow::Cow;
 
 impl Engine {
     /// [`Engine::execute`] for a request of a link, and for `AGENT ..`.
@@ -69,13 +68,18 @@ impl Engine {
     /// The output for the reply that ends a wait: a frame on a link. `is_served` says that the effects in the recorder
     /// are those of this request. The caller must send the result with `Outbox::push_raw`.
     #[inline]
-    pub(crate) fn late_reply<'a>(&mut self, session: &Session, reply: &'a [u8], is_served: bool) -> Cow<'a, [u8]> {
+    pub(in crate::execution::engine) fn late_reply(
+        &mut self,
+        session: &Session,
+        reply: Vec<u8>,
+        is_served: bool,
+    ) -> Vec<u8> {
         if !session.is_link() {
-            return Cow::Borrowed(reply);
+            return reply;
         }
         let (mut link, mut out) = (session.link(), Vec::with_capacity(HEADER_BYTES + reply.len()));
         let start = frame::begin(&mut out);
-        out.extend_from_slice(reply);
+        out.extend_from_slice(&reply);
         // Only the ticket of a served request covers a change of the state.
         let is_new = is_served && self.update_state(session, &mut link, false);
         let events = if is_new { ReplyFlags::NEW_STATE } else { ReplyFlags::empty() };
@@ -83,7 +87,7 @@ impl Engine {
         if is_served && !is_made(Mistake::ServeWithoutReceipt) {
             self.log_receipt(session, &mut link);
         }
-        Cow::Owned(out)
+        out
     }
 
     /// Whether the command that has just run must not run again.
@@ -91,15 +95,15 @@ impl Engine {
     fn has_effects(&self, row: &RegisteredCommand) -> bool {
         let recorder = &self.replica.recorder;
         let may_publish = || row.is(Flags::MAY_REPLICATE | Flags::RUNS_QUEUE) && !is_made(Mistake::PublishAsRead);
-        recorder.effects.len() > recorder.expiries
-            || !recorder.is_recording() && recorder.dirty != self.dirty_before
+        recorder.entry.effects.len() > recorder.entry.expiries
+            || !recorder.is_recording() && recorder.dirty != self.dirty_before_request
             || self.local.clients.has_messages() && may_publish()
     }
 
     /// Adds the unlogged replies to the entry that is appended next.
     #[inline]
     fn log_receipt(&mut self, session: &Session, link: &mut AgentLink) {
-        if self.replica.recorder.effects.is_empty() && !self.can_log(WriteClass::Expiry) {
+        if self.replica.recorder.entry.effects.is_empty() && !self.can_log(WriteClass::Expiry) {
             // A message must not take the disk space of releases. Without a receipt, no link may follow this one.
             return session.set_flags(SessionFlags::DISMISSED);
         }

@@ -44,7 +44,7 @@ impl Engine {
             self.finish_command();
         }
         // A script may be running that has already recorded effects.
-        self.replica.recorder.set_recording(self.wants_entries() || !self.replica.recorder.effects.is_empty());
+        self.replica.recorder.set_recording(self.wants_entries() || !self.replica.recorder.entry.effects.is_empty());
     }
 
     /// Closes another connection. From now on it gets no message and is not served any more, even before its I/O thread
@@ -99,13 +99,13 @@ impl Engine {
     }
 
     /// Applies all changes that were deferred since the last call. The script is still running.
-    pub(crate) fn apply_deferred_changes(&mut self) {
+    pub(in crate::execution::engine) fn apply_deferred_changes(&mut self) {
         let deferred = self.local.busy_handler.take_deferred();
         deferred.into_iter().for_each(|change| self.apply_deferred(change));
     }
 
     /// Applies one change. Also used without a script, for commands that run in the engine and in the busy handler.
-    pub(crate) fn apply_deferred(&mut self, change: Deferred) {
+    pub(in crate::execution::engine) fn apply_deferred(&mut self, change: Deferred) {
         match change {
             Deferred::Watch(session, key) => add_watch(self, session, key),
             Deferred::Unwatch(session, watched) => self.local.clients.remove_watches(&session, watched),

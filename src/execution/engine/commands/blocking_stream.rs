@@ -61,7 +61,7 @@ fn read_or_wait(cx: &mut ServerContext<'_>, has_group: bool, out: &mut dyn Sink)
         let with_consumer = effect_bytes.saturating_add(read.consumer_effect_bytes());
         read.creates_idle_consumer = cx.engine.check_new_data(with_consumer).is_ok();
     }
-    let mut data = cx.engine.data_context(db, argv, true, context == Context::Script);
+    let mut data = cx.engine.data_context(db, argv, true);
     if read.serve(&mut data, out)? {
         return Ok(Flow::Next);
     }

@@ -17,7 +17,6 @@ use std::sync::Arc;
 /// The records of the diagnosis, together with what it may read while it writes them.
 pub(crate) struct LockDiagnosis<'a> {
     pub(crate) observation: &'a mut Observation,
-    pub(crate) known: &'a mut KnownLocks,
     pub(crate) state: &'a State,
     pub(crate) queues: &'a Queues,
     pub(crate) pubsub: &'a PubSub<Arc<Session>>,
@@ -52,10 +51,8 @@ impl Engine {
 /// Noting.
 impl Engine {
     pub(crate) fn diagnose_locks(&mut self) -> LockDiagnosis<'_> {
-        let recorder = &mut self.replica.recorder;
         LockDiagnosis {
-            observation: recorder.observation.as_deref_mut().expect("no command runs while an entry is applied"),
-            known: &mut recorder.locks,
+            observation: self.replica.recorder.observed_mut(),
             state: &self.replica.state,
             queues: self.local.waiters.locks(),
             pubsub: self.local.clients.pubsub(),
@@ -81,6 +78,21 @@ impl Engine {
     /// See [`State::set_client`].
     pub(crate) fn note_client_of_hold(&mut self, db: usize, key: &[u8], client: ClientId) {
         self.replica.state.set_client(db, key, client);
+    }
+
+    /// See [`State::identify`].
+    pub(crate) fn identify_hold(&mut self, db: usize, key: &[u8], owner: &[u8], number: u64) {
+        self.replica.state.identify(db, key, owner, number);
+    }
+
+    /// See [`State::judge_new_keys`].
+    pub(crate) fn judge_new_keys(&mut self) {
+        self.replica.state.judge_new_keys(&self.replica.recorder.locks.names);
+    }
+
+    /// Whether the use of a name has made it a lock, or no lock any more, since the last call.
+    pub(crate) fn take_verdict_change(&mut self) -> bool {
+        self.replica.recorder.locks.learned.take_change()
     }
 
     /// See [`State::demote_lock`].

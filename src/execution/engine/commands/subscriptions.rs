@@ -104,7 +104,7 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let departure = note_message(cx);
-    cx.engine.replica.recorder.lock_records.announcements.client_published(cx.args[2]);
+    cx.engine.replica.recorder.output.announcements.client_published(cx.args[2]);
     let receivers = cx.engine.local.clients.publish_with(departure, cx.args[1], cx.args[2]);
     cx.publish_to_observers();
     out.int(receivers as i64);
@@ -289,7 +289,7 @@ impl ServerContext<'_> {
     fn publish_to_observers(&mut self) {
         let (recorder, observers) = (&self.engine.replica.recorder, &mut self.engine.local.observers);
         if recorder.is_recording() {
-            let effects = recorder.effects.len();
+            let effects = recorder.entry.effects.len();
             observers.iter_mut().for_each(|observer| observer.message_published(effects, self.client.db, self.args));
         }
     }

@@ -7,11 +7,11 @@
 use super::connection_context::ConnectionContext;
 use super::{Commands, Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult};
 use crate::database::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec, args};
-use crate::database::keyspace::ExpiredKeys;
+use crate::database::keyspace::{Caller, ExpiredKeys};
 use crate::execution::acl::Origin;
-use crate::execution::engine::Engine;
 use crate::execution::engine::busy::deferred::Deferred;
 use crate::execution::engine::request::permissions;
+use crate::execution::engine::{Context, Engine};
 use crate::execution::session::{Client, Session, SessionFlags, Transaction, WatchedKey};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::{Argv, Owned};
@@ -61,7 +61,8 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Err(CommandError::Text("ERR EXEC without MULTI"));
     };
     cx.client.session.clear_flags(SessionFlags::TRANSACTION);
-    expire_watched(cx.engine, cx.client);
+    // An expiry counts as a change.
+    expire_watched(cx.engine, &cx.client.watched);
     let watched_key_changed = cx.client.session.has(SessionFlags::WATCH_BROKEN);
     let is_watched = !cx.client.watched.is_empty();
     cx.engine.local.clients.unwatch(cx.client);
@@ -75,31 +76,35 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
-    cx.engine.replica.recorder.is_watched = is_watched;
+    let caller = Caller { is_watched, ..*cx.engine.replica.recorder.caller() };
+    Ok(cx.engine.change_data(caller, |engine| run_queue(engine, cx.client, &transaction.queue, out)))
+}
+
+/// Runs the commands of a transaction. EXEC itself is finished later, with all their changes.
+fn run_queue(engine: &mut Engine, client: &mut Client, queue: &[Owned], out: &mut dyn Sink) -> Flow {
     let mut flow = Flow::Next;
-    for request in &transaction.queue {
+    for request in queue {
         // Applies the limit also to replies without strings. The transaction continues in any case.
         out.overflows();
         let argv = request.argv();
-        let checked = cx.engine.lookup(&argv).and_then(|row| {
+        let checked = engine.lookup(&argv).and_then(|row| {
             // Checked again, because the permissions may have changed since the request was queued.
-            let allowed = cx.engine.check_permissions(cx.client, row, &argv, Origin::Multi);
+            let allowed = engine.check_permissions(client, row, &argv, Origin::Multi);
             allowed.map_err(|denied| CommandError::Owned(permissions::exec_refusal(denied)))?;
-            cx.engine.check_queued_quota(cx.client.db, row, &argv).map(|()| row)
+            engine.check_queued_quota(client.db, row, &argv).map(|()| row)
         });
-        match checked.map(|row| cx.call_queued(row, &argv, out)) {
+        match checked.map(|row| engine.call(client, row, &argv, Context::Exec, out)) {
             Ok(Flow::Close) => flow = Flow::Close,
             Ok(_) => {}
             Err(error) => {
                 let text = error.wire_text();
-                cx.engine.local.stats.error(&text);
+                engine.local.stats.error(&text);
                 out.error(&text);
             }
         }
-        send_unless_muted(cx.client, out);
+        send_unless_muted(client, out);
     }
-    cx.engine.replica.recorder.is_watched = false;
-    Ok(flow)
+    flow
 }
 
 /// Removes the reply of the last command if CLIENT REPLY has turned replies off. This also works inside a transaction:
@@ -174,31 +179,20 @@ fn unwatch(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 /// From now on, a change of the key makes the next EXEC of the session fail.
 pub(in crate::execution::engine) fn add_watch(engine: &mut Engine, session: Arc<Session>, watched: WatchedKey) {
-    let (db, key) = &watched;
-    // Deletes the key if its deadline has passed, even during a pause, so that a later deletion is no change.
-    engine.replica.recorder.expired_keys = expired_watched_keys(engine);
-    engine.replica.db_handle(*db).exists(key);
-    engine.notify_of_changes(None);
+    // The deletion of a key that has expired already must not count as a change later.
+    expire_watched(engine, [&watched]);
     engine.local.clients.watch(session, watched);
 }
 
-/// What happens to watched keys whose deadline has passed.
-fn expired_watched_keys(engine: &Engine) -> ExpiredKeys {
-    if engine.can_log(WriteClass::Expiry) && engine.can_log_long_keys() {
-        ExpiredKeys::Delete
-    } else {
-        ExpiredKeys::Keep
-    }
-}
-
-/// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
-fn expire_watched(engine: &mut Engine, client: &Client) {
-    engine.update_has_listeners();
-    engine.replica.recorder.expired_keys = expired_watched_keys(engine);
-    for (db, key) in &client.watched {
-        engine.replica.db_handle(*db).exists(key);
-    }
-    engine.notify_of_changes(None);
+/// Deletes watched keys whose deadline has passed, even during a pause.
+fn expire_watched<'a>(engine: &mut Engine, watched: impl IntoIterator<Item = &'a WatchedKey>) {
+    let can_log = engine.can_log(WriteClass::Expiry) && engine.can_log_long_keys();
+    let expired_keys = if can_log { ExpiredKeys::Delete } else { ExpiredKeys::Keep };
+    engine.change_data(Caller { expired_keys, ..Caller::SERVER }, |engine| {
+        for (db, key) in watched {
+            engine.replica.db_handle(*db).exists(key);
+        }
+    });
 }
 
 /// Whether a transaction queues this command. The others run at once.
@@ -333,6 +327,6 @@ mod tests {
             B= *nil
             "#,
         );
-        assert!(stage.engine.replica.recorder.changes.capacity() < 100);
+        assert!(stage.engine.replica.recorder.output.changes.capacity() < 100);
     }
 }

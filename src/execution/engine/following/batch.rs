@@ -5,7 +5,7 @@ use crate::base::secrets::hash_secrets;
 use crate::config::Fsync;
 use crate::database::command::{CommandResult, apply_effects, clip_word};
 use crate::database::exchange::{SourceBatch, SourceChanges, SourceMessage, Unsupported};
-use crate::database::keyspace::{LibraryChange, RecorderMode, Source, SourceProgress};
+use crate::database::keyspace::{Caller, LibraryChange, Source, SourceProgress};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::messages::Departure;
@@ -48,7 +48,7 @@ impl Engine {
         let stored = report_progress(&source);
         self.set_source(Some(source));
         // While nothing expires, the link takes the share of the journal that the cleanup has otherwise.
-        let bytes = self.replica.recorder.effects.as_bytes().len();
+        let bytes = self.replica.recorder.entry.effects.as_bytes().len();
         self.storage().throttle_cleanup(bytes);
         self.finish_command();
         if self.local.config.appendfsync != Fsync::Always {
@@ -83,10 +83,19 @@ impl Engine {
     /// # Errors
     /// Describes the effect that failed. The entry then has the effects before it, because State has them.
     pub(super) fn apply_source_changes(&mut self, changes: &SourceChanges) -> Result<(), String> {
-        let has_listeners = self.local.has_listeners();
-        let listened_keys = if has_listeners { self.local.listened_keys(&self.replica.state) } else { Vec::new() };
+        let caller = Caller { replaces_databases: self.local.has_listeners(), ..Caller::SERVER };
+        self.change_data(caller, |engine| engine.apply_source_effects(changes))?;
+        for SourceMessage { is_sharded, channel, text } in &changes.messages {
+            match is_sharded {
+                true => self.local.clients.publish_without_patterns(Kind::Shard, Departure::AfterCommit, channel, text),
+                false => self.local.clients.publish(channel, text),
+            };
+        }
+        Ok(())
+    }
+
+    fn apply_source_effects(&mut self, changes: &SourceChanges) -> Result<(), String> {
         let Replica { state, recorder, limits, now, newest_entry, .. } = &mut self.replica;
-        (recorder.has_listeners, recorder.listened_keys, recorder.author) = (has_listeners, listened_keys, 0);
         // The time of the entry, from which a follower counts the relative TTLs of Redis 6.
         let at = (*now).max(*newest_entry);
         let mut changes_libraries = false;
@@ -98,12 +107,8 @@ impl Engine {
                 argv.truncate(2);
             }
             let effect = std::iter::once((db, argv.clone()));
-            let observation = recorder.observation.take();
-            recorder.mode = RecorderMode::Applying;
-            let applied = apply_effects(state, recorder, effect, at, limits, |garbage| self.local.env.discard(garbage));
-            recorder.mode = RecorderMode::Executing;
-            recorder.observation = observation;
-            recorder.flushed_all = false;
+            let discard = |garbage| self.local.env.discard(garbage);
+            let applied = recorder.while_applying(|it| apply_effects(state, it, effect, at, limits, discard));
             applied.map_err(|why| match argv.get(1).copied() {
                 Some(key) => format!("{why} (key '{}')", clip_word(&hash_secrets(key)).escape_ascii()),
                 None => why,
@@ -115,15 +120,7 @@ impl Engine {
         if changes_libraries {
             Libraries::of(self).reload();
         }
-        self.notify_of_changes(None);
-        applied?;
-        for SourceMessage { is_sharded, channel, text } in &changes.messages {
-            match is_sharded {
-                true => self.local.clients.publish_without_patterns(Kind::Shard, Departure::AfterCommit, channel, text),
-                false => self.local.clients.publish(channel, text),
-            };
-        }
-        Ok(())
+        applied
     }
 
     /// Remembers that the committed offset stays `offset_before` until the newest entry is committed and on disk.

@@ -70,30 +70,30 @@ pub(crate) struct DebugSwitches {
 }
 
 /// The state of this process. Each part keeps its own invariants.
-pub(crate) struct Local {
-    pub(crate) config: Settings,
-    pub(crate) commands: &'static Commands,
-    pub(crate) env: Arc<dyn Environment>,
-    pub(crate) random: SmallRng,
-    pub(crate) identity: Identity,
+pub(super) struct Local {
+    pub(super) config: Settings,
+    pub(super) commands: &'static Commands,
+    pub(super) env: Arc<dyn Environment>,
+    pub(super) random: SmallRng,
+    pub(super) identity: Identity,
 
-    pub(crate) clients: Clients,
-    pub(crate) links: Links,
-    pub(crate) waiters: Waiters,
-    pub(crate) scripts: Scripts,
-    pub(crate) persistence: Persistence,
-    pub(crate) quota: Quota,
+    pub(super) clients: Clients,
+    pub(super) links: Links,
+    pub(super) waiters: Waiters,
+    pub(super) scripts: Scripts,
+    pub(super) persistence: Persistence,
+    pub(super) quota: Quota,
     pub(super) defragmentation: Defragmentation,
-    pub(crate) permissions: Permissions,
-    pub(crate) pause: Pause,
-    pub(crate) following: Following,
+    pub(super) permissions: Permissions,
+    pub(super) pause: Pause,
+    pub(super) following: Following,
     /// Whether this server has a source or needs replicas, so that a request tests only one flag for both.
     pub(super) restricts_writes: bool,
     /// The state of those server commands that the engine notifies of events.
-    pub(crate) observers: Observers,
-    pub(crate) stats: Stats,
-    pub(crate) timer: Timer,
-    pub(crate) debug: DebugSwitches,
+    pub(super) observers: Observers,
+    pub(super) stats: Stats,
+    pub(super) timer: Timer,
+    pub(super) debug: DebugSwitches,
 
     pub(super) node_settings: NodeSettings,
     pub(super) handovers: Handovers,
@@ -102,8 +102,8 @@ pub(crate) struct Local {
     pub(super) scheduled_shutdown: Option<ShutdownOptions>,
 
     /// Other threads use these two without the engine's lock.
-    pub(crate) busy_handler: Arc<BusyHandler>,
-    pub(crate) atomics: Arc<SharedAtomics>,
+    pub(super) busy_handler: Arc<BusyHandler>,
+    pub(super) atomics: Arc<SharedAtomics>,
 }
 
 impl Local {

@@ -38,7 +38,7 @@ impl Local {
     /// Updates all copies of settings.
     pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
-        replica.recorder.events = published_events(config);
+        replica.recorder.settings.events = published_events(config);
         replica.recorder.locks.names =
             LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
         replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);

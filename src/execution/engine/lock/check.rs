@@ -114,7 +114,7 @@ fn watch(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         let (keys, attempt) = (vec![key.into()], Some(reply_if_changed as _));
         return cx.serve_or_wait(Wait { keys, attempt, wanted_type: ANY_STATE, ttl_ms, on_timeout: Reply::Nil }, out);
     }
-    if !reply_if_changed(&mut cx.engine.data_context(cx.client.db, cx.args, false, false), key, out)? {
+    if !reply_if_changed(&mut cx.engine.data_context(cx.client.db, cx.args, false), key, out)? {
         out.nil();
     }
     Ok(Flow::Next)

@@ -13,9 +13,7 @@ use crate::lock::claim::Order;
 use crate::lock::deadlock::{Cycle, Wait, WaitGraph, describe};
 use crate::lock::queue::Place;
 use crate::lock::request::LockRequest;
-use crate::protocol::reply::Sink;
 use crate::protocol::request::{Argv, ClientId};
-use crate::protocol::resp::Encoder;
 
 /// The time between two searches. It is no multiple of the usual timeouts of BLOCK, so that an owner which repeats its
 /// request is not between two calls at each search.
@@ -219,8 +217,9 @@ impl Engine {
         let user = blocked.session.info.lock().user.clone();
         let text = self.deadlock_error(user.as_deref(), &blocked.request.argv(), cycle);
         self.local.stats.error(text.as_bytes());
-        let mut reply = Vec::new();
-        Encoder::new(&mut reply, blocked.resp3).error(text.as_bytes());
-        self.end_wait_with_messages(client, &reply);
+        self.retry_blocked(client, |_, _, _, out| {
+            out.error(text.as_bytes());
+            true
+        });
     }
 }

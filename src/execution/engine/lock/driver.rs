@@ -5,7 +5,7 @@ use super::parse::{self, Form};
 use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::command::lock::{self, Terms};
-use crate::database::keyspace::DbHandle;
+use crate::database::keyspace::{Caller, DbHandle};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::quota::LockChange;
@@ -16,7 +16,6 @@ use crate::lock::queue::{KeyState, Next, OtherRequestWaits, Surroundings};
 use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::ClientId;
-use crate::protocol::resp::Encoder;
 use crate::storage::journal::WriteClass;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -106,7 +105,6 @@ impl Engine {
         let session = (lease == Lease::Session).then_some(client);
         let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session };
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
-        recorder.begin_command();
         let mut database = state.db_handle(recorder, db, *now);
         if form == Form::CountedKeys {
             out.array(keys.len());
@@ -137,20 +135,12 @@ impl Engine {
         if !self.wakeups(db, key).is_empty() {
             self.local.waiters.locks_mut().releasing_for_outsiders(db, key);
         }
-        self.replica.recorder.begin_command();
         self.replica.db_handle(db)
     }
 }
 
 /// Events that no request of LOCK causes.
 impl Engine {
-    /// Ends the shared holds of which a command or an expiry has removed a part.
-    #[cold]
-    pub(in crate::execution::engine) fn repair_shared_holds(&mut self) {
-        self.update_has_listeners();
-        lock::repair_holds(&mut self.replica.db_handle(0));
-    }
-
     /// Releases some locks of connections that have ended. Postpones this during a pause, and while the disk is full or
     /// does not keep up. Like an expiry, it leaves space for the renewals of other clients.
     pub(in crate::execution::engine) fn release_ended_locks(&mut self) {
@@ -158,23 +148,23 @@ impl Engine {
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Expiry).is_err() {
             return;
         }
-        self.update_has_listeners();
-        let Replica { state, recorder, now, .. } = &mut self.replica;
-        let before_bytes = recorder.effects.as_bytes().len();
-        let locks = state.take_ended_holds(recorder, *now);
-        if state.sessions.has_ended() {
-            self.local.timer.request(*now);
-        }
-        for (db, key) in locks {
-            // The hash of a shared lock ends with its last hold.
-            if self.replica.state.value(db, &key).and_then(as_shared).is_none() {
-                lock::delete(&mut self.begin_release(db, &key), &key);
+
+        let before_bytes = self.replica.recorder.entry.effects.as_bytes().len();
+        self.change_data(Caller::SERVER, |engine| {
+            let Replica { state, recorder, now, .. } = &mut engine.replica;
+            let locks = state.take_ended_holds(recorder, *now);
+            if state.sessions.has_ended() {
+                engine.local.timer.request(*now);
             }
-        }
-        self.repair_shared_holds();
-        let bytes = self.replica.recorder.effects.as_bytes().len() - before_bytes;
+            for (db, key) in locks {
+                // The hash of a shared lock ends with its last hold.
+                if engine.replica.state.value(db, &key).and_then(as_shared).is_none() {
+                    lock::delete(&mut engine.begin_release(db, &key), &key);
+                }
+            }
+        });
+        let bytes = self.replica.recorder.entry.effects.as_bytes().len() - before_bytes;
         self.storage().throttle_cleanup(bytes);
-        self.notify_of_changes(None);
     }
 
     /// Deletes expired locks and gives them to the next owners, so that the next request does not overtake these. A
@@ -183,10 +173,9 @@ impl Engine {
     pub(in crate::execution::engine) fn serve_expired_locks(&mut self) {
         // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
         if !self.local.timer.is_expiry_unfinished && self.replica.is_expiry_due() {
-            self.update_has_listeners();
-            self.expire_due(self.read_us, EXPIRY_BUDGET_US);
+            self.expire_due(self.turn.now_us(), EXPIRY_BUDGET_US);
             // Expiry has read the clock again. The request runs at the time up to which all owners have been served.
-            self.replica.now = Millis(self.read_us.div_euclid(1000));
+            self.replica.now = Millis(self.turn.now_us().div_euclid(1000));
         }
     }
 
@@ -239,23 +228,21 @@ impl Engine {
     /// Runs the requests of an owner that the queue has chosen. The first takes the locks, and the others renew them.
     fn grant_locks(&mut self, calls: BTreeSet<ClientId>) {
         for client in calls {
-            let Some((db, resp3, request)) = self.local.waiters.take_request(client) else { continue };
-            self.replica.recorder.author = client;
-            let (argv, mut reply) = (request.argv(), Vec::new());
-            let mut out = Encoder::new(&mut reply, resp3);
-            let is_mlock = self.lookup(&argv).is_ok_and(|row| row.spec.name == MLOCK.spec.name);
-            let form = if is_mlock { Form::CountedKeys } else { Form::OneKey };
-            // Each of the owner's calls causes an entry.
-            let outcome = self.check_journal(WriteClass::Release).and_then(|()| {
-                let request = LockRequest { acquire: Acquire::Granted, ..parse::request(form, db, &argv)? };
-                self.take_or_renew_locks(client, &request, form, &mut out)
+            self.retry_blocked(client, |engine, db, argv, out| {
+                let is_mlock = engine.lookup(argv).is_ok_and(|row| row.spec.name == MLOCK.spec.name);
+                let form = if is_mlock { Form::CountedKeys } else { Form::OneKey };
+                // Each of the owner's calls causes an entry.
+                let outcome = engine.check_journal(WriteClass::Release).and_then(|()| {
+                    let request = LockRequest { acquire: Acquire::Granted, ..parse::request(form, db, argv)? };
+                    engine.take_or_renew_locks(client, &request, form, out)
+                });
+                match outcome {
+                    Ok(true) => {}
+                    Ok(false) => out.nil(),
+                    Err(error) => out.error(&error.wire_text()),
+                }
+                true
             });
-            match outcome {
-                Ok(true) => {}
-                Ok(false) => out.nil(),
-                Err(error) => out.error(&error.wire_text()),
-            }
-            self.end_wait_with_messages(client, &reply);
         }
     }
 

@@ -105,7 +105,6 @@ impl Engine {
         }
 
         let changes = queue.removal(owner).into();
-        self.replica.recorder.begin_command();
         lock::apply(&mut self.replica.db_handle(db), key, changes);
         if self.replica.db_handle(db).peek(key).is_none() {
             self.wake_subscribers(db, key);

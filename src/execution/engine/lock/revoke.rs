@@ -70,7 +70,6 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         };
         cx.engine.check_lock_change(LockChange::Renew { adds_connection: false }, &request)?;
         let Replica { state, recorder, limits, now, .. } = &mut cx.engine.replica;
-        recorder.begin_command();
         let lease_of = |key: &[u8]| Some(state.stored(request.db, key)?.lease);
         let leases = [
             (keys[0], lease_of(keys[0])),

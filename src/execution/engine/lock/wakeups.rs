@@ -70,7 +70,7 @@ impl Engine {
     /// Sends the [announcements](crate::lock::libraries::announcements) of the command that ends.
     #[cold]
     pub(in crate::execution::engine) fn send_announcements(&mut self) {
-        let wakeups = self.replica.recorder.lock_records.announcements.take(self.local.clients.pubsub().awaited());
+        let wakeups = self.replica.recorder.output.announcements.take(self.local.clients.pubsub().awaited());
         self.local.send_wakeups(&wakeups);
     }
 }

@@ -6,7 +6,7 @@ use super::opening::{aof_files, may_exist, setting, stray_aof_file};
 use crate::base::time::{Deadline, Millis};
 use crate::database::command::{CommandError, args, snapshot};
 use crate::database::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
-use crate::database::keyspace::{ClusterSettings, LibraryChange};
+use crate::database::keyspace::{Caller, ClusterSettings, LibraryChange};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::scripts::functions::Libraries;
@@ -59,10 +59,9 @@ impl Engine {
             self.rewind_clock(start);
         }
         for _ in 0..EXPIRIES_AT_START_MAX {
-            if self.defers_expiry() || !self.replica.expire_one() {
+            if self.defers_expiry() || !self.expire_one() {
                 break;
             }
-            self.notify_of_changes(None);
             self.finish_command();
         }
         self.local.timer.request(self.replica.now);
@@ -94,18 +93,18 @@ impl Engine {
         };
         let extended = self.replica.state.map_deadlines(extended);
         let count = extended.len();
-        // Otherwise the holds would get the client of the last command.
-        (self.replica.recorder.author, self.replica.recorder.is_scripted) = (0, false);
         for (db, key, deadline) in extended {
-            // With this time, the handle also finds keys whose deadline has passed.
-            let mut keys = self.replica.state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN));
-            keys.set_deadline(&key, deadline);
-            keys.changed_by(&key, None, 1);
-            if self.journal.check_space(WriteClass::Update).is_ok() && self.check_entry_size(key.len()).is_ok() {
-                // If this is not logged, the next start extends the lease again.
-                args::log_words(&[b"PEXPIREAT", &key], deadline, |words| self.replica.recorder.log(db, words));
-            }
-            self.notify_of_changes(None);
+            self.change_data(Caller::SERVER, |engine| {
+                // With this time, the handle also finds keys whose deadline has passed.
+                let mut keys = engine.replica.state.db_handle(&mut engine.replica.recorder, db, Millis(i64::MIN));
+                keys.set_deadline(&key, deadline);
+                keys.changed_by(&key, None, 1);
+                if engine.journal.check_space(WriteClass::Update).is_ok() && engine.check_entry_size(key.len()).is_ok()
+                {
+                    // If this is not logged, the next start extends the lease again.
+                    args::log_words(&[b"PEXPIREAT", &key], deadline, |words| engine.replica.recorder.log(db, words));
+                }
+            });
             // Not `finish_command`: serving blocked clients would advance the time.
             self.finish_changes();
         }
@@ -122,7 +121,7 @@ impl Engine {
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
     pub(crate) fn reload_log(&mut self) -> Result<(), String> {
         // The log lacks the changes of the running transaction.
-        let is_incomplete = self.local.persistence.is_starting_log() || !self.replica.recorder.effects.is_empty();
+        let is_incomplete = self.local.persistence.is_starting_log() || !self.replica.recorder.entry.effects.is_empty();
         // A leader could lose its leadership while it reads the log, and would not notice that.
         let reads_log = self.journal.status().is_some() && self.replica.term() == 0;
         if !reads_log || is_incomplete || !self.journal.wait_until_durable() {

@@ -182,7 +182,7 @@ impl Storage<'_> {
     #[inline]
     pub(super) fn append(&mut self, entry: &Entry) -> Position {
         let (bytes, unlogged_bytes) =
-            (entry.effects.as_bytes().len(), std::mem::take(&mut self.replica.recorder.unlogged_bytes));
+            (entry.effects.as_bytes().len(), std::mem::take(&mut self.replica.recorder.entry.unlogged_bytes));
         self.journal.count_unlogged(unlogged_bytes);
         let at = self.journal.append(entry);
         self.replica.newest_entry = entry.at;

@@ -145,7 +145,7 @@ impl Storage<'_> {
             Some(snapshot) if snapshot.purpose == SnapshotKind::Image => self.image_cancelled(),
             Some(_) => {}
         }
-        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.garbage);
+        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.output.garbage);
     }
 
     /// Cancels the running snapshot, because it contains lost changes, and schedules it again.
@@ -181,7 +181,7 @@ impl Storage<'_> {
             while self.replica.state.capture_next(
                 KEYS_PER_BATCH,
                 &mut snapshot.captured,
-                &mut self.replica.recorder.garbage,
+                &mut self.replica.recorder.output.garbage,
             ) {}
             snapshot.more = false;
             snapshot.scanned_keys = snapshot.keys;
@@ -197,7 +197,7 @@ impl Storage<'_> {
             snapshot.more = self.replica.state.capture_next(
                 KEYS_PER_STEP,
                 &mut snapshot.captured,
-                &mut self.replica.recorder.garbage,
+                &mut self.replica.recorder.output.garbage,
             );
             snapshot.scanned_keys += snapshot.captured.len() - unsent;
             if self.replica.clock.now_us() - start_us > budget_us {
@@ -213,7 +213,7 @@ impl Storage<'_> {
             }
             Err(TryRecvError::Disconnected) => Err(io::Error::other("the thread ended without a result")),
         };
-        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.garbage);
+        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.output.garbage);
         let took_ms = self.replica.clock.now().since(snapshot.start);
         match snapshot.purpose {
             SnapshotKind::Image => self.image_save_ended(&outcome, took_ms),

@@ -9,7 +9,7 @@
 
 use super::memory::request_bytes;
 use crate::database::command::Flags;
-use crate::database::keyspace::{EvictionRule, EvictionScan, EvictionStep};
+use crate::database::keyspace::{Caller, EvictionRule, EvictionScan, EvictionStep};
 use crate::execution::engine::Engine;
 use crate::protocol::request::Argv;
 
@@ -231,14 +231,32 @@ impl Engine {
         let due_bytes = self.due_bytes();
         let extra_bytes =
             if due_bytes > 0 { (self.local.config.maxmemory_bytes >> 10).min(EXTRA_ROOM_BYTES) } else { 0 };
-        self.update_has_listeners();
+        let freed_bytes = self.change_data(Caller::SERVER, |engine| engine.evict_keys(due_bytes + extra_bytes));
 
+        let eviction = &mut self.local.quota.eviction;
+        let remaining_bytes = due_bytes.saturating_sub(freed_bytes);
+        eviction.is_due &= remaining_bytes > 0;
+        eviction.is_stalled &= remaining_bytes > 0;
+        eviction.backlog_bytes = eviction.backlog_bytes.min(remaining_bytes);
+        eviction.due_batches = if eviction.is_due { eviction.due_batches.saturating_sub(1) } else { 0 };
+
+        if freed_bytes > 0 {
+            let bytes = self.replica.recorder.entry.effects.as_bytes().len();
+            self.storage().throttle_cleanup(bytes);
+            self.finish_command();
+            self.defragment(freed_bytes as usize);
+        }
+        self.local.quota.eviction.is_due
+    }
+
+    /// Evicts keys until `wanted_bytes` are free, or until a batch has visited enough keys. Returns the freed bytes.
+    fn evict_keys(&mut self, wanted_bytes: u64) -> u64 {
         let (settings, eviction) = (self.local.config.private(), &mut self.local.quota.eviction);
         let needs_deadline = settings.eviction_policy.needs_deadline();
         let rule = EvictionRule { needs_deadline, cache_names: &settings.cache_names };
         let mut freed_bytes = 0;
         let mut visits = VISITS_PER_BATCH;
-        while eviction.is_due && freed_bytes < due_bytes + extra_bytes {
+        while eviction.is_due && freed_bytes < wanted_bytes {
             match self.replica.db_handle(0).evict_one(&mut eviction.scan, rule, &mut visits) {
                 EvictionStep::Freed(bytes) => {
                     freed_bytes += bytes as u64;
@@ -251,20 +269,6 @@ impl Engine {
                 }
             }
         }
-
-        let remaining_bytes = due_bytes.saturating_sub(freed_bytes);
-        eviction.is_due &= remaining_bytes > 0;
-        eviction.is_stalled &= remaining_bytes > 0;
-        eviction.backlog_bytes = eviction.backlog_bytes.min(remaining_bytes);
-        eviction.due_batches = if eviction.is_due { eviction.due_batches.saturating_sub(1) } else { 0 };
-
-        if freed_bytes > 0 {
-            let bytes = self.replica.recorder.effects.as_bytes().len();
-            self.storage().throttle_cleanup(bytes);
-            self.notify_of_changes(None);
-            self.finish_command();
-            self.defragment(freed_bytes as usize);
-        }
-        self.local.quota.eviction.is_due
+        freed_bytes
     }
 }

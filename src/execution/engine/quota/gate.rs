@@ -10,8 +10,7 @@ use crate::database::command::cost::{CostContext, DeclaredCost, cost_of};
 use crate::database::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
-use crate::execution::engine::commands::RegisteredCommand;
-use crate::execution::engine::commands::{blocking, blocking_stream};
+use crate::execution::engine::commands::{RegisteredCommand, blocking, blocking_stream};
 use crate::execution::engine::lock;
 use crate::lock::Certainty;
 use crate::lock::acquisition::{ScriptInput, Write};
@@ -70,7 +69,7 @@ pub(super) fn write_class(level: Level) -> WriteClass {
 
 /// The approximate size of the next journal entry after this request.
 pub(super) fn entry_bytes_with(replica: &Replica, argv: Argv<'_>) -> usize {
-    replica.recorder.effects.as_bytes().len() + Effects::bytes_of(argv)
+    replica.recorder.entry.effects.as_bytes().len() + Effects::bytes_of(argv)
 }
 
 pub(super) fn hash_of(value: impl Hash) -> u64 {
@@ -159,7 +158,7 @@ impl Gate<'_> {
     fn adds_data(&self, cost: Cost) -> bool {
         match cost.added {
             Added::Nothing => false,
-            Added::Attribute => !self.replica.recorder.has_removed_deadline,
+            Added::Attribute => !self.replica.recorder.entry.has_removed_deadline,
             Added::Arguments | Added::Unknown => true,
         }
     }
@@ -215,7 +214,7 @@ impl Gate<'_> {
 
     /// Notes the keys of a write that is about to run, so that the end of its request can charge their growth.
     pub(super) fn note_write(&mut self, request: Request<'_>, is_first: bool) {
-        let certainty = self.classify(request, self.replica.recorder.is_watched);
+        let certainty = self.classify(request, self.replica.recorder.caller().is_watched);
         for (at, _) in keys_with_access(request.row.spec, request.argv) {
             self.note_key(request.db, request.argv[at], certainty, is_first);
         }
@@ -352,7 +351,7 @@ impl Gate<'_> {
         let Some(run) = self.run.as_mut().filter(|run| run.is_charged && self.has_changed_data) else { return false };
         if bytes > ALLOWANCE_BYTES + run.moved_bytes {
             let grown_bytes = run.grown_bytes(Sizes { state: &self.replica.state, is_disk_short: true });
-            run.moved_bytes = self.replica.recorder.effects.as_bytes().len().saturating_sub(grown_bytes);
+            run.moved_bytes = self.replica.recorder.entry.effects.as_bytes().len().saturating_sub(grown_bytes);
         }
         bytes <= ALLOWANCE_BYTES + run.moved_bytes
     }
@@ -367,7 +366,7 @@ impl Gate<'_> {
         let start_bytes = *self.run.get_or_insert_default().start_bytes.get_or_insert(used_bytes);
         // The entry fills memory that is allocated already, and the journal copies it.
         let taken_bytes =
-            used_bytes.saturating_sub(start_bytes) + self.replica.recorder.effects.as_bytes().len() as u64;
+            used_bytes.saturating_sub(start_bytes) + self.replica.recorder.entry.effects.as_bytes().len() as u64;
         if taken_bytes > self.config.script_headroom_bytes() { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
@@ -408,7 +407,7 @@ impl Gate<'_> {
             // A snapshot repeats a key for its deadline.
             let keys = keys_with_access(request.row.spec, request.argv);
             let key_bytes = keys.iter().map(|(at, _)| request.argv[*at].len()).max().unwrap_or(0);
-            self.journal.check_growth(bytes + key_bytes + self.replica.recorder.unlogged_bytes)?;
+            self.journal.check_growth(bytes + key_bytes + self.replica.recorder.entry.unlogged_bytes)?;
         }
         Ok(self.journal.check_size(bytes)?)
     }

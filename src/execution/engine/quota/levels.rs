@@ -219,7 +219,7 @@ impl Engine {
     /// Counts a refused write of a script or transaction. Returns the error for the client.
     #[cold]
     pub(super) fn refuse_write(&mut self, request: Request<'_>, error: CommandError) -> CommandError {
-        let certainty = self.classify_for_report(request, self.replica.recorder.is_watched);
+        let certainty = self.classify_for_report(request, self.replica.recorder.caller().is_watched);
         let error = self.count_refused_write(certainty, request_bytes(request.argv), error);
         self.local.quota.run.get_or_insert_default().refusal = Some(error.clone());
         error

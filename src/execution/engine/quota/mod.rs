@@ -285,7 +285,7 @@ impl Engine {
             return Err(ENTRY_TOO_LARGE);
         }
         if bytes >= LARGE_ENTRY_BYTES {
-            self.journal.check_growth(bytes + self.replica.recorder.unlogged_bytes)?;
+            self.journal.check_growth(bytes + self.replica.recorder.entry.unlogged_bytes)?;
         }
         self.check_entry_size(bytes)
     }
@@ -334,7 +334,7 @@ impl Engine {
     /// Whether the running script or transaction has changed data. If so, no shortage refuses its later writes, so that
     /// it does not end after half of its changes.
     pub(super) fn has_changed_data(&self) -> bool {
-        self.replica.recorder.dirty != self.dirty_before
+        self.replica.recorder.dirty != self.dirty_before_request
     }
 
     /// Whether it is too late to refuse the running script or transaction because `maxmemory` is reached.

@@ -9,19 +9,12 @@ use crate::storage::replication::mistake::{Mistake, is_made};
 impl Engine {
     /// Ends a command, script or transaction that a client sent, and serves the clients that its changes unblock.
     #[inline]
-    pub(crate) fn finish_command(&mut self) {
+    pub(in crate::execution::engine) fn finish_command(&mut self) {
         self.finish_changes();
         if self.local.waiters.any_signalled() {
             self.serve_blocked_clients();
         }
         self.discard_garbage();
-    }
-
-    /// Frees large values on another thread.
-    pub(in crate::execution::engine) fn discard_garbage(&mut self) {
-        while let Some(garbage) = self.replica.recorder.garbage.pop() {
-            self.local.env.discard(garbage);
-        }
     }
 
     /// Appends the effects of a command to the journal and puts its messages into outboxes. A command that is served
@@ -31,10 +24,7 @@ impl Engine {
         if self.replica.state.sessions.is_release_due() {
             self.release_ended_locks();
         }
-        if !self.replica.recorder.lock_records.broken_holds.is_empty() {
-            self.repair_shared_holds();
-            self.notify_of_changes(None);
-        }
+        debug_assert!(self.replica.recorder.output.broken_holds.is_empty(), "no entry leaves half a shared hold");
         if self.local.waiters.locks().has_unwritten_places() {
             self.write_places();
         }
@@ -44,7 +34,7 @@ impl Engine {
         if self.replica.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
-        if !self.replica.recorder.lock_records.announcements.is_empty() {
+        if !self.replica.recorder.output.announcements.is_empty() {
             self.send_announcements();
         }
         #[cfg(test)]
@@ -55,7 +45,7 @@ impl Engine {
 
     /// Appends all effects since the last call as one entry.
     fn append_entry(&mut self) {
-        let expiries = std::mem::take(&mut self.replica.recorder.expiries);
+        let expiries = std::mem::take(&mut self.replica.recorder.entry.expiries);
         // A request runs at the time up to which all waiting clients were served, so `now` can go back a little. The
         // time of entries must not.
         let now = self.replica.now.max(self.replica.newest_entry);
@@ -95,12 +85,6 @@ impl Engine {
             self.deliver_messages(position);
         }
         position
-    }
-
-    /// Tells the recorder whether it must report changed keys. Must be called before keys can change or expire.
-    #[inline]
-    pub(in crate::execution::engine) fn update_has_listeners(&mut self) {
-        self.replica.recorder.has_listeners = self.local.has_listeners();
     }
 
     /// Applies `tracking-table-max-keys`.

@@ -1,8 +1,9 @@
 //! [`Turn`]: the requests of one connection that run while the engine is locked once.
 
+use crate::base::time::Clock;
 use crate::execution::engine::quota::LARGE_BYTES;
 use crate::execution::engine::{Engine, Flow};
-use crate::execution::session::Client;
+use crate::execution::session::{Client, SessionFlags};
 use crate::protocol::request::Argv;
 use crate::protocol::resp::ProtocolError;
 
@@ -33,10 +34,10 @@ impl<'a> Turn<'a> {
         self.0.protocol_error(client, error)
     }
 
-    /// See [`Engine::turn_us`].
+    /// The duration of the turn up to the end of its last command.
     #[inline]
     pub(crate) fn elapsed_us(&self) -> i64 {
-        self.0.turn_us()
+        self.0.turn.start_us.map_or(0, |start_us| self.0.turn.read_us - start_us)
     }
 
     /// See [`Engine::finish_turn`].
@@ -49,6 +50,87 @@ impl<'a> Turn<'a> {
 /// With a destructor, the borrow lasts until the turn is finished, and not only until its last use.
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        debug_assert!(self.0.turn_start_us.is_none() || std::thread::panicking(), "a turn ends with `finish`");
+        debug_assert!(!self.0.turn.is_running() || std::thread::panicking(), "a turn ends with `finish`");
+    }
+}
+
+/// The server time during a turn. One reading of the clock ends a command and begins the next one, which saves a system
+/// call for each request of a pipeline.
+#[derive(Default)]
+pub(in crate::execution::engine) struct TurnClock {
+    /// When the running turn began; `None` between two turns.
+    start_us: Option<i64>,
+    /// The last reading.
+    read_us: i64,
+    /// Whether that reading has ended a command of this turn, and no request has begun since then.
+    is_fresh: bool,
+}
+
+impl TurnClock {
+    #[inline]
+    pub(super) fn is_running(&self) -> bool {
+        self.start_us.is_some()
+    }
+
+    /// When the running command began.
+    #[inline]
+    pub(in crate::execution::engine) fn now_us(&self) -> i64 {
+        self.read_us
+    }
+
+    /// Reads the clock for the next command.
+    #[inline]
+    pub(in crate::execution::engine) fn read_clock(&mut self, clock: &Clock) -> i64 {
+        (self.read_us, self.is_fresh) = (clock.now_us(), true);
+        self.read_us
+    }
+}
+
+impl Engine {
+    /// Sets the time at which the next request runs. The first request begins a turn.
+    #[inline(always)]
+    pub(in crate::execution::engine) fn set_request_time(&mut self) {
+        let turn = &mut self.turn;
+        if !std::mem::take(&mut turn.is_fresh) {
+            turn.read_us = self.replica.clock.now_us();
+        }
+        turn.start_us.get_or_insert(turn.read_us);
+        self.replica.advance_to(turn.read_us);
+    }
+
+    /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first
+    /// request, so that no message of a later turn precedes them. Returns the length of the outbox, which the caller
+    /// must flush.
+    pub(crate) fn finish_turn(&mut self, client: &mut Client) -> usize {
+        (self.turn.start_us, self.turn.is_fresh) = (None, false);
+        if self.local.pause.is_transferring() && !self.journal.is_lost() {
+            // No request has run.
+            debug_assert!(client.reply.is_empty(), "the engine was locked between the turns");
+            return client.session.outbox.lock().len();
+        }
+        let now = self.replica.now;
+        if self.recover_if_lost() {
+            client.reply.clear();
+            client.session.set_flags(SessionFlags::KILLED);
+            return self.local.clients.end_turn(client, None, false, now);
+        }
+        if self.local.clients.tracking().has_broadcasts() {
+            client.ticket = client.ticket.max(self.broadcast());
+            let end = client.reply.len();
+            self.local.clients.end_request(&mut client.reply, end);
+        }
+        // The turn may have changed the name, and may be the last one.
+        self.identify_holder(&client.session);
+        client.session.activity.set(client.activity(now));
+        self.storage().throttle_client(client);
+        let ticket =
+            if client.reply.is_empty() { None } else { self.pending_ticket(std::mem::take(&mut client.ticket)) };
+        let must_log_in = self.must_log_in(client);
+        let outbox_bytes = self.local.clients.end_turn(client, ticket, must_log_in, now);
+        if self.local.atomics.limits_clients() {
+            client.session.account(&self.local.atomics.client_bytes);
+            self.evict_clients(Some(client.session.id));
+        }
+        outbox_bytes
     }
 }

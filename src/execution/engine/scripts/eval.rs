@@ -299,7 +299,7 @@ impl ServerContext<'_> {
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
         let input = ScriptInput { keys, args };
         let mut host = ScriptHost {
-            started_us: self.engine.read_us,
+            started_us: self.engine.turn.now_us(),
             read_only: read_only || no_writes,
             quota: ScriptQuota { name: name.as_bytes(), input, began_above_maxmemory, allows_oom, read_bytes: 0 },
             wrote: false,
@@ -438,7 +438,7 @@ impl ScriptHost<'_> {
     /// Lets the busy handler reply to other clients once the script has run longer than `busy-reply-threshold`.
     fn detect_slow_script(&mut self) {
         let threshold_ms = self.engine.local.config.busy_reply_threshold_ms as i64;
-        let elapsed_us = self.engine.read_us - self.started_us;
+        let elapsed_us = self.engine.turn.now_us() - self.started_us;
         if self.slow || threshold_ms == 0 || elapsed_us <= threshold_ms.saturating_mul(1000) {
             return;
         }
@@ -460,7 +460,7 @@ impl ScriptHost<'_> {
                 if self.slow {
                     self.engine.apply_deferred_changes();
                 }
-                self.engine.call_in_script(self.client, row, argv, sink);
+                self.engine.call(self.client, row, argv, Context::Script, sink);
                 self.detect_slow_script();
                 if row.is(Flags::READONLY) && !self.engine.local.clients.tracking().is_empty() {
                     // Redis 7.0 tracks only the keys of the request, and 7.2 only those that the script reads. A client
@@ -514,7 +514,7 @@ impl Host for ScriptHost<'_> {
         }
         // The time that Lua has used so far does not count for the next command. What it uses until then does: it is
         // short, and reading the clock once more for each command would take as long.
-        self.engine.read_us = self.engine.replica.clock.now_us();
+        self.engine.turn.read_clock(&self.engine.replica.clock);
         if self.slow {
             self.engine.apply_deferred_changes();
         }

@@ -44,9 +44,14 @@ impl Engine {
         self.replica.promote(1);
     }
 
+    pub(crate) fn forget_all_receipts(&mut self) {
+        self.forget_receipts(self.replica.state.receipts.count());
+        self.finish_command();
+    }
+
     /// Deletes one expired key as the timer does, but runs no other timer.
     pub(crate) fn expire_next(&mut self) -> bool {
         self.replica.read_clock();
-        self.replica.expire_one()
+        self.expire_one()
     }
 }

@@ -9,6 +9,7 @@ use super::Engine;
 use super::persistence::SLICE_US;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
+use crate::database::keyspace::Caller;
 use crate::database::replica::CLOCK_STEP_MS;
 use crate::storage::journal::WriteClass;
 
@@ -46,7 +47,6 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.end_expired_waits();
-        self.update_has_listeners();
         self.run_lock_timers();
         self.continue_log_start();
         self.snapshot_slice(SLICE_US);
@@ -64,10 +64,9 @@ impl Engine {
     pub(super) fn expire_due(&mut self, start_us: i64, budget_us: i64) -> bool {
         let mut expired: u32 = 0;
         let mut in_time = true;
-        while in_time && self.expires_keys() && self.replica.expire_one() {
-            let bytes = self.replica.recorder.effects.as_bytes().len();
+        while in_time && self.expires_keys() && self.expire_one() {
+            let bytes = self.replica.recorder.entry.effects.as_bytes().len();
             self.storage().throttle_cleanup(bytes);
-            self.notify_of_changes(None);
             // One entry for each key, so that a client that reads one key does not wait for the others.
             self.finish_command();
             expired += 1;
@@ -79,6 +78,11 @@ impl Engine {
             self.end_expiry(start_us);
         }
         in_time
+    }
+
+    /// Deletes one key whose deadline has passed; false if there is none.
+    pub(super) fn expire_one(&mut self) -> bool {
+        self.change_data(Caller::SERVER, |engine| engine.replica.expire_one())
     }
 
     /// Whether the timer deletes expired keys now.
@@ -132,7 +136,7 @@ impl Engine {
 
     /// The earliest time since the last call for which a command has requested [`Engine::run_timers`].
     pub(crate) fn take_next_wakeup(&mut self) -> Option<Millis> {
-        let next_wakeup = [self.local.timer.take_request(), self.replica.recorder.next_wakeup.take()];
+        let next_wakeup = [self.local.timer.take_request(), self.replica.recorder.output.next_wakeup.take()];
         next_wakeup.into_iter().flatten().min()
     }
 
@@ -179,8 +183,7 @@ impl Engine {
     fn free_unused_memory(&mut self) {
         self.local.clients.shrink_if_sparse();
         self.local.waiters.shrink_if_sparse();
-        self.replica.recorder.listened_keys = Vec::new();
-        self.replica.recorder.changes.shrink_if_sparse();
+        self.replica.recorder.output.changes.shrink_if_sparse();
         self.replica.recorder.observed_mut().events.shrink_if_sparse();
         if self.out_of_memory(&[]) {
             self.local.scripts.free_garbage();

@@ -204,11 +204,6 @@ impl Waiters {
         (&mut self.locks, |id| !self.by_client[&id].session.has(SessionFlags::KILLED))
     }
 
-    /// The database, the protocol and the request of a client whose wait is about to end.
-    pub(super) fn take_request(&mut self, id: ClientId) -> Option<(usize, bool, Owned)> {
-        self.by_client.get_mut(&id).map(|blocked| (blocked.db, blocked.resp3, std::mem::take(&mut blocked.request)))
-    }
-
     /// All waits for the next leader, oldest first. Those of LOCK have the order of their places, because the first one
     /// that runs again takes a lock that is free.
     pub(super) fn export(&self) -> Vec<HandedWait> {

@@ -10,6 +10,7 @@ use super::{ANY_STATE, Attempt, BlockedClient, Wait, WaitId, Waiters};
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::database::command::CommandError;
+use crate::database::keyspace::{Caller, DbHandle};
 use crate::execution::acl::AclRequest;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::request::permissions::client_refusal;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 impl ServerContext<'_> {
     /// Tries each key in order. If none can serve the request, blocks the client. Inside a script or transaction, which
     /// cannot block, writes the reply for a timeout instead.
-    pub(crate) fn serve_or_wait(&mut self, wait: Wait, out: &mut dyn Sink) -> ServerResult {
+    pub(in crate::execution::engine) fn serve_or_wait(&mut self, wait: Wait, out: &mut dyn Sink) -> ServerResult {
         if let Some(attempt) = wait.attempt {
             for key in &wait.keys {
                 if self.engine.attempt(self.client.db, self.args, attempt, key, out)? {
@@ -96,7 +97,7 @@ impl Engine {
         out: &mut dyn Sink,
     ) -> Result<bool, CommandError> {
         let dirty = self.replica.recorder.begin_command();
-        let served = attempt(&mut self.data_context(db, args, true, false), key, out);
+        let served = attempt(&mut self.data_context(db, args, true), key, out);
         debug_assert!(
             self.replica.recorder.is_recorded(dirty) || !self.replica.recorder.is_recording(),
             "a blocking command logs its effects itself"
@@ -106,23 +107,23 @@ impl Engine {
 
     /// Serves the clients that wait for changed keys, and then those that wait for keys changed by that, until no key
     /// can serve a client. If the disk is full, stops; [`Engine::tick`] tries again.
-    pub(crate) fn serve_blocked_clients(&mut self) {
+    pub(in crate::execution::engine) fn serve_blocked_clients(&mut self) {
         // A key that has expired while the command ran serves no client (Redis 7.0).
         self.replica.read_clock();
         self.local.clients.serve(Some(0));
-        while self.can_log(WriteClass::Release) {
-            if let Some((db, key)) = self.local.waiters.locks_mut().next_changed() {
-                self.serve_lock(db, &key);
-            } else if let Some((db, key)) = self.local.waiters.next_signalled() {
-                self.serve_queue(db, &key);
-            } else {
-                break;
+        self.change_data(Caller::SERVER, |engine| {
+            while engine.can_log(WriteClass::Release) {
+                if let Some((db, key)) = engine.local.waiters.locks_mut().next_changed() {
+                    engine.serve_lock(db, &key);
+                } else if let Some((db, key)) = engine.local.waiters.next_signalled() {
+                    engine.serve_queue(db, &key);
+                } else {
+                    break;
+                }
             }
-        }
-        self.announce_freed_locks();
-        self.local.publish_invitations();
-        // Expired keys may have been deleted meanwhile.
-        self.notify_of_changes(None);
+            engine.announce_freed_locks();
+            engine.local.publish_invitations();
+        });
         self.finish_changes();
         self.local.clients.serve(None);
         if self.replica.recorder.has_lock_events() {
@@ -144,61 +145,90 @@ impl Engine {
                 self.local.waiters.signal(db, key);
                 return;
             }
-            self.serve(id, db, key);
+            self.serve(id, key);
             after = order;
         }
     }
 
     /// Tries to serve a client from `key`. An error ends the wait too, for example if BLMOVE moves to a key of another
     /// type.
-    fn serve(&mut self, id: ClientId, db: usize, key: &[u8]) {
-        let Some(blocked) = self.local.waiters.by_client.get_mut(&id) else { return };
+    fn serve(&mut self, id: ClientId, key: &[u8]) {
+        let Some(blocked) = self.local.waiters.get(id) else { return };
         // A client that is being closed must not take an element.
         let Some(attempt) = blocked.attempt.filter(|_| !blocked.session.has(SessionFlags::KILLED)) else { return };
-        self.replica.recorder.author = id;
-        let mut reply = Vec::new();
-        let mut out = Encoder::new(&mut reply, blocked.resp3);
-        // Moved out, because the attempt borrows the engine.
-        let request = std::mem::take(&mut blocked.request);
-        let fits = self
-            .check_entry_size(request.memory_usage())
-            .and_then(|()| self.check_destination(db, &request.argv()))
-            .and_then(|()| self.check_deliveries(db, &request.argv(), key));
-        let outcome = fits.and_then(|()| self.attempt(db, &request.argv(), attempt, key, &mut out));
-        match outcome {
-            Ok(false) => {
-                if let Some(blocked) = self.local.waiters.by_client.get_mut(&id) {
-                    blocked.request = request;
-                }
-                return;
-            }
-            Ok(true) => {}
-            Err(error) => {
+        let request_bytes = blocked.request.memory_usage();
+        self.retry_blocked(id, |engine, db, argv, out| {
+            let fits = engine
+                .check_entry_size(request_bytes)
+                .and_then(|()| engine.check_destination(db, argv))
+                .and_then(|()| engine.check_deliveries(db, argv, key));
+            fits.and_then(|()| engine.attempt(db, argv, attempt, key, out)).unwrap_or_else(|error| {
                 let text = error.wire_text();
-                self.local.stats.error(&text);
-                if let Ok(row) = self.lookup(&request.argv()) {
-                    self.local.stats.calls[row.id].failed += 1;
+                engine.local.stats.error(&text);
+                if let Ok(row) = engine.lookup(argv) {
+                    engine.local.stats.calls[row.id].failed += 1;
                 }
                 out.error(&text);
-            }
-        }
-        self.end_wait_with_messages(id, &reply);
+                true
+            })
+        });
     }
 
-    /// Ends the wait of a client that was served: appends the effects to the journal, and sends the reply and all
-    /// messages that the changes cause.
-    pub(in crate::execution::engine) fn end_wait_with_messages(&mut self, id: ClientId, reply: &[u8]) {
-        let Some(blocked) = self.local.waiters.by_client.get(&id) else { return };
-        let (session, reply) = (Arc::clone(&blocked.session), if blocked.silent { &[] } else { reply });
-        let reply = self.late_reply(&session, reply, true);
-        self.local.clients.serve(Some(id));
-        self.notify_of_changes(Some(id));
+    /// Lets `attempt` run the request of a blocked client in its database. If that returns true, the wait ends: this
+    /// appends the effects to the journal, and sends the reply and all messages that the changes cause.
+    pub(in crate::execution::engine) fn retry_blocked(
+        &mut self,
+        id: ClientId,
+        attempt: impl FnOnce(&mut Self, usize, Argv<'_>, &mut dyn Sink) -> bool,
+    ) {
+        let Some(blocked) = self.local.waiters.by_client.get_mut(&id) else { return };
+        let BlockedClient { db, resp3, silent, .. } = *blocked;
+        let session = Arc::clone(&blocked.session);
+        // Moved out, because the attempt borrows the engine.
+        let request = std::mem::take(&mut blocked.request);
+
+        let caller = Caller { no_touch: session.has(SessionFlags::NO_TOUCH), ..Caller::client(id) };
+        let reply = self.change_data(caller, |engine| {
+            let mut reply = Vec::new();
+            attempt(engine, db, &request.argv(), &mut Encoder::new(&mut reply, resp3)).then(|| {
+                // The messages about the changes surround the reply, as for a command that has not waited.
+                engine.local.clients.serve(Some(id));
+                engine.late_reply(&session, if silent { Vec::new() } else { reply }, true)
+            })
+        });
+        let Some(reply) = reply else {
+            if let Some(blocked) = self.local.waiters.by_client.get_mut(&id) {
+                blocked.request = request;
+            }
+            return;
+        };
+
         self.finish_changes();
         let ticket = self.replica.recorder.ticket();
         let served = self.local.clients.serve(Some(0));
         self.send_to_blocked_client(&session, &served.before_reply, ticket);
         self.end_wait(id, &reply, ticket);
         self.send_to_blocked_client(&session, &served.after_reply, ticket);
+    }
+
+    /// Ends a command that has blocked its client without a place in a queue, as MIGRATE does. `work` changes the keys
+    /// of `db`, and returns the reply. The caller must wake the session.
+    pub(crate) fn complete_command(
+        &mut self,
+        session: &Session,
+        db: usize,
+        work: impl FnOnce(DbHandle<'_>) -> Vec<u8>,
+    ) {
+        let reply = self.change_data(Caller::client(session.id), |engine| {
+            let reply = work(engine.replica.db_handle(db));
+            engine.late_reply(session, reply, true)
+        });
+        self.finish_command();
+        if !reply.is_empty() {
+            let ticket = self.pending_ticket(self.replica.recorder.ticket());
+            session.outbox.lock().push_raw(&reply, ticket);
+        }
+        session.clear_flags(SessionFlags::BLOCKED);
     }
 
     /// Sends output that waits for `ticket`.
@@ -248,7 +278,7 @@ impl Engine {
             write(blocked, &mut Encoder::new(&mut reply, blocked.resp3));
         }
         let (session, seen) = (Arc::clone(&blocked.session), blocked.seen);
-        let reply = self.late_reply(&session, &reply, false);
+        let reply = self.late_reply(&session, reply, false);
         self.end_wait(id, &reply, seen);
     }
 
@@ -272,7 +302,7 @@ impl Engine {
     }
 
     /// Sends the replies of all waits that have timed out, and ends the pauses that have timed out.
-    pub(crate) fn end_expired_waits(&mut self) {
+    pub(in crate::execution::engine) fn end_expired_waits(&mut self) {
         while let Some(&(at, id)) = self.local.waiters.timeouts.first() {
             if at > self.replica.now {
                 break;
@@ -349,7 +379,7 @@ impl Engine {
     }
 
     /// The next time when a wait, CLIENT PAUSE or the delay of a drain times out.
-    pub(crate) fn next_wait_timeout(&self) -> Option<Millis> {
+    pub(in crate::execution::engine) fn next_wait_timeout(&self) -> Option<Millis> {
         [self.local.waiters.next_timeout(), self.local.pause.until(), self.local.drains.next_timer()]
             .into_iter()
             .flatten()

@@ -22,19 +22,18 @@ pub(super) const LOAD: ServerCommand = ServerCommand::engine(
 );
 
 fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let config = &cx.engine.local.config;
+    let config = cx.engine.config();
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
-    let users = read_acl_file(config, &cx.engine.local.permissions.users)
-        .map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
+    let users = read_acl_file(config, cx.engine.users()).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
     cx.engine.check_users(&users)?;
     // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
     let mut to_close = cx.engine.open_sessions();
     to_close.retain(|session| {
         let Some(name) = session.info.lock().user.clone() else { return false };
         let is_enabled = users.find(&name).is_some_and(|user| user.is_enabled());
-        !(is_enabled && cx.engine.replica.state.sessions.is_holder(session.id))
+        !(is_enabled && cx.engine.state().sessions.is_holder(session.id))
     });
     let mut flow = cx.close_sessions(&to_close);
     if cx.replace_users(users) == Flow::Close {
@@ -56,11 +55,11 @@ pub(super) const SAVE: ServerCommand = ServerCommand::engine(
 );
 
 fn save(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let config = &cx.engine.local.config;
+    let config = cx.engine.config();
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
-    config.write_acl_file(&cx.engine.local.permissions.users.lines_for_file()).map_err(|why| {
+    config.write_acl_file(&cx.engine.users().lines_for_file()).map_err(|why| {
         tracing::warn!("ACL SAVE failed: {why}");
         CommandError::Text(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",

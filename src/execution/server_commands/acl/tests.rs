@@ -373,7 +373,7 @@ fn commands_that_compare_the_value_need_the_right_to_read() {
 fn script_can_check_a_request_with_too_few_arguments() {
     let mut stage = Stage::new();
     stage.play("A: ACL SETUSER u on nopass +@all ~key resetchannels &channel\nA= +OK\nB: AUTH u x\nB= +OK");
-    let commands = stage.engine.local.commands;
+    let commands = stage.engine.commands();
     for name in (0..commands.count()).map(|id| commands.name(id).replace('|', " ")) {
         for arguments in 0..7 {
             let request = name.clone() + &" 2".repeat(arguments);

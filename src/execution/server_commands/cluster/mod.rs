@@ -34,21 +34,21 @@ pub(super) struct ClusterMode {
 
 /// Makes CLUSTER describe the shard that `describe` returns, instead of a single server.
 pub(crate) fn describe_shard_with(engine: &mut Engine, describe: impl Fn() -> Option<Shard> + Send + 'static) {
-    engine.local.observer::<ClusterMode>().describe = Some(Box::new(describe));
+    engine.observer::<ClusterMode>().describe = Some(Box::new(describe));
 }
 
 /// Makes `INFO nodes` describe the cluster that `status` returns, instead of a single server.
 pub(crate) fn describe_nodes_with(engine: &mut Engine, status: impl Fn() -> ClusterStatus + Send + 'static) {
-    engine.local.observer::<ClusterMode>().status = Some(Box::new(status));
+    engine.observer::<ClusterMode>().status = Some(Box::new(status));
 }
 
 pub(super) fn status(engine: &mut Engine) -> ClusterStatus {
-    let of_cluster = engine.local.observer::<ClusterMode>().status.as_ref().map(|status| status());
+    let of_cluster = engine.observer::<ClusterMode>().status.as_ref().map(|status| status());
     of_cluster.unwrap_or_else(ClusterStatus::of_single_server).with_own(own_status(engine))
 }
 
 pub(crate) fn own_status(engine: &mut Engine) -> OwnStatus {
-    let certificate = engine.local.atomics.certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s });
+    let certificate = engine.atomics().certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s });
     let mut warnings = engine.quota_warnings();
     warnings.extend(engine.password_warning().map(str::to_owned));
     OwnStatus { certificate, source: source_status(engine), warnings }
@@ -246,16 +246,16 @@ fn accept(_: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 /// Only administrators send these subcommands, so the error can name the port on which CLUSTER manages the members.
 fn refuse(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
-    let why = match cx.engine.local.atomics.is_cluster_enabled() {
+    let why = match cx.engine.atomics().is_cluster_enabled() {
         true => "ERR holdfast has one shard with all slots, and does not support this command",
         false => DISABLED,
     };
-    Err(match cx.engine.local.config.sentinel_port() {
+    Err(match cx.engine.config().sentinel_port() {
         0 => CommandError::Text(why),
         port => CommandError::Owned(format!("{why}. Administrators send CLUSTER to the Sentinel port, {port}")),
     })
 }
 
 fn check_enabled(cx: &ServerContext<'_>) -> Result<(), CommandError> {
-    if cx.engine.local.atomics.is_cluster_enabled() { Ok(()) } else { Err(CommandError::Text(DISABLED)) }
+    if cx.engine.atomics().is_cluster_enabled() { Ok(()) } else { Err(CommandError::Text(DISABLED)) }
 }

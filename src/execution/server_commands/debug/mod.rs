@@ -5,11 +5,11 @@ mod protocol;
 
 use super::config;
 use crate::base::number;
-use crate::base::time::Millis;
 use crate::data_types::value::{StringValue, Value};
 use crate::database::command::{CommandError, Flags, Group, Spec, args};
-use crate::database::keyspace::{ExpiredKeys, NewDeadline};
-use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, random_hex_id};
+use crate::database::keyspace::{Caller, NewDeadline};
+use crate::execution::engine::commands::operations::DebugSwitch;
+use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Sink, one_line};
 
 pub(super) const COMMANDS: &[ServerCommand] = &[DEBUG];
@@ -72,12 +72,11 @@ fn debug(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     match (word.as_str(), &cx.args[2..]) {
         ("help", []) => reply_help(out),
         ("object", [key]) => cx.reply_object(key, out)?,
-        ("digest", []) => out.status(&digest::of_state(&cx.engine.replica.state)),
+        ("digest", []) => out.status(&digest::of_state(cx.engine.state())),
         ("digest-value", keys @ [_, ..]) => {
             out.array(keys.len());
             for key in keys {
-                let keys = cx.engine.replica.db_handle(cx.client.db);
-                out.status(&digest::of_key(keys, key));
+                out.status(&digest::of_key(cx.keys(), key));
             }
         }
         ("protocol", [kind]) => protocol::reply_example(kind, out)?,
@@ -101,11 +100,7 @@ fn debug(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// DEBUG DIGEST on the Sentinel port: a digest of everything that the nodes of a cluster share. Nodes that have applied
 /// the same entries have the same digest.
 pub(crate) fn digest_of_node(engine: &Engine) -> String {
-    digest::of_shared_state(&engine.replica.state)
-}
-
-fn is_on(word: &[u8]) -> bool {
-    number::parse_int(word).unwrap_or(0) != 0
+    digest::of_shared_state(engine.state())
 }
 
 fn reply_help(out: &mut dyn Sink) {
@@ -120,21 +115,16 @@ fn reply_help(out: &mut dyn Sink) {
 impl ServerContext<'_> {
     /// Runs a subcommand whose reply is OK; false if `word` names none.
     fn run_action(&mut self, word: &str) -> Result<bool, CommandError> {
-        let local = &mut self.engine.local;
         match (word, &self.args[2..]) {
             ("sleep", [seconds]) => {
                 // Redis 7.0 reads an invalid number as 0.
                 let seconds = number::parse_double(seconds).unwrap_or(0.0);
-                self.engine.replica.clock.sleep_us((seconds * 1e6) as i64);
+                self.engine.clock().sleep_us((seconds * 1e6) as i64);
             }
-            ("set-active-expire", [on]) => {
-                local.debug.active_expire = is_on(on);
-                // The timer deletes the keys that have expired while it was off.
-                local.timer.request(self.engine.replica.now);
-            }
-            ("set-disable-deny-scripts", [on]) => local.debug.scripts_call_all = is_on(on),
-            ("pause-cron", [on]) => local.debug.tick_paused = is_on(on),
-            ("change-repl-id", []) => local.identity.replid = random_hex_id(&mut local.random),
+            ("set-active-expire", [on]) => self.switch(DebugSwitch::ActiveExpire, on),
+            ("set-disable-deny-scripts", [on]) => self.switch(DebugSwitch::ScriptsCallAll, on),
+            ("pause-cron", [on]) => self.switch(DebugSwitch::PauseTick, on),
+            ("change-repl-id", []) => self.engine.change_replication_id(),
             ("log", [text]) => tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(text)),
             ("quicklist-packed-threshold", [_]) => {}
             ("replybuffer", [what, value]) if args::is(what, "PEAK-RESET-TIME") => {
@@ -147,15 +137,19 @@ impl ServerContext<'_> {
             ("reload", options) => self.engine.reload_image(options)?,
             ("loadaof", []) => {
                 self.engine.reload_log().map_err(|error| CommandError::Owned(format!("ERR {error}")))?;
-                self.engine.local.clients.invalidate_all();
+                self.engine.invalidate_client_caches();
             }
             _ => return Ok(false),
         }
         Ok(true)
     }
 
+    fn switch(&mut self, switch: DebugSwitch, word: &[u8]) {
+        self.engine.set_debug_switch(switch, number::parse_int(word).unwrap_or(0) != 0);
+    }
+
     fn expect_encoding(&mut self, key: &[u8], encoding: &str, otherwise: &'static str) -> Result<(), CommandError> {
-        let mut keys = self.engine.replica.db_handle(self.client.db);
+        let mut keys = self.keys();
         if !keys.exists(key) {
             return Err(CommandError::NoSuchKey);
         }
@@ -165,10 +159,9 @@ impl ServerContext<'_> {
 
     /// `serializedlength` is the size in memory, as values have no serialized form.
     fn reply_object(&mut self, key: &[u8], out: &mut dyn Sink) -> Result<(), CommandError> {
-        let now = self.engine.replica.now;
-        // The start of time as `now` finds keys past their deadline too, until they are deleted (Redis 7.0).
-        let mut keys =
-            self.engine.replica.state.db_handle(&mut self.engine.replica.recorder, self.client.db, Millis(i64::MIN));
+        let (now, listpack_max) = (self.engine.now(), self.engine.config().list_max_listpack_size);
+        // As in Redis 7.0.
+        let mut keys = self.keys_with_expired();
         let idle_s = keys.idle_seconds(key, now).ok_or(CommandError::NoSuchKey)?;
         let value = keys.peek(key).ok_or(CommandError::NoSuchKey)?;
         let mut line = format!(
@@ -179,9 +172,8 @@ impl ServerContext<'_> {
         );
         if let Value::List(list) = value {
             line.push_str(&format!(
-                " ql_nodes:1 ql_avg_node:{}.00 ql_listpack_max:{} ql_compressed:0 ql_uncompressed_size:{}",
+                " ql_nodes:1 ql_avg_node:{}.00 ql_listpack_max:{listpack_max} ql_compressed:0 ql_uncompressed_size:{}",
                 list.len(),
-                self.engine.local.config.list_max_listpack_size,
                 list.memory_usage()
             ));
         }
@@ -194,30 +186,30 @@ impl ServerContext<'_> {
         let count = args::count(self.args[2])?;
         let prefix = self.args.get(3).copied().unwrap_or(b"key");
         let size = self.args.get(4).map(|size| args::count(size)).transpose()?;
-        // DEBUG does not have the flag WRITE, so it also runs during a pause.
-        self.engine.replica.recorder.expired_keys = ExpiredKeys::Delete;
-        let mut keys = self.engine.replica.db_handle(self.client.db);
-        for n in 0..count {
-            let key = [prefix, b":", n.to_string().as_bytes()].concat();
-            if keys.exists(&key) {
-                continue;
+        // DEBUG does not have the flag WRITE, so its own caller would keep expired keys during a pause.
+        self.engine.change_keys(Caller::client(self.client.session.id), self.client.db, |mut keys| {
+            for n in 0..count {
+                let key = [prefix, b":", n.to_string().as_bytes()].concat();
+                if keys.exists(&key) {
+                    continue;
+                }
+                let mut value = format!("value:{n}").into_bytes();
+                if let Some(size) = size.filter(|size| *size > 0) {
+                    value.resize(size, 0);
+                }
+                keys.log(&[b"SET", &key, &value]);
+                keys.put(&key, Value::String(StringValue::new(&value)), NewDeadline::None);
+                keys.changed_by(&key, None, 1);
             }
-            let mut value = format!("value:{n}").into_bytes();
-            if let Some(size) = size.filter(|size| *size > 0) {
-                value.resize(size, 0);
-            }
-            keys.log(&[b"SET", &key, &value]);
-            keys.put(&key, Value::String(StringValue::new(&value)), NewDeadline::None);
-            keys.changed_by(&key, None, 1);
-        }
+        });
         out.status("OK");
         Ok(())
     }
 
     fn reply_table_sizes(&mut self, index: &[u8], out: &mut dyn Sink) -> Result<(), CommandError> {
         let index = args::int(index)?;
-        let index = usize::try_from(index).ok().filter(|index| *index < self.engine.replica.state.databases());
-        let db = self.engine.replica.state.db(index.ok_or(CommandError::Text("ERR Out of range database"))?);
+        let index = usize::try_from(index).ok().filter(|index| *index < self.engine.state().databases());
+        let db = self.engine.state().db(index.ok_or(CommandError::Text("ERR Out of range database"))?);
         let mut text = String::new();
         for (title, name, len) in
             [("Dictionary HT", "main hash table", db.len()), ("Expires HT", "timer wheel", db.volatile())]

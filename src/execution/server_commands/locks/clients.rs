@@ -52,14 +52,15 @@ impl ClientLabels {
     /// The client whose id ends in these [`CLIENT_BITS`], which [`LeaseInfo`](crate::database::keyspace::LeaseInfo)
     /// stores; the newest one of several. `None` if it is unknown.
     pub(super) fn find(&self, engine: &Engine, id_bits: u64) -> Option<ClientLabel> {
-        let newest = self.newest.max(engine.replica.recorder.author).max(engine.local.clients.running());
-        let ids = (0..=newest >> CLIENT_BITS).rev().map(|high| high << CLIENT_BITS | id_bits);
+        let newest = self.newest.max(engine.clients().running());
+        // Clients with greater ids are still connected, so they are too few to fill another range of ids.
+        let ids = (0..=(newest >> CLIENT_BITS) + 1).rev().map(|high| high << CLIENT_BITS | id_bits);
         ids.filter(|id| *id != 0).find_map(|id| self.get(engine, id))
     }
 
     /// The client with this id; `None` if it is unknown.
     pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
-        let connected = engine.local.clients.sessions().get(&id).map(|session| label_of(&session));
+        let connected = engine.clients().sessions().get(&id).map(|session| label_of(&session));
         connected.or_else(|| self.disconnected.get(&id).cloned())
     }
 }

@@ -15,8 +15,7 @@ use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
-use crate::lock::{Certainty, Shape};
-use crate::lock::{is_revoked, quoted};
+use crate::lock::{Certainty, Shape, is_revoked, quoted};
 
 /// The name of the connections on which the page releases locks. Each release on such a connection is forced.
 pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
@@ -111,7 +110,7 @@ impl LockMonitor {
             // The hold has got its entry when it was revoked.
             return;
         }
-        let is_awaited = || engine.replica.recorder.observed().attempts.of(hold.db, key).next().is_some();
+        let is_awaited = || engine.lock_observation().attempts.of(hold.db, key).next().is_some();
         let note = match stored {
             // The reader gets its entry when its hold key ends. But an operator must find the intervention.
             Stored::SharedLock if outcome != Outcome::Forced => return,
@@ -122,13 +121,13 @@ impl LockMonitor {
 
         let entry = NewEntry { key, owner, hold, note, outcome };
         let participants = (!entry.is_routine()).then(|| Box::new(Participants::of(&hold, engine, &self.clients)));
-        engine.replica.recorder.observed_mut().outcome_decided(entry, participants);
+        engine.diagnose_locks().observation.outcome_decided(entry, participants);
     }
 
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
     /// purpose.
     fn note_slow_ending(&self, engine: &mut Engine, ending: &Ending<'_>) {
-        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.observed().slow_ms);
+        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.lock_observation().slow_ms);
         let is_confirmed = ending.end == HoldEnd::Released || ending.details.note.is_none_or(|note| !note.is_promoted);
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
@@ -151,13 +150,13 @@ impl LockMonitor {
             slow.log_expiry(hold.ended);
         }
         if is_slow {
-            engine.replica.recorder.observed_mut().slow_ended(slow, hold.ended);
+            engine.diagnose_locks().observation.slow_ended(slow, hold.ended);
         }
     }
 
     /// Reports the holders that have returned with `call`.
     pub(super) fn report_late_holders(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
-        for ((db, key), late) in std::mem::take(&mut engine.replica.recorder.observed_mut().late_holders) {
+        for ((db, key), late) in std::mem::take(&mut engine.diagnose_locks().observation.late_holders) {
             let caller = call.and_then(|call| self.clients.get(engine, call.client.session.id));
             if caller.as_ref().is_some_and(is_operator) {
                 continue;
@@ -167,11 +166,11 @@ impl LockMonitor {
 
             let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
             let is_declared = self.names.classify(&key, shape) == Certainty::Certain;
-            let evidence = Evidence::of(is_declared, engine.replica.recorder.locks.learned.usage(&key));
+            let evidence = Evidence::of(is_declared, engine.known_locks().learned.usage(&key));
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, evidence, &engine.replica.watchdog);
-            engine.replica.recorder.observed_mut().late_holder_confirmed(db, &key, report);
+            report.log(&key, evidence, engine.watchdog_rules());
+            engine.diagnose_locks().observation.late_holder_confirmed(db, &key, report);
         }
     }
 
@@ -197,7 +196,7 @@ fn report_intervention(engine: &mut Engine, what: &str, ending: &Ending<'_>, cal
     }
 
     if evidence.is_certain() && !is_revoked(ending.owner) {
-        engine.replica.recorder.observed_mut().hold_forced(ending.key, ending.details.hold.ended);
+        engine.diagnose_locks().observation.hold_forced(ending.key, ending.details.hold.ended);
     }
 
     let seconds = ending.details.hold.held_ms as f64 / 1000.0;

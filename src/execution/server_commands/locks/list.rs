@@ -97,7 +97,7 @@ impl ListRequest {
         let rows = Reply::Array(std::mem::take(&mut done.rows));
         let found = if self.options.with_totals { with_totals(engine, done.waiters, rows) } else { rows };
         let Selection::Page(_) = self.options.selection else { return Some(found) };
-        let next = done.next_page.map(|next| next.to_text(engine.replica.term()));
+        let next = done.next_page.map(|next| next.to_text(engine.term()));
         Some(Reply::Array(vec![text(next.as_deref().unwrap_or(NO_CURSOR)), found]))
     }
 
@@ -139,12 +139,12 @@ impl Scan {
                 self.found.offer(rank, lock.db, lock.key);
             }
         };
-        count > 0 && view.engine.replica.state.scan_locks(&mut self.cursor, count, options.with_nx, visit)
+        count > 0 && view.engine.state().scan_locks(&mut self.cursor, count, options.with_nx, visit)
     }
 
     /// Ends the scan, which cannot find the missing keys and the data for which owners wait.
     fn add_awaited(&mut self, view: LockView<'_>, options: &ListOptions) -> Rows {
-        let (state, shows_owner) = (&view.engine.replica.state, options.readable.owner_filter(view.engine));
+        let (state, shows_owner) = (view.engine.state(), options.readable.owner_filter(view.engine));
         let mut awaited: Vec<_> = view.awaited().collect();
         let waiters = awaited.iter().map(|(_, waiters)| *waiters).sum();
 

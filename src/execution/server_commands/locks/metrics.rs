@@ -43,22 +43,21 @@ pub(crate) struct LockMetrics {
 /// Reads all values. O(number of waiters).
 pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
     let waiters = with_monitor(engine, |engine, monitor| monitor.count_waiters(engine));
-    let (locks, journal) = (&engine.replica.recorder.observed().totals, &engine.journal);
-    let (last, status) = (journal.last(), journal.status());
+    let (locks, last, status) = (&engine.lock_observation().totals, engine.last_position(), engine.journal_status());
     LockMetrics {
-        locks: engine.replica.state.lock_count(),
+        locks: engine.state().lock_count(),
         waiters,
         taken: locks.taken,
         refused: locks.refused,
         expired: locks.expired,
         waits: locks.waits,
         holds: locks.holds,
-        expiry_lag: engine.replica.recorder.stats.expiry_lag,
-        slow_ms: engine.local.config.lock_log_slower_than_ms,
+        expiry_lag: engine.keyspace_stats().expiry_lag,
+        slow_ms: engine.config().lock_log_slower_than_ms,
         syncs: status.as_ref().map_or(0, |status| status.syncs),
         sync_us: status.as_ref().map_or(0, |status| status.sync_us),
         lag: last.index.saturating_sub(engine.committed().index),
-        leader: engine.replica.leads(),
+        leader: engine.has_leader_role(),
     }
 }
 
@@ -71,18 +70,19 @@ impl LockMonitor {
 /// The reply of a subcommand with the option WITHTOTALS.
 pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Reply {
     map(vec![
-        ("locks", Reply::Int(engine.replica.state.lock_count() as i64)),
+        ("locks", Reply::Int(engine.state().lock_count() as i64)),
         ("waiters", Reply::Int(waiters as i64)),
-        ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
+        ("slow-ms", engine.config().lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
         ("found", found),
     ])
 }
 
 /// The counters of each label.
 pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
-    engine.replica.recorder.observed_mut().totals_by_label(engine.replica.now)
+    let now = engine.now();
+    engine.diagnose_locks().observation.totals_by_label(now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
-    engine.replica.recorder.observed().deadlock_counts(engine.leads())
+    engine.lock_observation().deadlock_counts(engine.leads())
 }

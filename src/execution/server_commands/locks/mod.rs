@@ -149,10 +149,10 @@ fn count(arg: &[u8]) -> Result<usize, CommandError> {
 
 /// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
 fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockMonitor) -> T) -> T {
-    engine.replica.state.judge_new_keys(&engine.replica.recorder.locks.names);
-    let mut monitor = std::mem::take(engine.local.observer::<LockMonitor>());
+    engine.judge_new_keys();
+    let mut monitor = std::mem::take(engine.observer::<LockMonitor>());
     let outcome = run(engine, &mut monitor);
-    *engine.local.observer::<LockMonitor>() = monitor;
+    *engine.observer::<LockMonitor>() = monitor;
     outcome
 }
 
@@ -164,7 +164,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         let mut value = || words.next().ok_or(CommandError::Syntax);
         match word {
             _ if is(word, "cursor") && order.is_none() => {
-                page = Some(Selection::Page(ListCursor::parse(value()?, cx.engine.replica.term())?));
+                page = Some(Selection::Page(ListCursor::parse(value()?, cx.engine.term())?));
             }
             _ if is(word, "by") && page.is_none() => match value()? {
                 name if is(name, "age") => order = Some(Selection::Oldest),
@@ -179,10 +179,10 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     options.selection = page.or(order).unwrap_or_default();
     // The reply depends on all keys.
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let mut request = ListRequest::new(options, max_count);
     // Only one request at a time collects keys, however many clients wait.
-    let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
+    let is_first = cx.engine.observer::<LockMonitor>().list_requests.is_empty();
     let advance = |engine: &mut Engine, monitor: &mut LockMonitor| {
         (is_first && monitor.finish_recheck(engine)).then(|| request.advance(engine, monitor))?
     };
@@ -191,23 +191,23 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Ok(Flow::Next);
     }
     request.wait = cx.wait_for_reply(Reply::Array(Vec::new()));
-    let now = cx.engine.replica.now;
-    cx.engine.local.observer::<LockMonitor>().add_list_request(request, now);
-    cx.engine.local.timer.request(now);
+    let now = cx.engine.now();
+    cx.engine.observer::<LockMonitor>().add_list_request(request, now);
+    cx.engine.request_timer(now);
     Ok(Flow::Blocked)
 }
 
 fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
+    let (db, key) = (cx.client.db, cx.args[2]);
     let skipped = match cx.args[3..] {
         [] => 0,
         [word, count] if is(word, "from") => args::count(count)?,
         _ => return Err(CommandError::Syntax),
     };
-    cx.engine.replica.db_handle(db).depend_on(key);
+    cx.keys().depend_on(key);
     let report = with_monitor(cx.engine, |engine, monitor| {
         // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
-        engine.replica.state.recheck_lock(db, key, &engine.replica.recorder, now);
+        engine.recheck_lock(db, key);
         monitor.identify_holds(engine, db, key, skipped);
 
         // The key is an argument, so the user may read it.
@@ -229,7 +229,7 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             _ => search.set(word, value()?)?,
         }
     }
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
         let found = slow_reply::reply(monitor.view(engine), max_count, &search, redacts, readable.owner_filter(engine));
@@ -250,7 +250,7 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             _ => search.set(word, value()?)?,
         }
     }
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|history");
     let reply = with_monitor(cx.engine, |engine, monitor| {
         history::reply(engine, &monitor.clients, max_count, &search, only_overlaps, readable.filter(engine))
@@ -265,7 +265,7 @@ fn deadlocks(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         [word, value] if is(word, "count") => count(value)?,
         _ => return Err(CommandError::Syntax),
     };
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|deadlocks");
     deadlocks::reply(cx.engine, max_count, readable.filter(cx.engine)).replay(out);
     Ok(Flow::Next)

@@ -51,9 +51,9 @@ pub(in crate::execution::server_commands) struct LockMonitor {
 
 /// Repeats `step` until it returns false, at most for one slice of time. Returns true if the scan is complete.
 pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, usize) -> bool) -> bool {
-    let start_us = engine.replica.clock.now_us();
+    let start_us = engine.clock().now_us();
     while step(engine, HANDLES_PER_CLOCK_READ) {
-        if engine.replica.clock.now_us() - start_us > SLICE_US {
+        if engine.clock().now_us() - start_us > SLICE_US {
             return false;
         }
     }
@@ -67,12 +67,12 @@ impl LockMonitor {
 
     /// Gives an identity to each hold that LOCKS GET is about to show.
     pub(super) fn identify_holds(&mut self, engine: &mut Engine, db: usize, key: &[u8], skipped: usize) {
-        let state = &mut engine.replica.state;
-        let holds = state.read_lock(db, key, engine.replica.now).into_iter().flat_map(|it| listed_holds(it, skipped));
+        let holds =
+            engine.state().read_lock(db, key, engine.now()).into_iter().flat_map(|it| listed_holds(it, skipped));
         let holds: Vec<_> = holds.map(|hold| (hold.item.key.to_vec(), hold.owner.into_owned())).collect();
         for (lease_key, owner) in holds {
             self.last_identity += 1;
-            state.identify(db, &lease_key, &owner, self.last_identity);
+            engine.identify_hold(db, &lease_key, &owner, self.last_identity);
         }
     }
 
@@ -91,10 +91,8 @@ impl LockMonitor {
     /// after `lock-names` or the verdict on a name has changed, and once a day.
     fn continue_recheck(&mut self, engine: &mut Engine) -> bool {
         let cursor = self.recheck.get_or_insert_default();
-        let now = engine.replica.now;
-        let done = scan_slice(engine, |engine, count| {
-            engine.replica.state.recheck_locks(cursor, count, &engine.replica.recorder, now)
-        });
+        let now = engine.now();
+        let done = scan_slice(engine, |engine, count| engine.recheck_locks(cursor, count));
         self.recheck_pause_end = Millis(self.recheck_pause_end.max(now).0 + RECHECK_PAUSE_MS_PER_SLICE);
         if done {
             // A lock that it has found may be slow already.
@@ -108,7 +106,7 @@ impl LockMonitor {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
-        for KeyEvent { key, owner, what } in &std::mem::take(&mut engine.replica.recorder.observed_mut().events) {
+        for KeyEvent { key, owner, what } in &std::mem::take(&mut engine.diagnose_locks().observation.events) {
             match *what {
                 LockEvent::Refused { db } => {
                     engine.expect_long_wait();
@@ -119,7 +117,7 @@ impl Observer for LockMonitor {
                 LockEvent::Taken { db } => self.taken(engine, db, key),
                 LockEvent::Joined { db } => self.taken_by(engine, (db, key, owner), key),
                 LockEvent::Ended(end, details) => {
-                    engine.replica.recorder.observed_mut().attempts.hold_ended(key);
+                    engine.diagnose_locks().observation.attempts.hold_ended(key);
                     self.hold_ended(engine, Ending { key, owner, end, details }, call);
                 }
                 LockEvent::Flushed { db, count } => self.locks_flushed(engine, db, count, call),
@@ -129,9 +127,9 @@ impl Observer for LockMonitor {
     }
 
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
-        if let Some(attempts) = engine.replica.recorder.observed_mut().attempts.remove(db, key, owner) {
-            let now = engine.replica.now;
-            engine.replica.recorder.observed_mut().gave_up(key, now.since(attempts.first), now);
+        if let Some(attempts) = engine.diagnose_locks().observation.attempts.remove(db, key, owner) {
+            let now = engine.now();
+            engine.diagnose_locks().observation.gave_up(key, now.since(attempts.first), now);
         }
     }
 
@@ -145,22 +143,22 @@ impl Observer for LockMonitor {
 
     fn deadlock_refused(&mut self, engine: &mut Engine, cycle: &Cycle) {
         let found = self.deadlock_of(engine, cycle);
-        engine.replica.recorder.observed_mut().deadlock_refused(cycle, found);
+        engine.diagnose_locks().observation.deadlock_refused(cycle, found);
     }
 
     fn timers_run(&mut self, engine: &mut Engine) {
-        let now = engine.replica.now;
-        engine.replica.recorder.observed_mut().time_passed(now);
+        let now = engine.now();
+        engine.diagnose_locks().observation.time_passed(now);
         if self.next_sweep.is_some_and(|next| next <= now) {
             self.sweep(engine);
         }
-        if self.recheck.is_none() && engine.replica.recorder.locks.learned.take_change() {
+        if self.recheck.is_none() && engine.take_verdict_change() {
             self.next_recheck = self.next_recheck.min(self.recheck_pause_end.max(now));
         }
         if self.next_timer().is_none_or(|next| next > now) {
             return;
         }
-        engine.replica.state.judge_new_keys(&engine.replica.recorder.locks.names);
+        engine.judge_new_keys();
         let done = if !self.list_requests.is_empty() {
             self.finish_recheck(engine) && self.continue_list_request(engine)
         } else if self.recheck.is_some() || self.next_recheck <= now {

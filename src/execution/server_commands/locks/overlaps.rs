@@ -94,7 +94,7 @@ impl LateReport {
     /// The fields that LOCKS HISTORY adds to the expired hold.
     pub(super) fn fields(&self, key: &[u8], engine: &Engine) -> Vec<(&'static str, Reply)> {
         let late = &self.late;
-        let wall_offset_ms = engine.replica.state.wall_offset_ms();
+        let wall_offset_ms = engine.state().wall_offset_ms();
         let mut fields = vec![
             ("late", text(if late.successor.is_some() { "overlap" } else { "outlived-lease" })),
             ("lease-ms", Reply::Int(late.hold.lease_ms)),
@@ -112,7 +112,7 @@ impl LateReport {
                 ("next-client-name", Reply::Bulk(name)),
             ]);
         }
-        if let Some(command) = self.watchdog_command(key, &engine.replica.watchdog) {
+        if let Some(command) = self.watchdog_command(key, engine.watchdog_rules()) {
             fields.extend([("watchdog-command", text(&command)), ("watchdog-costs", text(COSTS))]);
         }
         fields.extend(self.watchdog_end().map(|(word, _)| ("watchdog-end", text(word))));

@@ -27,8 +27,8 @@ impl LockView<'_> {
         shows_owner: impl ShowsOwner,
     ) -> Option<Reply> {
         let is_detailed = holders_from.is_some();
-        let now = self.engine.replica.now;
-        let lock = self.engine.replica.state.read_lock(db, key, now);
+        let now = self.engine.now();
+        let lock = self.engine.state().read_lock(db, key, now);
         let held = lock.and_then(|lock| Held::of(lock, shows_owner));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
@@ -73,7 +73,7 @@ impl LockView<'_> {
         } else if is_lock && !self.evidence(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
-        if let Some((past_ms, left_ms)) = self.engine.replica.state.extension_ms(db, key, now) {
+        if let Some((past_ms, left_ms)) = self.engine.state().extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
         pairs.extend(lock.and_then(|lock| self.stuck(lock, holds.first())).map(|_| ("stuck", Reply::Int(1))));
@@ -81,13 +81,12 @@ impl LockView<'_> {
     }
 
     pub(super) fn evidence(self, db: usize, key: &[u8]) -> Evidence {
-        self.engine.replica.state.evidence(db, key, &self.engine.replica.recorder)
+        self.engine.lock_evidence(db, key)
     }
 
     /// Whether only failed attempts suggest that a key is a lock.
     pub(super) fn is_unconfirmed(self, db: usize, key: &[u8]) -> bool {
-        let replica = &self.engine.replica;
-        replica.state.is_unconfirmed_lock(db, key, &replica.recorder, replica.now)
+        self.engine.is_unconfirmed_lock(db, key)
     }
 
     /// Why the `oldest` hold of a lock may be stuck now; `None` also if the key may just as well be data.
@@ -98,7 +97,7 @@ impl LockView<'_> {
         if !lease.is_lock() || may_be_data {
             return None;
         }
-        Stuck::of(lock, oldest, self.count_waiters(db, key), self.engine.replica.recorder.observed().slow_ms)
+        Stuck::of(lock, oldest, self.count_waiters(db, key), self.engine.lock_observation().slow_ms)
     }
 
     /// The format of a lock. For data and for a counter, what its waiters take it for.
@@ -108,7 +107,7 @@ impl LockView<'_> {
         }
 
         let by_subscriber = self.subscribers(db, key).first().map(|(awaited, _)| *awaited);
-        let has_queue = self.engine.local.waiters.locks().owner_count(db, key) > 0;
+        let has_queue = self.engine.waiters().locks().owner_count(db, key) > 0;
         awaited_kind(by_subscriber, has_queue, self.value(db, key))
     }
 
@@ -117,7 +116,7 @@ impl LockView<'_> {
     }
 
     fn holder(self, held: &Held<'_>, hold: &Hold<'_>) -> Reply {
-        let (state, now) = (&self.engine.replica.state, self.engine.replica.now);
+        let (state, now) = (self.engine.state(), self.engine.now());
         let HeldLock { db, key, .. } = held.lock.item;
         let mut pairs = vec![
             ("owner", Reply::Bulk(held.shown_owner(hold))),

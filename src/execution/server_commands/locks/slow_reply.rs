@@ -19,7 +19,7 @@ pub(super) fn reply(
     redacts: bool,
     shows_owner: impl ShowsOwner,
 ) -> Reply {
-    let observation = view.engine.replica.recorder.observed();
+    let observation = view.engine.lock_observation();
     let mut ongoing: Vec<_> = observation.slow_now().collect();
     ongoing.sort_by_key(|slow| match slow.kind {
         SlowKind::Hold if view.attempts().of(slow.db, &slow.key).next().is_some() => 0,
@@ -49,7 +49,7 @@ pub(super) fn reply(
 impl SlowEntry {
     fn reply(&self, view: LockView<'_>, key: Vec<u8>, owner: Vec<u8>, client: Option<ClientLabel>) -> Reply {
         let is_held = self.kind == SlowKind::Hold && self.end.is_none();
-        let lock = view.engine.replica.state.lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
+        let lock = view.engine.state().lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
         let is_stuck = lock.is_some_and(|lock| view.stuck(lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
         let marks = [("likely", !self.evidence.is_certain()), ("stuck", is_stuck)];
         let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
@@ -60,7 +60,7 @@ impl SlowEntry {
             ("key", Reply::Bulk(key)),
             ("db", Reply::Int(self.db as i64)),
             ("owner", Reply::Bulk(owner)),
-            ("ms", Reply::Int(self.ms(view.engine.replica.now))),
+            ("ms", Reply::Int(self.ms(view.engine.now()))),
             ("state", text(self.end.map_or("lasts", |(_, end)| end))),
         ];
         let fields = fields.into_iter().chain(client_fields(client)).chain(marks);

@@ -71,8 +71,7 @@ impl SlowScan {
 
     /// Returns false after the last key.
     fn visit_keys(&mut self, engine: &Engine, count: usize) -> bool {
-        let (state, recorder, now) = (&engine.replica.state, &engine.replica.recorder, engine.replica.now);
-        let slow_ms = recorder.observed().slow_ms;
+        let (state, now, slow_ms) = (engine.state(), engine.now(), engine.lock_observation().slow_ms);
         state.scan_locks(&mut self.cursor, count, false, |item| {
             // No hold is older than its key, so only an old key needs a look at its holds.
             let lock = Lock { item, keys: state, now };
@@ -85,7 +84,7 @@ impl SlowScan {
             }
 
             let is_alarming = Stuck::of(lock, holds.first(), 0, slow_ms).is_some()
-                && state.evidence(item.db, item.key, recorder).is_certain();
+                && engine.lock_evidence(item.db, item.key).is_certain();
             let group = if is_alarming { &mut self.stuck } else { &mut self.others };
             group.offer(held_ms, item.db, item.key);
         })
@@ -95,7 +94,7 @@ impl SlowScan {
 impl LockMonitor {
     /// Scans for slow holds for one slice of time. Returns true when the scan is complete.
     pub(super) fn continue_slow_scan(&mut self, engine: &mut Engine) -> bool {
-        let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.observed().slow_ms);
+        let (now, slow_ms) = (engine.now(), engine.lock_observation().slow_ms);
         let mut scan = self.slow_scan.take().unwrap_or_else(|| SlowScan::new(now, slow_ms));
         if !scan_slice(engine, |engine, count| scan.step(self.view(engine), count)) {
             self.slow_scan = Some(scan);
@@ -110,11 +109,11 @@ impl LockMonitor {
 
         // A hold may have ended while the scan paused.
         let mut ongoing = scan.entries;
-        let lock = |slow: &SlowEntry| view.engine.replica.state.lock(slow.db, &slow.key);
+        let lock = |slow: &SlowEntry| view.engine.state().lock(slow.db, &slow.key);
         ongoing.retain(|slow| lock(slow).is_some_and(|lock| lock.lease.age_ms(now) >= slow_ms));
         ongoing.extend(view.slow_waits().iter().map(|(key, owner, attempts)| view.ongoing_wait(key, owner, attempts)));
         self.next_slow_scan = for_waits.map_or(for_holds, |at| at.min(for_holds));
-        engine.replica.recorder.observed_mut().slow_locks_found(ongoing, now);
+        engine.diagnose_locks().observation.slow_locks_found(ongoing, now);
         true
     }
 }
@@ -130,12 +129,12 @@ fn fair_share<T>(mut items: Vec<T>, key_of: impl Fn(&T) -> &[u8]) -> Vec<T> {
 
 impl<'a> LockView<'a> {
     fn slow_ms(self) -> i64 {
-        self.engine.replica.recorder.observed().slow_ms
+        self.engine.lock_observation().slow_ms
     }
 
     fn next_slow_wait(self) -> Option<Millis> {
         let times = self.attempts().iter().map(|(.., it)| Millis(it.first.0.saturating_add(self.slow_ms())));
-        times.filter(|at| *at > self.engine.replica.now).min()
+        times.filter(|at| *at > self.engine.now()).min()
     }
 
     /// The locks of the four groups.
@@ -157,8 +156,7 @@ impl<'a> LockView<'a> {
 
     /// A fair share of the waits that have lasted for long.
     fn slow_waits(self) -> Vec<Wait<'a>> {
-        let is_slow =
-            |it: &Attempts| it.is_measured_wait() && self.engine.replica.now.since(it.first) >= self.slow_ms();
+        let is_slow = |it: &Attempts| it.is_measured_wait() && self.engine.now().since(it.first) >= self.slow_ms();
         let mut waits: Vec<_> = self.attempts().iter().filter(|(.., attempts)| is_slow(attempts)).collect();
         waits.sort_unstable_by_key(|(.., attempts)| attempts.first);
         fair_share(waits, |(key, ..)| key)
@@ -166,11 +164,10 @@ impl<'a> LockView<'a> {
 
     /// A fair share of the locks with these keys that have existed for long. Their present holders may be younger.
     fn old_locks<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
-        let replica = &self.engine.replica;
         let keys = keys.filter(|(db, key)| !self.is_unconfirmed(*db, key));
-        let locks = keys.filter_map(|(db, key)| replica.state.lock(db, key));
+        let locks = keys.filter_map(|(db, key)| self.engine.state().lock(db, key));
 
-        let aged = locks.map(|lock| (lock.lease.age_ms(replica.now), lock));
+        let aged = locks.map(|lock| (lock.lease.age_ms(self.engine.now()), lock));
         let mut slow: Vec<_> = aged.filter(|(age_ms, _)| *age_ms >= self.slow_ms()).collect();
         slow.sort_by_key(|(age_ms, _)| -age_ms);
         fair_share(slow.into_iter().map(|(_, lock)| lock).collect(), |lock| lock.key)
@@ -193,7 +190,7 @@ impl<'a> LockView<'a> {
 
     /// The oldest hold of a lock, if it is slow; `None` for a counter, which nobody holds.
     fn ongoing_hold(self, db: usize, key: &[u8]) -> Option<SlowEntry> {
-        let lock = self.read(self.engine.replica.state.lock(db, key)?);
+        let lock = self.read(self.engine.state().lock(db, key)?);
         lock.shown_format().filter(|_| !lock.is_counter())?;
         let oldest = lock.holds().into_iter().next();
         let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));

@@ -9,6 +9,7 @@ use crate::base::limits::{STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
 use crate::base::number;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
+use crate::execution::engine::commands::lock_diagnosis::LockDiagnosis;
 use crate::execution::engine::{Engine, Flow, ServerContext, ServerResult};
 use crate::lock::format::readers::as_shared;
 use crate::lock::view::slow::SlowKind;
@@ -55,7 +56,7 @@ impl Options {
 /// Writes straight into the reply, which can have thousands of minutes.
 pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let options = Options::parse(&cx.args[2..])?;
-    cx.engine.replica.recorder.touch_all();
+    cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|stats");
     with_monitor(cx.engine, |engine, monitor| {
         let running = running_by_name(engine, monitor);
@@ -71,9 +72,8 @@ fn write_stats(
     running: &AHashMap<Vec<u8>, Running>,
     may_read: impl Fn(&[u8]) -> bool,
 ) {
-    let replica = &view.engine.replica;
-    let observation = replica.recorder.observed();
-    let wall_offset_ms = replica.state.wall_offset_ms();
+    let observation = view.engine.lock_observation();
+    let wall_offset_ms = view.engine.state().wall_offset_ms();
     let names = observation.minutes_by_name(options.minutes);
     let mut found = Vec::new();
     for (name, is_guess, minutes) in
@@ -92,7 +92,7 @@ fn write_stats(
     found.truncate(options.count);
     out.map(3);
     write_number(out, "since", observation.start_of_minutes(options.minutes).0 + wall_offset_ms);
-    write_number(out, "now", replica.now.0 + wall_offset_ms);
+    write_number(out, "now", view.engine.now().0 + wall_offset_ms);
     out.bulk(b"found");
     out.array(found.len());
     for (name, running, sum, minutes, is_guess) in found {
@@ -134,12 +134,12 @@ struct Running {
 /// Each of these names has a row afterwards.
 fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u8>, Running> {
     let mut locks: Vec<_> = monitor.view(engine).awaited().map(|(lock, waiters)| (lock, waiters, None)).collect();
-    let slow = engine.replica.recorder.observed().slow_now();
+    let slow = engine.lock_observation().slow_now();
     locks.extend(slow.map(|it| ((it.db, it.key.clone()), 0, (it.kind == SlowKind::Hold).then_some(it.began))));
-    let (state, recorder, now) = (&engine.replica.state, &mut engine.replica.recorder, engine.replica.now);
-    locks.retain(|((db, key), ..)| !state.is_unconfirmed_lock(*db, key, recorder, now));
+    locks.retain(|((db, key), ..)| !engine.is_unconfirmed_lock(*db, key));
 
-    let observation = recorder.observed_mut();
+    let now = engine.now();
+    let LockDiagnosis { observation, state, .. } = engine.diagnose_locks();
     observation.time_passed(now);
     let mut by_name = AHashMap::<_, Running>::new();
     for ((db, key), waiters, slow_hold) in locks {

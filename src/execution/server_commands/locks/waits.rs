@@ -48,21 +48,21 @@ pub(super) struct LockView<'a> {
 
 impl<'a> LockView<'a> {
     pub(super) fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
-        self.engine.replica.state.value(db, key)
+        self.engine.state().value(db, key)
     }
 
     /// An item with the keys beside it.
     pub(super) fn read(self, item: HeldLock<'a>) -> Lock<'a> {
-        Lock { item, keys: &self.engine.replica.state, now: self.engine.replica.now }
+        Lock { item, keys: self.engine.state(), now: self.engine.now() }
     }
 
     pub(super) fn attempts(self) -> &'a FailedAttempts {
-        &self.engine.replica.recorder.observed().attempts
+        &self.engine.lock_observation().attempts
     }
 
     /// The sessions that subscribe to a channel, or to the shard channel with its name.
     fn listeners(self, channel: &[u8]) -> impl Iterator<Item = &'a Arc<Session>> {
-        let pubsub = self.engine.local.clients.pubsub();
+        let pubsub = self.engine.clients().pubsub();
         pubsub.receivers(Kind::Channel, channel).chain(pubsub.receivers(Kind::Shard, channel))
     }
 
@@ -79,14 +79,14 @@ impl<'a> LockView<'a> {
             tried.chain(self.subscribed_keys().take(REMEMBERED_CLIENTS_MAX)).collect();
         let mut names: IndexSet<LockName, ahash::RandomState> =
             names.into_iter().map(|(db, key)| (db, key.into())).collect();
-        names.extend(self.engine.local.waiters.locks().locks().take(REMEMBERED_CLIENTS_MAX));
-        names.retain(|(_, key)| !self.engine.replica.recorder.locks.names.excludes(key));
+        names.extend(self.engine.waiters().locks().locks().take(REMEMBERED_CLIENTS_MAX));
+        names.retain(|(_, key)| !self.engine.known_locks().names.excludes(key));
         names
     }
 
     /// The database and the key for which each subscriber of the channel of a lock waits.
     fn subscribed_keys(self) -> impl Iterator<Item = (usize, &'a [u8])> {
-        let channels = self.engine.local.clients.pubsub().awaited().iter();
+        let channels = self.engine.clients().pubsub().awaited().iter();
         let known = channels.filter_map(|channel| Some((Awaited::of_subscription(channel, false)?, channel)));
         known.filter(|((_, name), _)| name.len() <= NAME_BYTES_MAX).flat_map(move |((awaited, name), channel)| {
             let dbs = self.listeners(channel).map(|session| session.activity.activity().db);
@@ -111,9 +111,9 @@ impl<'a> LockView<'a> {
         let mut owners = self.attempts().of(db, key).peekable();
         let value = owners.peek().and_then(|_| self.value(db, key));
         let is_string = matches!(value, Some(Value::String(_)));
-        let subscribed = owners.peek().is_some() && has_subscribers(self.engine.local.clients.pubsub(), key, is_string);
+        let subscribed = owners.peek().is_some() && has_subscribers(self.engine.clients().pubsub(), key, is_string);
         owners.filter(move |(_, attempts)| {
-            attempts.is_trying(self.engine.replica.now, subscribed)
+            attempts.is_trying(self.engine.now(), subscribed)
                 && (value.is_some() || subscribed && attempts.awaits_message())
         })
     }
@@ -131,11 +131,11 @@ impl<'a> LockView<'a> {
     /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock,
     /// and assumes that the owners which try again and again are in it. O(number of these owners).
     pub(super) fn count_named_waiters(self, db: usize, key: &[u8]) -> usize {
-        self.engine.local.waiters.locks().owner_count(db, key) + self.count_unqueued(db, key)
+        self.engine.waiters().locks().owner_count(db, key) + self.count_unqueued(db, key)
     }
 
     fn count_unqueued(self, db: usize, key: &[u8]) -> usize {
-        let queues = self.engine.local.waiters.locks();
+        let queues = self.engine.waiters().locks();
         let trying = self.trying_owners(db, key).filter(|(owner, _)| !queues.has_place(db, key, owner));
         trying.count().max(self.engine.fair_queue(db, key).len())
     }
@@ -144,13 +144,12 @@ impl<'a> LockView<'a> {
     /// semaphore or a latch, and all after a change of the leader.
     pub(super) fn count_waiters(self, db: usize, key: &[u8]) -> usize {
         let unqueued = Some(self.count_unqueued(db, key)).filter(|count| *count > 0);
-        self.engine.local.waiters.locks().owner_count(db, key)
-            + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
+        self.engine.waiters().locks().owner_count(db, key) + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
     }
 
     /// The number of owners in the queues that [`LockView::waiters`] leaves out.
     pub(super) fn unread_waiters(self, db: usize, key: &[u8]) -> usize {
-        let queues = [self.engine.local.waiters.locks().owner_count(db, key), self.engine.fair_queue(db, key).len()];
+        let queues = [self.engine.waiters().locks().owner_count(db, key), self.engine.fair_queue(db, key).len()];
         queues.iter().map(|len| len.saturating_sub(LOCK_OWNERS_MAX)).sum()
     }
 
@@ -179,7 +178,7 @@ impl<'a> LockView<'a> {
     fn waits_by_owner(self, db: usize, key: &[u8]) -> WaitsByOwner {
         let seen =
             |attempts: &Attempts| ((attempts.caller != Caller::Anonymous).then_some(attempts.first), attempts.client);
-        let queues = self.engine.local.waiters.locks();
+        let queues = self.engine.waiters().locks();
         let queue = queues.owners(db, key).take(LOCK_OWNERS_MAX);
         let mut owners: WaitsByOwner =
             queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((Some(since), client)))).collect();
@@ -200,10 +199,10 @@ impl<'a> LockView<'a> {
     /// The owners without a place that try again and again. The value of a string names no owner: many clients may use
     /// the same one.
     pub(super) fn polling_waits(self) -> Vec<Wait> {
-        let now = self.engine.replica.now;
+        let now = self.engine.now();
         let polling = self.attempts().iter().filter(|(key, owner, attempts)| {
             let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
-            let pubsub = self.engine.local.clients.pubsub();
+            let pubsub = self.engine.clients().pubsub();
             may_wait && (attempts.is_trying(now, false) || has_subscribers(pubsub, key, false))
         });
         let waits = polling.map(|(key, owner, attempts)| {

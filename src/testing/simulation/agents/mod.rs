@@ -33,8 +33,7 @@ fn upgrade(world: &mut World) -> NodeId {
 fn forget_receipts(world: &mut World, leader: NodeId) {
     world.on_node(leader, |stage| {
         if stage.engine.runs_requests() {
-            stage.engine.forget_receipts(stage.engine.replica.state.receipts.count());
-            stage.engine.finish_command();
+            stage.engine.forget_all_receipts();
         }
     });
 }

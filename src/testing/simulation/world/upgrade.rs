@@ -9,7 +9,7 @@ const OLD: LevelSupport = LevelSupport { supported: FeatureLevel::MINIMUM, allow
 impl World {
     /// The level that a node has applied.
     pub(in crate::testing::simulation) fn level_of(&self, id: NodeId) -> FeatureLevel {
-        self.nodes[&id].server.as_ref().expect("it runs").stage.engine.replica.state.feature_level
+        self.nodes[&id].server.as_ref().expect("it runs").stage.engine.state().feature_level
     }
 
     fn is_old(&self, id: NodeId) -> bool {
@@ -28,7 +28,7 @@ impl World {
         let server = self.node(id).server.as_mut().expect("it runs");
         let engine = &mut server.stage.engine;
         engine.raise_feature_level(supports.into_iter(), |node| node.to_string());
-        let (level, leads, term) = (engine.replica.state.feature_level, engine.replica.leads(), engine.replica.term());
+        let (level, leads, term) = (engine.state().feature_level, engine.has_leader_role(), engine.term());
         let known_term = server.stepper.status().term;
         assert!(!leads || level >= FeatureLevel::MINIMUM, "node {id} leads below the minimum level");
         assert!(level <= OLD.supported || !self.is_old(id) || !members.contains(id), "node {id} is too old");

@@ -12,7 +12,7 @@ fn stage_with(config: Config) -> Stage {
 
 /// The number of fields of `h` in State, with expired ones.
 fn stored_fields(stage: &Stage) -> usize {
-    match stage.engine.replica.state.value(0, b"h") {
+    match stage.engine.state().value(0, b"h") {
         Some(Value::Hash(hash)) => hash.with_hidden_fields().len(),
         _ => 0,
     }
@@ -24,7 +24,7 @@ fn restore(stage: &mut Stage, key: &str, payload: &[u8]) -> String {
 }
 
 fn payload_of(stage: &Stage, key: &[u8]) -> Vec<u8> {
-    let state = &stage.engine.replica.state;
+    let state = stage.engine.state();
     rdb::dump(&state.value(0, key).expect("a key").in_unix_time(state.wall_offset_ms()))
 }
 
@@ -175,10 +175,10 @@ fn deadlines_move_with_their_hash() {
     stage.play("A: COPY h copy\nA= :1\nA: RENAME h renamed\nA= +OK\nA: MOVE copy 1\nA= :1\nA: SWAPDB 0 2\nA= +OK");
     stage.assert_reloads();
     stage.advance(100);
-    assert_eq!(stage.engine.replica.state.key_count(), 3);
+    assert_eq!(stage.engine.state().key_count(), 3);
     stage.advance(1);
     assert_eq!(restore(&mut stage, "late", &payload), "+OK");
-    assert_eq!(stage.engine.replica.state.key_count(), 0);
+    assert_eq!(stage.engine.state().key_count(), 0);
     stage.assert_replays();
 }
 
@@ -187,9 +187,9 @@ fn mass_expiry_takes_several_entries() {
     let mut stage = stage_with(Config::default());
     stage.play(r#"A: EVAL "for i = 1, 500 do redis.call('hsetex', 'h', 'PX', 5, 'FIELDS', 1, i, i) end" 0"#);
     stage.play("A= nil");
-    let before = stage.engine.journal.last().index;
+    let before = stage.engine.last_position().index;
     stage.advance(6);
-    assert_eq!((stored_fields(&stage), stage.engine.journal.last().index - before), (0, 8));
+    assert_eq!((stored_fields(&stage), stage.engine.last_position().index - before), (0, 8));
     stage.assert_replays();
 }
 

@@ -113,9 +113,7 @@ impl Engine {
             }
             Some((session, handed))
         };
-        let prepared = sessions.into_iter().filter_map(prepare).collect();
-        self.update_has_listeners();
-        prepared
+        sessions.into_iter().filter_map(prepare).collect()
     }
 
     fn import_session(

@@ -2,8 +2,7 @@
 
 use super::{ask, listed, send};
 use crate::storage::journal::Memory;
-use crate::testing::transcript::BEGINNING;
-use crate::testing::transcript::{Stage, config_of};
+use crate::testing::transcript::{BEGINNING, Stage, config_of};
 
 const FIRST: &str = "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=";
 const SECOND: &str = "/ty6mHZUMhD+3LqYdlQyEP7cuph2VDIQ/ty6mHZUMhA=";
@@ -34,10 +33,7 @@ fn small_key_of_each_type_needs_the_whole_word() {
         send(&mut stage, "A", &["DEBUG LOADAOF"]);
         assert_eq!(listed(&mut stage, "LOCKS LIST"), locks, "{request}, after a restart");
         stage.advance(60_001);
-        assert_eq!(
-            (stage.engine.replica.state.lock_count(), stage.engine.replica.recorder.observed().totals.expired),
-            (1, 0)
-        );
+        assert_eq!((stage.engine.state().lock_count(), stage.engine.lock_observation().totals.expired), (1, 0));
     }
 }
 

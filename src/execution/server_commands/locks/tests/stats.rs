@@ -132,11 +132,11 @@ fn binary_names_that_look_alike_share_a_label() {
     let mut stage = Stage::new();
     send(&mut stage, "A", &[r#"LOCK "k\xc2\x80:1" a PX 9"#, r#"LOCK "k\xc2\x81:1" a PX 9"#]);
     for key in [b"k\xc2\x80:1", b"k\xc2\x81:1"].repeat(9) {
-        stage.engine.replica.db_handle(0).report(|events| events.joined(key));
+        stage.engine.keys(0).report(|events| events.joined(key));
     }
-    let observation = stage.engine.replica.recorder.observed_mut();
+    let observation = stage.engine.diagnose_locks().observation;
     let labels: Vec<_> =
-        observation.totals_by_label(stage.engine.replica.now).into_iter().map(|(it, n)| (it, n.granted)).collect();
+        observation.totals_by_label(stage.clock.now()).into_iter().map(|(it, n)| (it, n.granted)).collect();
     assert_eq!(labels, [("k\u{fffd}:*".to_owned(), 20), ("other".to_owned(), 0)]);
 }
 

@@ -45,7 +45,7 @@ fn name_and_origin_decide_also_after_each_kind_of_restart() {
         assert_eq!(listed(&mut stage, "LOCKS LIST"), locks, "after {restart}");
         assert!(ask(&mut stage, "A", "LOCKS GET seen:1").contains(r#""owner", "x""#), "after {restart}");
     }
-    assert_eq!(stage.engine.replica.state.lock_count(), locks.len());
+    assert_eq!(stage.engine.state().lock_count(), locks.len());
     stage.play("A: LOCKS GET blocklist:1\nA= nil\nA: SET blocklist:1 x PLAIN\nA= -ERR syntax error");
 }
 
@@ -144,8 +144,7 @@ fn excluded_names_leave_the_view() {
     }
     assert!(listed(&mut stage, "LOCKS LIST").is_empty() && listed(&mut stage, "LOCKS HISTORY").is_empty());
     assert!(
-        !ask(&mut stage, "A", "LOCKS STATS").contains("quiet")
-            && stage.engine.replica.recorder.observed().totals.expired == 0
+        !ask(&mut stage, "A", "LOCKS STATS").contains("quiet") && stage.engine.lock_observation().totals.expired == 0
     );
 }
 
