@@ -16,11 +16,18 @@ from lib.waiting import LIMIT_S, wait_until
 LEASE_S = 1800
 
 
+def in_background(pool, *call, **options):
+    """Returns a function that says whether the call has ended, and raises its exception."""
+    future = pool.submit(*call, **options)
+    return lambda: future.done() and future.result()
+
+
 class Framework:
     """A holder and a waiter from frameworks.py. Most of them wait by trying again."""
 
     def __init__(self, stack, server, language, holder, waiter=None):
         self.pool = stack.enter_context(ThreadPoolExecutor())
+        self.server, self.answers = server, []
         self.holder, self.waiter = (stack.enter_context(dialogue([*language(), name, server.port]))
                                     for name in (holder, waiter or holder))
 
@@ -32,8 +39,14 @@ class Framework:
 
     def wait(self):
         """Returns a function that says whether the waiter has entered."""
-        return self.pool.submit(wait_until, "it enters", lambda: self.waiter(f"take lock:7 {LEASE_S}") == "true",
-                                3 * LIMIT_S, 0.1).done
+        def enters():
+            self.answers.append(self.waiter(f"take lock:7 {LEASE_S}"))
+            return self.answers[-1] == "true"
+
+        return in_background(self.pool, wait_until, "it enters", enters, pause_s=0.1)
+
+    def has_tried(self):
+        return self.answers or b"blocked_clients:1" in self.server.ask("INFO", "clients")
 
 
 class Redisson:
@@ -42,7 +55,7 @@ class Redisson:
     def __init__(self, stack, server, held, wanted=None):
         program = ROOT / "redis-tests" / "redisson" / "Holds.java"
         self.tell = stack.enter_context(dialogue([*with_redisson(), *OPTIONS[:2], program, server.port]))
-        self.held, self.wanted = held, wanted or held
+        self.server, self.held, self.wanted = server, held, wanted or held
 
     def take(self):
         self.tell(f"take {self.held} lock:7 a")
@@ -53,6 +66,9 @@ class Redisson:
     def wait(self):
         self.tell(f"await {self.wanted} lock:7")
         return lambda: "lock:7" in self.tell("ask")
+
+    def has_tried(self):
+        return look(self.server)["waiters"]
 
 
 class Native:
@@ -68,7 +84,10 @@ class Native:
 
     def wait(self):
         command = [BINARY, "lock", "--url", self.server.address, "lock:7", "--", "true"]
-        return self.pool.submit(subprocess.run, command, timeout=3 * LIMIT_S, check=True).done
+        return in_background(self.pool, subprocess.run, command, timeout=LIMIT_S, check=True)
+
+    def has_tried(self):
+        return look(self.server)["waiters"]
 
 
 # For each case: its kind in LOCKS, and the driver with its arguments.
@@ -119,8 +138,7 @@ def test_stale_identity_is_refused_and_the_right_one_wakes_a_waiter(server, name
         library.take()
 
         has_entered = library.wait()
-        wait_until("the waiter has tried", lambda: look(server)["waiters"] or server.ask("INFO", "clients").count(
-            b"blocked_clients:1"))
+        wait_until("the waiter has tried", library.has_tried)
         assert unlock(server, first).startswith("NOTHELD")
         assert not has_entered()
 

@@ -39,22 +39,44 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 ];
 const _: () = assert!(EXCEPTIONS.len() <= EXCEPTIONS_MAX);
 
-pub(crate) const RULES: &[Rule] = &[Rule {
-    name: "Outside of `lock/` and `tools/`, only the listed files name a client library",
-    why: "each format of a lock is described once, and the core only stores keys and reports events",
-    check: library_names,
-    bad: &[
-        &[("src/database/keyspace/db.rs", "fn f() { is_redisson_owner(field) }")],
-        &[("src/execution/pubsub/mod.rs", "fn f() { name.starts_with(\"redisson_sc\") }")],
-        &[("src/execution/pubsub/mod.rs", "fn f() { kind == Awaited::Latch }")],
-        &[("src/execution/planned_failover/libraries.rs", "fn f() {}")],
-    ],
-    good: &[
-        &[("src/lock/format/symfony.rs", "fn f() { is_redisson_owner(field) }")],
-        &[("src/database/keyspace/db.rs", "// As Redisson does.\nfn f() { Awaited::of_subscription(name) } // Spring")],
-        &[("src/execution/planned_failover/libraries.rs", "const A: &str = \"Lettuce\";")],
-    ],
-}];
+/// The only files below the engine that import the view. They pass the events on to it.
+const VIEW_REPORTERS: &[&str] = &["src/database/keyspace/recorder.rs", "src/database/keyspace/locks/events.rs"];
+
+pub(crate) const RULES: &[Rule] = &[
+    Rule {
+        name: "The rules of locks and the keyspace do not import the view",
+        why: "the view only receives events, so no grant and no eviction can depend on it",
+        check: imports_of_view,
+        bad: &[&[("src/lock/format/hold.rs", "use crate::lock::view::history::History;")]],
+        good: &[&[("src/lock/view/slow.rs", "use crate::lock::view::history::History;")]],
+    },
+    Rule {
+        name: "Outside of `lock/` and `tools/`, only the listed files name a client library",
+        why: "each format of a lock is described once, and the core only stores keys and reports events",
+        check: library_names,
+        bad: &[
+            &[("src/database/keyspace/db.rs", "fn f() { is_redisson_owner(field) }")],
+            &[("src/execution/pubsub/mod.rs", "fn f() { name.starts_with(\"redisson_sc\") }")],
+            &[("src/execution/pubsub/mod.rs", "fn f() { kind == Awaited::Latch }")],
+            &[("src/execution/planned_failover/libraries.rs", "fn f() {}")],
+        ],
+        good: &[
+            &[("src/lock/format/symfony.rs", "fn f() { is_redisson_owner(field) }")],
+            &[(
+                "src/database/keyspace/db.rs",
+                "// As Redisson does.\nfn f() { Awaited::of_subscription(name) } // Spring",
+            )],
+            &[("src/execution/planned_failover/libraries.rs", "const A: &str = \"Lettuce\";")],
+        ],
+    },
+];
+
+fn imports_of_view(tree: &Tree) -> Vec<String> {
+    let is_below = |path: &str| ["src/lock/", "src/database/"].iter().any(|folder| path.starts_with(folder));
+    let may_import = |path: &str| path.starts_with("src/lock/view/") || VIEW_REPORTERS.contains(&path);
+    let files = tree.files.iter().filter(|file| !file.test && is_below(&file.path) && !may_import(&file.path));
+    files.filter(|file| file.shipped.contains("view::")).map(|file| format!("{}: `view::`", file.path)).collect()
+}
 
 fn library_names(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
