@@ -316,7 +316,6 @@
 //!   reports and the releases of operators call these, so a format can be described in one place at no cost to a grant.
 //! - Nothing counts the copies that a snapshot keeps. The keyspace counts the growth of its data meanwhile
 //!   (`database/keyspace/growth.rs`), and the quota subtracts that from what the allocator reports.
-//! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.
 //! - When a command locks a directory, the engine waits up to half a second for the thread that locks the file in it.

@@ -2,12 +2,10 @@
 //!
 //! Without a declaration, a command with [`Flags::DENYOOM`](super::Flags::DENYOOM) counts as adding any amount of data,
 //! and other writes as adding none. If that is wrong, or if locks are renewed with the command, write a function next
-//! to the command, and add `COMMAND.costs(function)` to the `COSTS` slice of its file. `testing/replay.rs` checks that
-//! a request adds no data if its cost says so.
-//!
-//! The declaration is no field of [`Spec`], because a new field would break code that builds this public struct.
+//! to the command, and name it in [`Spec::cost`]. `testing/replay.rs` checks that a request adds no data if its cost
+//! says so.
 
-use super::{Command, Group, Spec};
+use super::Spec;
 use crate::database::keyspace::DbHandle;
 use crate::protocol::request::Argv;
 
@@ -41,29 +39,15 @@ impl CostContext<'_> {
 /// Finds the cost of a request. It runs only near a limit, and may take as long as the command.
 pub(crate) type CostFunction = fn(&mut CostContext<'_>) -> Cost;
 
-/// A command with its cost function.
-pub(crate) struct DeclaredCost {
-    name: &'static str,
-    /// Tells a subcommand from a command with the same name.
-    group: Group,
-    function: CostFunction,
-}
-
-impl<F> Command<F> {
-    /// Declares the cost of this command, for a `COSTS` slice.
-    pub(crate) const fn costs(&self, function: CostFunction) -> DeclaredCost {
-        DeclaredCost { name: self.spec.name, group: self.spec.group, function }
+impl Spec {
+    /// The cost of a request for this command.
+    pub(crate) fn cost_of(&self, cx: &mut CostContext<'_>) -> Cost {
+        if let Some(declared) = self.cost {
+            return declared(cx);
+        }
+        let cost = if self.may_grow(cx.args) { Cost::GROWTH } else { Cost::RELEASE };
+        if self.logs_data { cost.logging(0) } else { cost }
     }
-}
-
-/// The cost of a request for the command `spec`. `server_costs` are the declarations outside of this module.
-pub(crate) fn cost_of(spec: &Spec, server_costs: &[&[DeclaredCost]], cx: &mut CostContext<'_>) -> Cost {
-    let mut declared = super::COSTS.iter().copied().flatten().chain(server_costs).copied().flatten();
-    if let Some(found) = declared.find(|found| found.group == spec.group && found.name == spec.name) {
-        return (found.function)(cx);
-    }
-    let cost = if spec.may_grow(cx.args) { Cost::GROWTH } else { Cost::RELEASE };
-    if spec.logs_data { cost.logging(0) } else { cost }
 }
 
 /// The cost of a command that moves an element from its first key to its second one. Workers take their jobs in this

@@ -1,7 +1,7 @@
 //! The deadlines of keys: EXPIRE, TTL, PERSIST and related commands.
 
 use super::args::{self, TimeUnit, is};
-use super::cost::{Added, Cost, CostContext, DeclaredCost};
+use super::cost::{Added, Cost, CostContext};
 use super::lock::{allowed_deadline, is_shared_hold_key};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::base::event::EventClasses;
@@ -11,9 +11,6 @@ use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] =
     &[EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT, TTL, PTTL, EXPIRETIME, PEXPIRETIME, PERSIST];
-
-pub(super) const COSTS: &[DeclaredCost] =
-    &[EXPIRE.costs(expire_cost), PEXPIRE.costs(expire_cost), EXPIREAT.costs(expire_cost), PEXPIREAT.costs(expire_cost)];
 
 const WRITTEN: &[KeySpec] = &[KeySpec::one(1, Access::RW.union(Access::UPDATE))];
 const READ: &[KeySpec] = &[KeySpec::one(1, Access::RO.union(Access::ACCESS))];
@@ -31,6 +28,7 @@ const EXPIRE: DataCommand = Command::new(
     Spec {
         summary: "Sets the time to live of a key in seconds.",
         syntax: "key seconds condition=[NX | XX | GT | LT]",
+        cost: Some(expire_cost),
         ..setter("expire")
     },
     |cx, out| expire(cx, out, TimeUnit::Seconds, "expire"),
@@ -41,6 +39,7 @@ const PEXPIRE: DataCommand = Command::new(
         since: "2.6.0",
         summary: "Sets the time to live of a key in milliseconds.",
         syntax: "key milliseconds condition=[NX | XX | GT | LT]",
+        cost: Some(expire_cost),
         ..setter("pexpire")
     },
     |cx, out| expire(cx, out, TimeUnit::Millis, "pexpire"),
@@ -51,6 +50,7 @@ const EXPIREAT: DataCommand = Command::new(
         since: "1.2.0",
         summary: "Sets the expiration time of a key as a Unix time in seconds.",
         syntax: "key unix-time-seconds condition=[NX | XX | GT | LT]",
+        cost: Some(expire_cost),
         ..setter("expireat")
     },
     |cx, out| expire(cx, out, TimeUnit::UnixSeconds, "expireat"),
@@ -61,6 +61,7 @@ const PEXPIREAT: DataCommand = Command::new(
         since: "2.6.0",
         summary: "Sets the expiration time of a key as a Unix time in milliseconds.",
         syntax: "key unix-time-milliseconds condition=[NX | XX | GT | LT]",
+        cost: Some(expire_cost),
         ..setter("pexpireat")
     },
     |cx, out| expire(cx, out, TimeUnit::UnixMillis, "pexpireat"),

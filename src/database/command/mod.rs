@@ -90,20 +90,6 @@ pub(crate) const FAMILIES: &[&[DataCommand]] = &[
     stream::COMMANDS,
 ];
 
-/// The declared costs of all groups.
-pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] = &[
-    string::COSTS,
-    generic::COSTS,
-    &[expire::COSTS],
-    hash::COSTS,
-    list::COSTS,
-    set::COSTS,
-    sorted_set::COSTS,
-    bitmap::COSTS,
-    geo::COSTS,
-    stream::COSTS,
-];
-
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
 /// 7.0.
 pub(crate) fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, out: &mut dyn Sink) {

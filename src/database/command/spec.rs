@@ -331,6 +331,8 @@ pub(crate) struct Spec {
     pub(crate) flags: Flags,
     /// Options with which the command only replaces existing values, so that it adds no data (`XX` of SET).
     pub(crate) replaces_with: &'static [&'static str],
+    /// Finds the [cost](super::cost) of a request, if that does not follow from the flags.
+    pub(crate) cost: Option<super::cost::CostFunction>,
     /// The request is short, but its effect can contain much stored data, such as the value of its key.
     pub(crate) logs_data: bool,
     /// The arguments stay in memory after the reply, although the command does not have [`Flags::DENYOOM`].
@@ -367,6 +369,7 @@ impl Spec {
             arity,
             flags,
             replaces_with: &[],
+            cost: None,
             logs_data: false,
             keeps_arguments: false,
             keys: &[],

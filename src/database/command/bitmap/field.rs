@@ -4,15 +4,13 @@ use super::{BAD_OFFSET, LONGEST, READ_AND_UPDATE, READ_KEY, WRITE, modify, modif
 use crate::base::number::parse_int;
 use crate::data_types::value::{IntBuffer, StringValue};
 use crate::database::command::args::{self, is};
-use crate::database::command::cost::{Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Cost, CostContext};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::protocol::reply::Sink;
 use smallvec::SmallVec;
 use std::ops::Range;
-
-pub(super) const COSTS: &[DeclaredCost] = &[BITFIELD.costs(bitfield_cost)];
 
 const COMPLEXITY: &str = "O(N) where N is the number of operations.";
 
@@ -30,6 +28,7 @@ pub(super) const BITFIELD: DataCommand = Command::new(
         summary: "Reads, sets and increments integers of any width within a string, and returns a result for each.",
         complexity: COMPLEXITY,
         syntax: concat!("key [", operation_syntax!(), " [", operation_syntax!(), " ...]]"),
+        cost: Some(bitfield_cost),
         ..Spec::new("bitfield", -2, Group::Bitmap, WRITE)
     },
     |cx, out| {

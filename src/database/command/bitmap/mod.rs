@@ -7,7 +7,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use super::cost::{Added, Cost, CostContext, DeclaredCost};
+use super::cost::{Added, Cost, CostContext};
 use super::string::LONGEST;
 use super::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth,
@@ -20,8 +20,6 @@ use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] =
     &[SETBIT, GETBIT, search::BITCOUNT, search::BITPOS, combine::BITOP, field::BITFIELD, field::BITFIELD_RO];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[&[SETBIT.costs(setbit_cost)], field::COSTS];
 
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, Access::RO.union(Access::ACCESS))];
@@ -72,6 +70,7 @@ const SETBIT: DataCommand = Command::new(
         since: "2.2.0",
         summary: "Sets or clears one bit of a string, which grows if necessary, and returns the old bit.",
         syntax: "key offset value=integer",
+        cost: Some(setbit_cost),
         ..Spec::new("setbit", 4, Group::Bitmap, WRITE)
     },
     setbit,

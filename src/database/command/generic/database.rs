@@ -3,14 +3,11 @@
 use super::{READ_FAST, WRITE_FAST};
 use crate::base::number;
 use crate::database::command::args::is;
-use crate::database::command::cost::{Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Cost, CostContext};
 use crate::database::command::{
     Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec,
 };
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] =
-    &[FLUSHDB.costs(|_| Cost::DELETION), FLUSHALL.costs(|_| Cost::DELETION), SWAPDB.costs(swapdb_cost)];
 
 pub(super) const DBSIZE: DataCommand = Command::new(
     Spec {
@@ -34,6 +31,7 @@ const fn flusher(name: &'static str, summary: &'static str) -> Spec {
         syntax: "async=[ASYNC | SYNC]",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         history: &[("4.0.0", "Accepts `ASYNC`."), ("6.2.0", "Accepts `SYNC`.")],
+        cost: Some(|_| Cost::DELETION),
         ..Spec::new(name, -1, Group::Server, Flags::WRITE)
     }
 }
@@ -76,6 +74,7 @@ pub(super) const SWAPDB: DataCommand = Command::new(
         complexity: "O(N) where N is the number of session locks, and of keys that clients watch, cache or wait for.",
         syntax: "index1 index2",
         logs_data: true,
+        cost: Some(swapdb_cost),
         ..Spec::new("swapdb", 3, Group::Server, WRITE_FAST)
     },
     swapdb,

@@ -7,7 +7,7 @@ mod relocate;
 mod scan;
 mod sort;
 
-use crate::database::command::cost::{Cost, DeclaredCost};
+use crate::database::command::cost::Cost;
 use crate::database::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::protocol::reply::Sink;
 
@@ -35,9 +35,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     database::SWAPDB,
 ];
 
-pub(super) const COSTS: &[&[DeclaredCost]] =
-    &[&[DEL.costs(|_| Cost::DELETION), UNLINK.costs(|_| Cost::DELETION)], database::COSTS, relocate::COSTS];
-
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
 const SUMMED: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
@@ -49,6 +46,7 @@ const DEL: DataCommand = Command::new(
         complexity: "O(N) where N is the number of keys; large values are freed by another thread.",
         syntax: "key [key ...]",
         tips: SUMMED,
+        cost: Some(|_| Cost::DELETION),
         ..Spec::new("del", -2, Group::Generic, Flags::WRITE)
     },
     del,
@@ -62,6 +60,7 @@ const UNLINK: DataCommand = Command::new(
         complexity: "O(N) where N is the number of keys; large values are freed by another thread.",
         syntax: "key [key ...]",
         tips: SUMMED,
+        cost: Some(|_| Cost::DELETION),
         ..Spec::new("unlink", -2, Group::Generic, WRITE_FAST)
     },
     del,

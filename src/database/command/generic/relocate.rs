@@ -5,16 +5,13 @@ use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
 use crate::data_types::value::Value;
 use crate::database::command::args::{self, is};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, growth_if_key_exists};
+use crate::database::command::cost::{Added, Cost, CostContext, growth_if_key_exists};
 use crate::database::command::lock::log_session_lease;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth,
 };
 use crate::database::keyspace::{Event, NewDeadline};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] =
-    &[RENAME.costs(rename_cost), RENAMENX.costs(rename_cost), COPY.costs(growth_if_key_exists)];
 
 const fn event(name: &'static str) -> Event {
     Event::new(EventClasses::GENERIC, name)
@@ -28,6 +25,7 @@ pub(super) const RENAME: DataCommand = Command::new(
         summary: "Renames a key and replaces an existing key with the new name.",
         syntax: "key newkey",
         keeps_arguments: true,
+        cost: Some(rename_cost),
         ..Spec::new("rename", 3, Group::Generic, Flags::WRITE)
     },
     |cx, out| {
@@ -44,6 +42,7 @@ pub(super) const RENAMENX: DataCommand = Command::new(
         syntax: "key newkey",
         history: &[("3.2.0", "Accepts equal names.")],
         keeps_arguments: true,
+        cost: Some(rename_cost),
         ..Spec::new("renamenx", 3, Group::Generic, WRITE_FAST)
     },
     |cx, out| {
@@ -90,6 +89,7 @@ pub(super) const COPY: DataCommand = Command::new(
         summary: "Copies a key with its expiration time, and returns whether it did.",
         complexity: "O(N) where N is the size of the value.",
         syntax: "source destination [DB destination-db] [REPLACE]",
+        cost: Some(growth_if_key_exists),
         ..Spec::new("copy", -3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM))
     },
     copy,

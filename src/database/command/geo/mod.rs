@@ -9,7 +9,7 @@ mod sphere;
 mod tests;
 
 use super::args::{self, is};
-use super::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use super::cost::{Added, Cost, CostContext, Purpose};
 use super::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, sorted_set,
 };
@@ -29,8 +29,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     search::GEORADIUSBYMEMBER,
     search::GEORADIUSBYMEMBER_RO,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[&[GEOADD.costs(geoadd_cost)], search::COSTS];
 
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const READ: Access = Access::RO.union(Access::ACCESS);
@@ -75,6 +73,7 @@ const GEOADD: DataCommand = Command::new(
         complexity: "O(log(N)) for each member, where N is the number of members in the sorted set.",
         syntax: "key condition=[NX | XX] change=[CH] longitude latitude member [longitude latitude member ...]",
         history: &[("6.2.0", "Accepts a `condition` and `CH`.")],
+        cost: Some(geoadd_cost),
         ..Spec::new("geoadd", -5, Group::Geo, WRITE)
     },
     geoadd,

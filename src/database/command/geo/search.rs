@@ -4,7 +4,7 @@ use super::query::{Form, Options, Order, Query};
 use super::{READ, READ_KEY, WRITE, cell, write_distance, write_point};
 use crate::base::event::EventClasses;
 use crate::data_types::value::{SortedSet, Value};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::database::command::cost::{Added, Cost, CostContext, Purpose};
 use crate::database::command::growth::SCORE_BYTES_MAX;
 use crate::database::command::snapshot::push_value;
 use crate::database::command::spec::Begin;
@@ -16,12 +16,6 @@ use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::lock::StringOrigin;
 use crate::protocol::reply::Sink;
 use std::ops::Bound;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    GEOSEARCHSTORE.costs(|cx| cost(cx, Form::SearchAndStore)),
-    GEORADIUS.costs(|cx| cost(cx, Form::Radius { by_member: false, may_store: true })),
-    GEORADIUSBYMEMBER.costs(|cx| cost(cx, Form::Radius { by_member: true, may_store: true })),
-];
 
 const COMPLEXITY: &str = "O(N+log(M)) where N is the number of members near the area, and M that of all members.";
 const STORE: Access = Access::OW.union(Access::UPDATE);
@@ -86,6 +80,7 @@ pub(super) const GEOSEARCHSTORE: DataCommand = Command::new(
         complexity: COMPLEXITY,
         syntax: search_syntax!("destination source", "[STOREDIST]"),
         history: &[ANY_CASE, POLYGON],
+        cost: Some(|cx| cost(cx, Form::SearchAndStore)),
         ..Spec::new("geosearchstore", -8, Group::Geo, WRITE)
     },
     |cx, out| search(cx, &GEOSEARCHSTORE.spec, Form::SearchAndStore, out),
@@ -101,6 +96,7 @@ pub(super) const GEORADIUS: DataCommand = Command::new(
         syntax: radius_syntax!("longitude latitude", " [STORE key] [STOREDIST key]"),
         history: &[ANY, ANY_CASE],
         replaced_by: Some(("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE`")),
+        cost: Some(|cx| cost(cx, Form::Radius { by_member: false, may_store: true })),
         ..Spec::new("georadius", -6, Group::Geo, WRITE.union(Flags::MOVABLEKEYS))
     },
     |cx, out| search(cx, &GEORADIUS.spec, Form::Radius { by_member: false, may_store: true }, out),
@@ -114,6 +110,7 @@ pub(super) const GEORADIUSBYMEMBER: DataCommand = Command::new(
         summary: "Returns or stores the members within a distance from a member.",
         syntax: radius_syntax!("member", " [STORE key] [STOREDIST key]"),
         history: &[ANY_CASE],
+        cost: Some(|cx| cost(cx, Form::Radius { by_member: true, may_store: true })),
         ..GEORADIUS.spec
     },
     |cx, out| search(cx, &GEORADIUSBYMEMBER.spec, Form::Radius { by_member: true, may_store: true }, out),

@@ -6,11 +6,9 @@ use super::field_change::{FieldChange, is_held_by_lock, log_deletion, log_fields
 use super::read::write_field;
 use super::{event, expire_named_fields, key};
 use crate::data_types::value::Hash;
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Added, Cost, CostContext};
 use crate::database::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Spec};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[HGETEX.costs(hgetex_cost), HSETEX.costs(hsetex_cost)];
 
 pub(super) const HGETDEL: DataCommand = Command::new(
     Spec {
@@ -45,6 +43,7 @@ pub(super) const HGETEX: DataCommand = Command::new(
         summary: "Returns the values of fields, and sets or removes their expiration time.",
         syntax: "key expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
                  PERSIST] FIELDS <numfields field [field ...]>",
+        cost: Some(hgetex_cost),
         ..for_fields("hgetex", -5, Flags::WRITE, &key(Access::RW.union(Access::ACCESS).union(Access::UPDATE)))
     },
     hgetex,
@@ -87,6 +86,7 @@ pub(super) const HSETEX: DataCommand = Command::new(
         summary: "Sets fields with their expiration time, and returns whether it did.",
         syntax: "key condition=[FNX | FXX] expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
                  unix-time-milliseconds | KEEPTTL] FIELDS <numfields field value [field value ...]>",
+        cost: Some(hsetex_cost),
         ..for_fields("hsetex", -6, Flags::WRITE.union(Flags::DENYOOM), UPDATED)
     },
     hsetex,

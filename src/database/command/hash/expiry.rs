@@ -5,16 +5,9 @@ use super::field_change::{FieldChange, is_held_by_lock};
 use super::{expire_named_fields, key};
 use crate::data_types::value::Hash;
 use crate::database::command::args::TimeUnit;
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Added, Cost, CostContext};
 use crate::database::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    HEXPIRE.costs(expire_cost),
-    HPEXPIRE.costs(expire_cost),
-    HEXPIREAT.costs(expire_cost),
-    HPEXPIREAT.costs(expire_cost),
-];
 
 /// The replies for one field.
 const NO_FIELD: i64 = -2;
@@ -41,6 +34,7 @@ pub(super) const HEXPIRE: DataCommand = Command::new(
     Spec {
         summary: "Sets the time to live of fields in seconds.",
         syntax: "key seconds condition=[NX | XX | GT | LT] FIELDS <numfields field [field ...]>",
+        cost: Some(expire_cost),
         ..for_fields("hexpire", -6, Flags::WRITE, UPDATED)
     },
     |cx, out| expire(cx, out, TimeUnit::Seconds, "hexpire"),
@@ -50,6 +44,7 @@ pub(super) const HPEXPIRE: DataCommand = Command::new(
     Spec {
         summary: "Sets the time to live of fields in milliseconds.",
         syntax: "key milliseconds condition=[NX | XX | GT | LT] FIELDS <numfields field [field ...]>",
+        cost: Some(expire_cost),
         ..for_fields("hpexpire", -6, Flags::WRITE, UPDATED)
     },
     |cx, out| expire(cx, out, TimeUnit::Millis, "hpexpire"),
@@ -59,6 +54,7 @@ pub(super) const HEXPIREAT: DataCommand = Command::new(
     Spec {
         summary: "Sets the expiration time of fields as a Unix time in seconds.",
         syntax: "key unix-time-seconds condition=[NX | XX | GT | LT] FIELDS <numfields field [field ...]>",
+        cost: Some(expire_cost),
         ..for_fields("hexpireat", -6, Flags::WRITE, UPDATED)
     },
     |cx, out| expire(cx, out, TimeUnit::UnixSeconds, "hexpireat"),
@@ -68,6 +64,7 @@ pub(super) const HPEXPIREAT: DataCommand = Command::new(
     Spec {
         summary: "Sets the expiration time of fields as a Unix time in milliseconds.",
         syntax: "key unix-time-milliseconds condition=[NX | XX | GT | LT] FIELDS <numfields field [field ...]>",
+        cost: Some(expire_cost),
         ..for_fields("hpexpireat", -6, Flags::WRITE, UPDATED)
     },
     |cx, out| expire(cx, out, TimeUnit::UnixMillis, "hpexpireat"),

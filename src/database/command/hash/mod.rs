@@ -16,7 +16,6 @@ pub(super) use field_change::DEADLINE_BYTES;
 
 use super::{Access, DataCommand, DataContext, KeySpec};
 use crate::base::event::EventClasses;
-use crate::database::command::cost::DeclaredCost;
 use crate::database::keyspace::Event;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
@@ -49,8 +48,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     combined::HSETEX,
     combined::HGETDEL,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS, expiry::COSTS, combined::COSTS];
 
 /// The hash is the first argument of every command here.
 const fn key(access: Access) -> [KeySpec; 1] {

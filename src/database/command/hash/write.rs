@@ -5,19 +5,12 @@ use super::{event, expire_named_fields, key};
 use crate::base::limits::NUMBER_BYTES_MAX;
 use crate::base::number::LongDouble;
 use crate::data_types::value::{Hash, IncrementError, IntBuffer};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::database::command::cost::{Added, Cost, CostContext, Purpose};
 use crate::database::command::lock::log_session_lease;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    HSET.costs(set_fields_cost),
-    HMSET.costs(set_fields_cost),
-    HSETNX.costs(hsetnx_cost),
-    HINCRBY.costs(hincrby_cost),
-];
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 
@@ -30,6 +23,7 @@ pub(super) const HSET: DataCommand = Command::new(
                      called with multiple field/value pairs.",
         syntax: "key field value [field value ...]",
         history: &[("4.0.0", "Accepts several fields.")],
+        cost: Some(set_fields_cost),
         ..Spec::new("hset", -4, Group::Hash, ADDS)
     },
     |cx, out| {
@@ -47,6 +41,7 @@ pub(super) const HMSET: DataCommand = Command::new(
         complexity: "O(N) where N is the number of fields being set.",
         syntax: "key field value [field value ...]",
         replaced_by: Some(("4.0.0", "`HSET`")),
+        cost: Some(set_fields_cost),
         ..Spec::new("hmset", -4, Group::Hash, ADDS)
     },
     |cx, out| {
@@ -94,6 +89,7 @@ pub(super) const HSETNX: DataCommand = Command::new(
         since: "2.0.0",
         summary: "Sets a field if it does not exist.",
         syntax: "key field value",
+        cost: Some(hsetnx_cost),
         ..Spec::new("hsetnx", 4, Group::Hash, ADDS)
     },
     |cx, out| {
@@ -153,6 +149,7 @@ pub(super) const HINCRBY: DataCommand = Command::new(
         since: "2.0.0",
         summary: "Adds to the integer in a field and returns the sum. A missing field counts as 0.",
         syntax: "key field increment",
+        cost: Some(hincrby_cost),
         ..Spec::new("hincrby", 4, Group::Hash, ADDS)
     },
     hincrby,

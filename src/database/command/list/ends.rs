@@ -3,14 +3,12 @@
 use super::{End, key};
 use crate::base::number;
 use crate::data_types::value::{IntBuffer, List, Scalar, StringValue};
-use crate::database::command::cost::{DeclaredCost, growth_if_key_exists};
+use crate::database::command::cost::growth_if_key_exists;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
 };
 use crate::database::keyspace::{DbHandle, WrongType};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[LPUSHX.costs(growth_if_key_exists), RPUSHX.costs(growth_if_key_exists)];
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const PUSH_COST: &str = "O(1) for each element added, so O(N) to add N elements when the command is called with \
@@ -48,6 +46,7 @@ pub(super) const LPUSHX: DataCommand = Command::new(
         complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("4.0.0", "Accepts several elements.")],
+        cost: Some(growth_if_key_exists),
         ..Spec::new("lpushx", -3, Group::List, ADDS)
     },
     |cx, out| push_if_present(cx, End::Left, out),
@@ -61,6 +60,7 @@ pub(super) const RPUSHX: DataCommand = Command::new(
         complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("4.0.0", "Accepts several elements.")],
+        cost: Some(growth_if_key_exists),
         ..Spec::new("rpushx", -3, Group::List, ADDS)
     },
     |cx, out| push_if_present(cx, End::Right, out),

@@ -15,7 +15,6 @@ pub(crate) use transfer::{transfer, two_ends};
 use super::{Access, CommandError, DataCommand, KeySpec, args};
 use crate::base::event::EventClasses;
 use crate::data_types::value::{List, StringValue};
-use crate::database::command::cost::DeclaredCost;
 use crate::database::keyspace::Event;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
@@ -37,8 +36,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     read::LINDEX,
     read::LPOS,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[ends::COSTS, transfer::COSTS];
 
 /// One end of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

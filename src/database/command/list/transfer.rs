@@ -2,14 +2,12 @@
 
 use super::End;
 use crate::data_types::value::{IntBuffer, List, StringValue};
-use crate::database::command::cost::{DeclaredCost, move_cost};
+use crate::database::command::cost::move_cost;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::database::keyspace::{DbHandle, WrongType};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[LMOVE.costs(move_cost), RPOPLPUSH.costs(move_cost)];
 
 const FROM: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 const TO: Access = Access::RW.union(Access::INSERT);
@@ -21,6 +19,7 @@ pub(super) const LMOVE: DataCommand = Command::new(
         since: "6.2.0",
         summary: "Moves an element from one end of a list to one end of another list, and returns it.",
         syntax: "source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT>",
+        cost: Some(move_cost),
         ..Spec::new("lmove", 5, Group::List, FLAGS)
     },
     |cx, out| {
@@ -36,6 +35,7 @@ pub(super) const RPOPLPUSH: DataCommand = Command::new(
         summary: "Moves an element from the tail of a list to the head of another list, and returns it.",
         syntax: "source destination",
         replaced_by: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`")),
+        cost: Some(move_cost),
         ..Spec::new("rpoplpush", 3, Group::List, FLAGS)
     },
     |cx, out| run(cx, (End::Right, End::Left), out),

@@ -6,7 +6,7 @@ mod pick;
 #[cfg(test)]
 mod tests;
 
-use super::cost::{Added, Cost, CostContext, DeclaredCost};
+use super::cost::{Added, Cost, CostContext};
 use super::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth};
 use crate::base::event::EventClasses;
 use crate::data_types::value::{IntBuffer, Set, Value};
@@ -32,8 +32,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     algebra::SDIFF,
     algebra::SDIFFSTORE,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[&[SADD.costs(sadd_cost), SMOVE.costs(smove_cost)], pick::COSTS];
 
 /// Requests for random tests of this group.
 #[cfg(test)]
@@ -99,6 +97,7 @@ const SADD: DataCommand = Command::new(
                      arguments.",
         syntax: "key member [member ...]",
         history: &[("2.4.0", "Accepts several members.")],
+        cost: Some(sadd_cost),
         ..Spec::new("sadd", -3, Group::Set, FAST_WRITE.union(Flags::DENYOOM))
     },
     sadd,
@@ -222,6 +221,7 @@ const SMOVE: DataCommand = Command::new(
         summary: "Moves a member from one set to another, and returns whether the first set contained it.",
         syntax: "source destination member",
         keeps_arguments: true,
+        cost: Some(smove_cost),
         ..Spec::new("smove", 4, Group::Set, FAST_WRITE)
     },
     smove,

@@ -2,7 +2,7 @@
 
 use super::{event, key, write_members};
 use crate::data_types::value::{IntBuffer, Set, Value};
-use crate::database::command::cost::{Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Cost, CostContext};
 use crate::database::command::scan::{self, ScanOptions};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
@@ -11,8 +11,6 @@ use crate::protocol::reply::Sink;
 use crate::storage::journal::Effects;
 use rand::Rng;
 use rand::seq::index;
-
-pub(super) const COSTS: &[DeclaredCost] = &[SPOP.costs(spop_cost)];
 
 pub(super) const SPOP: DataCommand = Command::new(
     Spec {
@@ -23,6 +21,7 @@ pub(super) const SPOP: DataCommand = Command::new(
         tips: &["nondeterministic_output"],
         history: &[("3.2.0", "Accepts a `count`.")],
         logs_data: true,
+        cost: Some(spop_cost),
         ..Spec::new("spop", -2, Group::Set, Flags::WRITE.union(Flags::FAST))
     },
     spop,

@@ -15,7 +15,6 @@ pub(super) use write::add;
 
 use super::{Access, DataCommand, Flags, KeySpec};
 use crate::base::event::EventClasses;
-use crate::database::command::cost::DeclaredCost;
 use crate::database::keyspace::Event;
 use crate::protocol::reply::Sink;
 
@@ -53,8 +52,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     pick::ZRANDMEMBER,
     pick::ZSCAN,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS];
 
 /// Requests for random tests of this group, with its blocking commands.
 #[cfg(test)]

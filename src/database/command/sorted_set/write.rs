@@ -3,7 +3,7 @@
 use super::span::{By, Span};
 use super::{event, key};
 use crate::data_types::value::{EncodingLimits, Inserted, SortedSet, SortedSetFiller};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Added, Cost, CostContext};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args, growth,
 };
@@ -11,8 +11,6 @@ use crate::database::keyspace::DbHandle;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
-
-pub(super) const COSTS: &[DeclaredCost] = &[ZADD.costs(add_cost), ZINCRBY.costs(add_cost)];
 
 const REMOVE_RANGE_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
                                  elements removed by the operation.";
@@ -30,6 +28,7 @@ pub(super) const ZADD: DataCommand = Command::new(
             ("3.0.2", "Accepts a `condition`, `CH` and `INCR`."),
             ("6.2.0", "Accepts a `comparison`."),
         ],
+        cost: Some(add_cost),
         ..Spec::new("zadd", -4, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
     |cx, out| add(&mut cx.keys, cx.args, cx.limits, false, out),
@@ -42,6 +41,7 @@ pub(super) const ZINCRBY: DataCommand = Command::new(
         summary: "Adds to the score of a member and returns the sum. A missing member has the score 0.",
         complexity: "O(log(N)) where N is the number of elements in the sorted set.",
         syntax: "key increment member",
+        cost: Some(add_cost),
         ..Spec::new("zincrby", 4, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
     // ZINCRBY parses its increment like an option of ZADD; then a pair is incomplete, as in Redis.

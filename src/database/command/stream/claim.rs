@@ -6,16 +6,11 @@ use crate::base::number::parse_int;
 use crate::data_types::value::Stream;
 use crate::data_types::value::stream::{Delivery, Entries, StreamId};
 use crate::database::command::args::is;
-use crate::database::command::cost::{Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Cost, CostContext};
 use crate::database::command::{Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Spec};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    XCLAIM.costs(|cx| read::COST.logging(recipient(cx.args).effect_bytes(cx.args.len()))),
-    XAUTOCLAIM.costs(xautoclaim_cost),
-];
 
 pub(super) const XCLAIM: DataCommand = Command::new(
     Spec {
@@ -26,6 +21,7 @@ pub(super) const XCLAIM: DataCommand = Command::new(
                  [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
         tips: &["nondeterministic_output"],
         logs_data: true,
+        cost: Some(|cx| read::COST.logging(recipient(cx.args).effect_bytes(cx.args.len()))),
         ..spec("xclaim", -6, Flags::WRITE.union(Flags::FAST))
     },
     xclaim,
@@ -131,6 +127,7 @@ pub(super) const XAUTOCLAIM: DataCommand = Command::new(
         history: &[("7.0.0", "The reply ends with the pending entries that the stream no longer has.")],
         tips: &["nondeterministic_output"],
         logs_data: true,
+        cost: Some(xautoclaim_cost),
         ..spec("xautoclaim", -6, Flags::WRITE.union(Flags::FAST))
     },
     xautoclaim,

@@ -21,7 +21,6 @@ mod tests;
 
 pub(super) use snapshot::{push_stream, snapshot_bytes};
 
-use super::cost::DeclaredCost;
 use super::{Access, CommandError, DataCommand, Flags, Group, KeySpec, Spec, clip_word};
 use crate::base::event::EventClasses;
 use crate::data_types::value::stream::{ConsumerGroup, Entries, Entry};
@@ -56,8 +55,6 @@ pub(super) const EFFECTS: &[DataCommand] = &[
     later_versions::XACKDEL,
     later_versions::XNACK,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[claim::COSTS];
 
 const READ: Access = Access::RO.union(Access::ACCESS);
 const UPDATE: Access = Access::RW.union(Access::UPDATE);

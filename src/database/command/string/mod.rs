@@ -13,7 +13,6 @@ pub(super) use set::EFFECTS;
 use crate::base::event::EventClasses;
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::{IntBuffer, StringValue, Value};
-use crate::database::command::cost::DeclaredCost;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args, growth,
 };
@@ -46,8 +45,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     number::INCRBYFLOAT,
     lcs::LCS,
 ];
-
-pub(super) const COSTS: &[&[DeclaredCost]] = &[set::COSTS, number::COSTS];
 
 const READ: Flags = Flags::READONLY;
 const READ_FAST: Flags = READ.union(Flags::FAST);

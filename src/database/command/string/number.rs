@@ -3,19 +3,12 @@
 use super::{WRITE_FAST, event};
 use crate::base::number::LongDouble;
 use crate::data_types::value::{IntBuffer, StringValue, Value};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::database::command::cost::{Added, Cost, CostContext, Purpose};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Group, KeySpec, Spec, args,
 };
 use crate::database::keyspace::{Event, NewDeadline, StringOrigin};
 use crate::protocol::reply::Sink;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    INCR.costs(increment_cost),
-    DECR.costs(increment_cost),
-    INCRBY.costs(increment_cost),
-    DECRBY.costs(increment_cost),
-];
 
 const KEYS: &[KeySpec] = &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))];
 /// The event of all four integer commands.
@@ -26,6 +19,7 @@ pub(super) const INCR: DataCommand = Command::new(
         keys: KEYS,
         summary: "Adds 1 to the integer value of a key. A missing key counts as 0.",
         syntax: "key",
+        cost: Some(increment_cost),
         ..Spec::new("incr", 2, Group::String, WRITE_FAST)
     },
     |cx, out| if cx.keys.draws_token(cx.args[1]) { draw_token(cx, out) } else { increment(cx, out, 1) },
@@ -49,6 +43,7 @@ pub(super) const DECR: DataCommand = Command::new(
         keys: KEYS,
         summary: "Subtracts 1 from the integer value of a key. A missing key counts as 0.",
         syntax: "key",
+        cost: Some(increment_cost),
         ..Spec::new("decr", 2, Group::String, WRITE_FAST)
     },
     |cx, out| increment(cx, out, -1),
@@ -59,6 +54,7 @@ pub(super) const INCRBY: DataCommand = Command::new(
         keys: KEYS,
         summary: "Adds to the integer value of a key. A missing key counts as 0.",
         syntax: "key increment",
+        cost: Some(increment_cost),
         ..Spec::new("incrby", 3, Group::String, WRITE_FAST)
     },
     |cx, out| increment(cx, out, args::int(cx.args[2])?),
@@ -69,6 +65,7 @@ pub(super) const DECRBY: DataCommand = Command::new(
         keys: KEYS,
         summary: "Subtracts from the integer value of a key. A missing key counts as 0.",
         syntax: "key decrement",
+        cost: Some(increment_cost),
         ..Spec::new("decrby", 3, Group::String, WRITE_FAST)
     },
     |cx, out| {

@@ -7,7 +7,7 @@ use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::base::time::Deadline;
 use crate::data_types::value::{StringValue, Value};
 use crate::database::command::args::{self, TimeUnit, is};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::database::command::cost::{Added, Cost, CostContext, Purpose};
 use crate::database::command::lock::{is_shared_hold_key, log_session_lease};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
@@ -17,15 +17,6 @@ use crate::lock::StringOrigin;
 use crate::lock::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
 use smallvec::SmallVec;
-
-pub(super) const COSTS: &[DeclaredCost] = &[
-    SET.costs(set_cost),
-    SETNX.costs(setnx_cost),
-    SETEX.costs(set_for_cost),
-    PSETEX.costs(set_for_cost),
-    GETSET.costs(getset_cost),
-    GETEX.costs(getex_cost),
-];
 
 /// SET and MSET of cache entries, in the journal. Their own names cost no more bytes than the commands.
 pub(in crate::database::command) const EFFECTS: &[DataCommand] = &[
@@ -52,6 +43,7 @@ pub(super) const SET: DataCommand = Command::new(
             ("7.0.0", "Accepts GET with NX."),
             ("8.4.0", "Accepts `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
         ],
+        cost: Some(set_cost),
         ..Spec::new("set", -3, Group::String, WRITE)
     },
     set,
@@ -348,6 +340,7 @@ pub(super) const SETNX: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::OW.union(Access::INSERT))],
         summary: "Sets the string value of a key if the key does not exist, and returns whether it did.",
         syntax: "key value",
+        cost: Some(setnx_cost),
         ..Spec::new("setnx", 3, Group::String, WRITE_FAST)
     },
     setnx,
@@ -374,6 +367,7 @@ pub(super) const SETEX: DataCommand = Command::new(
         since: "2.0.0",
         summary: "Sets the string value of a key and its time to live in seconds.",
         syntax: "key seconds value",
+        cost: Some(set_for_cost),
         ..Spec::new("setex", 4, Group::String, WRITE)
     },
     |cx, out| set_for(cx, out, TimeUnit::Seconds, "setex"),
@@ -385,6 +379,7 @@ pub(super) const PSETEX: DataCommand = Command::new(
         since: "2.6.0",
         summary: "Sets the string value of a key and its time to live in milliseconds.",
         syntax: "key milliseconds value",
+        cost: Some(set_for_cost),
         ..Spec::new("psetex", 4, Group::String, WRITE)
     },
     |cx, out| set_for(cx, out, TimeUnit::Millis, "psetex"),
@@ -409,6 +404,7 @@ pub(super) const GETSET: DataCommand = Command::new(
         summary: "Sets the string value of a key and returns the old value.",
         syntax: "key value",
         replaced_by: Some(("6.2.0", "`SET key value GET`")),
+        cost: Some(getset_cost),
         ..Spec::new("getset", 3, Group::String, WRITE_FAST)
     },
     getset,
@@ -431,6 +427,7 @@ pub(super) const GETEX: DataCommand = Command::new(
         summary: "Returns the string value of a key and changes its expiration time.",
         syntax: "key expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
                  PERSIST]",
+        cost: Some(getex_cost),
         ..Spec::new("getex", -2, Group::String, Flags::WRITE.union(Flags::FAST))
     },
     getex,

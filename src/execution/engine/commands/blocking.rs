@@ -7,7 +7,7 @@
 use super::{Context, ServerCommand, ServerContext, ServerResult};
 use crate::base::number::{self, TimeoutError};
 use crate::data_types::value::IntBuffer;
-use crate::database::command::cost::{DeclaredCost, move_cost};
+use crate::database::command::cost::move_cost;
 use crate::database::command::list::{self, End, MultiPop};
 use crate::database::command::{Access, Categories, CommandError, DataContext, Flags, Group, KeySpec, Spec, args};
 use crate::execution::engine::waiters::acknowledgements::{self, Demand, NO_LOG};
@@ -15,8 +15,6 @@ use crate::execution::engine::waiters::{Attempt, Wait};
 use crate::protocol::reply::{Reply, Sink};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP, WAIT, WAITAOF];
-
-pub(in crate::execution::engine) const COSTS: &[DeclaredCost] = &[BLMOVE.costs(move_cost), BRPOPLPUSH.costs(move_cost)];
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
 const POP_ACCESS: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
@@ -97,6 +95,7 @@ const BLMOVE: ServerCommand = ServerCommand::engine(
         since: "6.2.0",
         summary: "Moves an element from one list to another and returns it, or waits for one.",
         syntax: "source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout",
+        cost: Some(move_cost),
         ..Spec::new("blmove", 6, Group::List, FLAGS.union(Flags::DENYOOM))
     },
     |cx, out| {
@@ -113,6 +112,7 @@ const BRPOPLPUSH: ServerCommand = ServerCommand::engine(
         syntax: "source destination timeout",
         history: &[("6.0.0", "The timeout may be a fraction.")],
         replaced_by: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
+        cost: Some(move_cost),
         ..Spec::new("brpoplpush", 4, Group::List, FLAGS.union(Flags::DENYOOM))
     },
     |cx, out| transfer(cx, |cx, _, out| transfer_one(cx, (End::Right, End::Left), out), out),

@@ -3,7 +3,6 @@
 
 use super::blocking::{owned_keys, timeout_ms};
 use super::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::database::command::cost::DeclaredCost;
 use crate::database::command::spec::{Begin, Find};
 use crate::database::command::stream::read::{self, Read};
 use crate::database::command::stream::spec;
@@ -15,8 +14,6 @@ use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::Argv;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[XREAD, XREADGROUP];
-
-pub(in crate::execution::engine) const COSTS: &[DeclaredCost] = &[XREADGROUP.costs(|_| read::COST)];
 
 const FLAGS: Flags = Flags::BLOCKING.union(Flags::MOVABLEKEYS);
 
@@ -45,6 +42,7 @@ const XREADGROUP: ServerCommand = ServerCommand::engine(
         complexity: "O(log(N)+M) for each stream, where N is its length and M is the number of returned entries.",
         syntax: "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] \
                  streams=<STREAMS <key [key ...] id [id ...]>>",
+        cost: Some(|_| read::COST),
         ..spec("xreadgroup", -7, FLAGS.union(Flags::WRITE))
     },
     |cx, out| read_or_wait(cx, true, out),

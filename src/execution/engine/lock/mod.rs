@@ -23,7 +23,7 @@ pub(super) use check::check_queued_locks;
 pub(super) use deadlocks::DeadlockSearch;
 
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost};
+use crate::database::command::cost::{Added, Cost, CostContext};
 use crate::database::command::lock::Releasable;
 use crate::database::command::{Access, Flags, Group, KeySpec, Spec, lock};
 use crate::execution::session::SessionFlags;
@@ -35,13 +35,6 @@ use parse::Form;
 
 pub(crate) const COMMANDS: &[ServerCommand] =
     &[LOCK, UNLOCK, MLOCK, MUNLOCK, revoke::LOCKREVOKE, check::LOCKCHECK, check::LOCKWATCH];
-/// UNLOCK and MUNLOCK have the default cost.
-pub(super) const COSTS: &[DeclaredCost] = &[
-    LOCK.costs(|cx| lock_cost(cx, Form::OneKey)),
-    MLOCK.costs(|cx| lock_cost(cx, Form::CountedKeys)),
-    // It must run whenever the holder can renew. It adds a few bytes, once for each hold.
-    revoke::LOCKREVOKE.costs(|_| Cost::RELEASE.adding_if(true, Added::Attribute)),
-];
 
 const TAKES: Access = Access::RW.union(Access::ACCESS).union(Access::UPDATE);
 const RELEASES: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
@@ -56,6 +49,7 @@ const LOCK: ServerCommand = ServerCommand::engine(
         syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
+        cost: Some(|cx| lock_cost(cx, Form::OneKey)),
         ..Spec::new("lock", -4, Group::Generic, Flags::WRITE.union(Flags::BLOCKING))
     },
     |cx, out| take_locks(cx, out, Form::OneKey),
@@ -70,6 +64,7 @@ const MLOCK: ServerCommand = ServerCommand::engine(
         syntax: "numkeys key [key ...] owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
+        cost: Some(|cx| lock_cost(cx, Form::CountedKeys)),
         ..Spec::new("mlock", -5, Group::Generic, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
     },
     |cx, out| take_locks(cx, out, Form::CountedKeys),

@@ -4,6 +4,7 @@ use super::parse::INVALID_OWNER;
 use super::{RELEASES, mark_leases_final};
 use crate::base::time::Deadline;
 use crate::database::command::args::is;
+use crate::database::command::cost::{Added, Cost};
 use crate::database::command::lock::{self, Releasable, Terms};
 use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
 use crate::database::keyspace::DbHandle;
@@ -25,6 +26,8 @@ pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
                   lease. Returns that time in milliseconds. With HOLD, revokes only the hold to which LOCKS GET has \
                   given this identity.",
         syntax: "key owner [HOLD identity]",
+        // It must run whenever the holder can renew. It adds a few bytes, once for each hold.
+        cost: Some(|_| Cost::RELEASE.adding_if(true, Added::Attribute)),
         ..Spec::new("lockrevoke", -3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
     revoke,

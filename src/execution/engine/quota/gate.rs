@@ -6,21 +6,17 @@ use crate::base::limits::{
     ALLOWANCE_BYTES, ENTRY_BYTES_MAX, SCRIPT_GROWTH_BYTES, SCRIPT_MEMORY_BYTES_MAX, SMALL_WRITE_BYTES,
 };
 use crate::config::Config;
-use crate::database::command::cost::{CostContext, DeclaredCost, cost_of};
+use crate::database::command::cost::CostContext;
 use crate::database::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
-use crate::execution::engine::commands::{RegisteredCommand, blocking, blocking_stream};
-use crate::execution::engine::lock;
+use crate::execution::engine::commands::RegisteredCommand;
 use crate::lock::Certainty;
 use crate::lock::acquisition::{ScriptInput, Write};
 use crate::lock::naming::name_of;
 use crate::protocol::request::Argv;
 use crate::storage::journal::{Effects, Full, Journal, WriteClass};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
-
-/// The costs that server commands declare.
-const SERVER_COSTS: &[&[DeclaredCost]] = &[lock::COSTS, blocking::COSTS, blocking_stream::COSTS];
 
 pub(in crate::execution::engine) const OUT_OF_MEMORY: CommandError =
     CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
@@ -95,7 +91,7 @@ impl Gate<'_> {
         let keys = self.replica.db_handle(db);
         let script_keys = script.map(|script| script.input.keys);
         let mut cx = CostContext { keys, args: argv, script_keys, has_changed_data: self.has_changed_data };
-        cost_of(row.spec, SERVER_COSTS, &mut cx)
+        row.spec.cost_of(&mut cx)
     }
 
     /// Whether a write takes a lock. It `is_watched` if it belongs to a transaction after WATCH.
