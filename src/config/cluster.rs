@@ -158,7 +158,7 @@ impl Config {
         if self.sentinel_uses_tls() && self.port != 0 && self.tls.port == 0 {
             return Err(ConfigError::Other("`tls-sentinel yes` needs `tls-port`: clients continue there".to_owned()));
         }
-        if self.private.tls_replication && !self.cluster.tls {
+        if self.tls_replication && !self.cluster.tls {
             let why = "`tls-replication yes` needs `tls-cluster yes`, because the nodes replicate on the cluster port";
             return Err(ConfigError::Other(why.to_owned()));
         }
@@ -183,12 +183,12 @@ impl Config {
 
     /// The setting `cluster-rejoin`.
     pub(crate) fn rejoins_cluster(&self) -> bool {
-        self.private.cluster_rejoin
+        self.cluster_rejoin
     }
 
     /// The setting `cluster-bootstrap`.
     pub(crate) fn bootstraps_cluster(&self) -> bool {
-        self.private.cluster_bootstrap
+        self.cluster_bootstrap
     }
 
     /// Sets the number of databases, which a cluster fixes when it is bootstrapped.

@@ -5,28 +5,28 @@ use super::Config;
 impl Config {
     /// The name by which clients ask the Sentinel port for the leader.
     pub(crate) fn sentinel_master_name(&self) -> String {
-        String::from_utf8_lossy(self.private.sentinel_master_name.as_slice()).into_owned()
+        String::from_utf8_lossy(self.sentinel_master_name.as_slice()).into_owned()
     }
 
     /// Whether clients of the Sentinel port can find the leader without a login.
     pub(crate) fn is_sentinel_lookup_open(&self) -> bool {
-        self.private.sentinel_open_lookup
+        self.sentinel_open_lookup
     }
 
     /// Whether the Sentinel port uses TLS. It then names the TLS ports of the nodes, because a client uses TLS either
     /// for both connections or for none.
     pub(crate) fn sentinel_uses_tls(&self) -> bool {
-        self.port == 0 || self.private.tls_sentinel
+        self.port == 0 || self.tls_sentinel
     }
 
     /// Whether ROLE, INFO and HELLO say `master` also to the clients of a follower.
     pub(crate) fn always_says_master(&self) -> bool {
-        self.private.cluster_always_master
+        self.cluster_always_master
     }
 
     /// Whether the server presents itself to clients as a Redis Cluster with one shard.
     pub(crate) fn is_cluster_enabled(&self) -> bool {
-        self.private.cluster_enabled
+        self.cluster_enabled
     }
 
     /// The mode in INFO and in the log: `cluster` with `cluster-enabled yes`, otherwise `standalone`.

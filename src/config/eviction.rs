@@ -46,7 +46,7 @@ impl EvictionPolicy {
 impl Config {
     /// What the log says about eviction, so that an operator can find out why keys are gone.
     pub(crate) fn eviction_notice(&self) -> Option<String> {
-        let (policy, has_names) = (self.private.eviction_policy, !self.private.cache_names.is_empty());
+        let (policy, has_names) = (self.eviction_policy, !self.cache_names.is_empty());
         let name = policy.name();
         if !policy.evicts() || self.maxmemory_bytes == 0 {
             return has_names.then(|| "cache-names has no effect without maxmemory and a maxmemory-policy".to_owned());
@@ -65,7 +65,7 @@ impl Config {
 
     /// Ignores the policy from `line` if there is no limit. Must be called after all settings of the start were read.
     pub(super) fn ignore_idle_policy(&mut self, line: Option<SourceLine>) {
-        if self.private.eviction_policy.evicts() && self.maxmemory_bytes == 0 {
+        if self.eviction_policy.evicts() && self.maxmemory_bytes == 0 {
             self.replace(POLICY, NO_EVICTION.as_bytes());
             self.ignored_eviction = line;
         }

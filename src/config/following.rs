@@ -7,23 +7,23 @@ use super::Config;
 use super::table::{SettingSpec, one_of, text, yes_no};
 
 pub(super) const SOURCE: &[SettingSpec] = &[
-    text("source-user", "").private(|s, v| s.source_user = v.text().to_vec()).about(
+    text("source-user", "").effect(|s, v| s.source_user = v.text().to_vec()).about(
         "The user name for logging in to the source, the Redis server given to `REPLICAOF`; by default `default`. It \
          needs permission to run `PSYNC`, `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",
     ),
-    text("source-password", "").sensitive().private(|s, v| s.source_password = v.text().to_vec()).about(
+    text("source-password", "").sensitive().effect(|s, v| s.source_password = v.text().to_vec()).about(
         "The password of `source-user`. `masterauth` is never sent to the source. Each node of a cluster needs these \
          three options in its own files, because `CONFIG SET` changes only the leader. Only in holdfast.",
     ),
     one_of("source-tls", "no", &["no", "yes", "any-name"])
-        .private(|s, v| s.source_tls = SourceTls::of(v.choice()))
+        .effect(|s, v| s.source_tls = SourceTls::of(v.choice()))
         .about(
             "`yes`: the connection to the source uses TLS, and its certificate must have the host of `REPLICAOF`; \
          `any-name`: it may have any name, as in Redis. It is verified with the certificate authorities (CAs) in \
          `tls-ca-cert-file` and `tls-ca-cert-dir`. If neither is set, `yes` uses the system's CAs. The server presents \
          `tls-cert-file` if it has one. Only in holdfast.",
         ),
-    yes_no("tls-replication", "no").private(|s, v| s.tls_replication = v.bool()).about(
+    yes_no("tls-replication", "no").effect(|s, v| s.tls_replication = v.bool()).about(
         "Replication must use TLS. It turns `source-tls no` into `any-name`, and a node of a cluster then needs \
          `tls-cluster yes`.",
     ),
@@ -62,11 +62,11 @@ pub(crate) struct SourceLogin {
 
 impl Config {
     pub(crate) fn source_login(&self) -> SourceLogin {
-        let tls = self.private.source_tls;
+        let tls = self.source_tls;
         SourceLogin {
-            user: self.private.source_user.clone(),
-            password: self.private.source_password.clone(),
-            uses_tls: tls != SourceTls::No || self.private.tls_replication,
+            user: self.source_user.clone(),
+            password: self.source_password.clone(),
+            uses_tls: tls != SourceTls::No || self.tls_replication,
             checks_name: tls == SourceTls::Yes,
         }
     }

@@ -30,10 +30,10 @@ pub(crate) struct PlacementSettings {
 
 impl Config {
     pub(crate) fn election_timeout_ms(&self) -> i64 {
-        self.private.election_timeout_ms
+        self.election_timeout_ms
     }
 
     pub(crate) fn placement(&self) -> PlacementSettings {
-        PlacementSettings { priority: self.private.replica_priority, move_leader: self.private.move_leader }
+        PlacementSettings { priority: self.replica_priority, move_leader: self.move_leader }
     }
 }

@@ -46,7 +46,7 @@ impl Config {
     /// no more memory than the sizing rule provides.
     pub(crate) fn lock_reserve_bytes(&self) -> u64 {
         let bytes = (self.effective_maxmemory_bytes() / LOCK_RESERVE_DIVISOR).min(self.memory_level_bytes() / 2);
-        if self.private.lock_memory_reserve { bytes } else { 0 }
+        if self.lock_memory_reserve { bytes } else { 0 }
     }
 
     /// See [`MARGIN_DIVISOR`].

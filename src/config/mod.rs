@@ -7,7 +7,7 @@
 //! eviction policy, `implied` chooses the persistence, `memory_limit` fits `maxmemory` to a container, `command_line`
 //! reads arguments, `rewrite` writes files, `title` makes the title of the process. In tests, `reference` generates the
 //! reference of the manual.
-//! A new setting needs a row in `effective/` and a field in `private.rs`.
+//! A new setting needs a row in `effective/` and a field in `settings.rs`.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to read secrets, to check the directory `dir`, and to check at the end of a load that the log file can
@@ -25,7 +25,6 @@ mod inert;
 mod leadership;
 mod memory_limit;
 mod other_versions;
-mod private;
 #[cfg(test)]
 mod reference;
 mod replicated;
@@ -56,7 +55,6 @@ pub(crate) use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
 use implied::Given;
 pub(crate) use leadership::{MoveLeader, PlacementSettings};
-use private::PrivateSettings;
 pub(crate) use rewrite::replace_file;
 pub(crate) use secrets::read_secret;
 pub(crate) use sentinel_port::SentinelPort;
@@ -75,7 +73,6 @@ use variables::VariableReport;
 #[derive(Debug, Clone)]
 pub(crate) struct Config {
     settings: Settings,
-    private: PrivateSettings,
     /// The value of each setting, in the order of `table::rows`.
     values: Vec<Value>,
     /// The indexes of the settings that CONFIG SET has set.
@@ -119,10 +116,8 @@ impl Default for Config {
             }
         };
         let values: Vec<Value> = table::rows().map(|(_, row)| default_value(row)).collect();
-        let (settings, private) = settings_of(&values);
         Self {
-            settings,
-            private,
+            settings: settings_of(&values),
             values,
             set_at_run_time: BTreeSet::new(),
             external: BTreeSet::new(),
@@ -140,17 +135,13 @@ impl Default for Config {
 }
 
 /// The typed fields for the values of all settings.
-fn settings_of(values: &[Value]) -> (Settings, PrivateSettings) {
-    let (mut public, mut private) = Default::default();
-    table::rows().for_each(|(index, row)| row.apply(&values[index], &mut public, &mut private));
-    (public, private)
+fn settings_of(values: &[Value]) -> Settings {
+    let mut settings = Settings::default();
+    table::rows().for_each(|(index, row)| row.apply(&values[index], &mut settings));
+    settings
 }
 
 impl Config {
-    pub(crate) fn private(&self) -> &PrivateSettings {
-        &self.private
-    }
-
     /// The `rename-command` lines, in order. The commands may not exist.
     pub(crate) fn renames(&self) -> &[Rename] {
         &self.renames
@@ -225,7 +216,7 @@ impl Config {
         self.check_cluster(&changed)?;
         debug_assert_eq!(
             next.settings,
-            Settings { repair: next.repair, restore_users: next.restore_users, ..settings_of(&next.values).0 },
+            Settings { repair: next.repair, restore_users: next.restore_users, ..settings_of(&next.values) },
             "the typed fields agree with the values"
         );
         *self = next;
@@ -291,7 +282,7 @@ impl Config {
         {
             return Err(why.into());
         }
-        row.apply(&value, &mut self.settings, &mut self.private);
+        row.apply(&value, &mut self.settings);
         self.given |= Given::of(row.name);
         self.values[index] = value;
         Ok(())

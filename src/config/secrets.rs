@@ -145,7 +145,7 @@ impl Config {
     }
 
     fn alternate_password(&self) -> Option<&[u8]> {
-        Some(self.private.alternate_password.as_slice()).filter(|password| !password.is_empty())
+        Some(self.alternate_password.as_slice()).filter(|password| !password.is_empty())
     }
 
     pub(super) fn has_external_password(&self) -> bool {

@@ -4,6 +4,10 @@ use std::path::PathBuf;
 
 use super::cluster::Cluster;
 use super::error::SourceLine;
+use super::eviction::EvictionPolicy;
+use super::following::SourceTls;
+use super::leadership::MoveLeader;
+use super::watchdog::WatchdogRule;
 use crate::base::event::EventClasses;
 use crate::base::limits::HTTP_CONNECTIONS_MAX;
 
@@ -164,6 +168,66 @@ pub(crate) struct Settings {
     pub(crate) enable_debug_command: Permission,
     /// Which clients can change protected settings.
     pub(crate) enable_protected_configs: Permission,
+    /// `requirepass-alternate`.
+    pub(crate) alternate_password: Vec<u8>,
+    /// `stream-node-max-bytes`.
+    pub(crate) stream_node_max_bytes: usize,
+    /// `stream-node-max-entries`.
+    pub(crate) stream_node_max_entries: usize,
+    /// `hll-sparse-max-bytes`.
+    pub(crate) hll_sparse_max_bytes: usize,
+    /// `import-skip-unsupported`.
+    pub(crate) import_skip_unsupported: bool,
+    /// `cluster-bootstrap`.
+    pub(crate) cluster_bootstrap: bool,
+    /// `cluster-rejoin`.
+    pub(crate) cluster_rejoin: bool,
+    /// `cluster-enabled`.
+    pub(crate) cluster_enabled: bool,
+    /// `sentinel-master-name`.
+    pub(crate) sentinel_master_name: Vec<u8>,
+    /// `sentinel-open-lookup`.
+    pub(crate) sentinel_open_lookup: bool,
+    /// `tls-sentinel`.
+    pub(crate) tls_sentinel: bool,
+    /// `cluster-always-master`.
+    pub(crate) cluster_always_master: bool,
+    /// `cluster-election-timeout`.
+    pub(crate) election_timeout_ms: i64,
+    /// `cluster-move-leader`.
+    pub(crate) move_leader: MoveLeader,
+    /// `replica-priority`.
+    pub(crate) replica_priority: u32,
+    /// `masterauth-alternate`.
+    pub(crate) alternate_secret: Vec<u8>,
+    /// `tls-cluster-optional`.
+    pub(crate) tls_cluster_optional: bool,
+    /// `cluster-feature-level-max`.
+    pub(crate) feature_level_max: Option<u16>,
+    /// `source-user`.
+    pub(crate) source_user: Vec<u8>,
+    /// `source-password`.
+    pub(crate) source_password: Vec<u8>,
+    /// `source-tls`.
+    pub(crate) source_tls: SourceTls,
+    /// `tls-replication`.
+    pub(crate) tls_replication: bool,
+    /// `hide-user-data-from-log`.
+    pub(crate) hide_user_data_from_log: bool,
+    /// `lock-queue-durable`.
+    pub(crate) lock_queue_durable: bool,
+    /// `lock-shared-tokens`.
+    pub(crate) lock_shared_tokens: bool,
+    /// `lock-memory-reserve`.
+    pub(crate) lock_memory_reserve: bool,
+    /// `maxmemory-policy`.
+    pub(crate) eviction_policy: EvictionPolicy,
+    /// `cache-names`.
+    pub(crate) cache_names: Vec<Vec<u8>>,
+    /// `lock-watchdog`.
+    pub(crate) lock_watchdog: Vec<WatchdogRule>,
+    /// `lock-names-exclude`.
+    pub(crate) lock_names_exclude: Vec<u8>,
 }
 
 impl Settings {

@@ -3,7 +3,6 @@
 use super::effective::EFFECTIVE;
 use super::inert::INERT;
 use super::other_versions::RENAMED;
-use super::private::PrivateSettings;
 use super::settings::Settings;
 use super::value::{Kind, Value};
 
@@ -16,7 +15,7 @@ pub(super) struct SettingSpec {
     /// In the format of CONFIG GET. Empty for `dir`, whose default is the current directory.
     pub(super) default: &'static str,
     /// Sets the typed field. `None` if the setting has no effect.
-    pub(super) effect: Option<Effect>,
+    pub(super) effect: Option<fn(&mut Settings, &Value)>,
     /// The only allowed value, in the format of CONFIG GET, and the error for all others.
     pub(super) only: Option<(&'static str, &'static str)>,
     /// CONFIG SET refuses it.
@@ -37,11 +36,6 @@ pub(super) struct SettingSpec {
     pub(super) about: &'static str,
 }
 
-pub(super) enum Effect {
-    Public(fn(&mut Settings, &Value)),
-    Private(fn(&mut PrivateSettings, &Value)),
-}
-
 impl SettingSpec {
     pub(super) const fn alias(mut self, alias: &'static str) -> Self {
         self.alias = Some(alias);
@@ -49,21 +43,14 @@ impl SettingSpec {
     }
 
     pub(super) const fn effect(mut self, effect: fn(&mut Settings, &Value)) -> Self {
-        self.effect = Some(Effect::Public(effect));
-        self
-    }
-
-    pub(super) const fn private(mut self, effect: fn(&mut PrivateSettings, &Value)) -> Self {
-        self.effect = Some(Effect::Private(effect));
+        self.effect = Some(effect);
         self
     }
 
     /// Sets the typed field, if there is one.
-    pub(super) fn apply(&self, value: &Value, public: &mut Settings, private: &mut PrivateSettings) {
-        match self.effect {
-            Some(Effect::Public(set)) => set(public, value),
-            Some(Effect::Private(set)) => set(private, value),
-            None => {}
+    pub(super) fn apply(&self, value: &Value, settings: &mut Settings) {
+        if let Some(set) = self.effect {
+            set(settings, value);
         }
     }
 

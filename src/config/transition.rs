@@ -21,18 +21,18 @@ impl Config {
 
     /// The highest feature level to which this node lets its cluster rise; `None` without a limit.
     pub(crate) fn feature_level_max(&self) -> Option<u16> {
-        self.private.feature_level_max
+        self.feature_level_max
     }
 
     /// Whether the journal gets the places of long waits.
     pub(crate) fn is_lock_queue_durable(&self) -> bool {
-        self.private.lock_queue_durable
+        self.lock_queue_durable
     }
 
     /// The secrets that this node accepts from other nodes. It uses the first one itself. An empty one stands for nodes
     /// without `masterauth`.
     pub(crate) fn cluster_secrets(&self) -> Vec<Vec<u8>> {
-        let alternate = match self.private.alternate_secret.as_slice() {
+        let alternate = match self.alternate_secret.as_slice() {
             b"" => None,
             b"nopass" => Some(Vec::new()),
             secret => Some(secret.to_vec()),
@@ -42,6 +42,6 @@ impl Config {
 
     /// Whether other nodes may connect with and without TLS. `tls-cluster` decides how this node connects.
     pub(crate) fn is_cluster_tls_optional(&self) -> bool {
-        self.private.tls_cluster_optional
+        self.tls_cluster_optional
     }
 }

@@ -51,7 +51,7 @@ impl Config {
     /// Must be called before `line` gives the option these words. Notes the patterns that it removes.
     pub(super) fn note_watchdog_line(&mut self, words: &[&[u8]], line: &SourceLine) {
         let Some(new) = parse(words).ok().as_ref().and_then(rules) else { return };
-        let old = self.private.lock_watchdog.iter().map(|(pattern, ..)| pattern);
+        let old = self.lock_watchdog.iter().map(|(pattern, ..)| pattern);
         let lost = old.filter(|old| new.iter().all(|(pattern, ..)| pattern != *old));
         let lost: Vec<_> = lost.map(|pattern| format!("`{}`", String::from_utf8_lossy(pattern))).collect();
 
@@ -71,7 +71,7 @@ impl Config {
 
     /// A warning for each pattern that is valid, but probably matches no key.
     pub(crate) fn watchdog_pattern_warnings(&self) -> impl Iterator<Item = String> {
-        self.private.lock_watchdog.iter().filter_map(|(pattern, ..)| {
+        self.lock_watchdog.iter().filter_map(|(pattern, ..)| {
             let pattern = String::from_utf8_lossy(pattern);
             let (what, remedy) = if pattern.contains(['‘', '’', '“', '”', '„']) {
                 ("its curly quotes", "Remove them")

@@ -12,7 +12,7 @@ pub(super) const ACCESS: &[SettingSpec] = &[
     text("requirepass-alternate", "")
         .sensitive()
         .immutable()
-        .private(|s, v| s.alternate_password = v.text().to_vec())
+        .effect(|s, v| s.alternate_password = v.text().to_vec())
         .about(
             "A second password of the user `default`, so that you can \
          [rotate the password](../operating/security.md#rotate-the-password) without locking clients out. It needs \
@@ -30,7 +30,7 @@ pub(super) const ACCESS: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.acl_pubsub_default_all_channels = v.choice() == "allchannels")
         .about("Whether a new user may use all channels or none."),
-    yes_no("hide-user-data-from-log", "no").immutable().private(|s, v| s.hide_user_data_from_log = v.bool()).about(
+    yes_no("hide-user-data-from-log", "no").immutable().effect(|s, v| s.hide_user_data_from_log = v.bool()).about(
         "The log and the metrics of slow locks show only hashes of keys, owners and client names, instead of \
          [their words and small numbers](lock-tracking.md#which-keys-count-as-locks). As in Redis 8 and Valkey.",
     ),

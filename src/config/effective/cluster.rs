@@ -30,11 +30,11 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
          file or on the command line, the lists are combined. Changing it later does not add or remove nodes: use \
          `holdfast members set` for that. Only in holdfast.",
     ),
-    yes_no("cluster-bootstrap", "yes").immutable().private(|s, v| s.cluster_bootstrap = v.bool()).about(
+    yes_no("cluster-bootstrap", "yes").immutable().effect(|s, v| s.cluster_bootstrap = v.bool()).about(
         "Nodes that do not belong to a cluster bootstrap a new one automatically. With `no`, they wait for [`holdfast \
          members bootstrap`](../operating/members.md#prevent-an-unwanted-bootstrap). Only in holdfast.",
     ),
-    yes_no("cluster-rejoin", "no").immutable().private(|s, v| s.cluster_rejoin = v.bool()).about(
+    yes_no("cluster-rejoin", "no").immutable().effect(|s, v| s.cluster_rejoin = v.bool()).about(
         "A node that starts empty [replaces the member](../operating/members.md#replace-nodes-automatically) at its \
          address, and a removed node sets its files aside so that it can be added again. Only in holdfast.",
     ),
@@ -49,26 +49,26 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
             "The port for clients that use Redis Sentinel to find the leader, and for `FAILOVER` and `CLUSTER`; -1: \
              `port` + 20000; 0: none. Its offset from `port` must be the same on all nodes. Only in holdfast.",
         ),
-    yes_no("cluster-enabled", "no").immutable().private(|s, v| s.cluster_enabled = v.bool()).about(
+    yes_no("cluster-enabled", "no").immutable().effect(|s, v| s.cluster_enabled = v.bool()).about(
         "The server or the cluster serves [clients of Redis Cluster](../operating/cluster-clients.md), as one shard \
          with all slots. It does not form a cluster: `cluster-nodes` does. Set it on all nodes.",
     ),
     checked("sentinel-master-name", "mymaster", master_name)
         .immutable()
-        .private(|s, v| s.sentinel_master_name = v.text().to_vec())
+        .effect(|s, v| s.sentinel_master_name = v.text().to_vec())
         .about(
             "The master name that Sentinel clients use to look up the leader. It must be the same on all nodes. Only \
              in holdfast.",
         ),
-    yes_no("sentinel-open-lookup", "no").immutable().private(|s, v| s.sentinel_open_lookup = v.bool()).about(
+    yes_no("sentinel-open-lookup", "no").immutable().effect(|s, v| s.sentinel_open_lookup = v.bool()).about(
         "Clients of the Sentinel port find the leader without a login, as with Sentinels that have no password. They \
          learn the addresses of the nodes; management still needs a login. Set it on all nodes. Only in holdfast.",
     ),
-    yes_no("tls-sentinel", "no").immutable().private(|s, v| s.tls_sentinel = v.bool()).about(
+    yes_no("tls-sentinel", "no").immutable().effect(|s, v| s.tls_sentinel = v.bool()).about(
         "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. The offset between \
          `tls-port` and `port` must be the same on all nodes. Only in holdfast.",
     ),
-    yes_no("cluster-always-master", "no").immutable().private(|s, v| s.cluster_always_master = v.bool()).about(
+    yes_no("cluster-always-master", "no").immutable().effect(|s, v| s.cluster_always_master = v.bool()).about(
         "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that use a load balancer and refuse a \
          replica. The Sentinel port then lists no replicas. Set it on all nodes. Only in holdfast.",
     ),
@@ -97,7 +97,7 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
     ),
     int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
         .immutable()
-        .private(|s, v| s.election_timeout_ms = v.int())
+        .effect(|s, v| s.election_timeout_ms = v.int())
         .about(
             "The Raft election timeout: how many milliseconds the other nodes wait for a silent leader before they \
              elect a new one. If the leader's process has crashed, they do so immediately. Give all nodes the same \
@@ -105,7 +105,7 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         ),
     one_of("cluster-move-leader", "yes", &["yes", "disk-only", "no"])
         .replicated()
-        .private(|s, v| s.move_leader = MoveLeader::of(v.choice()))
+        .effect(|s, v| s.move_leader = MoveLeader::of(v.choice()))
         .about(
             "Whether the leader automatically hands over to a [better \
              node](../operating/placement.md#which-node-leads); `disk-only`: only if its disk is full or hangs. Only \
@@ -113,7 +113,7 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         ),
     int("replica-priority", "100", 0, I32)
         .alias("slave-priority")
-        .private(|s, v| s.replica_priority = v.int() as u32)
+        .effect(|s, v| s.replica_priority = v.int() as u32)
         .about(
             "A cluster prefers the node with the lowest value as its leader. A node with 0 stays the leader only \
              while no other node can lead.",
@@ -121,18 +121,18 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
     text("masterauth-alternate", "")
         .sensitive()
         .immutable()
-        .private(|s, v| s.alternate_secret = v.text().to_vec())
+        .effect(|s, v| s.alternate_secret = v.text().to_vec())
         .about(
             "A second secret that the node accepts while you rotate `masterauth`; `nopass` stands for nodes without a \
              secret. Only in holdfast.",
         ),
     yes_no("tls-cluster-optional", "no")
         .immutable()
-        .private(|s, v| s.tls_cluster_optional = v.bool())
+        .effect(|s, v| s.tls_cluster_optional = v.bool())
         .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
     checked("cluster-feature-level-max", "-1", |text| parse_level_max(text).map(drop))
         .immutable()
-        .private(|s, v| s.feature_level_max = parse_level_max(v.text()).expect("the value was checked"))
+        .effect(|s, v| s.feature_level_max = parse_level_max(v.text()).expect("the value was checked"))
         .about(
             "Keeps the cluster at this [feature level](../operating/upgrade.md#feature-levels), which must be at \
              least 9, so that you can roll back an upgrade; -1: no limit. Only in holdfast.",

@@ -16,19 +16,19 @@ pub(super) const DATA: &[SettingSpec] = &[
     ),
     one_of(POLICY, NO_EVICTION, POLICIES)
         .replicated()
-        .private(|s, v| s.eviction_policy = EvictionPolicy(v.choice()))
+        .effect(|s, v| s.eviction_policy = EvictionPolicy(v.choice()))
         .about(
             "Whether the server [evicts cache entries](../operating/shared-server.md#a-shared-cache) above \
              `maxmemory`: plain strings, and the keys that match `cache-names`. All policies evict by idle time, and \
              `volatile-*` only keys with a TTL. At startup, a policy without `maxmemory` is ignored.",
         ),
-    text("cache-names", "").replicated().private(|s, v| s.cache_names = split_patterns(v.text())).about(
+    text("cache-names", "").replicated().effect(|s, v| s.cache_names = split_patterns(v.text())).about(
         "Case-sensitive key patterns, separated by spaces, that \
          [declare a cache](../operating/shared-server.md#declare-a-cache). A matching key can be evicted whatever its \
          type, also a queue, a counter or a semaphore. A lock from `SET NX` can then get two holders, unless it \
          matches `lock-names`. Only in holdfast.",
     ),
-    yes_no("lock-memory-reserve", "yes").replicated().private(|s, v| s.lock_memory_reserve = v.bool()).about(
+    yes_no("lock-memory-reserve", "yes").replicated().effect(|s, v| s.lock_memory_reserve = v.bool()).about(
         "New locks can use a [reserve](../operating/shared-server.md#the-reserve-for-locks) of a sixteenth of \
              `maxmemory` while other data fill the memory. With `no`, they get `OOM` like other writes. Only in \
              holdfast.",
@@ -42,10 +42,10 @@ pub(super) const DATA: &[SettingSpec] = &[
              memory. Holders of session locks are disconnected last.",
         ),
     memory("stream-node-max-bytes", "4096", 0, I64)
-        .private(|s, v| s.stream_node_max_bytes = v.size() as usize)
+        .effect(|s, v| s.stream_node_max_bytes = v.size() as usize)
         .about("The size of a block of a stream; 0 for no limit. Trimming with `~` removes only whole blocks."),
     int("stream-node-max-entries", "100", 0, i64::MAX)
-        .private(|s, v| s.stream_node_max_entries = v.int() as usize)
+        .effect(|s, v| s.stream_node_max_entries = v.int() as usize)
         .about("The maximum number of entries in a block of a stream; 0 for no limit."),
     int("hash-max-listpack-entries", "512", 0, i64::MAX)
         .alias("hash-max-ziplist-entries")
@@ -74,7 +74,7 @@ pub(super) const DATA: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.zset_max_listpack_value = v.size())
         .about("The longest member of a small sorted set."),
-    memory("hll-sparse-max-bytes", "3000", 0, I64).private(|s, v| s.hll_sparse_max_bytes = v.size() as usize).about(
+    memory("hll-sparse-max-bytes", "3000", 0, I64).effect(|s, v| s.hll_sparse_max_bytes = v.size() as usize).about(
         "The longest HyperLogLog in the sparse encoding, which is smaller and slower. A value above 3000 acts as 3000.",
     ),
     int("list-max-listpack-size", "-2", i32::MIN as i64, I32)

@@ -18,7 +18,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         ),
     row(watchdog::NAME, "", Kind::Watchdog)
         .replicated()
-        .private(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
+        .effect(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
         .about(
             "Case-sensitive key patterns, each followed by a time in `ms`, `s`, `m`, `h` or `d`, such as \
              `orders:* 5m stock:* 30s`. A matching lock outlives its lease while its holder is connected, by at most \
@@ -26,11 +26,11 @@ pub(super) const LOCKS: &[SettingSpec] = &[
              connection that took the lock. The first matching pattern applies, and `off` removes all rules. A \
              matching key that is never released stays for the whole time. Only in holdfast.",
         ),
-    yes_no("lock-queue-durable", "yes").replicated().private(|s, v| s.lock_queue_durable = v.bool()).about(
+    yes_no("lock-queue-durable", "yes").replicated().effect(|s, v| s.lock_queue_durable = v.bool()).about(
         "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
          second. Only in holdfast.",
     ),
-    yes_no("lock-shared-tokens", "no").replicated().private(|s, v| s.lock_shared_tokens = v.bool()).about(
+    yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep growing \
          even after a restore. Your storage then needs 64 bits for a token. Only in holdfast.",
     ),
@@ -64,7 +64,7 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
          covers Laravel's locks. Logs and metrics show a matching key in full. `LOCKS STATS` uses a pattern such as \
          `orders:*` as a name. A matching key is never evicted. Only in holdfast.",
     ),
-    text("lock-names-exclude", "").replicated().private(|s, v| s.lock_names_exclude = v.text().to_vec()).about(
+    text("lock-names-exclude", "").replicated().effect(|s, v| s.lock_names_exclude = v.text().to_vec()).about(
         "Case-insensitive key patterns, separated by spaces, for keys that only look like locks. They are left \
              out of the list of locks, the history, the statistics and the alerts. Only in holdfast.",
     ),

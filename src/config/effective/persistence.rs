@@ -64,7 +64,7 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
         "After a restart, a lock lasts up to this many milliseconds longer than its lease, so that its holder can \
          renew it. Choose a value that is longer than a restart takes. Only in holdfast.",
     ),
-    yes_no("import-skip-unsupported", "no").private(|s, v| s.import_skip_unsupported = v.bool()).about(
+    yes_no("import-skip-unsupported", "no").effect(|s, v| s.import_skip_unsupported = v.bool()).about(
         "An import from Redis or Valkey skips keys of a type that holdfast lacks, and logs their names. With `no`, \
          such a key stops the import. Only in holdfast.",
     ),

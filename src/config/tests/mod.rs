@@ -166,7 +166,7 @@ mod table_rows {
             }
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });
             let defaults = Config::default();
-            let fields_differ = config.settings != defaults.settings || config.private != defaults.private;
+            let fields_differ = config.settings != defaults.settings;
             assert_eq!(fields_differ, row.effect.is_some(), "{}", row.name);
         }
     }

@@ -30,7 +30,7 @@ static OUTPUT: OnceLock<Arc<LogOutput>> = OnceLock::new();
 /// The thread that writes the log does not start.
 pub(crate) fn start_log(config: &Config) -> Result<(), StartError> {
     set_level(config.loglevel);
-    hide_all_user_data(config.private().hide_user_data_from_log);
+    hide_all_user_data(config.hide_user_data_from_log);
     let output = LogOutput::start(config.logfile.as_ref().map(|path| config.dir.join(path)))?;
     let log = Log::new(Arc::clone(OUTPUT.get_or_init(|| output)), Arc::new(Clock::system()));
     // Fails if there is a log already: a second server in the same process uses the log of the first.

@@ -90,7 +90,7 @@ impl Engine {
 
     /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.
     pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
-        if config.private().lock_watchdog != self.local.config.private().lock_watchdog {
+        if config.lock_watchdog != self.local.config.lock_watchdog {
             self.replica.state.confirm_expiries(self.replica.now);
             config.watchdog_pattern_warnings().for_each(|warning| tracing::warn!("{warning}"));
         }

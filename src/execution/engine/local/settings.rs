@@ -39,14 +39,13 @@ impl Local {
     pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
         replica.recorder.settings.events = published_events(config);
-        replica.recorder.locks.names =
-            LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
+        replica.recorder.locks.names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
         replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
-        replica.recorder.settings.shares_tokens = config.private().lock_shared_tokens;
-        replica.recorder.settings.sparse_hyperloglog_bytes_max = config.private().hll_sparse_max_bytes;
+        replica.recorder.settings.shares_tokens = config.lock_shared_tokens;
+        replica.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
         replica.recorder.settings.stream_blocks = block_limits(config);
         replica.set_session_timeout(config.lock_session_timeout_ms);
-        replica.watchdog = Rules::new(&config.private().lock_watchdog);
+        replica.watchdog = Rules::new(&config.lock_watchdog);
         replica.update_watchdog();
         replica.limits = encoding_limits(config);
         self.scripts.apply_config(config);
@@ -62,7 +61,7 @@ impl Local {
 }
 
 fn block_limits(config: &Config) -> BlockLimits {
-    BlockLimits { entries: config.private().stream_node_max_entries, bytes: config.private().stream_node_max_bytes }
+    BlockLimits { entries: config.stream_node_max_entries, bytes: config.stream_node_max_bytes }
 }
 
 /// The event classes that the server publishes; empty if keyspace and keyevent channels are both off.

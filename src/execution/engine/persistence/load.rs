@@ -336,7 +336,7 @@ impl Engine {
 
     /// What happens to data of Redis that holdfast cannot store.
     pub(crate) fn unsupported_data(&self) -> Unsupported {
-        Unsupported::new(self.local.config.private().import_skip_unsupported)
+        Unsupported::new(self.local.config.import_skip_unsupported)
     }
 
     fn begin_import(&mut self) -> Import<'_> {

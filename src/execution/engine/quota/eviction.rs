@@ -51,7 +51,7 @@ impl Engine {
     /// Whether the server evicts keys when it leads. A source decides by itself which keys exist.
     pub(crate) fn evicts(&self) -> bool {
         let (config, replica) = (&self.local.config, &self.replica);
-        config.private().eviction_policy.evicts() && config.maxmemory_bytes > 0 && !replica.state.has_source()
+        config.eviction_policy.evicts() && config.maxmemory_bytes > 0 && !replica.state.has_source()
     }
 
     /// Whether eviction is about to free this excess.
@@ -126,8 +126,8 @@ impl Engine {
     /// Begins or ends eviction after a change of the settings, of the role or of State. All of the excess is due then.
     pub(in crate::execution::engine) fn adopt_eviction_setting(&mut self) {
         let config = &self.local.config;
-        let setting = (self.evicts() && self.replica.leads())
-            .then(|| (config.maxmemory_bytes, config.private().eviction_policy.name()));
+        let setting =
+            (self.evicts() && self.replica.leads()).then(|| (config.maxmemory_bytes, config.eviction_policy.name()));
         let is_same = std::mem::replace(&mut self.local.quota.eviction.setting, setting) == setting;
 
         if setting.is_none() {
@@ -251,7 +251,7 @@ impl Engine {
 
     /// Evicts keys until `wanted_bytes` are free, or until a batch has visited enough keys. Returns the freed bytes.
     fn evict_keys(&mut self, wanted_bytes: u64) -> u64 {
-        let (settings, eviction) = (self.local.config.private(), &mut self.local.quota.eviction);
+        let (settings, eviction) = (&self.local.config, &mut self.local.quota.eviction);
         let needs_deadline = settings.eviction_policy.needs_deadline();
         let rule = EvictionRule { needs_deadline, cache_names: &settings.cache_names };
         let mut freed_bytes = 0;

@@ -113,7 +113,7 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
     page.bytes("total_system_memory", total);
     scripting(engine.script_memory(), page);
     page.bytes("maxmemory", engine.config().effective_maxmemory_bytes());
-    page.line("maxmemory_policy", engine.config().private().eviction_policy.name());
+    page.line("maxmemory_policy", engine.config().eviction_policy.name());
     page.constants(&[
         ("allocator_rss_ratio", "1.00"),
         ("allocator_rss_bytes", "0"),

@@ -175,7 +175,7 @@ impl Observer for LockMonitor {
     }
 
     fn config_changed(&mut self, config: &Config) {
-        let names = LockNames::new(&config.lock_names).excluding(&config.private().lock_names_exclude);
+        let names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
         if self.names != names {
             self.names = names;
             self.recheck = Some(LockCursor::default());
