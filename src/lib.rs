@@ -119,7 +119,7 @@
 //!
 //! Each heading is a folder of `src/`. A module uses only modules above it in this list, so a folder also uses only the
 //! folders above it. `tests/tidy/layers.rs` holds the exact table and checks it. Inside the crate, code imports a
-//! module by its folder (`crate::protocol::resp`); the public path has no folder (`holdfast::resp`).
+//! module by its folder (`crate::protocol::resp`). The crate has no public interface except `main`.
 //!
 //! ## `base/`: numbers, time and the operating system
 //!

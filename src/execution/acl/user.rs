@@ -168,7 +168,7 @@ impl User {
     }
 
     /// The rules of the root selector and of the others, for ACL GETUSER.
-    pub(crate) fn rights(&self, catalog: &Catalog) -> Vec<SelectorRules> {
+    pub(crate) fn selector_rules(&self, catalog: &Catalog) -> Vec<SelectorRules> {
         let permissions = |selector: &Selector| SelectorRules {
             commands: selector.commands.describe(catalog),
             keys: selector.describe_keys(),

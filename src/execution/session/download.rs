@@ -137,7 +137,7 @@ mod tests {
                 session.outbox.lock().use_frames();
             }
             let reader = begin_download(&session, FILE_BYTES);
-            let ticket = Ticket { position: Position { term: 0, index: 1 }, question: 0 };
+            let ticket = Ticket { position: Position { epoch: 0, index: 1 }, read_index_id: 0 };
             session.outbox.lock().push(b"change", Some(ticket));
 
             assert_eq!(receive(&session, Ticket::default()), encode(format!("${FILE_BYTES}\r\n").as_bytes()));

@@ -92,30 +92,28 @@ bitflags::bitflags! {
         const REFUSED = 1 << 23;
         /// The client has connected to `tls-port`, of this node or of one that forwards the connection.
         const TLS = 1 << 24;
+
+        /// The watchdog knows the connection with its present name.
+        const IDENTIFIED = 1 << 25;
+        /// The session is idle, and the handover only confirms the copy that the successor already has.
+        const COPIED = 1 << 26;
+        /// The agent has sent `AGENT QUIET`.
+        const QUIET = 1 << 27;
+        /// The socket of the link must end after [`Session::take_last_output`]. The outbox belongs to the next link.
+        const LINK_ENDS = 1 << 28;
+        /// The server closes the connection on purpose, so the agent must not continue it on another link.
+        const DISMISSED = 1 << 29;
+        /// The client of the agent has left.
+        const CLIENT_LEFT = 1 << 30;
+        /// The running request has logged in, or was RESET.
+        const USER_CHOSEN = 1 << 31;
     }
 }
 
-/// The flags that are not public. Most are for the link of an agent.
 impl SessionFlags {
-    /// The watchdog knows the connection with its present name.
-    pub(crate) const IDENTIFIED: Self = Self::from_bits_retain(1 << 25);
     /// Those that stay with the socket when it parts from its session.
     pub(crate) const OF_SOCKET: Self = Self::LOCAL.union(Self::UNIX_SOCKET).union(Self::TLS);
-    /// The session is idle, and the handover only confirms the copy that the successor already has.
-    pub(crate) const COPIED: Self = Self::from_bits_retain(1 << 26);
-    /// The agent has sent `AGENT QUIET`.
-    pub(crate) const QUIET: Self = Self::from_bits_retain(1 << 27);
-    /// The socket of the link must end after [`Session::take_last_output`]. The outbox belongs to the next link.
-    pub(crate) const LINK_ENDS: Self = Self::from_bits_retain(1 << 28);
-    /// The server closes the connection on purpose, so the agent must not continue it on another link.
-    pub(crate) const DISMISSED: Self = Self::from_bits_retain(1 << 29);
-    /// The client of the agent has left.
-    pub(crate) const CLIENT_LEFT: Self = Self::from_bits_retain(1 << 30);
-    /// The running request has logged in, or was RESET.
-    pub(crate) const USER_CHOSEN: Self = Self::from_bits_retain(1 << 31);
 }
-
-const _: () = assert!(SessionFlags::all().bits() < SessionFlags::IDENTIFIED.bits(), "each flag has its own bit");
 
 /// The shared half of a connection.
 pub(crate) struct Session {

@@ -357,7 +357,7 @@ mod tests {
     }
 
     fn at(index: u64) -> Ticket {
-        Ticket { position: Position { term: 0, index }, question: 0 }
+        Ticket { position: Position { epoch: 0, index }, read_index_id: 0 }
     }
 
     #[test]
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn output_waits_for_position_and_question() {
-        let ticket = |index, question| Ticket { question, ..at(index) };
+        let ticket = |index, read_index_id| Ticket { read_index_id, ..at(index) };
         let mut outbox = Outbox::default();
         outbox.push(b"a", Some(ticket(5, 0)));
         outbox.push(b"b", Some(ticket(0, 1)));

@@ -464,22 +464,22 @@ mod tests {
 
     #[test]
     fn member_joins_later_and_keeps_its_own_way_to_the_others() {
-        let mut founder = statement(5);
-        founder.membership = Some(bootstrapped());
+        let mut member = statement(5);
+        member.membership = Some(bootstrapped());
         let local = NodeAddress::parse("localhost:7000", 0, None).expect("an address");
-        let answers = [(local.clone(), Answer::Own), (address(5), Answer::Other(founder.clone()))];
+        let answers = [(local.clone(), Answer::Own), (address(5), Answer::Other(member.clone()))];
         let Decision::Join(joined) = decide(&statement(3), &answers) else { panic!("it is a member") };
         assert_eq!((joined.id(), &joined.nodes[&3], &joined.nodes[&9]), (bootstrapped().id(), &local, &address(9)));
         let wiped = statement(4);
-        let why = reason(decision(&wiped, &[founder.clone()]));
+        let why = reason(decision(&wiped, &[member.clone()]));
         assert!(why.contains("run `holdfast members add 10.0.0.4:6379@16379`"), "{why}");
         assert!(why.contains("only 1 of 3 members") && why.contains("members reset"), "{why}");
-        let mut later = Statement { node: 9, ..founder.clone() };
+        let mut later = Statement { node: 9, ..member.clone() };
         later.membership.as_mut().expect("a member").nodes.insert(4, address(4));
-        let Decision::Join(joined) = decision(&wiped, &[founder.clone(), later]) else { panic!("it is a member") };
+        let Decision::Join(joined) = decision(&wiped, &[member.clone(), later]) else { panic!("it is a member") };
         assert_eq!(joined.id(), bootstrapped().id());
         let other_databases = Statement { databases: 4, ..statement(3) };
-        assert!(reason(decision(&other_databases, &[founder])).contains("the cluster has 16 databases"));
+        assert!(reason(decision(&other_databases, &[member])).contains("the cluster has 16 databases"));
     }
 
     #[test]

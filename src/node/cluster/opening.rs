@@ -72,10 +72,10 @@ impl Cluster {
             }
         };
         let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
-        let is_founder = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
+        let is_first_leader = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
         let options = RaftOptions::new(self.node, self.initial_members(), seed)
             .with_election_timeout(duration(self.timeouts.election_ms));
-        let options = RaftOptions { is_founder, former: file.former, ..options };
+        let options = RaftOptions { is_first_leader, former: file.former, ..options };
         let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
 
         let cluster = Arc::downgrade(self);

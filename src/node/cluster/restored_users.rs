@@ -44,7 +44,7 @@ pub(super) fn restore_users(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let mut restored = Err(CommandError::Text("ERR A slow script runs on the leader"));
         request.shared.try_with_engine(|engine: &mut Engine| restored = engine.restore_users(request.args[0]));
-        let change = Ticket { position: restored?, question: 0 };
+        let change = Ticket { position: restored?, read_index_id: 0 };
         let committed = timeout(LIMIT, async {
             while !change.is_covered_by(request.shared.commits.committed()) {
                 sleep(PAUSE).await;

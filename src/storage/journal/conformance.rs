@@ -124,7 +124,7 @@ fn after_lost_only_committed_entries_come_back_and_positions_go_on_rising() {
     handle.commit_all();
     let second = journal.append(&entry(2));
     handle.lose();
-    assert_eq!(journal.progress(), Progress::Lost { after: Position { term: 0, index: 1 } });
+    assert_eq!(journal.progress(), Progress::Lost { after: Position { epoch: 0, index: 1 } });
     assert!(journal.is_lost());
     assert_eq!(recovered(&mut journal), vec![entry(1)]);
     assert!(!journal.is_lost());

@@ -14,7 +14,7 @@ pub(crate) struct Flaky {
 #[derive(Debug, Default)]
 struct Inner {
     entries: Vec<Entry>,
-    term: u32,
+    epoch: u32,
     last: u64,
     committed: u64,
     lost: bool,
@@ -97,7 +97,7 @@ impl Flaky {
 
 impl Inner {
     fn position(&self, index: u64) -> Position {
-        Position { term: self.term, index }
+        Position { epoch: self.epoch, index }
     }
 }
 
@@ -156,7 +156,7 @@ impl Journal for Flaky {
         let inner = Arc::clone(&self.inner);
         Some(Arc::new(move || {
             let inner = inner.lock();
-            Ticket { position: inner.position(inner.committed), question: 0 }
+            Ticket { position: inner.position(inner.committed), read_index_id: 0 }
         }))
     }
 
@@ -164,7 +164,7 @@ impl Journal for Flaky {
         let mut inner = self.inner.lock();
         if inner.lost {
             inner.lost = false;
-            inner.term += 1;
+            inner.epoch += 1;
         }
         let standing = inner.committed as usize;
         inner.entries.truncate(standing);

@@ -18,14 +18,14 @@ impl Memory {
         Self::default()
     }
 
-    /// The same; its positions come after those of all terms before `term`.
-    pub(crate) fn of_term(term: u32) -> Self {
-        Self { last: Position { term, index: 0 }, ..Self::default() }
+    /// The same; its positions come after those of all epochs before `epoch`.
+    pub(crate) fn of_epoch(epoch: u32) -> Self {
+        Self { last: Position { epoch, index: 0 }, ..Self::default() }
     }
 
     /// The same for a server that must keep its data on disk and cannot do so for now, because of `error`.
-    pub(crate) fn refusing(term: u32, error: String) -> Self {
-        Self { refusal: Some(error), ..Self::of_term(term) }
+    pub(crate) fn refusing(epoch: u32, error: String) -> Self {
+        Self { refusal: Some(error), ..Self::of_epoch(epoch) }
     }
 
     /// The journal of a server that waits for its cluster. It never leads.

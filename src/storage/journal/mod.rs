@@ -34,41 +34,42 @@ use std::sync::Arc;
 /// Identifies a node of a cluster. Never 0.
 pub(crate) type NodeId = u64;
 
-/// A place in the journal. Ordered: a later term wins, then a later index. The zero position precedes every entry.
+/// A place in the journal. Ordered: a later epoch wins, then a later index. The zero position precedes every entry.
 ///
 /// Each node of a cluster counts for itself, also the entries that Raft has replaced. So a position must reach neither
 /// another node nor a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(crate) struct Position {
     /// Rises when a new leader begins to lead, after a loss, and when a single server replaces its journal.
-    pub(crate) term: u32,
+    pub(crate) epoch: u32,
     /// Counts entries from 1.
     pub(crate) index: u64,
 }
 
 /// What output depends on. It can be sent when the journal has committed the entry at `position`, and the other nodes
-/// of a cluster have confirmed that this one led when it started the ReadIndex request `question`.
+/// of a cluster have confirmed that this one led when it started the ReadIndex request `read_index_id`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Ticket {
     /// The newest entry that the output depends on.
     pub(crate) position: Position,
     /// The id of a ReadIndex request, from [`Journal::confirm_leadership`]; 0 on a single server.
-    pub(crate) question: u64,
+    pub(crate) read_index_id: u64,
 }
 
 impl Ticket {
     /// Greater than any real ticket.
-    pub(crate) const MAX: Self = Self { position: Position { term: u32::MAX, index: u64::MAX }, question: u64::MAX };
+    pub(crate) const MAX: Self =
+        Self { position: Position { epoch: u32::MAX, index: u64::MAX }, read_index_id: u64::MAX };
 
     /// The ticket of output that depends on both.
     #[must_use]
     pub(crate) fn and(self, other: Self) -> Self {
-        Self { position: self.position.max(other.position), question: self.question.max(other.question) }
+        Self { position: self.position.max(other.position), read_index_id: self.read_index_id.max(other.read_index_id) }
     }
 
     /// Whether output can be sent that depends on this, if `committed` is what the journal has committed and confirmed.
     pub(crate) fn is_covered_by(self, committed: Self) -> bool {
-        self.position <= committed.position && self.question <= committed.question
+        self.position <= committed.position && self.read_index_id <= committed.read_index_id
     }
 }
 

@@ -273,13 +273,13 @@ impl Driver {
         let mut is_proposed = false;
         for body in appended.batches {
             self.node.state.set_status(self.core.status());
-            is_proposed = self.node.state.may_propose(appended.term);
+            is_proposed = self.node.state.may_propose(appended.epoch);
             if is_proposed || is_made(Mistake::ProposeLater) && self.core.status().accepts {
                 self.core.propose(body);
             } else {
                 // The engine ran these commands in a leadership that has ended. Their results may contradict the
                 // entries of a later leader, so it must discard its data and load them again.
-                self.node.state.lose(appended.term);
+                self.node.state.lose(appended.epoch);
             }
         }
 

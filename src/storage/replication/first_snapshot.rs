@@ -37,13 +37,13 @@ mod tests {
     use rand::rngs::SmallRng;
     use std::sync::Arc;
 
-    fn open_founder(disk: &Simulated) -> Result<Wal, WalError> {
+    fn open_first_leader(disk: &Simulated) -> Result<Wal, WalError> {
         open_node(disk, 7, None)
     }
 
     fn open_node(disk: &Simulated, node: NodeId, former: Option<NodeId>) -> Result<Wal, WalError> {
         let options_of_node =
-            RaftOptions { is_founder: true, former, ..RaftOptions::new(node, Members::voting([node]), 1) };
+            RaftOptions { is_first_leader: true, former, ..RaftOptions::new(node, Members::voting([node]), 1) };
         let membership = Membership { options: options_of_node, send: Arc::new(|_, _| ()) };
         run_node(disk.log_of_node(&options())?, membership)
     }
@@ -63,7 +63,7 @@ mod tests {
         for operations in 0..40 {
             let disk = disk.copy();
             disk.fail_after(operations);
-            drop(open_founder(&disk));
+            drop(open_first_leader(&disk));
             let disk = disk.after_power_failure(random, 0.5);
             match open(&disk) {
                 Ok(mut wal) => assert!(recovered(&mut wal) == entries(1..=70), "{operations} operations"),
@@ -71,7 +71,7 @@ mod tests {
                 Err(error) => panic!("{operations} operations: {error}"),
             }
             for _ in 0..2 {
-                let mut wal = open_founder(&disk).expect("a log of either kind");
+                let mut wal = open_first_leader(&disk).expect("a log of either kind");
                 assert!(recovered(&mut wal) == entries(1..=70), "{operations} operations");
                 while wal.try_lead().is_none() {
                     wal.take_committed(&mut |_| Ok(())).expect("valid entries");
@@ -98,7 +98,7 @@ mod tests {
             committed
         };
         let disk = Simulated::default();
-        let mut wal = open_founder(&disk).expect("an empty directory");
+        let mut wal = open_first_leader(&disk).expect("an empty directory");
         lead(&mut wal);
         write(&mut wal, 1, 40);
         drop(wal);
@@ -115,7 +115,7 @@ mod tests {
                 assert!(found == entries(1..=count), "{operations} operations, start {start}");
                 entries(count + 1..=count + 10).iter().for_each(|entry| _ = wal.append(entry));
             }
-            assert!(matches!(open_founder(&disk), Err(WalError::Membership(_))));
+            assert!(matches!(open_first_leader(&disk), Err(WalError::Membership(_))));
         }
     }
 
@@ -135,7 +135,7 @@ mod tests {
     fn a_node_compacts_its_log() {
         let disk = Simulated::default();
         let open = || {
-            let mut wal = open_founder(&disk).expect("a sound log");
+            let mut wal = open_first_leader(&disk).expect("a sound log");
             while wal.try_lead().is_none() {
                 wal.take_committed(&mut |_| Ok(())).expect("valid entries");
             }

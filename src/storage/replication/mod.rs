@@ -7,7 +7,7 @@
 //!
 //! # Names
 //!
-//! The journal is public and also serves a single server, so some of its names mean something else than in Raft.
+//! The journal also serves a single server, so some of its names are not those of Raft.
 //!
 //! | here | in Raft | meaning |
 //! |---|---|---|
@@ -15,10 +15,8 @@
 //! | `index` of a `RaftEntry` or an `EntryId` | log index | Counts Raft entries, and means the same on each node. |
 //! | record, `journal::Entry` | command | The effects of one command, script or transaction. |
 //! | `last_record`, `Position::index` | none | Counts records. Each node counts for itself. |
-//! | `term` in this module | term | Rises with each election. |
-//! | `Position::term` | none | Rises when this node begins to lead or has lost entries. |
+//! | `Position::epoch` | none | Rises when this node begins to lead or has lost entries. |
 //! | `committed` | commit index | The `index` or `Position` of the last committed entry. |
-//! | `Ticket::question` | context of a ReadIndex request | In this module it is called `read_index_id`. |
 //! | `StoredHardState` | hard state | Term, vote and commit index, and also the id of the node. |
 //! | `Members` | configuration | The voters and the learners. |
 //! | `keyspace::State` | state machine | The data that the entries change. |

@@ -123,7 +123,7 @@ impl Consensus for Node {
     }
 
     fn flush_reads(&self) {
-        let confirmed = self.state.ticket().question;
+        let confirmed = self.state.ticket().read_index_id;
         if self.start_read_request(|requests| requests.take_due(confirmed, self.log.is_distant())) {
             self.submit_and_step(|_| ());
         }

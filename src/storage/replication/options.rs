@@ -24,8 +24,8 @@ pub(crate) struct RaftOptions {
     /// Whether this node bootstraps the cluster: it has the data, or the lowest id if no node has data. It turns the
     /// log of a single server into its own. Other nodes are not elected before they have entries, so they cannot found
     /// a cluster without the data.
-    pub(crate) is_founder: bool,
-    /// The id that this node had in an earlier cluster. As a founder it takes the data of that node.
+    pub(crate) is_first_leader: bool,
+    /// The id that this node had in an earlier cluster. As a first leader it takes the data of that node.
     pub(crate) former: Option<NodeId>,
     /// Bytes of the newest entries that stay in memory, for followers that lag slightly.
     pub(crate) kept_bytes: usize,
@@ -35,8 +35,8 @@ impl RaftOptions {
     /// A leader is replaced 300 to 500 ms after it has failed.
     pub(crate) fn new(node: NodeId, members: Members, seed: u64) -> Self {
         let (heartbeat_ticks, election_ticks) = (5, 30..50);
-        let (is_founder, former, kept_bytes) = (false, None, 8 << 20);
-        Self { node, members, heartbeat_ticks, election_ticks, seed, is_founder, former, kept_bytes }
+        let (is_first_leader, former, kept_bytes) = (false, None, 8 << 20);
+        Self { node, members, heartbeat_ticks, election_ticks, seed, is_first_leader, former, kept_bytes }
     }
 
     /// A follower stands for election after one to one and a half times `timeout` without a heartbeat.

@@ -54,7 +54,7 @@ pub(super) fn start_node(
     clock: Clock,
     membership: Membership,
 ) -> Result<(Wal, Writer, Proposer), WalError> {
-    if let RaftOptions { node, is_founder: true, former, .. } = membership.options {
+    if let RaftOptions { node, is_first_leader: true, former, .. } = membership.options {
         found_cluster(&log, node, former)?;
     }
     let ((log, found), clock) = (log.read(0, FoundEntries::after, FoundEntries::add)?, Arc::new(clock));

@@ -78,8 +78,8 @@ struct Inner {
     resigns: bool,
     /// Why the newest planned failover of this node has begun.
     transfer_reason: Option<ElectionReason>,
-    /// The term of positions. Rises with each recovery, so that later positions are greater than lost ones.
-    term: u32,
+    /// The epoch of positions. Rises with each recovery, so that later positions are greater than lost ones.
+    epoch: u32,
     committed: Committed,
     /// The last committed entry that the disk of this node has. A follower applies no later one, because it must be
     /// able to compact its log while its disk is full.
@@ -151,9 +151,9 @@ pub(super) struct NodeState {
 
 impl NodeState {
     /// A node that starts with these committed entries.
-    pub(super) fn new(term: u32, committed: Committed) -> Self {
+    pub(super) fn new(epoch: u32, committed: Committed) -> Self {
         let (stored, applied) = (committed, committed);
-        let state = Inner { term, committed, stored, applied, revealed: committed.last_record, ..Inner::default() };
+        let state = Inner { epoch, committed, stored, applied, revealed: committed.last_record, ..Inner::default() };
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
@@ -308,16 +308,16 @@ impl NodeState {
         state.leads_in == Some(state.status.term) && state.status.accepts
     }
 
-    /// Whether an entry with a position of this term may be proposed: the engine that executed it still leads.
-    pub(super) fn may_propose(&self, term: u32) -> bool {
+    /// Whether an entry with a position of this epoch may be proposed: the engine that executed it still leads.
+    pub(super) fn may_propose(&self, epoch: u32) -> bool {
         let state = self.state.lock();
-        state.term == term && state.leads_in == Some(state.status.term) && state.status.accepts
+        state.epoch == epoch && state.leads_in == Some(state.status.term) && state.status.accepts
     }
 
-    /// Entries with positions of this term were executed and will not be proposed.
-    pub(super) fn lose(&self, term: u32) {
+    /// Entries with positions of this epoch were executed and will not be proposed.
+    pub(super) fn lose(&self, epoch: u32) {
         let mut state = self.state.lock();
-        if state.term == term && state.leads_in.is_some() {
+        if state.epoch == epoch && state.leads_in.is_some() {
             self.lose_entries(&mut state);
         }
     }
@@ -423,13 +423,13 @@ impl NodeState {
     /// The position of the last committed record that the disk of this node has.
     pub(super) fn last_stored(&self) -> Position {
         let state = self.state.lock();
-        Position { term: state.term, index: state.stored.last_record }
+        Position { epoch: state.epoch, index: state.stored.last_record }
     }
 
     /// What replies may depend on to be sent.
     pub(super) fn ticket(&self) -> Ticket {
         let state = self.state.lock();
-        Ticket { position: Position { term: state.term, index: state.revealed }, question: state.confirmed }
+        Ticket { position: Position { epoch: state.epoch, index: state.revealed }, read_index_id: state.confirmed }
     }
 
     /// The term in which the engine runs commands.
@@ -449,7 +449,7 @@ impl NodeState {
             return None;
         }
         state.leads_in = Some(state.status.term);
-        Some(Position { term: state.term, index: state.committed.last_record })
+        Some(Position { epoch: state.epoch, index: state.committed.last_record })
     }
 
     /// Ends the leadership of the engine, whose last record is `last`. Returns false while replies wait: for an entry,
@@ -484,7 +484,7 @@ impl NodeState {
         const TICKS_MAX: u32 = 5;
         let mut start_ticks = None;
         loop {
-            let (entry, last, term) = {
+            let (entry, last, epoch) = {
                 let mut state = self.state.lock();
                 if self.is_lost() {
                     // A snapshot has replaced the entries before these.
@@ -499,12 +499,12 @@ impl NodeState {
                     return Ok(());
                 };
                 state.applied = Committed { term: entry.term, index: entry.index, last_record: last };
-                (entry, last, state.term)
+                (entry, last, state.epoch)
             };
             let records = entries_of_batch(&entry.body).ok_or("a committed record is invalid")?;
             let before = last - records.len() as u64;
             for (index, entry) in (before + 1..).zip(records) {
-                take(Position { term, index }, entry)?;
+                take(Position { epoch, index }, entry)?;
             }
         }
     }
@@ -516,7 +516,7 @@ impl NodeState {
         if self.is_lost() || state.leads_in.is_none() {
             state.waiting = WaitingEntries::default();
             (state.leads_in, state.ticks_behind) = (None, None);
-            state.term += 1;
+            state.epoch += 1;
             state.revealed = state.committed.last_record;
             let stored = state.stored;
             state.applied = stored;
@@ -524,7 +524,7 @@ impl NodeState {
             state.snapshot.take_if(|it| matches!(it, Snapshot::Committed(last) if last.index > stored.index));
             self.is_lost.store(false, Ordering::Release);
         }
-        (state.stored.index, Position { term: state.term, index: state.stored.last_record })
+        (state.stored.index, Position { epoch: state.epoch, index: state.stored.last_record })
     }
 
     /// The engine, whose last record is `last`, begins a snapshot. Returns the index of the last record that the

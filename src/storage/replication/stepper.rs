@@ -99,7 +99,7 @@ mod tests {
     /// The engine opens files, too. If it hangs on the disk first, it appends no entry that the writer would hang on.
     #[test]
     fn a_leader_writes_to_its_disk_while_its_engine_is_silent() {
-        let options = RaftOptions { is_founder: true, ..RaftOptions::new(7, Members::voting([7]), 1) };
+        let options = RaftOptions { is_first_leader: true, ..RaftOptions::new(7, Members::voting([7]), 1) };
         let (disk, machine) = (Simulated::default(), Machine::manual(Millis(0)));
         let clock = Clock::resume(machine.clone(), LoggedTime::default());
         let membership = Membership { options, send: Arc::new(|_, _| ()) };
@@ -128,7 +128,7 @@ mod tests {
             let (machine, sent) = (Machine::manual(Millis(0)), Arc::<Mutex<Vec<_>>>::default());
             let nodes = [1, 2].map(|node| {
                 let options =
-                    RaftOptions { is_founder: node == 1, ..RaftOptions::new(node, Members::voting([1, 2]), 1) };
+                    RaftOptions { is_first_leader: node == 1, ..RaftOptions::new(node, Members::voting([1, 2]), 1) };
                 let (sent, clock) = (Arc::clone(&sent), Clock::resume(machine.clone(), LoggedTime::default()));
                 let membership = Membership { options, send: Arc::new(move |to, bytes| sent.lock().push((to, bytes))) };
                 Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log")
@@ -140,7 +140,7 @@ mod tests {
             }
             let leader = &mut pair.nodes[0].0;
             leader.take_committed(&mut |_| Ok(())).expect("valid records");
-            leader.try_lead().expect("the founder is elected");
+            leader.try_lead().expect("the first leader is elected");
             pair
         }
 

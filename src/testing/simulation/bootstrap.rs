@@ -1,4 +1,4 @@
-//! How a cluster begins. Node 1 is the founder.
+//! How a cluster begins. Node 1 is the first leader.
 
 use super::World;
 use crate::base::time::Millis;
@@ -6,7 +6,7 @@ use crate::storage::journal::{Entry, Simulated};
 use crate::testing::size::seeds;
 
 #[test]
-fn empty_nodes_wait_for_the_founder() {
+fn empty_nodes_wait_for_the_first_leader() {
     let mut world = World::new(0);
     world.pass(1);
     world.crash(1, 0.0);

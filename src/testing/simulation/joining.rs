@@ -9,7 +9,7 @@ use crate::testing::transcript::Stage;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-/// Opens the logs of a founder that has one key, and of an empty node on `disk`. The returned function lets both nodes
+/// Opens the logs of a first leader that has one key, and of an empty node on `disk`. The returned function lets both nodes
 /// run for two seconds.
 fn open_pair(disk: &Simulated) -> ([Wal; 2], impl FnMut() + Send + use<>) {
     let mut entry = Entry::default();
@@ -17,13 +17,13 @@ fn open_pair(disk: &Simulated) -> ([Wal; 2], impl FnMut() + Send + use<>) {
     let machine = Machine::manual(Millis(0));
     let (sender, messages) = mpsc::channel();
     let open = |node: NodeId, disk: &Simulated| {
-        let options = RaftOptions { is_founder: node == 1, ..RaftOptions::new(node, Members::voting([1, 2]), 1) };
+        let options = RaftOptions { is_first_leader: node == 1, ..RaftOptions::new(node, Members::voting([1, 2]), 1) };
         let (sender, clock) = (sender.clone(), Clock::resume(machine.clone(), LoggedTime::default()));
         let send = Arc::new(move |to: NodeId, message: Vec<u8>| _ = sender.send((node, to, message)));
         Stepper::open(disk, &WalOptions::default(), clock, Membership { options, send }).expect("a sound disk")
     };
-    let (founder, newcomer) = (open(1, &Simulated::with_log(&[entry])), open(2, disk));
-    let mut steppers = [founder.1, newcomer.1];
+    let (first, newcomer) = (open(1, &Simulated::with_log(&[entry])), open(2, disk));
+    let mut steppers = [first.1, newcomer.1];
     let run = move || {
         for _ in 0..200 {
             machine.advance_us(10_000);
@@ -33,14 +33,14 @@ fn open_pair(disk: &Simulated) -> ([Wal; 2], impl FnMut() + Send + use<>) {
             messages.try_iter().for_each(|(from, to, message)| steppers[to as usize - 1].receive(from, message));
         }
     };
-    ([founder.0, newcomer.0], run)
+    ([first.0, newcomer.0], run)
 }
 
 #[test]
 fn a_node_joins_although_a_snapshot_replaces_the_files_that_it_reads() {
     for interrupted in 0.. {
         let disk = Simulated::default();
-        let ([_founder, log], mut run) = open_pair(&disk);
+        let ([_first, log], mut run) = open_pair(&disk);
         let (first_segment, reads) = (disk.segments()[0], Arc::new(AtomicUsize::new(0)));
         let counter = Arc::clone(&reads);
         disk.before_read(move || {

@@ -369,7 +369,7 @@ impl World {
         node.committed = None;
         let clock = |logged| Clock::resume(node.machine.clone(), logged);
         let membership = Membership {
-            options: RaftOptions { is_founder: id == 1, kept_bytes, ..options },
+            options: RaftOptions { is_first_leader: id == 1, kept_bytes, ..options },
             send: Arc::new(move |to, bytes| sent.lock().push((id, to, bytes))),
         };
         let options = WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::default() };

@@ -86,12 +86,12 @@ impl Engine {
         };
         let Phase::Waiting = start.phase else { return };
         let Some(opener) = log_opener.try_lock_arc() else { return };
-        let (config, guard, term) = (Config::clone(config), directory_guard.clone(), self.journal.last().term + 1);
+        let (config, guard, epoch) = (Config::clone(config), directory_guard.clone(), self.journal.last().epoch + 1);
         let (sender, opened) = channel();
         let spawned = env.run_in_background(Box::new(move || {
             let _opener = opener;
             // An error means that the start was cancelled; then this closes the log again.
-            let _ = sender.send(open_log(&config, &guard, term, replaces_deleted));
+            let _ = sender.send(open_log(&config, &guard, epoch, replaces_deleted));
         }));
         if let Err(error) = spawned {
             // `continue_log_start` sees the closed channel and ends the start.
@@ -152,8 +152,8 @@ impl Engine {
             if self.local.persistence.running_snapshot() == Some(SnapshotKind::Journal) {
                 self.storage().cancel_snapshot();
             }
-            let term = self.journal.last().term + 1;
-            let journal = refusal.map_or_else(|| Memory::of_term(term), |error| Memory::refusing(term, error));
+            let epoch = self.journal.last().epoch + 1;
+            let journal = refusal.map_or_else(|| Memory::of_epoch(epoch), |error| Memory::refusing(epoch, error));
             drop(self.replace_journal(Box::new(journal)));
         }
     }
@@ -397,7 +397,7 @@ impl Engine {
         self.log_time();
         self.local.persistence.log_start = None;
         self.journal.close()?;
-        self.journal = Box::new(Memory::refusing(self.journal.last().term, "the server ends".to_owned()));
+        self.journal = Box::new(Memory::refusing(self.journal.last().epoch, "the server ends".to_owned()));
         self.local.persistence.directory_guard = DirectoryGuard::default();
         self.storage().release_unused_directories();
         Ok(())

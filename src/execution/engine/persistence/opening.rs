@@ -165,25 +165,25 @@ pub(super) fn stray_aof_file(config: &Config) -> Option<PathBuf> {
     files.filter(|file| is_part(&file.file_name().to_string_lossy())).map(|file| file.path()).min()
 }
 
-/// Opens the log. `term` is 0 at the start of the server. It is greater if the server has been running without a log:
+/// Opens the log. `epoch` is 0 at the start of the server. It is greater if the server has been running without a log:
 /// then the data in the log are not those of the server. For `replaces_deleted` see [`WalOptions`]. Waits until no
 /// thread of this process uses the log.
 pub(super) fn open_log(
     config: &Config,
     guard: &DirectoryGuard,
-    term: u32,
+    epoch: u32,
     replaces_deleted: bool,
 ) -> Result<Wal, String> {
     warn_of_early_replies(config);
-    let (fsync, repair, other_data) = (fsync_policy(config.appendfsync), config.repair, term > 0);
+    let (fsync, repair, other_data) = (fsync_policy(config.appendfsync), config.repair, epoch > 0);
     let options = WalOptions { fsync, repair, other_data, replaces_deleted, ..Default::default() };
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
     guard.lock_files().map_err(|error| error.to_string())?;
-    let opened = match Wal::open(&dir, &options, term) {
+    let opened = match Wal::open(&dir, &options, epoch) {
         // The server needs no data of the old log, because its first snapshot replaces them.
         Err(WalError::Corrupt { .. } | WalError::Missing { .. }) if other_data => {
             tracing::warn!("The old journal in {} is damaged. The server replaces it", dir.display());
-            Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, term)
+            Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, epoch)
         }
         opened => opened,
     };

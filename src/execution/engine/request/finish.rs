@@ -102,10 +102,10 @@ impl Engine {
         if !self.replica.recorder.is_recording() {
             return None;
         }
-        let mut ticket = Ticket { position, question: 0 };
+        let mut ticket = Ticket { position, read_index_id: 0 };
         let is_confirmed = || self.has_just_appended && position == self.journal.last();
         if self.replica.term() > 0 && !is_confirmed() && !is_made(Mistake::ReadLocally) {
-            ticket.question = self.journal.confirm_leadership();
+            ticket.read_index_id = self.journal.confirm_leadership();
             self.local.persistence.has_read_request.set(true);
         }
         (!ticket.is_covered_by(self.committed_ticket())).then_some(ticket)
@@ -113,7 +113,7 @@ impl Engine {
 
     /// The greatest ticket whose output can be sent.
     pub(crate) fn committed_ticket(&self) -> Ticket {
-        let question = if self.replica.term() > 0 { self.journal.confirmed() } else { 0 };
-        Ticket { position: self.committed(), question }
+        let read_index_id = if self.replica.term() > 0 { self.journal.confirmed() } else { 0 };
+        Ticket { position: self.committed(), read_index_id }
     }
 }

@@ -36,7 +36,7 @@ pub(in crate::execution::engine) fn wait(
     let target = match cx.engine.journal.last() {
         last if cx.engine.journal.records() => last,
         // A log that is being started has the next term. All its entries are after this position.
-        Position { term, .. } => Position { term: term + 1, index: 0 },
+        Position { epoch, .. } => Position { epoch: epoch + 1, index: 0 },
     };
     let (reply, can_rise) = match Acknowledgements::of(cx.engine).count(target, demand) {
         Outcome::Ended(reply) => {

@@ -96,7 +96,7 @@ fn genpass(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 pub(super) const GETUSER: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
-        summary: "Returns the flags, passwords and rights of a user.",
+        summary: "Returns the flags, passwords and permissions of a user.",
         complexity: "O(N). Where N is the number of password, command and pattern rules that the user has.",
         syntax: "username",
         history: &[
@@ -123,7 +123,7 @@ fn getuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let passwords = user.passwords();
     out.array(passwords.len());
     passwords.for_each(|password| out.bulk(password.as_bytes()));
-    let permissions = user.rights(users.catalog());
+    let permissions = user.selector_rules(users.catalog());
     for (at, permissions) in permissions.iter().enumerate() {
         if at > 0 {
             out.map(3);
@@ -136,7 +136,7 @@ fn getuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         }
         if at == 0 {
             out.bulk(b"selectors");
-            out.array(user.rights(users.catalog()).len() - 1);
+            out.array(user.selector_rules(users.catalog()).len() - 1);
         }
     }
     Ok(Flow::Next)

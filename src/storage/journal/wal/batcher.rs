@@ -27,8 +27,8 @@ fn gather_us(sync_us: i64, round_trip_us: i64) -> i64 {
 pub(crate) struct Appended {
     /// The records of each batch.
     pub(crate) batches: Vec<Bytes>,
-    /// The term of their positions, and the index of the last record.
-    pub(crate) term: u32,
+    /// The epoch of their positions, and the index of the last record.
+    pub(crate) epoch: u32,
     pub(crate) last: u64,
     /// A complete snapshot that is not published yet.
     pub(crate) snapshot: Option<Box<SnapshotWriter>>,
@@ -81,7 +81,7 @@ impl Batcher {
             queue.ignores_flush = true;
         }
         let (snapshot, is_final) = (queue.snapshot.take(), queue.is_closing);
-        Appended { batches, term: shared.term(), last: queue.last, snapshot, is_final }
+        Appended { batches, epoch: shared.epoch(), last: queue.last, snapshot, is_final }
     }
 }
 

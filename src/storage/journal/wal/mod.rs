@@ -86,8 +86,8 @@ pub(crate) struct Wal {
     manifest: Arc<Manifest>,
     shared: Arc<WalShared>,
     threads: Vec<JoinHandle<()>>,
-    /// The term of new positions.
-    term: u32,
+    /// The epoch of new positions.
+    epoch: u32,
     /// Index of the newest record.
     last: u64,
     logged_time: LoggedTime,
@@ -166,7 +166,7 @@ impl Journal for Wal {
     }
 
     fn last(&self) -> Position {
-        Position { term: self.term, index: self.last }
+        Position { epoch: self.epoch, index: self.last }
     }
 
     fn progress(&self) -> Progress {
@@ -175,7 +175,7 @@ impl Journal for Wal {
             let good = Progress::Good { committed, durable: committed };
             return if consensus.is_lost() { Progress::Lost { after: committed } } else { good };
         }
-        let at = |index| Position { term: self.term, index };
+        let at = |index| Position { epoch: self.epoch, index };
         if self.shared.is_lost() {
             return Progress::Lost { after: at(self.shared.durable()) };
         }
@@ -184,7 +184,7 @@ impl Journal for Wal {
     }
 
     fn written(&self) -> Position {
-        let written = || Position { term: self.term, index: self.shared.written() };
+        let written = || Position { epoch: self.epoch, index: self.shared.written() };
         if self.shared.is_used_at_restart() { self.progress().committed() } else { written() }
     }
 
@@ -195,11 +195,11 @@ impl Journal for Wal {
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
         let committed = if let Some(consensus) = &self.consensus {
             let (index, last) = consensus.recover(self.last()).map_err(|error| error.to_string())?;
-            (self.term, self.last) = (last.term, last.index);
+            (self.epoch, self.last) = (last.epoch, last.index);
             Some(index)
         } else {
             if self.shared.is_lost() {
-                (self.term, self.last) = (self.term + 1, self.shared.durable());
+                (self.epoch, self.last) = (self.epoch + 1, self.shared.durable());
                 self.shared.restart(self.last());
             }
             self.shared.wait_until_durable(self.last()).map_err(|error| error.to_string())?;
@@ -253,7 +253,7 @@ impl Journal for Wal {
     }
 
     fn confirmed(&self) -> u64 {
-        self.consensus.as_ref().map_or(0, |consensus| consensus.committed().question)
+        self.consensus.as_ref().map_or(0, |consensus| consensus.committed().read_index_id)
     }
 
     fn read_committed(&self) -> Option<ReadCommitted> {
@@ -261,8 +261,8 @@ impl Journal for Wal {
             return Some(Arc::new(move || consensus.committed()));
         }
         let shared = Arc::clone(&self.shared);
-        let position = move || Position { term: shared.term(), index: shared.committed(u64::MAX) };
-        Some(Arc::new(move || Ticket { position: position(), question: 0 }))
+        let position = move || Position { epoch: shared.epoch(), index: shared.committed(u64::MAX) };
+        Some(Arc::new(move || Ticket { position: position(), read_index_id: 0 }))
     }
 
     fn flush(&self) -> Option<Callback> {

@@ -30,17 +30,17 @@ impl Wal {
         dir.read_dir().and_then(|_| Directory::open(dir)).and_then(has_log).unwrap_or_else(|error| !is_gone(&error))
     }
 
-    /// Opens the log in the directory `dir`, or makes one. Its positions come after those of all terms before `term`.
+    /// Opens the log in the directory `dir`, or makes one. Its positions come after those of all epochs before `epoch`.
     ///
     /// # Errors
     /// [`WalError`]
-    pub(crate) fn open(dir: &Path, options: &WalOptions, term: u32) -> Result<Self, WalError> {
+    pub(crate) fn open(dir: &Path, options: &WalOptions, epoch: u32) -> Result<Self, WalError> {
         let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
-        Self::on_disk(Arc::new(directory), options, term)
+        Self::on_disk(Arc::new(directory), options, epoch)
     }
 
-    pub(super) fn on_disk(disk: Arc<dyn Disk>, options: &WalOptions, term: u32) -> Result<Self, WalError> {
-        let (wal, writer) = Self::without_thread(disk, options, term, Clock::system())?;
+    pub(super) fn on_disk(disk: Arc<dyn Disk>, options: &WalOptions, epoch: u32) -> Result<Self, WalError> {
+        let (wal, writer) = Self::without_thread(disk, options, epoch, Clock::system())?;
         wal.with_thread(writer)
     }
 
@@ -48,10 +48,10 @@ impl Wal {
     pub(super) fn without_thread(
         disk: Arc<dyn Disk>,
         options: &WalOptions,
-        term: u32,
+        epoch: u32,
         clock: Clock,
     ) -> Result<(Self, Writer), WalError> {
-        let (log, ()) = ClosedLog::on_disk(disk, options, false)?.read(term, drop, |(), _| Ok(()))?;
+        let (log, ()) = ClosedLog::on_disk(disk, options, false)?.read(epoch, drop, |(), _| Ok(()))?;
         log.finish(Arc::new(clock), None)
     }
 
@@ -136,7 +136,7 @@ impl ClosedLog {
         let index = last + u64::from(is_of_node);
         let io = |error| WalError::Io { file: snapshot_name(index), error };
         let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
-        let shared = Arc::new(WalShared::new(&self.options, true, Position { term: 0, index }, 0));
+        let shared = Arc::new(WalShared::new(&self.options, true, Position { epoch: 0, index }, 0));
         let mut snapshot = SnapshotWriter::begin(Arc::clone(disk), manifest, shared, index, true, parts.anchor);
         let mut failure = None;
         let read = contents.read(&**disk, committed, &mut |entry| {
@@ -152,11 +152,11 @@ impl ClosedLog {
         Ok(true)
     }
 
-    /// Reads the log, whose positions will come after those of all terms before `term`. Passes its snapshot to `begin`,
+    /// Reads the log, whose positions will come after those of all epochs before `epoch`. Passes its snapshot to `begin`,
     /// and each batch of a Raft node to `add`.
     pub(crate) fn read<T>(
         self,
-        term: u32,
+        epoch: u32,
         begin: impl FnOnce(Option<SoundSnapshot>) -> T,
         add: impl Fn(&mut T, StoredBatch<'_>) -> Result<(), String>,
     ) -> Result<(OpeningLog, T), WalError> {
@@ -190,7 +190,7 @@ impl ClosedLog {
         repair::rename_snapshots_after(&*disk, end.last).map_err(io("a damaged snapshot"))?;
         let snapshot = contents.snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes));
         manifest.expect_snapshot(snapshot);
-        let (last, (snapshot_index, snapshot_bytes)) = (Position { term, index: last }, snapshot.unwrap_or_default());
+        let (last, (snapshot_index, snapshot_bytes)) = (Position { epoch, index: last }, snapshot.unwrap_or_default());
         let shared = Arc::new(WalShared::new(&options, is_cluster, last, log_bytes));
         shared.space.note_found_snapshot(snapshot_index, snapshot_bytes);
         let log = OpeningLog { disk, manifest, shared, contents, last, tail, last_batches, logged_time, is_new };
@@ -245,7 +245,7 @@ impl OpeningLog {
     ) -> Result<(Wal, Writer), WalError> {
         let Self { disk, manifest, shared, contents, tail, last_batches, logged_time, .. } = self;
         assert_eq!(node.is_some(), shared.is_cluster(), "only a node writes the log of a node");
-        let ((consensus, driver), Position { term, index: last }) = (node.unzip(), self.last);
+        let ((consensus, driver), Position { epoch, index: last }) = (node.unzip(), self.last);
         let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), shared.space.segment_bytes());
         let log = match &tail {
             Some(tail) => Log::resume(on_disk, named, bytes, last + 1, tail, last_batches),
@@ -258,7 +258,7 @@ impl OpeningLog {
         let (threads, checked, anchor, lock) = (Vec::new(), contents.snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = consensus.as_ref().map_or(last, |consensus| consensus.committed().position.index);
-        let wal = Wal { disk, manifest, shared, threads, term, last, logged_time, anchor, checked, consensus, lock };
+        let wal = Wal { disk, manifest, shared, threads, epoch, last, logged_time, anchor, checked, consensus, lock };
         Ok((wal, writer))
     }
 }

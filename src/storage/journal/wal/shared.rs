@@ -34,8 +34,8 @@ pub(super) struct WalShared {
     /// Wakes those that wait until a record is durable.
     progress: Condvar,
     policy: AtomicU8,
-    /// The term of the queued records. Changes only while the queue is locked.
-    term: AtomicU32,
+    /// The epoch of the queued records. Changes only while the queue is locked.
+    epoch: AtomicU32,
     /// The thread has discarded records, and the engine has not recovered yet. Changes only while the queue is locked.
     is_lost: AtomicBool,
     durable: AtomicU64,
@@ -62,7 +62,7 @@ pub(super) struct WalShared {
 
 impl WalShared {
     pub(super) fn new(options: &WalOptions, is_cluster: bool, last: Position, log_bytes: u64) -> Self {
-        let Position { term, index: last } = last;
+        let Position { epoch, index: last } = last;
         Self {
             is_cluster,
             queue: Mutex::new(Queue { batch: vec![0; BATCH_HEAD], last, ..Queue::default() }),
@@ -73,7 +73,7 @@ impl WalShared {
             round_trip_us: AtomicU64::new(0),
             progress: Condvar::new(),
             policy: AtomicU8::new(options.fsync as u8),
-            term: AtomicU32::new(term),
+            epoch: AtomicU32::new(epoch),
             is_lost: AtomicBool::new(false),
             durable: AtomicU64::new(last),
             committed_early: AtomicU64::new(last),
@@ -173,9 +173,9 @@ impl WalShared {
         self.unwritten_bytes.load(Ordering::Relaxed) > UNWRITTEN_BYTES_MAX
     }
 
-    /// The term of the next record.
-    pub(super) fn term(&self) -> u32 {
-        self.term.load(Ordering::Acquire)
+    /// The epoch of the next record.
+    pub(super) fn epoch(&self) -> u32 {
+        self.epoch.load(Ordering::Acquire)
     }
 
     /// Whether [`WalShared::discard_records`] was called after the last [`WalShared::restart`].
@@ -259,7 +259,7 @@ impl WalShared {
         self.report_progress();
     }
 
-    /// Waits until all records up to `last` are durable. Fails if the log has discarded records of this term.
+    /// Waits until all records up to `last` are durable. Fails if the log has discarded records of this epoch.
     pub(super) fn wait_until_durable(&self, last: Position) -> io::Result<()> {
         self.wait_until(|| self.durable() >= last.index || self.has_discarded(last))?;
         if self.has_discarded(last) { Err(io::Error::other(NO_SPACE)) } else { Ok(()) }
@@ -273,7 +273,7 @@ impl WalShared {
     }
 
     fn has_discarded(&self, last: Position) -> bool {
-        self.is_lost() || self.term() != last.term
+        self.is_lost() || self.epoch() != last.epoch
     }
 
     pub(super) fn set_waits_for_space(&self, waits: bool) {
@@ -414,7 +414,7 @@ impl WalShared {
         queue.full_batches.clear();
         (queue.records, queue.last) = (0, last.index);
         queue.last_before_refusal = queue.last_before_refusal.min(last.index);
-        self.term.store(last.term, Ordering::Release);
+        self.epoch.store(last.epoch, Ordering::Release);
         self.is_lost.store(false, Ordering::Release);
     }
 

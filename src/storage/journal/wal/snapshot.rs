@@ -79,8 +79,8 @@ pub(crate) struct SnapshotWriter {
     /// `None` until the first write.
     file: Option<Box<dyn DiskFile>>,
     index: u64,
-    /// The term of the log when the snapshot began.
-    term: u32,
+    /// The epoch of the log when the snapshot began.
+    epoch: u32,
     /// Whether its data do not result from the records before it.
     is_base: bool,
     /// See [`Snapshot::try_omit_expired_keys`].
@@ -110,7 +110,7 @@ impl SnapshotWriter {
         is_base: bool,
         anchor: Option<ClockAnchor>,
     ) -> Self {
-        let (space, term) = (SnapshotSpace::new(Arc::clone(&disk), Arc::clone(&shared)), shared.term());
+        let (space, epoch) = (SnapshotSpace::new(Arc::clone(&disk), Arc::clone(&shared)), shared.epoch());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
         Self {
@@ -119,7 +119,7 @@ impl SnapshotWriter {
             shared,
             file: None,
             index,
-            term,
+            epoch,
             is_base,
             omits_expired_keys: false,
             anchor,
@@ -199,7 +199,7 @@ impl Snapshot for SnapshotWriter {
             return Ok(());
         }
         // Else a crash could leave a log that ends before the snapshot: the one before it would be of no use.
-        self.shared.wait_until_durable(Position { term: self.term, index: self.index })?;
+        self.shared.wait_until_durable(Position { epoch: self.epoch, index: self.index })?;
         if !self.shared.is_used_at_restart() && !self.shared.replaces_deleted {
             // The server can continue without a log. With one that it cannot compact, it would soon refuse renewals.
             self.space.check_capacity(self.written)?;

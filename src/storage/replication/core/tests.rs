@@ -44,13 +44,16 @@ fn work(core: &mut Core) -> Vec<Message> {
     messages
 }
 
-fn founder() -> Core {
-    Core::new(RaftOptions { is_founder: true, ..RaftOptions::new(1, Members::voting([1, 2, 3]), 0) }, Saved::default())
+fn first_leader() -> Core {
+    Core::new(
+        RaftOptions { is_first_leader: true, ..RaftOptions::new(1, Members::voting([1, 2, 3]), 0) },
+        Saved::default(),
+    )
 }
 
 /// Node 1 after node 2 has elected it, and has stored its first entry. Node 3 does not answer.
 fn leader() -> Core {
-    let mut core = founder();
+    let mut core = first_leader();
     (0..50).for_each(|_| core.tick(false));
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
         receive(&mut core, kind, Message { term: 1, ..Message::default() });
@@ -86,7 +89,7 @@ fn silent_node_counts_as_full_only_while_a_majority_answers() {
 
 #[test]
 fn loading_node_does_not_stand_for_election() {
-    let mut core = founder();
+    let mut core = first_leader();
     (0..200).for_each(|_| core.tick(true));
     assert!(work(&mut core).is_empty());
     core.tick(false);
@@ -96,7 +99,7 @@ fn loading_node_does_not_stand_for_election() {
 #[test]
 fn node_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
     const VOTE_TICKS: u32 = 200;
-    let mut core = founder();
+    let mut core = first_leader();
     let mut votes = Vec::new();
     for tick in 0..2000 {
         core.tick(false);
@@ -156,7 +159,7 @@ fn leader_sends_one_entry_after_many_answers_of_a_node_that_has_hung() {
 
 #[test]
 fn heartbeats_cause_no_work_in_a_known_term() {
-    let mut core = founder();
+    let mut core = first_leader();
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
     assert_eq!(work(&mut core).len(), 1);
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
@@ -178,7 +181,7 @@ fn isolated_leader_logs_one_line() {
 
 #[test]
 fn snapshots_and_late_entries_change_no_role() {
-    let mut core = founder();
+    let mut core = first_leader();
     let hear = |core: &mut Core, kind| receive(core, kind, Message { term: 1, ..Message::default() });
     hear(&mut core, MessageType::MsgHeartbeat);
 

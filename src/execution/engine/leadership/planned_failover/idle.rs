@@ -19,7 +19,14 @@ const IDLE_FLAGS: SessionFlags = SessionFlags::OF_SOCKET
     .union(SessionFlags::NO_EVICT)
     .union(SessionFlags::NO_TOUCH)
     .union(SessionFlags::WOKEN)
-    .union(SessionFlags::HAD_MESSAGES);
+    .union(SessionFlags::HAD_MESSAGES)
+    .union(SessionFlags::IDENTIFIED)
+    .union(SessionFlags::COPIED)
+    .union(SessionFlags::QUIET)
+    .union(SessionFlags::LINK_ENDS)
+    .union(SessionFlags::DISMISSED)
+    .union(SessionFlags::CLIENT_LEFT)
+    .union(SessionFlags::USER_CHOSEN);
 
 /// An idle session, for the successor. Nodes of different versions exchange it.
 #[derive(BorshSerialize, BorshDeserialize)]

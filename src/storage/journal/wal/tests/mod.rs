@@ -258,7 +258,7 @@ fn a_failing_sync_is_the_end_and_nothing_is_committed() {
         wal.check_space(WriteClass::Release).expect_err("no more writes").to_string(),
         "MISCONF Errors writing to the AOF file: Input/output error"
     );
-    let third = Position { term: 0, index: 3 };
+    let third = Position { epoch: 0, index: 3 };
     assert_eq!(wal.progress(), Progress::Good { committed: third, durable: third });
 }
 
@@ -282,7 +282,7 @@ fn record_is_committed_without_a_sync_but_not_without_a_write() {
         let (mut wal, mut writer) = opened.expect("an empty directory");
         let durable = wal.last();
         let first = wal.append(&entry(1));
-        assert_eq!(first, Position { term: 3, index: 1 });
+        assert_eq!(first, Position { epoch: 3, index: 1 });
         wal.shared.flush();
         assert_eq!(wal.progress(), Progress::Good { committed: durable, durable });
         let Next::Perform(task) = writer.next() else { panic!("there is a record") };

@@ -96,7 +96,7 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
         wal.append(&entry(8));
         wal.wait_until_durable();
         let lost = wal.append(&entry(9));
-        assert_eq!(wal.progress(), Progress::Lost { after: Position { term: 0, index: 3 } });
+        assert_eq!(wal.progress(), Progress::Lost { after: Position { epoch: 0, index: 3 } });
         assert!(wal.is_lost());
         assert_eq!(recovered(&mut wal), entries(1..=3));
         assert!(!wal.is_lost());
@@ -131,7 +131,7 @@ fn entry_that_was_admitted_just_before_the_refusal_leaves_the_reserve() {
     assert!(writer.perform(first) && wal.check_space(WriteClass::Growth).is_err());
     let Next::Perform(second) = writer.next() else { panic!("there is a record") };
     assert!(writer.perform(second));
-    assert_eq!(wal.progress(), Progress::Lost { after: Position { term: 0, index: 1 } });
+    assert_eq!(wal.progress(), Progress::Lost { after: Position { epoch: 0, index: 1 } });
 }
 
 #[test]
