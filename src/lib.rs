@@ -109,7 +109,7 @@
 //! | `operations` | in a cluster | Runs planned failovers and other operations of administrators. |
 //! | `certificates` | in a cluster | Reloads renewed certificates. |
 //! | `source`, `source-clock` | after REPLICAOF | Read the changes and the clock of a Redis server. |
-//! | `loading`, `early clients` | during the start | Load the data of a node, and accept the first clients. |
+//! | `loading`, `early clients` | during the start | Load the data, and accept the first clients. |
 //! | `background` | for one job | Writes a snapshot, reads one for SYNC, opens a journal, or runs MIGRATE. |
 //! | `file removal`, `btrfs sync`, `migrate-timer` | for one job | Wait for the disk or for a timeout. |
 //!

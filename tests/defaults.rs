@@ -220,3 +220,17 @@ fn only_their_owner_can_read_the_files_with_data() {
     }
     assert_eq!(mode(&journal), 0o750);
 }
+
+#[test]
+fn sigterm_while_the_server_loads_leaves_its_dump_alone() {
+    let dir = Scratch::new("defaults-loading");
+    let dump = dir.path().join("dump.rdb");
+    nix::unistd::mkfifo(&dump, nix::sys::stat::Mode::S_IRWXU).expect("a named pipe");
+    let mut server = start(&dir, &["--appendonly", "no"]);
+    // This returns when the server has opened the file, which never ends.
+    let _writer = fs::File::options().write(true).open(&dump).expect("it exists");
+
+    send_signal(server.pid(), Signal::SIGTERM);
+    assert!(server.end_within(SOON).expect("it ends").success());
+    assert!(!dump.is_file());
+}

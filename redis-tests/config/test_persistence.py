@@ -65,7 +65,7 @@ def test_default_server_rolls_back_as_the_manual_says(empty_file):
         assert take(server, "a") == len(LOCKS)
         server.terminate()
 
-        server.options = ["--cluster-feature-level-max", releases.LEVELS[releases.LAST]]
+        server.options = ["--cluster-feature-level-max", releases.LAST_LEVEL]
         server.start().ask("BGREWRITEAOF")
         wait_until("the journal is compacted", server.has_snapshot)
         server.terminate()

@@ -2,7 +2,7 @@
 //!
 //! mimalloc has a call for the latter, but only `unsafe` code can use it. The functions here cause the same work with
 //! ordinary allocations. They do no harm if another version ignores them, and a `measured_` test in `tests/backup.rs`
-//! notices that.
+//! and `redis-tests/full-server/test_loading.py` notice that.
 
 use cap::Cap;
 #[cfg(not(tsan))]
@@ -38,11 +38,26 @@ pub(crate) const LARGE_BLOCK_BYTES: usize = 128 << 10;
 pub(crate) fn release_free_memory() {
     /// More than fits into the address space, but less than the 2^48 bytes that mimalloc refuses without trying.
     const IMPOSSIBLE_BYTES: usize = (1 << 48) - (1 << 32);
-    // The allocator of the thread sanitizer would abort.
-    if !cfg!(tsan) {
+    // The allocator of the thread sanitizer would abort, and tests run several engines in one process.
+    if !cfg!(any(tsan, test)) {
         let mut impossible = Vec::<u8>::new();
         let _ = impossible.try_reserve_exact(IMPOSSIBLE_BYTES);
         black_box(impossible);
+    }
+}
+
+/// Takes over the pages of the threads that have ended, so that this thread reuses each block that it frees in them.
+/// mimalloc does that only when a thread has used up a segment of 32 MB, which would waste up to two of those. It also
+/// takes over full segments once it has passed them a few times, so this function keeps asking for new ones.
+///
+/// No other thread may be running the engine, because the requests count as used memory for a moment.
+pub(crate) fn adopt_abandoned_pages() {
+    /// Two of these fill a segment. Nothing touches them, so they need no resident memory.
+    const BLOCK_BYTES: usize = 15 << 20;
+    for _ in 0..16 {
+        let mut blocks: [Vec<u8>; 8] = Default::default();
+        blocks.iter_mut().for_each(|block| drop(block.try_reserve_exact(BLOCK_BYTES)));
+        black_box(blocks);
     }
 }
 

@@ -161,6 +161,7 @@ const MODULES: &[(&str, &[&str])] = &[
         "net",
         &[
             "shrink",
+            "allocator",
             "platform",
             "time",
             "request",

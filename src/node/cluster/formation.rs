@@ -206,12 +206,8 @@ impl Cluster {
             file.save()?;
         }
         self.member.statement.lock().membership = Some(membership);
-        let mut outcome = Ok(());
-        // No command has run, so no slow script can hold the engine.
-        shared.with_engine(|engine| {
-            outcome =
-                engine.join_cluster(|config, guard| self.open_log(config, guard).inspect(|_| self.connect_members()))
-        });
-        outcome
+        shared.load_data(|engine| {
+            engine.join_cluster(|config, guard| self.open_log(config, guard).inspect(|_| self.connect_members()))
+        })
     }
 }

@@ -13,6 +13,7 @@ use crate::node::net::ClusterNode;
 use crate::storage::journal::NodeId;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,8 @@ pub(super) fn set_files_aside(config: &Config, retired: &NodeFile) -> Result<Nod
 /// Also deletes what earlier nodes have set aside, because that would fill the disk in the end.
 fn move_data(config: &Config, target: &Path) -> io::Result<()> {
     let parent = config.dir.join(SET_ASIDE);
-    fs::create_dir_all(target)?;
+    // The files leave the directory of the log, which has kept other users out.
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(target)?;
     for entry in fs::read_dir(&parent)? {
         let path = entry?.path();
         if path != target && path.is_dir() {

@@ -26,6 +26,7 @@ pub(crate) mod frames;
 pub(crate) mod leaving;
 pub(crate) mod limiter;
 pub(crate) mod link;
+mod loading;
 pub(crate) mod multiplexer;
 pub(crate) mod peer_stream;
 pub(crate) mod resolver;
@@ -59,7 +60,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stream::NewSocket;
 use timer::Timer;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// What the connections of a process need to know about its cluster.
 pub(crate) trait ClusterNode: Send + Sync {
@@ -99,6 +100,8 @@ pub(crate) struct SharedServer {
     cluster: Option<Arc<dyn ClusterNode>>,
     /// See [`SharedServer::serve_agent`]. Set before the first connection is accepted.
     pub(crate) on_agent: OnceLock<Box<dyn Fn(NewClient) + Send + Sync>>,
+    /// Notified when a thread has loaded the data, and has ended.
+    on_loaded: Notify,
 }
 
 impl SharedServer {
@@ -121,6 +124,7 @@ impl SharedServer {
             counts_silent_connections: watch::Sender::new(false),
             cluster,
             on_agent: OnceLock::new(),
+            on_loaded: Notify::new(),
         }
     }
 

@@ -44,7 +44,7 @@ use listener::BoundListeners;
 use signals::ShutdownSignals;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Barrier};
+use std::sync::{Arc, mpsc};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
@@ -92,17 +92,11 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     };
     let (journal, logged_time) = opened.map_err(StartError::Other)?;
     let clock = Arc::new(Clock::resume(Machine::Real, logged_time));
-    let start_us = clock.now_us();
-    let mut engine =
-        Engine::without_data(config, Arc::clone(&clock), journal, Arc::default(), process.clone(), FAMILIES)
-            .map_err(StartError::Other)?;
+    let mut engine = Engine::without_data(config, clock, journal, Arc::default(), process.clone(), FAMILIES)
+        .map_err(StartError::Other)?;
     engine.keep_locks(locks, guard);
-    match &cluster {
-        Some(cluster) => cluster.describe_shard_to(&mut engine),
-        None => {
-            engine.load().and_then(|()| engine.finish_startup(clock.now_us() - start_us)).map_err(StartError::Other)?
-        }
-    }
+    cluster.iter().for_each(|cluster| cluster.describe_shard_to(&mut engine));
+
     let shared = Arc::new(SharedServer::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     shared.limiter.allow_channels_up_to(requested_maxclients);
     let runtimes = start_io_threads(&shared, threads)?;
@@ -110,22 +104,25 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let status = runtimes[0].block_on(async {
         abort::report_on_signal(&shared)?;
         let mut signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
-        let start_housekeeping = || housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests));
-        let listen = || listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners);
+        let loading = load_in_background(&shared)?;
+
+        // A node forwards its clients while it loads. Those of a single server wait.
+        let mut listen =
+            Some(|| listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners));
         if let Some(cluster) = &cluster {
-            // A node forwards its clients while it loads.
-            let loading = load_in_background(&shared)?;
-            listen()?;
+            listen.take().map_or(Ok(()), |listen| listen())?;
             start_cluster_tasks(cluster, &shared, &process)?;
-            let Some(loaded) = signals.unless_stopped(loading, &shared).await else { return Ok(0) };
-            loaded.map_err(io::Error::other)?.map_err(StartError::Other)?;
-            cluster.note_loaded();
-            start_housekeeping()?;
-        } else {
-            start_housekeeping()?;
+        }
+
+        let Some(loaded) = signals.unless_stopped(loading, &shared).await else { return Ok(0) };
+        loaded.map_err(io::Error::other)?.map_err(StartError::Other)?;
+        cluster.iter().for_each(|cluster| cluster.note_loaded());
+        housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests))?;
+        if let Some(listen) = listen {
             let _engine = shared.lock();
             listen()?;
         }
+
         tracing::info!("Ready to accept connections");
         if is_supervised {
             readiness::report_start(cluster.as_ref());
@@ -144,20 +141,26 @@ fn start_io_threads(shared: &Arc<SharedServer>, count: usize) -> io::Result<Vec<
     for (thread, runtime) in runtimes.iter().enumerate() {
         runtime.spawn(event_loop::serve(Arc::clone(shared), thread, 0));
     }
+    runtimes[0].spawn(Arc::clone(shared).adopt_loaded_pages());
     Ok(runtimes)
 }
 
-/// Loads the data on a new thread. Returns when that has locked the engine.
+/// Begins to load the data. Returns when the engine is locked for that.
 fn load_in_background(shared: &Arc<SharedServer>) -> io::Result<oneshot::Receiver<Result<(), String>>> {
-    let ((sender, loaded), locked) = (oneshot::channel(), Arc::new(Barrier::new(2)));
-    let (shared, has_locked) = (Arc::clone(shared), Arc::clone(&locked));
+    let ((sender, loaded), (has_locked, locked)) = (oneshot::channel(), mpsc::channel::<()>());
+    let shared = Arc::clone(shared);
     std::thread::Builder::new().name("loading".to_owned()).stack_size(STACK_BYTES).spawn(move || {
-        let mut engine = shared.lock().expect("no script runs yet");
-        has_locked.wait();
+        let outcome = shared.load_data(|engine| {
+            drop(has_locked);
+            let start_us = shared.clock.now_us();
+            engine.load().and_then(|()| engine.finish_startup(shared.clock.now_us() - start_us))
+        });
         // Fails if the process ends.
-        let _ = sender.send(engine.load());
+        let _ = sender.send(outcome);
     })?;
-    locked.wait();
+
+    // Nothing is sent: this returns when the sender is dropped, which also happens if the load cannot begin.
+    let _ = locked.recv();
     Ok(loaded)
 }
 

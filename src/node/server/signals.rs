@@ -36,8 +36,8 @@ impl ShutdownSignals {
         Ok(Self { term, int, thread, listeners, cluster })
     }
 
-    /// Waits for `loading`, which holds the engine of a node. After a signal, stops the node without its engine and
-    /// returns `None`: it has forwarded clients, but no changes to save.
+    /// Waits for `loading`, which holds the engine. After a signal, stops without the engine and returns `None`: a node
+    /// has forwarded clients, but no server has changes to save.
     pub(super) async fn unless_stopped<T>(
         &mut self,
         loading: impl Future<Output = T>,

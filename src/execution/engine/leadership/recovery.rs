@@ -11,6 +11,7 @@
 //! applies the entries of the new leader, runs no command, and leads again when it is elected. That ends CLIENT PAUSE.
 //! The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
 
+use crate::base::allocator::release_free_memory;
 use crate::database::keyspace::{Recorder, ScanOrder};
 use crate::execution::engine::Engine;
 use crate::execution::engine::scripts::ScriptCache;
@@ -172,8 +173,10 @@ impl Engine {
             // If it was elected meanwhile, it begins to lead once State is complete.
             self.replica.step_down();
         }
-        // Frees the memory of the old State before the new one needs it.
+        // Frees the memory of the old State before the new one needs it. The allocator would keep much of what another
+        // thread has loaded.
         let sessions = self.storage().discard_state();
+        release_free_memory();
         self.read_journal()?;
         self.replica.state.attach_sessions(sessions);
         self.local.node_settings.state_replaced();

@@ -66,8 +66,7 @@ impl Engine {
         self.measure_resident_memory();
         let (now, defragmentation) = (self.replica.now, &mut self.local.defragmentation);
         let may_release = defragmentation.last_release.is_none_or(|at| now.since(at) >= RELEASE_INTERVAL_MS);
-        // Tests run several engines in one process.
-        if defragmentation.pressure_bytes > 0 && may_release && !cfg!(test) {
+        if defragmentation.pressure_bytes > 0 && may_release {
             defragmentation.last_release = Some(now);
             release_free_memory();
             self.measure_resident_memory();
