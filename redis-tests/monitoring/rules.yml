@@ -78,17 +78,86 @@ tests:
         eval_time: 5m
         exp_samples: [{ labels: '{alertname="LockCallersGiveUp", name="stock:*"}', value: 1 }]
 
-  - name: each new overlap raises an alert, also the first one of a name
+  - name: callers that give up raise an alert for five minutes, also if they are the first of their name
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_lock_callers_total{name="new", outcome="gave_up"}', values: _x10 40x10 }
+      - { series: 'holdfast_lock_callers_total{name="new", outcome="granted"}', values: _x10 1x10 }
+      - { series: 'holdfast_lock_name_age_seconds{name="new"}', values: _x10 30+60x10 }
+      - { series: 'holdfast_lock_callers_total{name="busy", outcome="gave_up"}', values: _x10 40x10 }
+      - { series: 'holdfast_lock_callers_total{name="busy", outcome="granted"}', values: _x10 900x10 }
+      - { series: 'holdfast_lock_name_age_seconds{name="busy"}', values: _x10 30+60x10 }
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="LockCallersGiveUp", name="new"}', value: 1 }]
+      - expr: ALERTS
+        eval_time: 16m
+        exp_samples: []
+
+  - name: each new overlap raises an alert, also the first one of a name or after a restart
     interval: 1m
     input_series:
       - { series: 'holdfast_lock_overlaps_total{name="first"}', values: _x19 1 1 }
+      - { series: 'holdfast_lock_name_age_seconds{name="first"}', values: _x19 30 90 }
       - { series: 'holdfast_lock_overlaps_total{name="again"}', values: 3x18 4 4 }
+      - { series: 'holdfast_lock_name_age_seconds{name="again"}', values: 0+60x20 }
       - { series: 'holdfast_lock_overlaps_total{name="old"}', values: 3x8 stale _ _ 3x8 }
+      - { series: 'holdfast_lock_name_age_seconds{name="old"}', values: 900+60x20 }
       - { series: 'holdfast_lock_overlaps_total{name="none"}', values: _x19 0 0 }
+      - { series: 'holdfast_lock_name_age_seconds{name="none"}', values: _x19 30 90 }
+      - { series: 'holdfast_lock_overlaps_total{name="restart"}', values: 1 stale _x16 1x2 }
+      - { series: 'holdfast_lock_name_age_seconds{name="restart"}', values: 900 stale _x16 30+60x2 }
+      - { series: 'holdfast_lock_overlaps_total{name="quick"}', values: 1x20 }
+      - { series: 'holdfast_lock_name_age_seconds{name="quick"}', values: 900+60x17 30+60x2 }
     promql_expr_test:
       - expr: count by (name) (ALERTS{alertname="LockOverlap", alertstate="firing"})
         eval_time: 20m
-        exp_samples: [{ labels: '{name="first"}', value: 1 }, { labels: '{name="again"}', value: 1 }]
+        exp_samples:
+          - { labels: '{name="first"}', value: 1 }
+          - { labels: '{name="again"}', value: 1 }
+          - { labels: '{name="restart"}', value: 1 }
+          - { labels: '{name="quick"}', value: 1 }
+
+  - name: each new forced release raises an alert, also the first one of a name or after a restart
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_lock_forced_releases_total{name="first"}', values: _x19 1 1 }
+      - { series: 'holdfast_lock_name_age_seconds{name="first"}', values: _x19 30 90 }
+      - { series: 'holdfast_lock_forced_releases_total{name="again"}', values: 3x18 4 4 }
+      - { series: 'holdfast_lock_name_age_seconds{name="again"}', values: 0+60x20 }
+      - { series: 'holdfast_lock_forced_releases_total{name="old"}', values: 3x8 stale _ _ 3x8 }
+      - { series: 'holdfast_lock_name_age_seconds{name="old"}', values: 900+60x20 }
+      - { series: 'holdfast_lock_forced_releases_total{name="none"}', values: _x19 0 0 }
+      - { series: 'holdfast_lock_name_age_seconds{name="none"}', values: _x19 30 90 }
+      - { series: 'holdfast_lock_forced_releases_total{name="restart"}', values: 1 stale _x16 1x2 }
+      - { series: 'holdfast_lock_name_age_seconds{name="restart"}', values: 900 stale _x16 30+60x2 }
+      - { series: 'holdfast_lock_forced_releases_total{name="quick"}', values: 1x20 }
+      - { series: 'holdfast_lock_name_age_seconds{name="quick"}', values: 900+60x17 30+60x2 }
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="LockReleasedByForce", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{name="first"}', value: 1 }
+          - { labels: '{name="again"}', value: 1 }
+          - { labels: '{name="restart"}', value: 1 }
+          - { labels: '{name="quick"}', value: 1 }
+
+  - name: what happens before the first scrape after a restart raises an alert, and older events do not
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_uptime_seconds{instance="new"}', values: _x10 20 }
+      - { series: 'holdfast_lock_leases_expired_total{instance="new"}', values: _x10 2 }
+      - { series: 'holdfast_refused_writes_total{instance="new", resource="disk", kind="lock"}', values: _x10 2 }
+      - { series: 'holdfast_uptime_seconds{instance="old"}', values: _x10 9000 }
+      - { series: 'holdfast_lock_leases_expired_total{instance="old"}', values: _x10 2 }
+      - { series: 'holdfast_refused_writes_total{instance="old", resource="disk", kind="lock"}', values: _x10 2 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LockLeasesExpired", instance="new"}', value: 1 }
+          - { labels: '{alertname="HoldfastLocksRefused", instance="new"}', value: 1 }
 
   - name: a stuck lock with a waiter is one alert, and a long hold is none
     interval: 15s

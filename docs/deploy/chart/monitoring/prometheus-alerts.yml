@@ -4,6 +4,9 @@
 # A leader's lock looks stuck while standbys wait for it. To hide it from all reports, add it to the server's option
 # `lock-names-exclude`. To keep its overlaps, exclude it only in the first two rules:
 # holdfast_stuck_lock_seconds{key!~"leader:.*"}
+#
+# `increase` misses the value with which a counter begins, after a restart or with the first events of a name. So the
+# rules take the whole value of a counter that is younger than their period.
 groups:
   - name: holdfast
     rules:
@@ -16,7 +19,7 @@ groups:
           description: >-
             Client {{ $labels.client }} holds the lock {{ $labels.key }} (database {{ $labels.db }} of
             {{ $labels.instance }}). It has waiters, has no TTL, or has refused callers, so check whether this client
-            hangs. `holdfast locks --match KEY` shows the lock, and `holdfast unlock KEY --revoke` revokes a lease.
+            hangs. `holdfast locks --match KEY` shows the lock, and `holdfast unlock KEY` ends the hold.
             If it is held on purpose, as by a leader with standbys, add it to the server's option `lock-names-exclude`.
 
       - alert: LockWaitedTooLong
@@ -40,10 +43,12 @@ groups:
       - alert: LockCallersGiveUp
         # Single attempts do not count, because a scheduled job that runs on one of several hosts makes them.
         expr: >-
-          sum by (job, name) (increase(holdfast_lock_callers_total{outcome="gave_up"}[5m])) >= 10
-          and
-          sum by (job, name) (rate(holdfast_lock_callers_total{outcome="gave_up"}[5m]))
-          / sum by (job, name) (rate(holdfast_lock_callers_total{outcome!="refused"}[5m])) > 0.05
+          sum by (job, name) (
+          holdfast_lock_callers_total{outcome="gave_up"} and ignoring (outcome) holdfast_lock_name_age_seconds < 300
+          or increase(holdfast_lock_callers_total{outcome="gave_up"}[5m])) >= 10
+          > 0.05 * sum by (job, name) (
+          holdfast_lock_callers_total{outcome!="refused"} and ignoring (outcome) holdfast_lock_name_age_seconds < 300
+          or increase(holdfast_lock_callers_total{outcome!="refused"}[5m]))
         labels:
           severity: warning
         annotations:
@@ -53,11 +58,10 @@ groups:
             also shows when the problem began, and who held the lock longest.
 
       - alert: LockOverlap
-        # The series of a name may begin with its first overlap, which `increase` does not see.
         expr: >-
           sum by (job, name) (
-          increase(holdfast_lock_overlaps_total[10m]) > 0
-          or (holdfast_lock_overlaps_total > 0 unless last_over_time(holdfast_lock_overlaps_total[1h] offset 10m)))
+          holdfast_lock_overlaps_total > 0 and holdfast_lock_name_age_seconds < 600
+          or increase(holdfast_lock_overlaps_total[10m]) > 0)
         labels:
           severity: critical
         annotations:
@@ -66,8 +70,23 @@ groups:
             A lease expired, and another client acquired the lock before the first one had released it.
             `holdfast locks --overlaps` shows both clients, the lease, and how long the first holder took.
 
+      - alert: LockReleasedByForce
+        expr: >-
+          sum by (job, name) (
+          holdfast_lock_forced_releases_total > 0 and holdfast_lock_name_age_seconds < 600
+          or increase(holdfast_lock_forced_releases_total[10m]) > 0)
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A lock {{ if ne $labels.name "other" }}of {{ $labels.name }} {{ end }}was taken from its holder'
+          description: >-
+            Somebody other than its holder has deleted, released or revoked it. If the holder was still working, the
+            lock may have had two holders. The server's log and `holdfast locks --history` name the user and the client.
+
       - alert: LockLeasesExpired
-        expr: increase(holdfast_lock_leases_expired_total[5m]) > 0
+        expr: >-
+          holdfast_lock_leases_expired_total > 0 and holdfast_uptime_seconds < 300
+          or increase(holdfast_lock_leases_expired_total[5m]) > 0
         labels:
           severity: warning
         annotations:
@@ -162,7 +181,9 @@ groups:
     rules:
       - alert: HoldfastLocksRefused
         # A counter also shows a shortage that begins and ends between two scrapes.
-        expr: increase(holdfast_refused_writes_total{kind="lock"}[5m]) > 0
+        expr: >-
+          holdfast_refused_writes_total{kind="lock"} > 0 and ignoring (resource, kind) holdfast_uptime_seconds < 300
+          or increase(holdfast_refused_writes_total{kind="lock"}[5m]) > 0
         labels:
           severity: critical
         annotations:

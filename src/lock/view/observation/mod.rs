@@ -28,6 +28,7 @@ use crate::lock::overlap::{LateHolder, LostHolds};
 use crate::lock::watchdog::ExtensionEnd;
 use crate::protocol::request::ClientId;
 use requests::ScriptTrace;
+use std::collections::BTreeMap;
 
 /// The tables behind LOCKS and the metrics.
 #[derive(Default)]
@@ -215,6 +216,10 @@ impl Observation {
 
     pub(crate) fn totals_by_label(&mut self, now: Millis) -> Vec<(String, Counts)> {
         self.stats.totals(now)
+    }
+
+    pub(crate) fn label_ages_s(&self) -> BTreeMap<String, i64> {
+        self.stats.label_ages_s()
     }
 
     /// At most `count` holds that have ended, newest first.

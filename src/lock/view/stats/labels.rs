@@ -14,11 +14,17 @@ pub(crate) fn label_text(name: &[u8]) -> String {
     String::from_utf8_lossy(&readable(name)).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect()
 }
 
+/// The counters of one label, and the numbers of the minutes in which they began and changed last.
+struct Label {
+    counts: Counts,
+    began: i64,
+    changed: i64,
+}
+
 /// The counters of each label, and of all locks without one.
 #[derive(Default)]
 pub(super) struct LabelTotals {
-    /// Each with the number of the minute in which it changed last.
-    by_label: BTreeMap<String, (Counts, i64)>,
+    by_label: BTreeMap<String, Label>,
     other: Counts,
 }
 
@@ -50,9 +56,10 @@ impl LabelTotals {
         let has_label = self.by_label.contains_key(&text)
             || *label != *ANY && text != OTHER && self.by_label.len() < STATS_LABELS_MAX && deserves_label();
         let totals = if has_label {
-            let (totals, changed) = self.by_label.entry(text).or_default();
-            *changed = minute;
-            totals
+            let new = Label { counts: Counts::default(), began: minute, changed: minute };
+            let label = self.by_label.entry(text).or_insert(new);
+            label.changed = minute;
+            &mut label.counts
         } else {
             &mut self.other
         };
@@ -61,11 +68,16 @@ impl LabelTotals {
 
     /// Makes room for other labels.
     pub(super) fn forget_unused(&mut self, minute: i64) {
-        self.by_label.retain(|_, (_, changed)| minute - *changed < STATS_MINUTES_MAX);
+        self.by_label.retain(|_, label| minute - label.changed < STATS_MINUTES_MAX);
+    }
+
+    /// The seconds since each label began, in whole minutes. `other` has none, because it is as old as the server.
+    pub(super) fn ages_s(&self, minute: i64) -> BTreeMap<String, i64> {
+        self.by_label.iter().map(|(text, label)| (text.clone(), 60 * (minute - label.began).max(0))).collect()
     }
 
     pub(super) fn to_vec(&self) -> Vec<(String, Counts)> {
-        let labelled = self.by_label.iter().map(|(label, (counts, _))| (label.clone(), *counts));
+        let labelled = self.by_label.iter().map(|(text, label)| (text.clone(), label.counts));
         labelled.chain([(OTHER.to_owned(), self.other)]).collect()
     }
 }

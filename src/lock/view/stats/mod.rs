@@ -24,6 +24,7 @@ use crate::lock::naming::{ANY, Name, families, mix, name_of, shape_hash};
 use indexmap::IndexMap;
 use labels::LabelTotals;
 use row::LongestHold;
+use std::collections::BTreeMap;
 
 pub(crate) const MINUTE_MS: i64 = 60_000;
 /// The search for the busiest key sees this many grants in each minute, and then one of `GRANTS_PER_SAMPLE`.
@@ -265,5 +266,10 @@ impl LockStats {
         self.advance(now);
         self.export();
         self.labels.to_vec()
+    }
+
+    /// The ages of the labels that [`Self::totals`] has returned.
+    pub(crate) fn label_ages_s(&self) -> BTreeMap<String, i64> {
+        self.labels.ages_s(self.minute())
     }
 }

@@ -104,3 +104,15 @@ fn the_busiest_key_has_the_longest_waits_or_else_the_most_grants() {
     }
     assert_eq!(*stats.rows[0].current.busiest_key, *b"stock:7");
 }
+
+#[test]
+fn a_label_is_as_old_as_its_counters() {
+    let mut stats = LockStats::default();
+    let mut age_after_overlap = |minute: i64| {
+        let now = Millis(NOW.0 + minute * MINUTE_MS);
+        stats.count_late_holder(b"cart:1", true, now);
+        (stats.totals(now)[0].1.overlaps, stats.label_ages_s()["cart:*"])
+    };
+    // The label is forgotten after an idle hour, and then begins anew.
+    assert_eq!([0, 20, 80].map(&mut age_after_overlap), [(1, 0), (2, 1200), (1, 0)]);
+}

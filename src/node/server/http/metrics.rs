@@ -17,7 +17,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
 type Labels = [(&'static str, String); 5];
@@ -27,6 +27,8 @@ type Labels = [(&'static str, String); 5];
 pub(super) struct Figures {
     pub(super) server: LockMetrics,
     pub(super) by_name: Vec<(String, Counts)>,
+    pub(super) name_ages_s: BTreeMap<String, i64>,
+    pub(super) uptime_s: i64,
     pub(super) extensions: ExtensionCounts,
     pub(super) levels: Levels,
     pub(super) refused_writes: RefusedWrites,
@@ -188,6 +190,7 @@ impl Writer<'_> {
     }
 
     fn resources(&mut self, figures: &Figures) -> fmt::Result {
+        self.write("uptime_seconds", "Time since this server started", &ConstGauge::new(figures.uptime_s))?;
         self.gauge("memory_used_bytes", "Memory that counts toward maxmemory", figures.used_bytes)?;
         self.gauge("memory_resident_bytes", "Resident memory (RSS) of the process", figures.resident_bytes)?;
         self.gauge("memory_max_bytes", "Value of the maxmemory option; 0 means no limit", figures.maxmemory_bytes)?;
@@ -217,7 +220,7 @@ impl Writer<'_> {
         )
     }
 
-    fn by_name(&mut self, totals: &[(String, Counts)]) -> fmt::Result {
+    fn by_name(&mut self, Figures { by_name: totals, name_ages_s, uptime_s, .. }: &Figures) -> fmt::Result {
         let help = "Callers that acquired a lock, gave up waiting, or left after a single attempt";
         let mut family = self.0.encode_descriptor("lock_callers", help, None, MetricType::Counter)?;
         for (name, Counts { granted, gave_up, refused, .. }) in totals {
@@ -231,11 +234,26 @@ impl Writer<'_> {
                 ConstCounter::new(count).encode(family.encode_family(&[("name", &**name), ("end", end)])?)?;
             }
         }
+
+        let mut events = |metric, help, count: fn(&Counts) -> u64| {
+            let mut family = self.0.encode_descriptor(metric, help, None, MetricType::Counter)?;
+            totals.iter().try_for_each(|(name, counts)| {
+                ConstCounter::new(count(counts)).encode(family.encode_family(&[("name", &**name)])?)
+            })
+        };
         let help = "Holders that had not released a lock when its lease expired and another holder acquired it";
-        let mut family = self.0.encode_descriptor("lock_overlaps", help, None, MetricType::Counter)?;
-        for (name, counts) in totals {
-            ConstCounter::new(counts.overlaps).encode(family.encode_family(&[("name", &**name)])?)?;
+        events("lock_overlaps", help, |counts| counts.overlaps)?;
+        let help = "Holds that somebody other than their holder has released, revoked, deleted or flushed";
+        events("lock_forced_releases", help, |counts| counts.forced)?;
+
+        let help = "Time since the counters of this name began, to the minute. Alerts need it, because `increase` \
+            misses the first value of a counter";
+        let mut family = self.0.encode_descriptor("lock_name_age_seconds", help, None, MetricType::Gauge)?;
+        for (name, _) in totals {
+            let age_s = *name_ages_s.get(name).unwrap_or(uptime_s);
+            ConstGauge::new(age_s).encode(family.encode_family(&[("name", &**name)])?)?;
         }
+
         let mut seconds = |metric, help, ms: fn(&Counts) -> u64| {
             let mut family = self.0.encode_descriptor(metric, help, None, MetricType::Counter)?;
             totals.iter().try_for_each(|(name, counts)| {
@@ -286,7 +304,7 @@ impl Collector for Metrics {
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
         let help = "Expired leases of locks acquired with LOCK or Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
-        out.by_name(&self.figures.by_name)?;
+        out.by_name(&self.figures)?;
         out.extensions(&self.figures.extensions)?;
         let help = "Probable deadlocks that are still unresolved; 0 on followers";
         out.write("deadlocks", help, &ConstGauge::new(deadlocks.lasting as i64))?;
