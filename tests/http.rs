@@ -273,6 +273,27 @@ fn a_lock_is_released_only_if_the_owner_shown_still_holds_it() {
 }
 
 #[test]
+fn a_release_with_an_identity_ends_no_later_hold() {
+    let (server, port) = start(&[]);
+    let mut holder = server.connect();
+    let look = || body(&get(port, "/lock?key=job"))["holders"][0]["hold"].clone();
+    let end = |path, hold: &Value| {
+        post(port, path, JSON, &json!({"db": 0, "key": "job", "owner": "a", "hold": hold}).to_string())
+    };
+    holder.ask("LOCK job a PX 60000");
+    let earlier = look();
+    holder.ask("UNLOCK job a");
+    holder.ask("LOCK job a PX 60000");
+
+    for path in ["/release", "/revoke"] {
+        assert!(end(path, &earlier).starts_with("HTTP/1.1 409"), "{path}");
+        assert!(end(path, &Value::Null).starts_with("HTTP/1.1 400"), "{path}");
+    }
+    assert_eq!(body(&end("/release", &look())), 1);
+    assert_eq!(body(&get(port, "/lock?key=job")), Value::Null);
+}
+
+#[test]
 fn a_lock_is_listed_and_released_under_its_true_name() {
     let (server, port) = start(&[]);
     let mut holder = server.connect();

@@ -35,7 +35,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("src/execution/planned_failover/timeouts.rs", "asserts that the default timeouts suit the least patient library"),
     ("src/execution/server_commands/info/version.rs", "two libraries choose their commands by the version in INFO"),
     ("src/node/server/http/metrics.rs", "the help of a metric says whose leases it counts"),
-    ("src/node/server/http/page.html", "the dashboard has a label for each kind of lock"),
+    ("src/node/server/http/dashboard/locks.js", "the dashboard has a label for each kind of lock"),
 ];
 const _: () = assert!(EXCEPTIONS.len() <= EXCEPTIONS_MAX);
 
@@ -94,7 +94,7 @@ fn library_names(tree: &Tree) -> Vec<String> {
 
 /// The number of the first line that names a library, and that name.
 fn first_mention(file: &File) -> Option<(usize, &'static str)> {
-    let text = if file.path.ends_with(".html") { file.text.clone() } else { code_and_strings(file) };
+    let text = if file.path.ends_with(".js") { file.text.clone() } else { code_and_strings(file) };
     (1..).zip(text.lines()).find_map(|(number, line)| {
         let lower_case = line.to_ascii_lowercase();
         let has_variant = |name: &&str| {
