@@ -260,10 +260,11 @@ def test_each_reader_can_be_reached_and_the_outcome_is_about_that_reader(window)
 
 
 def test_a_reader_of_redisson_beyond_the_first_reply_is_released(browser):
-    script = """redis.call('HSET', 'prices', 'mode', 'read') redis.call('PEXPIRE', 'prices', 1e7)
+    script = """redis.call('HSET', 'prices', 'mode', 'read')
         for i = 1, 1010 do
             redis.call('HSET', 'prices', ARGV[1] .. i, 1)
             redis.call('SET', '{prices}:' .. ARGV[1] .. i .. ':rwlock_timeout:1', 1, 'PX', 1e7)
+            redis.call('PEXPIRE', 'prices', 1e7)
         end"""
     with open_page(browser) as window:
         window.ask("EVAL", script, 0, "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:")

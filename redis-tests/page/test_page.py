@@ -256,7 +256,8 @@ def test_a_reader_and_a_group_of_redisson_are_released(browser):
         client.ask("HSET", "prices", "mode", "read", first, 1, second, 1)
         for reader in (first, second):
             client.ask("SET", f"{{prices}}:{reader}:rwlock_timeout:1", 1, "PX", LEASE_MS)
-        client.ask("HSET", "seats", "12A", first, f"12A:{first}:lock_count", 1)
+        client.ask("HSET", "seats", "12A", first, f"12A:{first}:lock_count", 1,
+                   f"12A:{first}:expire_time", int(time.time() * 1000) + LEASE_MS)
         client.ask("HSET", "lock:fields", "worker", 1)
         client.ask("HPEXPIRE", "lock:fields", LEASE_MS, "FIELDS", 1, "worker")
         for key in ("prices", "seats", "lock:fields"):
@@ -557,6 +558,7 @@ def test_hostile_names_are_only_text(browser):
         b"lock:\xff\x00\r\n": "lock:\\xff\\x00\\x0d\\x0a",
         "lock:\u202egnp.exe".encode(): "lock:\\u{202e}gnp.exe",
         "lock:订单:七".encode(): "lock:订单:七",
+        "lock:é订🔒".encode() + b"\xed\xa0\x80\xe8": "lock:é订🔒\\xed\\xa0\\x80\\xe8",
         b"lock:" + b"\xfe" * 4000: "lock:\\xfe\\xfe",
     }
     with open_page(browser) as window:

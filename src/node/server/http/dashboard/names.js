@@ -26,16 +26,17 @@ export const percentEncoded = bytes => bytes.replace(/[^\w.-]/g, byte => `%${hex
 /** The pattern that matches only these bytes. @param {Bytes} bytes */
 export const literal = bytes => bytes.replace(/[*?[\\]/g, '\\$&');
 
+/** A character of two, three or four bytes in UTF-8, or else any byte beyond ASCII. */
+const CHARACTER_OR_BYTE = new RegExp([
+    /[\xc2-\xdf][\x80-\xbf]/,
+    /(?:\xe0[\xa0-\xbf]|[\xe1-\xec\xee\xef][\x80-\xbf]|\xed[\x80-\x9f])[\x80-\xbf]/,
+    /(?:\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf]{2}/,
+    /[\x80-\xff]/,
+].map(form => form.source).join('|'), 'g');
+
 /** Decodes what is valid UTF-8, and escapes the other bytes. @param {Bytes} bytes */
-function decode(bytes) {
-    return bytes.replace(/[\xc2-\xf4][\x80-\xbf]{1,3}|[\x80-\xff]/g, sequence => {
-        try {
-            return decodeURIComponent(percentEncoded(sequence));
-        } catch {
-            return Array.from(sequence, byte => `\\x${hex(byte)}`).join('');
-        }
-    });
-}
+const decode = bytes => bytes.replace(CHARACTER_OR_BYTE, found =>
+    found.length === 1 ? `\\x${hex(found)}` : decodeURIComponent(percentEncoded(found)));
 
 /** The whole name. @param {Name} name */
 export function readable(name) {
