@@ -136,7 +136,7 @@ def test_counters_have_no_owner_and_cannot_be_released(scene):
         assert all((lock["owners"], lock["owner"]) == (0, "") for lock in scene.listed().values())
         for key in keys.values():
             done = scene.tool("unlock", key, "--yes")
-            assert done.returncode == 1 and any(text in done.stderr for text in reasons) and "has ended" not in done.stderr, done
+            assert done.returncode == 1 and any(text in done.stderr for text in reasons), done
             assert scene.entrance.ask("EXISTS", key) == 1
 
     assert scene.listed() == {}

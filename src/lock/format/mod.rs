@@ -45,6 +45,9 @@ use std::borrow::Cow;
 /// Up to 1,000 owners of a lock, each with the number of times that it holds the lock.
 pub(crate) type Owners<'a> = Vec<(Cow<'a, [u8]>, i64)>;
 
+/// See [`Format::living`].
+type Living = for<'a> fn(Lock<'a>, Vec<Hold<'a>>) -> Vec<Hold<'a>>;
+
 /// The description of one format.
 pub(crate) struct Format {
     /// The name in the replies of LOCKS. Without one, the type of the value stands for the format.
@@ -62,7 +65,7 @@ pub(crate) struct Format {
     count_of: fn(&Value, &[u8]) -> Option<i64>,
     /// Gives each hold its own age, client and lease, and leaves out those whose lease has ended. `None` if the key of
     /// the lock has all that.
-    living: Option<for<'a> fn(Lock<'a>, Vec<Hold<'a>>) -> Vec<Hold<'a>>>,
+    living: Option<Living>,
     /// What the library appends to the owner that an application knows.
     pub(in crate::lock) owner_suffix: Option<&'static [u8]>,
     /// The fencing token of this holder.

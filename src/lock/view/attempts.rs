@@ -118,15 +118,22 @@ impl Attempts {
     /// Whether the `next` attempt of a thread of Redisson belongs to another call, so that the thread has given up this
     /// one. A call tries twice at its start, and later only after a release, or when the lease should have ended. A
     /// caller that gets the lock must never count, so in doubt the wait continues.
-    fn is_given_up_before(&self, next: &Self) -> bool {
+    fn is_given_up_before(&self, next: &Self, last_release: Millis) -> bool {
         /// The timer of a client can be early.
         const SLACK_MS: i64 = 100;
-        /// A message can be late, and an asynchronous call tries once for each message that its process has not used.
-        const SILENCE_MS_MIN: i64 = 400;
+        /// A late message also causes an attempt, so a younger wait is assumed to continue.
+        const WAIT_MS_MIN: i64 = 400;
+        /// For so long, a release explains any number of attempts: an asynchronous call, such as that of a fenced lock,
+        /// also tries once for each earlier message that its process has not used.
+        const BURST_MS: i64 = 250;
         let Retries::AfterMessage(left_ms) = self.retries else { return false };
         let silent_ms = next.last.since(self.last);
         let is_second = self.progress != Progress::Retrying && silent_ms <= POLLING_WAITER_MS_MAX;
-        !is_second && self.ended_holds == next.ended_holds && (SILENCE_MS_MIN..left_ms - SLACK_MS).contains(&silent_ms)
+        !is_second
+            && self.ended_holds == next.ended_holds
+            && next.last.since(last_release) >= BURST_MS
+            && silent_ms < left_ms - SLACK_MS
+            && next.last.since(self.first) >= WAIT_MS_MIN
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a
@@ -152,6 +159,7 @@ struct Contenders {
     owners: IndexMap<Box<[u8]>, Attempts, ahash::RandomState>,
     /// Counts the holds of the lock that have ended, and wraps.
     ended_holds: u32,
+    last_release: Millis,
 }
 
 /// The failed attempts by key, and then by owner.
@@ -190,14 +198,17 @@ impl FailedAttempts {
         let bytes = key.len() + owner.len();
         let full = self.len >= REMEMBERED_CLIENTS_MAX || self.bytes + bytes > REMEMBERED_OWNER_BYTES_MAX;
         let dropped = Some(attempt).filter(|attempt| !attempt.is_wait());
-        let Contenders { owners, ended_holds } = match self.by_key.get_mut(key) {
+        let Contenders { owners, ended_holds, last_release } = match self.by_key.get_mut(key) {
             Some(contenders) => contenders,
             None if full => return dropped,
             None => self.by_key.entry(key.into()).or_default(),
         };
         attempt.ended_holds = *ended_holds;
         match owners.get_mut(owner).filter(|known| known.db == attempt.db) {
-            Some(known) if known.is_given_up_before(&attempt) && is_subscribed_thread() => {
+            Some(known) if known.is_given_up_before(&attempt, *last_release) && is_subscribed_thread() => {
+                // If a release has explained the first attempt of the new call, this is its second.
+                let is_second = attempt.last.since(known.last) <= POLLING_WAITER_MS_MAX;
+                attempt.progress = if is_second { Progress::Waiting } else { Progress::Tried };
                 return Some(std::mem::replace(known, attempt));
             }
             Some(known) => {
@@ -215,9 +226,10 @@ impl FailedAttempts {
     }
 
     /// A hold of `key` has ended, which wakes those that wait for a message.
-    pub(crate) fn hold_ended(&mut self, key: &[u8]) {
+    pub(crate) fn hold_ended(&mut self, key: &[u8], now: Millis) {
         if let Some(contenders) = self.by_key.get_mut(key) {
             contenders.ended_holds = contenders.ended_holds.wrapping_add(1);
+            contenders.last_release = now;
         }
     }
 

@@ -117,7 +117,7 @@ impl Observer for LockMonitor {
                 LockEvent::Taken { db } => self.taken(engine, db, key),
                 LockEvent::Joined { db } => self.taken_by(engine, (db, key, owner), key),
                 LockEvent::Ended(end, details) => {
-                    engine.diagnose_locks().observation.attempts.hold_ended(key);
+                    engine.diagnose_locks().observation.attempts.hold_ended(key, details.hold.ended);
                     self.hold_ended(engine, Ending { key, owner, end, details }, call);
                 }
                 LockEvent::Flushed { db, count } => self.locks_flushed(engine, db, count, call),

@@ -212,7 +212,7 @@ impl Events<'_> {
 
     /// An owner has released some locks of the group `key`, which wakes all who wait for one.
     pub(crate) fn part_released(&mut self, key: &[u8]) {
-        self.tables.attempts.hold_ended(key);
+        self.tables.attempts.hold_ended(key, self.now);
     }
 
     /// The database `db` is about to be emptied. It has so many `locks`, and `count` keys that may be one.

@@ -15,7 +15,7 @@ fn create_keys(stage: &mut Stage) -> [&'static str; 8] {
         "PERSIST c:lock",
         "SETNX d:lock x",
         "PEXPIRE d:lock 600000",
-        "EVAL \"redis.call('SET', 'e:lock', 'x', 'PX', 600000) redis.call('SET', 'lock:count', 1)\" 0",
+        "EVAL \"redis.call('SET', 'e:lock', 'x', 'PX', 600000) redis.call('SET', 'lock:count', 2)\" 0",
         "SET jobs:1 x PX 600000",
         "SET JOBS:2 x NX",
         "SET jobs:data x",
