@@ -28,8 +28,6 @@ pub(crate) struct LockMetrics {
     pub(crate) holds: Histogram,
     /// The times from the deadline of a key to its deletion.
     pub(crate) expiry_lag: Histogram,
-    /// The setting `lock-log-slower-than`; `None` if the log of slow locks is off.
-    pub(crate) slow_ms: Option<i64>,
     /// The number of times that the journal was synced to disk.
     pub(crate) syncs: u64,
     /// The total time of these syncs.
@@ -53,7 +51,6 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
         waits: locks.waits,
         holds: locks.holds,
         expiry_lag: engine.keyspace_stats().expiry_lag,
-        slow_ms: engine.config().lock_log_slower_than_ms,
         syncs: status.as_ref().map_or(0, |status| status.syncs),
         sync_us: status.as_ref().map_or(0, |status| status.sync_us),
         lag: last.index.saturating_sub(engine.committed().index),
