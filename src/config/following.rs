@@ -4,6 +4,7 @@
 //! settings belong to each node, so that no journal and no backup contains the password.
 
 use super::Config;
+use super::settings::SourceTls;
 use super::table::{SettingSpec, one_of, text, yes_no};
 
 pub(super) const SOURCE: &[SettingSpec] = &[
@@ -28,15 +29,6 @@ pub(super) const SOURCE: &[SettingSpec] = &[
          `tls-cluster yes`.",
     ),
 ];
-
-/// The setting `source-tls`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum SourceTls {
-    #[default]
-    No,
-    Yes,
-    AnyName,
-}
 
 impl SourceTls {
     fn of(choice: &str) -> Self {

@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use super::cluster::Cluster;
 use super::error::SourceLine;
 use super::eviction::EvictionPolicy;
-use super::following::SourceTls;
 use super::leadership::MoveLeader;
-use super::watchdog::WatchdogRule;
 use crate::base::event::EventClasses;
 use crate::base::limits::HTTP_CONNECTIONS_MAX;
 
@@ -302,6 +300,18 @@ pub(crate) struct Tls {
     /// `tls-session-caching no`.
     pub(crate) forgets_sessions: bool,
 }
+
+/// The setting `source-tls`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SourceTls {
+    #[default]
+    No,
+    Yes,
+    AnyName,
+}
+
+/// A rule of `lock-watchdog`: a pattern, its time in milliseconds, and whether the rule follows the connection.
+pub(crate) type WatchdogRule = (Vec<u8>, i64, bool);
 
 /// Whether clients must send a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -2,6 +2,7 @@
 
 use super::Config;
 use super::error::SourceLine;
+use super::settings::WatchdogRule;
 use super::value::{Reason, Value};
 use crate::base::number::parse_duration_ms;
 
@@ -9,9 +10,6 @@ pub(super) const NAME: &str = "lock-watchdog";
 const EXPECTED: &str = "expected `off`, or key patterns, each followed by a time from 1ms to 365d with the unit ms, s, \
                         m, h or d, and optionally by `connection`, for example 'orders:* 5m stock:* 30s'";
 const DAY_MS: i64 = 86_400_000;
-
-/// A pattern, its time in milliseconds, and whether the rule follows the connection.
-pub(crate) type WatchdogRule = (Vec<u8>, i64, bool);
 
 /// Checks the words of the option, each of which may itself contain several.
 pub(super) fn parse(words: &[&[u8]]) -> Result<Value, Reason> {

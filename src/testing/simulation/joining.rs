@@ -9,8 +9,8 @@ use crate::testing::transcript::Stage;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-/// Opens the logs of a first leader that has one key, and of an empty node on `disk`. The returned function lets both nodes
-/// run for two seconds.
+/// Opens the logs of a first leader that has one key, and of an empty node on `disk`. The returned function lets both
+/// nodes run for two seconds.
 fn open_pair(disk: &Simulated) -> ([Wal; 2], impl FnMut() + Send + use<>) {
     let mut entry = Entry::default();
     entry.effects.push(0, &[b"SET", b"key", b"value"]);

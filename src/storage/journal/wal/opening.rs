@@ -152,8 +152,8 @@ impl ClosedLog {
         Ok(true)
     }
 
-    /// Reads the log, whose positions will come after those of all epochs before `epoch`. Passes its snapshot to `begin`,
-    /// and each batch of a Raft node to `add`.
+    /// Reads the log, whose positions will come after those of all epochs before `epoch`. Passes its snapshot to
+    /// `begin`, and each batch of a Raft node to `add`.
     pub(crate) fn read<T>(
         self,
         epoch: u32,

@@ -76,8 +76,8 @@ impl Core {
         let yield_ticks = self.election.yield_ticks.filter(|ticks| *ticks > 0 || status.leader == 0);
         self.election.yield_ticks = yield_ticks.map(|ticks| ticks.saturating_sub(1));
 
-        // Only the first leader may lead with an empty log, because it may bring the data of a single server. And raft-rs
-        // asserts that a new leader has all its entries on disk.
+        // Only the first leader may lead with an empty log, because it may bring the data of a single server. And
+        // raft-rs asserts that a new leader has all its entries on disk.
         let has_log = (self.options.is_first_leader || status.last > 0) && self.last_durable() == status.last;
         let may_stand = !is_unfit && has_log && yield_ticks.unwrap_or(0) == 0;
 
