@@ -11,6 +11,8 @@ enum Hazard {
             + " loaded. Take the lock before you change the entity"),
     UNFLUSHED_CHANGES("the JPA session has changes from before the lock, and no transaction that can write them, so"
             + " its entities cannot be refreshed. Take the lock before you change them, or save them first"),
+    REPLACED_VALUE("a value of an entity %s was changed through a reference from before the lock, but another"
+            + " transaction had replaced that value, so the change cannot be saved. Call the getter under the lock"),
     EARLY_RELEASE("%s was released before the commit, so its next holder can read old data. Use @DistributedLock or"
             + " LockTemplate, which release after the commit"),
     FINISHED_TRANSACTION("it would join a transaction whose commit the lock cannot wait for, as in a"

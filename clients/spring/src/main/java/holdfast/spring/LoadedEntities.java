@@ -11,7 +11,6 @@ import org.hibernate.FlushMode;
 import org.hibernate.Hibernate;
 import org.hibernate.LockMode;
 import org.hibernate.Session;
-import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
@@ -49,14 +48,6 @@ final class LoadedEntities {
             return changed != null
                     && IntStream.of(changed).anyMatch(at -> !type.getPropertyTypes()[at].isCollectionType());
         }
-
-        /** The positions of the collections that the caller has loaded, and may still read after the session. */
-        int[] loadedCollections() {
-            Object[] values = values();
-            return IntStream.range(0, values.length)
-                    .filter(at -> values[at] instanceof PersistentCollection<?> each && each.wasInitialized())
-                    .toArray();
-        }
     }
 
     /** Call it after the grant and inside the transaction of the work, whose sessions are then bound to the thread. */
@@ -81,16 +72,17 @@ final class LoadedEntities {
         RefreshContext visited = RefreshContext.create();
         gone.forEach(each -> visited.add(each.entity));
         entities.removeIf(each -> each.row == null || !session.contains(each.entity));
-        List<int[]> collections = entities.stream().map(Loaded::loadedCollections).toList();
+
+        // A refresh can cascade to any entity of the session.
+        List<KeptValues> values = new ArrayList<>();
+        for (Map.Entry<Object, EntityEntry> each : session.getPersistenceContextInternal()
+                .reentrantSafeEntityEntries()) {
+            EntityPersister type = each.getValue().getPersister();
+            values.add(new KeptValues(session, site, each.getKey(), type, type.getValues(each.getKey())));
+        }
         entities.forEach(each -> ((EventSource) session).refresh(each.entry.getEntityName(), each.entity, visited));
         gone.forEach(each -> session.detach(each.entity));
-
-        for (int index = 0; index < entities.size(); index++) {
-            Loaded each = entities.get(index);
-            for (int at : collections.get(index)) {
-                Hibernate.initialize(each.entry.getPersister().getValue(each.entity, at));
-            }
-        }
+        values.forEach(KeptValues::restore);
     }
 
     /** Omits the rows that the open transaction has written, because the database keeps others from changing them. */

@@ -5,18 +5,29 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import jakarta.persistence.CascadeType;
+import jakarta.persistence.CollectionTable;
+import jakarta.persistence.Column;
+import jakarta.persistence.ElementCollection;
 import jakarta.persistence.Embeddable;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.FetchType;
 import jakarta.persistence.Id;
+import jakarta.persistence.JoinColumn;
 import jakarta.persistence.ManyToOne;
+import jakarta.persistence.MapKeyColumn;
 import jakarta.persistence.OneToMany;
+import jakarta.persistence.OrderBy;
+import jakarta.persistence.Version;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import org.hibernate.Hibernate;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
@@ -63,6 +74,32 @@ class LoadedEntitiesTest extends WithServer {
         Basket basket;
     }
 
+    @Embeddable
+    static class Labels {
+        @ElementCollection
+        @CollectionTable(name = "shelf_tag", joinColumns = @JoinColumn(name = "shelf"))
+        @Column(name = "tag")
+        @OrderBy
+        Set<String> tags;
+    }
+
+    @Entity(name = "shelf")
+    static class Shelf {
+        @Id
+        int id;
+        @Version
+        int version;
+        Labels labels;
+        @ElementCollection(fetch = FetchType.EAGER)
+        @CollectionTable(name = "shelf_stock", joinColumns = @JoinColumn(name = "shelf"))
+        @MapKeyColumn(name = "article")
+        @Column(name = "amount")
+        Map<String, Integer> stock;
+        @ElementCollection
+        @CollectionTable(name = "shelf_place", joinColumns = @JoinColumn(name = "shelf"))
+        List<Place> places;
+    }
+
     @BeforeAll
     void start() {
         context = application(Application.class, TransactionContract.Methods.class, PatternsContract.Services.class)
@@ -73,7 +110,11 @@ class LoadedEntitiesTest extends WithServer {
         methods = context.getBean(TransactionContract.Methods.class);
         services = context.getBean(PatternsContract.Services.class);
         jdbc.batchUpdate("CREATE TABLE IF NOT EXISTS basket (id INT PRIMARY KEY, total INT, city VARCHAR(20))",
-                "CREATE TABLE IF NOT EXISTS item (id INT PRIMARY KEY, amount INT, basket_id INT)");
+                "CREATE TABLE IF NOT EXISTS item (id INT PRIMARY KEY, amount INT, basket_id INT)",
+                "CREATE TABLE IF NOT EXISTS shelf (id INT PRIMARY KEY, version INT)",
+                "CREATE TABLE IF NOT EXISTS shelf_place (shelf INT, city VARCHAR(20))",
+                "CREATE TABLE IF NOT EXISTS shelf_tag (shelf INT, tag VARCHAR(20))",
+                "CREATE TABLE IF NOT EXISTS shelf_stock (shelf INT, article VARCHAR(20), amount INT)");
     }
 
     @AfterAll
@@ -85,6 +126,10 @@ class LoadedEntitiesTest extends WithServer {
     void reset() {
         jdbc.batchUpdate("DELETE FROM basket", "DELETE FROM item",
                 "INSERT INTO basket VALUES (1, 0, 'Bern'), (2, 0, NULL)", "INSERT INTO item VALUES (1, 0, 1)");
+        jdbc.batchUpdate("DELETE FROM shelf", "DELETE FROM shelf_tag", "DELETE FROM shelf_stock",
+                "DELETE FROM shelf_place", "INSERT INTO shelf_place VALUES (1, 'Bern')",
+                "INSERT INTO shelf VALUES (1, 0)", "INSERT INTO shelf_tag VALUES (1, 'a')",
+                "INSERT INTO shelf_stock VALUES (1, 'tea', 1)");
     }
 
     @Test
@@ -122,6 +167,108 @@ class LoadedEntitiesTest extends WithServer {
     }
 
     @Test
+    void collectionFromBeforeTheLockIsRefreshedAndSaved() {
+        for (Consumer<Runnable> session : List.<Consumer<Runnable>>of(this::openInView, services::readCommitted)) {
+            reset();
+            session.accept(() -> {
+                List<Item> items = basket(1).items;
+                assertThat(items).hasSize(1);
+                meanwhile("INSERT INTO item VALUES (2, 0, 1), (3, 0, 1)");
+                methods.locked(key, () -> {
+                    items.removeIf(item -> item.id == 2);
+                    items.add(newItem(4));
+                });
+                services.transaction(() -> items.add(newItem(5)));
+            });
+            assertThat(jdbc.queryForList("SELECT id FROM item", Integer.class)).containsExactlyInAnyOrder(1, 3, 4, 5);
+        }
+    }
+
+    @Test
+    void lazyCollectionFromBeforeTheLockSavesItsQueuedOperations() {
+        services.readCommitted(() -> {
+            List<Item> items = basket(1).items;
+            items.add(newItem(2));
+            methods.locked(key, () -> items.add(newItem(3)));
+            items.add(newItem(4));
+            assertThat(Hibernate.isInitialized(items)).isFalse();
+        });
+        assertThat(jdbc.queryForList("SELECT id FROM item", Integer.class)).containsExactlyInAnyOrder(1, 2, 3, 4);
+    }
+
+    @Test
+    void mapAndEmbeddedSetFromBeforeTheLockAreRefreshedAndSaved() {
+        services.readCommitted(() -> {
+            Map<String, Integer> stock = entities.find(Shelf.class, 1).stock;
+            Set<String> tags = entities.find(Shelf.class, 1).labels.tags;
+            assertThat(tags).hasSize(1);
+            meanwhile("UPDATE shelf_stock SET amount = 5", "UPDATE shelf_tag SET tag = 'b'");
+            methods.locked(key, () -> {
+                stock.put("tea", stock.get("tea") + 1);
+                tags.add("c");
+            });
+        });
+        assertThat(stored("amount FROM shelf_stock")).isEqualTo(6);
+        assertThat(jdbc.queryForList("SELECT tag FROM shelf_tag", String.class)).containsExactlyInAnyOrder("b", "c");
+    }
+
+    @Test
+    void refreshAloneWritesNothing() {
+        services.readCommitted(() -> {
+            assertThat(entities.find(Shelf.class, 1).labels.tags).hasSize(1);
+            meanwhile("UPDATE shelf_stock SET amount = 5", "UPDATE shelf_tag SET tag = 'b'");
+            methods.locked(key, NOTHING);
+        });
+        assertThat(stored("version FROM shelf")).isZero();
+    }
+
+    @Test
+    void loopOverACollectionCanLockEachElement() {
+        meanwhile("INSERT INTO item VALUES (2, 0, 1), (3, 0, 1)");
+        openInView(() -> basket(1).items.forEach(item -> methods.locked(key + item.id, () -> item.amount++)));
+        assertThat(jdbc.queryForList("SELECT amount FROM item", Integer.class)).containsExactly(1, 1, 1);
+    }
+
+    @Test
+    void embeddedValueFromBeforeTheLockIsSaved() {
+        services.readCommitted(() -> {
+            Place place = basket(1).place;
+            meanwhile("UPDATE basket SET total = 3");
+            methods.locked(key, () -> place.city = "Chur");
+        });
+        assertThat(stored("total FROM basket WHERE city = 'Chur'")).isEqualTo(3);
+    }
+
+    @Test
+    void changeToAReplacedEmbeddedValueIsRefused() {
+        assertThatThrownBy(() -> services.readCommitted(() -> {
+            Place place = basket(1).place;
+            meanwhile("UPDATE basket SET city = 'Sion'");
+            methods.locked(key, () -> {
+                basket(1).total = 3;
+                place.city = "Chur";
+            });
+        })).hasMessageContaining("Basket was changed through a reference from before the lock");
+        assertThat(stored("total FROM basket WHERE id = 1 AND city = 'Sion'")).isZero();
+        assertThat(isLocked(key)).isFalse();
+    }
+
+    @Test
+    void embeddedElementFromBeforeTheLockIsSavedUnlessItWasReplaced() {
+        services.readCommitted(() -> {
+            Place place = entities.find(Shelf.class, 1).places.get(0);
+            methods.locked(key, () -> place.city = "Chur");
+        });
+        assertThatThrownBy(() -> services.readCommitted(() -> {
+            Place place = entities.find(Shelf.class, 1).places.get(0);
+            meanwhile("INSERT INTO shelf_place VALUES (1, 'Sion')");
+            methods.locked(key, () -> place.city = "Thun");
+        })).hasMessageContaining("Shelf was changed through a reference from before the lock");
+        assertThat(jdbc.queryForList("SELECT city FROM shelf_place", String.class))
+                .containsExactlyInAnyOrder("Chur", "Sion");
+    }
+
+    @Test
     void deletedRowIsNotFoundAgain() {
         services.readCommitted(() -> {
             basket(2);
@@ -137,11 +284,8 @@ class LoadedEntitiesTest extends WithServer {
     @Test
     void changesFromBeforeTheLockAreKept() {
         services.readCommitted(() -> {
-            Item added = new Item();
-            added.id = 2;
-            added.basket = basket(1);
             basket(1).items.get(0).amount = 7;
-            basket(1).items.add(added);
+            basket(1).items.add(newItem(2));
             basket(1).place.city = "Chur";
             entities.remove(basket(2));
             methods.locked(key, () -> basket(1).total = basket(1).items.size());
@@ -187,6 +331,13 @@ class LoadedEntitiesTest extends WithServer {
 
     private Basket basket(int id) {
         return entities.find(Basket.class, id);
+    }
+
+    private Item newItem(int id) {
+        Item item = new Item();
+        item.id = id;
+        item.basket = basket(1);
+        return item;
     }
 
     private int stored(String column) {
