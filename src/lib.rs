@@ -20,8 +20,9 @@
 //!    (`server_commands`) can also reach clients, scripts and settings. A few of them concern only their connection,
 //!    such as AUTH and MULTI: they get a `ConnectionContext` instead of the engine, so
 //!    that the busy handler can run them, too.
-//! 6. The database handle records each change in the `Recorder`. After each command the engine
-//!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
+//! 6. The command runs inside `Engine::change_data`, as does all other work on keys. That function gets the `Caller`,
+//!    which says who acts and under which rules. The database handle collects the changes in the `Recorder`, and the
+//!    function then notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
 //! 7. `execution/engine/request/finish.rs` finishes the command, script or transaction: it appends one entry to the
 //!    `journal` and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest
 //!    first (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
@@ -195,6 +196,7 @@
 //!   **Invariant:** no socket, no clock, no engine.
 //! - `engine`: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
+//!   Its fields are private: other modules inspect it, or call its operations.
 //! - `server_commands`: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
 //!   does not depend on them; it notifies them as observers.
 //!
@@ -214,8 +216,9 @@
 //!
 //! ## `testing/`: tools for tests
 //!
-//! - `fuzz`, `replay`, `simulation`, `transcript`: mutated input, random commands that are replayed, a simulated
-//!   cluster, and transcripts on a bare engine. **Invariant:** only tests compile them.
+//! - `bystander`, `fuzz`, `replay`, `simulation`, `transcript`: unrelated requests between those of locks, mutated
+//!   input, random commands that are replayed, a simulated cluster, and transcripts on a bare engine. **Invariant:**
+//!   only tests compile them.
 //!
 //! # How to add a command
 //!

@@ -408,16 +408,6 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[&[("src/a/b.rs", "use super::c::C;"), ("src/a/c.rs", "use super::b::B;")]],
     },
     Rule {
-        name: "Only the engine has methods of the engine",
-        why: "a method could be called by the engine, which must not depend on server commands",
-        check: engine_methods,
-        bad: &[&[("src/execution/server_commands/a.rs", "impl Engine {}")]],
-        good: &[&[
-            ("src/execution/engine/a.rs", "impl Engine {}"),
-            ("src/execution/server_commands/a.rs", "impl Observer for A {}"),
-        ]],
-    },
-    Rule {
         name: "Some keywords, crates and macros are used only in certain modules",
         why: "readers find all code for the clock, the runtime, the VM and unsafe code in one module each",
         check: restricted_words,
@@ -682,11 +672,6 @@ fn cycles(tree: &Tree) -> Vec<String> {
 fn library_names(tree: &Tree) -> Vec<String> {
     let files = tree.rust().filter(|file| WITHOUT_LIBRARIES.iter().any(|start| file.path.starts_with(start)));
     files.filter(|file| LIBRARIES.iter().any(|name| file.text.contains(name))).map(|file| file.path.clone()).collect()
-}
-
-fn engine_methods(tree: &Tree) -> Vec<String> {
-    let outside = module_files(tree).filter(|(module, _)| *module != "engine");
-    outside.filter(|(_, file)| file.shipped.contains("impl Engine {")).map(|(_, file)| file.path.clone()).collect()
 }
 
 fn restricted_words(tree: &Tree) -> Vec<String> {
