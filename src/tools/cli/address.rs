@@ -46,7 +46,7 @@ impl Address {
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
 
         let (socket, db) = match scheme {
-            _ if rest.contains('?') => {
+            _ if rest.contains('?') || may_end_in_option(login) => {
                 return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
             }
             "unix" if rest.is_empty() => return Err("the path is missing"),
@@ -80,6 +80,14 @@ impl Address {
         let socket = Socket::Tcp { host: host.to_owned(), port: port.parse().ok()?, uses_tls: self.uses_tls() };
         Some(Self { socket, ..self.clone() })
     }
+}
+
+/// Whether the last `@` of a URL may be in the value of an option, as in `redis://:password@a?name=b@c`. The password
+/// would then go to the wrong host.
+fn may_end_in_option(login: &str) -> bool {
+    let Some((start, _)) = login.split_once('?').filter(|(_, query)| query.contains('=')) else { return false };
+    let is_host_and_port = start.contains(':') && parse_tcp(&format!("redis://{start}")).is_ok();
+    start.contains('@') || is_host_and_port
 }
 
 /// The socket and the database of a URL without a login.
@@ -130,6 +138,9 @@ mod tests {
             ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "a#1", "unix://"]
         {
             assert!(Address::parse(url).is_err(), "{url}");
+        }
+        for (url, is_valid) in [(":p@a?name=b@c", false), ("a:1/2?name=b@c", false), ("u:p?x=y@a", true)] {
+            assert_eq!(Address::parse(url).is_ok(), is_valid, "{url}");
         }
     }
 
