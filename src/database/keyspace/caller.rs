@@ -65,7 +65,6 @@ pub(crate) enum ExpiredKeys {
 
 /// The settings that data commands need. They are copied here, because a data command cannot reach the engine.
 pub(crate) struct RecorderSettings {
-    pub(crate) is_replicated: bool,
     /// The event classes that `notify-keyspace-events` enables.
     pub(crate) events: EventClasses,
     /// Whether State has a source. Commands then keep all expired keys.
@@ -81,7 +80,6 @@ pub(crate) struct RecorderSettings {
 impl Default for RecorderSettings {
     fn default() -> Self {
         Self {
-            is_replicated: false,
             events: EventClasses::empty(),
             has_source: false,
             shares_tokens: false,

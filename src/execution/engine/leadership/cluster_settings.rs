@@ -238,7 +238,7 @@ impl Engine {
     ///
     /// It waits for no member, because the handshake refuses those that are too old. It does not wait for disk space
     /// either, because no other entry may get ahead, and the journal keeps a reserve for such short ones.
-    pub(in crate::execution::engine) fn require_minimum_level(&mut self) {
+    pub(super) fn require_minimum_level(&mut self) {
         if self.replica.state.feature_level < FeatureLevel::MINIMUM {
             self.log_feature_level(FeatureLevel::MINIMUM);
         }

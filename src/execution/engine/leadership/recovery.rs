@@ -107,6 +107,7 @@ impl Engine {
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
         Libraries::of(self).reload();
+        self.require_minimum_level();
         self.apply_wall_clock_step();
         self.restart_following();
         self.local.drains = Drains::default();
@@ -134,7 +135,6 @@ impl Engine {
         let lost = std::mem::replace(&mut self.replica.recorder, recorder);
         self.replica.recorder.stats = lost.stats;
         self.replica.recorder.observation = lost.observation.map(|it| Box::new(it.after_journal_loss()));
-        self.replica.recorder.settings.is_replicated = lost.settings.is_replicated;
         // The newest RDB file may contain lost changes, so it must be saved again.
         self.replica.recorder.dirty = lost.dirty + 1;
         self.local.copy_settings(&mut self.replica);

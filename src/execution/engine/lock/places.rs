@@ -35,8 +35,5 @@ impl Engine {
         let is_enabled = self.local.config.is_lock_queue_durable();
         self.local.waiters.locks_mut().restore(&self.replica.state.places, is_enabled, now, kept_ms);
         self.local.timer.request_any(self.local.waiters.locks().next_timer());
-        if self.replica.term() > 0 {
-            self.require_minimum_level();
-        }
     }
 }
