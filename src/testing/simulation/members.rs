@@ -18,6 +18,9 @@ fn a_new_node_replaces_one_that_was_lost_with_its_disk() {
         let (lost, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
         assert_eq!(world.ask(leader, "a", "SET lock a NX").as_deref(), Some("+OK"));
         if seed % 2 == 0 {
+            // The leader sends a snapshot only instead of a much longer log.
+            assert_eq!(world.ask(leader, "a", &format!("SET large {}", "x".repeat(10_000))).as_deref(), Some("+OK"));
+            assert_eq!(world.ask(leader, "a", "DEL large").as_deref(), Some(":1"));
             world.request(leader, "a", "BGREWRITEAOF");
             world.pass(500);
         }
