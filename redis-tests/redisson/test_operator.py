@@ -137,6 +137,7 @@ def test_counters_have_no_owner_and_cannot_be_released(scene):
         for key in keys.values():
             done = scene.tool("unlock", key, "--yes")
             assert done.returncode == 1 and any(text in done.stderr for text in reasons), done
+            assert "has ended" not in done.stderr, done
             assert scene.entrance.ask("EXISTS", key) == 1
 
     assert scene.listed() == {}
