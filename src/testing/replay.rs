@@ -6,7 +6,7 @@
 
 use crate::base::limits::NUMBER_BYTES_MAX;
 use crate::config::Config;
-use crate::database::command::{Flags, KeyFormat, Packer, data_bytes_in};
+use crate::database::command::{Flags, Packer, command_bytes};
 use crate::database::keyspace::State;
 use crate::database::quota::{Added, Purpose};
 use crate::execution::engine::{Commands, Family};
@@ -161,8 +161,8 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
             generator.step();
         }
         let before = generator.stage.copy_of_state();
-        let format = if seed % 3 == 0 { KeyFormat::Commands } else { KeyFormat::Packed };
-        let mut packer = Packer::begin(generator.stage.engine.state(), BEGINNING).with_format(format);
+        let packer = Packer::begin(generator.stage.engine.state(), BEGINNING);
+        let mut packer = if seed % 3 == 0 { packer } else { packer.with_records() };
         generator.stage.engine.state_mut().begin_snapshot_scan();
         let (mut entries, mut garbage, mut more) = (Vec::new(), Vec::new(), true);
         while more {
@@ -202,6 +202,13 @@ fn count_of_growth_follows_each_request() {
     }
 }
 
+/// The size of all data as the commands that create them. A token counts like a deadline.
+fn bytes_as_commands(state: &crate::database::keyspace::State) -> usize {
+    let attribute_bytes = |key: &[u8]| crate::storage::journal::Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]);
+    state.sum_over_keys(|key, value, count| command_bytes(key, value) + count * attribute_bytes(key))
+        + state.receipts.bytes()
+}
+
 #[test]
 fn no_request_adds_more_data_than_its_cost_says() {
     /// What a snapshot needs besides the arguments: lengths, scores, and the effects for attributes.
@@ -217,10 +224,9 @@ fn no_request_adds_more_data_than_its_cost_says() {
                 generator.send("A", request);
                 continue;
             };
-            let bytes_before = data_bytes_in(KeyFormat::Commands, generator.stage.engine.state());
+            let bytes_before = bytes_as_commands(generator.stage.engine.state());
             generator.stage.send("A", request.clone());
-            let added_bytes =
-                data_bytes_in(KeyFormat::Commands, generator.stage.engine.state()).saturating_sub(bytes_before);
+            let added_bytes = bytes_as_commands(generator.stage.engine.state()).saturating_sub(bytes_before);
             let is_number = WRITE_NUMBERS.iter().any(|name| name.as_bytes() == argv[0]);
             let bytes_max = match cost.added {
                 Added::Nothing if is_number && cost.purpose != Purpose::Growth => NUMBER_BYTES_MAX,

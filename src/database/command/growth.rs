@@ -3,7 +3,7 @@
 //! while an entry is applied.
 
 use super::hash::DEADLINE_BYTES;
-use super::{CommandError, CommandResult, KeyFormat, packed_keys};
+use super::{CommandError, CommandResult, packed_keys};
 use crate::data_types::value::{IntBuffer, Scalar, Value};
 use crate::database::keyspace::{Recorder, State};
 use crate::database::quota::UNLOGGED_BYTES_MIN;
@@ -37,21 +37,19 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
     if recorder.is_logging() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
-/// The approximate size of all keys and receipts in a snapshot of this format. O(number of keys and elements).
-pub(crate) fn data_bytes_in(format: KeyFormat, state: &State) -> usize {
-    let key_bytes = state.sum_over_keys(|key, value, attribute_count| {
-        let effect_bytes = || Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value);
-        match format {
-            // The effect for a token is about as long as that for a deadline.
-            KeyFormat::Commands => effect_bytes() + attribute_count * Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]),
-            KeyFormat::Packed if packed_keys::fits(value) => {
-                packed_keys::record_bytes(key, Some(value), attribute_count)
-            }
-            KeyFormat::Packed if attribute_count == 0 => effect_bytes(),
-            KeyFormat::Packed => effect_bytes() + packed_keys::record_bytes(key, None, attribute_count),
-        }
+/// The approximate size of all keys and receipts in a snapshot file. O(number of keys and elements).
+pub(crate) fn data_bytes(state: &State) -> usize {
+    let key_bytes = state.sum_over_keys(|key, value, attribute_count| match attribute_count {
+        _ if packed_keys::fits(value) => packed_keys::record_bytes(key, Some(value), attribute_count),
+        0 => command_bytes(key, value),
+        _ => command_bytes(key, value) + packed_keys::record_bytes(key, None, attribute_count),
     });
     key_bytes + state.receipts.bytes()
+}
+
+/// The approximate size of the effects that create a key with this value.
+pub(crate) fn command_bytes(key: &[u8], value: &Value) -> usize {
+    Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value)
 }
 
 /// The approximate size of the value in a snapshot.

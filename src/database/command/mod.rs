@@ -34,9 +34,10 @@ pub(crate) mod syntax;
 mod tests;
 
 pub(crate) use error::{CLIPPED_MAX, CommandError, clip_word};
-pub(crate) use growth::data_bytes_in;
+#[cfg(test)]
+pub(crate) use growth::command_bytes;
+pub(crate) use growth::data_bytes;
 pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level};
-pub(crate) use snapshot::KeyFormat;
 pub(crate) use snapshot::{Packer, snapshot};
 pub(crate) use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 

@@ -27,15 +27,6 @@ pub(crate) fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
     Packer::begin(state, at).add_all(state, take);
 }
 
-/// How a snapshot stores keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum KeyFormat {
-    /// As the commands that create them. For imports, whose entries go to the log like those of any write.
-    Commands,
-    /// As [records](packed_keys), which are shorter and load faster. For the snapshot files of the journal.
-    Packed,
-}
-
 /// Converts a data set to entries, one key at a time.
 pub(crate) struct Packer {
     at: Millis,
@@ -46,7 +37,7 @@ pub(crate) struct Packer {
     receipts: Vec<Effects>,
     /// The databases that have keys, each with the number of its keys.
     key_counts: Vec<(usize, usize)>,
-    /// `None` with [`KeyFormat::Commands`].
+    /// `None` if keys become the commands that create them, as in an import, whose entries are like those of any write.
     packed: Option<PackedKeys>,
 }
 
@@ -87,9 +78,10 @@ impl Packer {
         }
     }
 
-    /// Chooses another format than [`KeyFormat::Commands`]. Must be called before the first key.
-    pub(crate) fn with_format(self, format: KeyFormat) -> Self {
-        Self { packed: (format == KeyFormat::Packed).then(PackedKeys::default), ..self }
+    /// Stores keys as [records](packed_keys), which are shorter and load faster than commands. For the snapshot files
+    /// of the journal. Must be called before the first key.
+    pub(crate) fn with_records(self) -> Self {
+        Self { packed: Some(PackedKeys::default()), ..self }
     }
 
     /// Announces that all keys will be added, if the format allows that, so that they load faster.

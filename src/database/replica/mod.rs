@@ -12,7 +12,7 @@
 
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
-use crate::database::command::{KeyFormat, Packer, apply, apply_with, fits_level};
+use crate::database::command::{Packer, apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, State};
 use crate::lock::watchdog::Rules;
 use crate::storage::journal::Entry;
@@ -259,7 +259,7 @@ impl Replica {
     pub(crate) fn copy_state(&self) -> Result<State, String> {
         let mut copy = self.empty_state();
         let mut outcome = Ok(());
-        Packer::begin(&self.state, self.now).with_format(KeyFormat::Packed).add_all(&self.state, |entry| {
+        Packer::begin(&self.state, self.now).with_records().add_all(&self.state, |entry| {
             if outcome.is_ok() {
                 outcome = apply(&mut copy, &entry, &self.limits);
             }

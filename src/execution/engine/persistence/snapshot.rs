@@ -7,7 +7,7 @@
 use super::stream::{Batch, SnapshotStream};
 use super::{Persistence, Storage};
 use crate::base::time::Millis;
-use crate::database::command::{KeyFormat, Packer};
+use crate::database::command::Packer;
 use crate::database::keyspace::{CapturedItem, DetachedSessions, State};
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, channel, sync_channel};
@@ -83,7 +83,7 @@ impl Persistence {
 impl Storage<'_> {
     /// Begins the entries of a snapshot of the journal.
     pub(super) fn begin_packer(&self) -> Packer {
-        Packer::begin(&self.replica.state, self.replica.snapshot_time()).with_format(KeyFormat::Packed)
+        Packer::begin(&self.replica.state, self.replica.snapshot_time()).with_records()
     }
 
     /// Starts a snapshot of the current State. A new thread runs `write`; [`Storage::continue_snapshot`] returns its

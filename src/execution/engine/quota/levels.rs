@@ -5,7 +5,7 @@ use super::gate::{OUT_OF_MEMORY, Request, write_class};
 use super::memory::request_bytes;
 use crate::base::limits::SCRIPT_GROWTH_BYTES;
 use crate::base::time::Millis;
-use crate::database::command::{CommandError, Flags, KeyFormat, data_bytes_in};
+use crate::database::command::{CommandError, Flags, data_bytes};
 use crate::database::quota::{Level, Levels};
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::RegisteredCommand;
@@ -127,7 +127,7 @@ impl Engine {
     pub(in crate::execution::engine) fn count_loaded_data(&mut self) {
         let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
         let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
-        self.journal.count_unlogged(data_bytes_in(KeyFormat::Packed, &self.replica.state).saturating_sub(file_bytes));
+        self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
     }
 
     /// Tells the journal how much more memory the server uses than an empty one.
