@@ -87,6 +87,7 @@ impl HashIndex {
     }
 
     /// The handle with this hash for which `eq` returns true. `eq` is called only for handles with exactly this hash.
+    #[inline]
     pub(crate) fn find(&self, hash: u32, eq: impl Fn(u32) -> bool) -> Option<u32> {
         if self.len == 0 {
             return None;
@@ -197,6 +198,7 @@ impl HashIndex {
         1 << (self.depth - depth)
     }
 
+    #[inline]
     fn locate(&self, hash: u32, handle: u32) -> Option<(usize, usize)> {
         if self.len == 0 {
             return None;

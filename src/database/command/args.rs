@@ -10,6 +10,7 @@ use crate::database::keyspace::DbHandle;
 use smallvec::SmallVec;
 
 /// Whether `arg` is the keyword `word`, ignoring case.
+#[inline]
 pub(crate) fn is(arg: &[u8], word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }
@@ -23,6 +24,7 @@ pub(crate) fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
 ///
 /// # Errors
 /// `ERR value is not an integer or out of range`.
+#[inline]
 pub(crate) fn int(arg: &[u8]) -> Result<i64, CommandError> {
     number::parse_int(arg).ok_or(CommandError::NotInteger)
 }

@@ -40,6 +40,7 @@ impl Item {
     }
 
     /// The deadline in server time, if wall time is ahead of it by `wall_offset_ms`.
+    #[inline]
     pub(super) fn deadline(&self, wall_offset_ms: i64) -> Option<Deadline> {
         let (at, wall) = (self.timer.deadline()? as i64, self.timer.wall());
         Some(Deadline { at: Millis(if wall { at.saturating_sub(wall_offset_ms).max(0) } else { at }), wall })
@@ -50,6 +51,7 @@ impl Timers for Slab<Item> {
     fn timer(&self, handle: u32) -> &Timer {
         &self[handle].timer
     }
+    #[inline]
     fn timer_mut(&mut self, handle: u32) -> &mut Timer {
         &mut self[handle].timer
     }
@@ -149,6 +151,7 @@ impl Db {
         self.table.find(top(hash), |handle| self.items[handle].key.as_bytes() == key)
     }
 
+    #[inline]
     pub(super) fn insert(&mut self, hash: u64, key: &[u8], value: Value, now: Millis) -> u32 {
         let item = Item {
             value,

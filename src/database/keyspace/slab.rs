@@ -101,6 +101,7 @@ impl<T> Slab<T> {
     ///
     /// # Panics
     /// If there is no such item.
+    #[inline]
     pub(super) fn remove(&mut self, handle: u32) -> T {
         let (number, offset) = split(handle);
         let item =

@@ -161,6 +161,7 @@ impl Observers {
     }
 
     /// Whether any observer needs entries even if the journal keeps none.
+    #[inline]
     pub(in crate::execution::engine) fn want_entries(&self) -> bool {
         self.iter().any(Observer::wants_entries)
     }

@@ -43,15 +43,19 @@ impl Engine {
             self.notify(|observer, engine| observer.script_starts(engine, call));
         }
 
-        let result = self.change_data(self.caller_of(client, row, context), |engine| match row.function {
-            Function::Data(run) => engine.run_data(client, (row, run), argv, out).map(|()| Flow::Next),
-            Function::Server(ServerFunction::Engine(run)) => {
-                run(&mut ServerContext { engine, client, args: argv, context }, out)
-            }
-            Function::Server(ServerFunction::Connection(run)) => {
-                run(&mut ConnectionContext { client, args: argv, context, runner: Runner::Engine(engine) }, out)
-            }
-        });
+        let result = self.change_data(
+            self.caller_of(client, row, context),
+            #[inline(always)]
+            |engine| match row.function {
+                Function::Data(run) => engine.run_data(client, (row, run), argv, out).map(|()| Flow::Next),
+                Function::Server(ServerFunction::Engine(run)) => {
+                    run(&mut ServerContext { engine, client, args: argv, context }, out)
+                }
+                Function::Server(ServerFunction::Connection(run)) => {
+                    run(&mut ConnectionContext { client, args: argv, context, runner: Runner::Engine(engine) }, out)
+                }
+            },
+        );
         if context != Context::Script && self.replica.recorder.has_lock_events() {
             self.report_lock_events(Some(Call { client, row, argv, context }));
         }
@@ -120,6 +124,7 @@ impl Engine {
     }
 
     /// Runs a data command.
+    #[inline(always)]
     fn run_data(
         &mut self,
         client: &Client,

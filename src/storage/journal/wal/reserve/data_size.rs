@@ -156,6 +156,7 @@ impl DataSize {
     /// Updates alone must be able to fill the newest segment, because only then can a compaction free it. So if the
     /// next segment is short, the limit falls to its length. But the log keeps as many bytes as it has taken since the
     /// last compaction, so that releases have space if compactions fail.
+    #[inline]
     pub(super) fn update_bytes_min(&self) -> u64 {
         let usual_bytes = self.segment_bytes / 4;
         match self.prepared_bytes.load(Relaxed) {
@@ -257,6 +258,7 @@ impl DataSize {
     }
 
     /// By how much the data may still grow, including the margin.
+    #[inline]
     pub(super) fn growth_bytes_max(&self) -> u64 {
         let unused_capacity_bytes = self.capacity_bytes.load(Relaxed).saturating_sub(self.likely_bytes());
         self.update_limit_bytes().saturating_sub(self.estimated_bytes()).min(unused_capacity_bytes)

@@ -19,6 +19,7 @@ pub(in crate::storage::journal::wal) struct SpaceStatus {
 
 impl WalShared {
     /// How many bytes this log can still take; `u64::MAX` while it takes all writes.
+    #[inline]
     pub(in crate::storage::journal::wal) fn usable_bytes(&self) -> u64 {
         let is_limited = self.space.refuses_writes.load(Ordering::Acquire) && self.is_used_at_restart();
         if is_limited { self.space.free_bytes.load(Ordering::Relaxed) } else { u64::MAX }
@@ -73,6 +74,7 @@ impl WalShared {
     }
 
     /// Whether the data are too large for the log to take more.
+    #[inline]
     pub(super) fn exceeds_data_limit(&self) -> bool {
         !self.space.data_size.is_within_limit(self.space.uncounted_bytes()) && self.is_used_at_restart()
     }
