@@ -61,8 +61,9 @@ struct Run {
 impl Run {
     fn of(seed: u64, bystander: Option<SmallRng>) -> Vec<String> {
         let mut stage = Stage::with_journal(Config::default(), Box::new(Memory::keeping()));
-        // It connects in both runs, so that the other clients get the same ids.
-        stage.play("bystander: PING\nbystander= +PONG");
+        // It connects and creates its key in both runs, so that the other clients get the same ids and their keys the
+        // same handles. The locks of a session end in the order of their handles.
+        stage.play("bystander: SET other 0\nbystander= +OK");
         let mut run = Self { stage, bystander, replies: Vec::new() };
 
         let mut random = SmallRng::seed_from_u64(seed);
