@@ -108,7 +108,7 @@ pub(crate) use format::redisson::keys_of_channel;
 pub(crate) use names::LockNames;
 pub(crate) use quoting::shorten_owner;
 
-pub(crate) use format::native::{exclusive_owner, fields, is_valid_owner};
+pub(crate) use format::native::{exclusive_owner, fields, has_fields_of, is_valid_owner};
 pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
 pub(crate) use origin::StringOrigin;
 pub(crate) use quoting::quoted;

@@ -69,6 +69,14 @@ pub(crate) fn exclusive_owner(value: &Value) -> Option<&[u8]> {
     (Mode::parse(mode) == Some(Mode::Lock) && is_lock(hash, count)).then_some(owner)
 }
 
+/// Whether a value has the [`fields`] of `owner`, and possibly others. Data can have them too.
+pub(crate) fn has_fields_of(value: &Value, owner: &[u8]) -> bool {
+    let Value::Hash(hash) = value else { return false };
+    count_in_field(value, owner).is_some()
+        && hash.get(MODE).and_then(Mode::parse) == Some(Mode::Lock)
+        && !hash.has_deadlines()
+}
+
 /// Whether an owner of LOCK can have this name: it is not empty, and not the name of the other field of the hash.
 pub(crate) fn is_valid_owner(owner: &[u8]) -> bool {
     !owner.is_empty() && owner != MODE

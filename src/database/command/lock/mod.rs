@@ -13,7 +13,7 @@ use crate::data_types::value::{EncodingLimits, Hash, Value};
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, Renewer, Token};
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::request::{Action, Occupancy};
-use crate::lock::{exclusive_owner, fields};
+use crate::lock::{exclusive_owner, fields, has_fields_of};
 use crate::protocol::request::ClientId;
 
 use super::CommandError;
@@ -47,6 +47,10 @@ fn holder(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Holder, C
     let Some((value, has_deadline)) = keys.find_value(key) else { return Ok(Holder::None) };
     match value {
         Value::Hash(_) if has_deadline && exclusive_owner(value) == Some(owner) => Ok(Holder::Owner),
+        // A client has added a field. The holder must still renew and release, and only a lock of LOCK has a token.
+        Value::Hash(_) if has_deadline && has_fields_of(value, owner) => {
+            Ok(keys.state.token(keys.db, key).map_or(Holder::Other, |_| Holder::Owner))
+        }
         Value::Hash(_) | Value::String(_) if has_deadline => Ok(Holder::Other),
         _ => Err(CommandError::WrongType),
     }
