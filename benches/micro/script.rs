@@ -34,7 +34,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
                 let keys: [&[u8]; 1] = [black_box(b"lock:order:123456")];
                 let ran = vm.run(&script, &keys, &[b"30000", super::OWNER], &mut Stub, &mut reply);
                 assert!(!ran.failed);
-                black_box(reply.take());
+                black_box(&mut reply).clear();
             });
         });
     }
