@@ -25,7 +25,7 @@
 //!    function then notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
 //! 7. `execution/engine/request/finish.rs` finishes the command, script or transaction: it appends one entry to the
 //!    `journal` and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest
-//!    first (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
+//!    first (`execution/engine/waiters/`). For LOCK, the `lock` module chooses the next owner.
 //! 8. The replies go into the outbox of the connection (`session`), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`node/net/event_loop.rs`), it starts writing the
@@ -38,7 +38,7 @@
 //!
 //! 1. The node accepts the connection (`node/server/acceptor.rs`). The leader passes it to an I/O thread. A follower
 //!    copies its bytes to the leader (`node/cluster/forwarding.rs`), which serves it like a connection of its own.
-//! 2. The request takes the steps above. `execution/engine/lock/` parses it and asks the [`lock`] module whether the
+//! 2. The request takes the steps above. `execution/engine/lock/` parses it and asks the `lock` module whether the
 //!    owner may have the lock or has to wait. `database/command/lock/` then stores the hold and its fencing token, and
 //!    records the effects.
 //! 3. `execution/engine/request/finish.rs` appends the effects to the journal, which only queues them in memory. The
@@ -144,7 +144,7 @@
 //!
 //! ## `config/`: settings
 //!
-//! - [`config`]: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
+//! - `config`: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
 //!   values; others apply them.
 //!
 //! ## `data_types/`: values and their Redis encoding
@@ -155,12 +155,12 @@
 //!
 //! ## `lock/`: the rules of locks
 //!
-//! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
+//! - `lock`: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
 //!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
 //!
 //! ## `script/`: Lua
 //!
-//! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
+//! - `script`: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as `script::Host`; `unsafe` is
 //!   allowed here only.
 //!
 //! ## `storage/`: the journal and Raft

@@ -13,7 +13,7 @@ const NO_REPLICAS: &str = "`min-replicas-to-write` makes this server refuse all 
 /// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
 const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 
-/// Like [`Invocation::parse`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users and
+/// Like [`Invocation::parse_with`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users and
 /// the ACL file.
 ///
 /// # Errors

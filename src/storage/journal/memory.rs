@@ -2,7 +2,7 @@
 
 use super::{Entry, Full, Journal, Position, Progress, WriteClass};
 
-/// Counts entries. Stores them only for replay tests ([`Memory::keeping`]).
+/// Counts entries. Stores them only for replay tests (`Memory::keeping`).
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     last: Position,

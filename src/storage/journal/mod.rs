@@ -5,7 +5,7 @@
 //! entries as lists of effects and bytes; it has no keys, no clock and no clients.
 //!
 //! Kinds: [`Memory`] commits at once and keeps nothing. [`Wal`] commits an entry when it is on disk, or, as the log of
-//! a Raft node, when `replication` says so. All pass one conformance suite (`conformance`). [`Flaky`] is a test double
+//! a Raft node, when `replication` says so. All pass one conformance suite (`conformance`). `Flaky` is a test double
 //! that loses entries on purpose.
 
 mod entry;

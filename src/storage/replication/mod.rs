@@ -1,7 +1,7 @@
 //! One Raft group: which node leads, and which entries of the log are committed.
 //!
 //! This module makes every Raft decision, and only this module uses the crate `raft`. It has no sockets and starts no
-//! thread. Messages leave through [`SendMessage`] and arrive through [`NodeHandle::receive`]; `node/cluster/` carries
+//! thread. Messages leave through `SendMessage` and arrive through [`NodeHandle::receive`]; `node/cluster/` carries
 //! them. The write-ahead log stores batches, the hard state and snapshots, and lends two threads
 //! (`storage/journal/wal/replicated.rs`). One Raft entry holds one batch of that log, or a list of the members.
 //!
