@@ -13,8 +13,8 @@ const NO_REPLICAS: &str = "`min-replicas-to-write` makes this server refuse all 
 /// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
 const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 
-/// Like [`Invocation::parse_with`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users and
-/// the ACL file.
+/// Like [`Invocation::parse_with`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users
+/// and the ACL file.
 ///
 /// # Errors
 /// All errors in the settings, one in each line.
