@@ -5,9 +5,12 @@ use super::address::Address;
 use super::client::is_temporary;
 use super::connection::{Connection, Failure};
 use super::entry::Entry;
+use super::status::text;
 use crate::base::limits::CLI_SURVEY_TIME;
+use crate::execution::status::info_field;
 use crate::node::net::tls::Connector;
 use parking_lot::Mutex;
+use redis_protocol::resp2::types::OwnedFrame;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -20,19 +23,26 @@ pub(super) struct Identity {
 
 impl Identity {
     pub(super) async fn ask(connection: &mut Connection) -> Result<Self, Failure> {
-        let reply = match connection.call(&["HELLO", "2", "WITHIDS"].map(Vec::from)).await {
-            // The request of the command then gets an error that says more.
-            Err(Failure::Refused(error)) if !is_temporary(&error) => return Ok(Self::default()),
-            reply => reply?,
-        };
+        if let Some(hello) = try_call(connection, &["HELLO", "2", "WITHIDS"]).await?.as_ref().and_then(Entry::of) {
+            let ids = hello.text("ids").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+            return Ok(Self { ids, is_leader: hello.bytes("role") == Some(b"master") });
+        }
 
-        let Some(hello) = Entry::of(&reply) else { return Ok(Self::default()) };
-        let ids = hello.text("ids").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
-        Ok(Self { ids, is_leader: hello.bytes("role") == Some(b"master") })
+        // `holdfast audit` also connects to Redis, which has only the id of its process.
+        let info = try_call(connection, &["INFO", "server"]).await?.map(|info| text(&info)).unwrap_or_default();
+        Ok(Self { ids: Vec::from_iter(info_field(&info, "run_id").map(str::to_owned)), is_leader: false })
     }
 
     fn overlaps(&self, ids: &[String]) -> bool {
         self.ids.iter().any(|id| ids.contains(id))
+    }
+}
+
+/// `None` if the server does not know the request, or does not allow it.
+async fn try_call(connection: &mut Connection, words: &[&str]) -> Result<Option<OwnedFrame>, Failure> {
+    match connection.call(&words.iter().copied().map(Vec::from).collect::<Vec<_>>()).await {
+        Err(Failure::Refused(error)) if !is_temporary(&error) => Ok(None),
+        reply => reply.map(Some),
     }
 }
 
