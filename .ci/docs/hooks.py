@@ -25,6 +25,7 @@ RANKED_LOWER = "---\nsearch: { boost: 0.3 }\n---\n"
 REDIRECTS = {
     "internals/disk-reserve.html": "internals/quota.html#disk-reserve",
     "reference/queue.html": "reference/client-contract.html#waiting-with-queue",
+    "reference/streams.html": "reference/differences.html#streams",
     "reference/subcommands.html": "operating/command-line.html",
 }
 # The script keeps the anchor of the old link, because the sections have kept their headings.
