@@ -23,6 +23,16 @@ RANKED_LOWER = "---\nsearch: { boost: 0.3 }\n---\n"
 
 # Former pages, and the pages that have their content now.
 REDIRECTS = {
+    "concepts/compared.html": "concepts/choosing.html#compared-with-other-lock-services",
+    "concepts/how-it-works.html": "start.html#how-it-works",
+    "guides/election.html": "guides/locks.html#leader-election",
+    "guides/lock.html": "guides/locks.html",
+    "guides/sessions.html": "guides/locks.html#session-locks",
+    "guides/several-keys.html": "guides/locks.html#several-keys",
+    "guides/shared.html": "guides/locks.html#read-write-locks",
+    "reference/glossary.html": "index.html",
+    "reference/holdfast-lock.html": "guides/shell.html",
+    "reference/lock-rules.html": "guides/locks.html",
     "internals/disk-reserve.html": "internals/quota.html#disk-reserve",
     "reference/queue.html": "reference/client-contract.html#waiting-with-queue",
     "reference/streams.html": "reference/differences.html#streams",

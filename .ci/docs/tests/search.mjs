@@ -5,12 +5,12 @@ import { runInThisContext } from 'node:vm';
 
 // The first result must be one of these pages.
 const SEARCHES = {
-    'Raft': ['concepts/how-it-works'],
+    'Raft': ['start'],
     'failover': ['guides/failover'],
-    'high availability': ['concepts/how-it-works', 'operating/cluster'],
+    'high availability': ['start', 'operating/cluster'],
     'reconnect': ['guides/failover'],
     'watchdog': ['guides/redis-clients', 'guides/libraries'],
-    'Redlock': ['concepts/compared', 'guides/redis-clients'],
+    'Redlock': ['concepts/choosing', 'guides/redis-clients'],
     'MySQL': ['guides/fencing', 'guides/libraries/spring'],
     'Helm': ['operating/kubernetes'],
     'environment variable': ['operating/config'],
