@@ -18,6 +18,7 @@ import agents
 import cache_cost
 import eviction
 import failover
+import flash_sale
 import memory
 import one_server
 import redis_benchmark
@@ -28,13 +29,14 @@ import ten_million
 import three_nodes
 import zones
 from lib import BINARY, ROOT
-from lib.jvm import REDISSON
+from lib.jvm import OLD_REDISSON, REDISSON
 from lib.processes import forks
 from setup import Setup, version
 
 PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
 # The page has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
 ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
+    "redisson": flash_sale.measure,
     "one-server": one_server.in_memory,
     "redis-benchmark": redis_benchmark.measure,
     "fsync": one_server.with_fsync,
@@ -64,8 +66,9 @@ def describe_run(setup: Setup) -> str:
     others = [version(binary) for binary in [*setup.peers.values(), setup.etcd]]
     return textwrap.fill(
         f"All tables were measured on {time.strftime('%Y-%m-%d')}: {version(BINARY)} at commit `{commit}`{build}, "
-        f"beside {', '.join(others)} and Redisson {REDISSON}. The machine has {os.cpu_count()} cores "
-        f"({cpu[0] if cpu else platform.machine()}) and runs Linux {'.'.join(platform.release().split('.')[:2])}.",
+        f"beside {', '.join(others)}, with Redisson {REDISSON} and {OLD_REDISSON}. The machine has {os.cpu_count()} "
+        f"cores ({cpu[0] if cpu else platform.machine()}) and runs Linux "
+        f"{'.'.join(platform.release().split('.')[:2])}.",
         120, break_on_hyphens=False) + "\n"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from lib import BINARY, ROOT
-from lib.jvm import redisson_class_path
+from lib.jvm import OLD_REDISSON, REDISSON, redisson_class_path
 from network.clusters import Etcd
 
 SERVER_CORE, CLIENT_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
@@ -41,7 +41,7 @@ class Setup:
         peers = Path("redis-server"), self.new_redis, from_conda("valkey")
         self.peers = {short_version(peer): peer for peer in peers}
         self.servers = {"holdfast": BINARY, **self.peers}
-        self.redisson = redisson_class_path()
+        self.redissons = {release: redisson_class_path(release) for release in (REDISSON, OLD_REDISSON)}
 
     def rounds(self, count: int) -> range:
         return range(1 if self.is_short else count)

@@ -3,7 +3,6 @@
 import contextlib
 import os
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 import load
 from lib.processes import running
@@ -19,7 +18,7 @@ ROUND_TRIP_MS = 2
 MANY, RIVALS, WORK_MS = 20, 10, 4
 QUEUED = [f": LOCK busy {OWNER} PX 30000 BLOCK 0", f":1 UNLOCK busy {OWNER}"]
 IDLE_LOOP = ["chrt", "--idle", "0", "sh", "-c", "while :; do :; done"]
-ROUNDS, LATENCY_SECONDS, HAND_OVER_SECONDS, JAVA_WARM_UP_SECONDS = 7, 0.7, 1.5, 6
+ROUNDS, LATENCY_SECONDS, HAND_OVER_SECONDS = 7, 0.7, 1.5
 
 
 class Site:
@@ -31,11 +30,6 @@ class Site:
     def load(self, command: Sequence[object]) -> Load:
         with self.lab.on(CLIENT):
             return self.stack.enter_context(Load(command))
-
-    def redisson(self, setup: Setup) -> Load:
-        return self.load(["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", setup.redisson,
-                          Path(__file__).with_name("HandOvers.java"), self.address, RIVALS, WORK_MS,
-                          setup.seconds(JAVA_WARM_UP_SECONDS)])
 
 
 def start_cluster(stack: contextlib.ExitStack, kind: type[Holdfast | Etcd]) -> Site:
@@ -53,16 +47,17 @@ def start_redis(stack: contextlib.ExitStack, setup: Setup) -> Site:
 
 
 @contextlib.contextmanager
-def sites(setup: Setup) -> Iterator[tuple[Site, Site, Site]]:
+def awake_cores() -> Iterator[None]:
+    """A virtual core that sleeps can take a millisecond to wake up, which would add to each simulated delay."""
     with contextlib.ExitStack() as stack:
-        # A virtual core that sleeps can take a millisecond to wake up, which would add to each simulated delay.
         for core in os.sched_getaffinity(0):
             stack.enter_context(running(["taskset", "-c", core, *IDLE_LOOP]))
-        yield start_redis(stack, setup), start_cluster(stack, Holdfast), start_cluster(stack, Etcd)
+        yield
 
 
 def latency(setup: Setup) -> str:
-    with sites(setup) as (redis, ours, etcd):
+    with awake_cores(), contextlib.ExitStack() as stack:
+        redis, ours, etcd = start_redis(stack, setup), start_cluster(stack, Holdfast), start_cluster(stack, Etcd)
         alone, many = ({
             f"one {short_version(setup.new_redis)}, `SET NX PX`": redis.load(resp(redis.address, SET_NX, clients)),
             "holdfast, `LOCK`": ours.load(resp(ours.address, LOCK, clients)),
@@ -76,17 +71,16 @@ def latency(setup: Setup) -> str:
 
 
 def busy_key(setup: Setup) -> str:
-    with sites(setup) as (redis, ours, etcd):
-        of_redis = redis.redisson(setup)
+    of_etcd = f"{short_version(setup.etcd)}, `Lock`"
+    with awake_cores(), contextlib.ExitStack() as stack:
+        ours, etcd = start_cluster(stack, Holdfast), start_cluster(stack, Etcd)
         loads = {
-            f"one {short_version(setup.new_redis)}, Redisson": of_redis,
-            "holdfast, Redisson": ours.redisson(setup),
             "holdfast, `LOCK .. BLOCK`": ours.load(resp(ours.address, QUEUED, RIVALS, work_ms=WORK_MS)),
-            f"{short_version(setup.etcd)}, `Lock`": etcd.load(load.etcd(etcd.address, "busy", RIVALS, WORK_MS)),
+            of_etcd: etcd.load(load.etcd(etcd.address, "busy", RIVALS, WORK_MS)),
         }
         alternate(setup, loads, ROUNDS, HAND_OVER_SECONDS)
 
     rates = {name: average(each.rates()) for name, each in loads.items()}
-    return table([f"{RIVALS} clients on one key", "handovers per second", "ratio to Redis", "wait: p99, ms"], [
-        [name, rates[name], ratio(rates[name], average(of_redis.rates())), figure(each.p99s_ms())]
+    return table([f"{RIVALS} clients on one key", "handovers per second", "ratio to etcd", "wait: p99, ms"], [
+        [name, rates[name], ratio(rates[name], rates[of_etcd]), figure(each.p99s_ms())]
         for name, each in loads.items()])

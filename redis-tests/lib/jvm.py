@@ -4,8 +4,8 @@
 from lib import ROOT, THIRD_PARTY
 from lib.downloads import Downloads
 
-# The newest version that the suites test. redisson/pom.xml names it too.
-REDISSON = "4.8.0"
+# The newest and the oldest version that the suites test. redisson/pom.xml names them too.
+REDISSON, OLD_REDISSON = "4.8.0", "3.20.0"
 # Runs JUnit classes for `Client.tap`.
 TAP = ROOT / "redis-tests/lib/Tap.java"
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]

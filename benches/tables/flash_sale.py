@@ -1,0 +1,245 @@
+"""A flash sale with the real Redisson: each order takes the lock of a product, and lowers its stock.
+
+Run directly, it compares any servers under any loads, and prints one line for each pair:
+
+    redis-tests/lib/python benches/tables/flash_sale.py redis holdfast 'holdfast --lock-turns no' 3:holdfast \\
+        --load '' --load 'clients=50,5,5,5' --load 'clients=20x2 pool=2' --load 'locks=4 kind=fenced work_ms=10'
+
+A server is `redis`, `holdfast` or the path of a binary, followed by its options. After `3:`, Redis has two replicas,
+and holdfast has three nodes and an agent for each JVM. A load has these settings, shown with their defaults:
+
+    clients=4x25   the threads of each Redisson client; the JVMs get the clients in turn
+    pool=0         the connections of each client, which then has few threads of its own; 0 for Redisson's defaults
+    kind=plain     or fenced, or write
+    locks=1        each order picks one of so many products
+    work_ms=2      how long it holds the lock
+    pause_ms=10    the mean time between two orders of a thread
+"""
+
+import argparse
+import contextlib
+import json
+import re
+import resource
+import shlex
+import struct
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from pathlib import Path
+from statistics import mean, median
+
+from deployments import Deployment, Deployments, Plan
+from lib import BINARY
+from lib.jvm import OLD_REDISSON, REDISSON, redisson_class_path
+from lib.processes import dialogue
+from markdown import average, figure, ratio, table
+from network.lab import Lab
+from setup import Setup, from_conda, short_version
+from zones import awake_cores
+
+SOURCE = Path(__file__).with_name("FlashSale.java")
+# On two cores, the optimising compilers of four JVMs would compete with the sale for minutes.
+JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+JVMS, PRODUCTS = 4, 1_000_000
+ROUNDS, HOT_SECONDS, COLD_SECONDS = 3, 3.5, 2
+WARM_UP_SECONDS, FIRST_ROUND_SECONDS = 5, 0.5
+
+
+@dataclass(frozen=True)
+class Sale:
+    """A load. The documentation of the module explains the fields."""
+
+    clients: tuple[int, ...] = (25,) * JVMS
+    pool: int = 0
+    kind: str = "plain"
+    locks: int = 1
+    work_ms: int = 2
+    pause_ms: int = 10
+
+    @staticmethod
+    def parse(text: str) -> "Sale":
+        settings = dict(setting.split("=") for setting in text.split())
+        sale = Sale(kind=settings.pop("kind", Sale.kind))
+        if clients := settings.pop("clients", ""):
+            groups = (group.rpartition("x") for group in clients.split(","))
+            sale = replace(sale, clients=tuple(int(each) for count, _, each in groups for _ in range(int(count or 1))))
+        return replace(sale, **{name: int(value) for name, value in settings.items()})  # type: ignore[arg-type]
+
+
+HOT, COLD = Sale(), Sale(locks=PRODUCTS, work_ms=0, pause_ms=0)
+
+
+@dataclass
+class Round:
+    """The times are those of whole orders, including the ones that have timed out."""
+
+    rate: float
+    median_ms: float
+    p99_ms: float
+    longest_ms: float
+    refusals_per_order: float
+    timeouts: int
+    turns: int
+    missed_turns: int
+
+
+def counters(deployment: Deployment) -> list[int]:
+    """The scripts, turns and missed turns so far."""
+    info = deployment.leader.ask("INFO", "stats", "commandstats").decode()
+    assert b"role:master" in deployment.leader.ask("INFO", "replication"), "the leader has changed"
+    return [sum(map(int, re.findall(rf"(?m)^{field}(\d+)", info)))
+            for field in (r"cmdstat_eval\w*:calls=", "lock_turns:", "lock_turns_missed:")]
+
+
+class Shop(contextlib.ExitStack):
+    """The JVMs, which keep their compiled code and their clients for all rounds and servers."""
+
+    def __init__(self, class_path: str, jvms: int) -> None:
+        super().__init__()
+        folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        subprocess.run(["javac", "-nowarn", "-proc:none", "-cp", class_path, "-d", folder, SOURCE], check=True)
+        self.stock = folder / "stock"
+        self.stock.write_bytes(bytes(8 * PRODUCTS))
+        self.threads = self.enter_context(ThreadPoolExecutor(jvms))
+        command = [*JAVA, "-cp", f"{folder}:{class_path}", SOURCE.stem, self.stock]
+        self.jvms = [self.enter_context(dialogue(command)) for _ in range(jvms)]
+
+    def left(self, products: int) -> int:
+        return int(sum(struct.unpack_from(f">{products}q", self.stock.read_bytes())))
+
+    def sell(self, deployment: Deployment, sale: Sale, seconds: float) -> list[str]:
+        """Returns the answer of each JVM. With 0 seconds, the clients only connect."""
+        def tell(number: int) -> str:
+            words = [deployment.addresses[number], sale.pool, seconds, sale.kind, sale.locks, sale.work_ms,
+                     sale.pause_ms, *sale.clients[number::len(self.jvms)]]
+            return str(self.jvms[number](" ".join(map(str, words))))
+
+        answers = list(self.threads.map(tell, range(len(self.jvms))))
+        assert all(answers), "a JVM has failed"
+        return answers
+
+    def measure(self, deployment: Deployment, sale: Sale, seconds: float) -> Round:
+        before, stock, start = counters(deployment), self.left(sale.locks), time.monotonic()
+        answers = self.sell(deployment, sale, seconds)
+        took = time.monotonic() - start
+        scripts, turns, missed = (now - then for now, then in zip(counters(deployment), before, strict=True))
+
+        times = [micros for answer in answers for micros in json.loads(answer)]
+        sold = sum(micros >= 0 for micros in times)
+        assert stock - self.left(sale.locks) == sold, "an update was lost"
+
+        ms = sorted(abs(micros) / 1000 for micros in times)
+        # An order needs one script to lock, and one to unlock. All others are refused attempts.
+        return Round(sold / took, ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1], scripts / sold - 2,
+                     len(times) - sold, turns, missed)
+
+    def warm_up(self, deployment: Deployment, sale: Sale, seconds: float) -> None:
+        """Many locks without a pause make the JVMs compile their code soonest."""
+        self.sell(deployment, sale, 0)
+        self.sell(deployment, replace(sale, locks=sum(sale.clients) // 2 + 1, work_ms=0, pause_ms=0), seconds)
+
+    def alternate(self, deployments: dict[str, Deployment], sale: Sale, rounds: Iterable[int],
+                  seconds: float) -> dict[str, list[Round]]:
+        """The speed of a machine drifts, so the servers take turns, forwards and backwards."""
+        for deployment in deployments.values():
+            self.sell(deployment, sale, 0)
+            self.sell(deployment, sale, FIRST_ROUND_SECONDS)
+
+        results: dict[str, list[Round]] = {name: [] for name in deployments}
+        for number in rounds:
+            for name in list(deployments)[::-1 if number % 2 else 1]:
+                results[name].append(self.measure(deployments[name], sale, seconds))
+        return results
+
+
+def rows(release: str, results: dict[str, list[Round]], references: dict[str, str]) -> list[list[str]]:
+    """`references` has the server to which each one is compared."""
+    rates = {name: average([each.rate for each in rounds]) for name, rounds in results.items()}
+    p99s = {name: figure([each.p99_ms for each in rounds]) for name, rounds in results.items()}
+    return [[f"{name}, Redisson {release.rpartition('.')[0]}", rates[name], ratio(rates[name], rates[references[name]]),
+             figure([each.median_ms for each in rounds]), p99s[name], ratio(p99s[name], p99s[references[name]]),
+             f"{mean(each.refusals_per_order for each in rounds):.1f}"] for name, rounds in results.items()]
+
+
+def measure(setup: Setup) -> str:
+    redis = short_version(setup.new_redis)
+    replicated = f"{redis} with two replicas"
+    plans = {
+        redis: Plan(setup.new_redis),
+        "holdfast in memory": Plan(BINARY, ("--appendonly", "no", "--save", "")),
+        "holdfast": Plan(BINARY),
+        replicated: Plan(setup.new_redis, is_replicated=True),
+        "three nodes with agents": Plan(BINARY, is_replicated=True),
+    }
+    references = {name: replicated if plan.is_replicated else redis for name, plan in plans.items()}
+
+    hot, cold = [], []
+    for release, class_path in setup.redissons.items():
+        with Deployments(JVMS) as servers, Shop(class_path, JVMS) as shop:
+            started = {name: servers.start(plan) for name, plan in plans.items()}
+            defaults = {name: started[name] for name in (redis, "holdfast")}
+            shop.warm_up(started[redis], HOT, setup.seconds(WARM_UP_SECONDS))
+            cold += rows(release, shop.alternate(defaults, COLD, setup.rounds(ROUNDS), setup.seconds(COLD_SECONDS)),
+                         references)
+            hot += rows(release, shop.alternate(started, HOT, setup.rounds(ROUNDS), setup.seconds(HOT_SECONDS)),
+                        references)
+
+    head = ["orders per second", "ratio to Redis", "median, ms", "p99, ms", "ratio to Redis"]
+    return (table(["one hot lock", *head, "refused attempts per order"], hot) + "\n"
+            + table(["a million cold locks", *head], [row[:-1] for row in cold]))
+
+
+def parse_plan(text: str) -> Plan:
+    program, *options = shlex.split(text.removeprefix("3:"))
+    binary = from_conda("redis") if program == "redis" else BINARY if program == "holdfast" else Path(program)
+    return Plan(binary, tuple(options), text.startswith("3:"))
+
+
+def describe(rounds: Sequence[Round], first: Sequence[Round]) -> str:
+    rate, first_rate = (mean(each.rate for each in side) for side in (rounds, first))
+    p99, first_p99 = (median(each.p99_ms for each in side) for side in (rounds, first))
+    return (f"{rate:8.1f} {rate / first_rate:5.2f}x {median(each.median_ms for each in rounds):7.1f} {p99:7.1f} "
+            f"{p99 / first_p99:5.2f}x {max(each.longest_ms for each in rounds):7.0f} "
+            f"{mean(each.refusals_per_order for each in rounds):7.2f} {sum(each.timeouts for each in rounds):8} "
+            f"{sum(each.turns for each in rounds):6} {sum(each.missed_turns for each in rounds):6}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("servers", nargs="+", help="the ratios are to the first one")
+    parser.add_argument("--load", action="append", help="may be repeated")
+    parser.add_argument("--jvms", type=int, default=JVMS)
+    parser.add_argument("--redisson", default=REDISSON, help=f"its version, such as {OLD_REDISSON}")
+    parser.add_argument("--round-trip-ms", type=float, help="between all hosts, with 1 ms for each fsync; needs root")
+    parser.add_argument("--seconds", type=float, default=HOT_SECONDS, help="of each round")
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    arguments = parser.parse_args()
+    sales = {text: Sale.parse(text) for text in arguments.load or [""]}
+    # Downloads must precede the lab, which has no route to the outside.
+    plans, class_path = {text: parse_plan(text) for text in arguments.servers}, redisson_class_path(arguments.redisson)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+    with contextlib.ExitStack() as stack:
+        lab = None
+        if arguments.round_trip_ms:
+            stack.enter_context(awake_cores())
+            lab = stack.enter_context(Lab())
+            lab.set_round_trip(arguments.round_trip_ms)
+        servers = stack.enter_context(Deployments(arguments.jvms, lab))
+        shop = stack.enter_context(Shop(class_path, arguments.jvms))
+        started = {name: servers.start(plan) for name, plan in plans.items()}
+        shop.warm_up(started[arguments.servers[0]], next(iter(sales.values())), WARM_UP_SECONDS)
+
+        print("orders/s  ratio  p50 ms  p99 ms  ratio  max ms refused timeouts  turns missed")
+        for text, sale in sales.items():
+            results = shop.alternate(started, sale, range(arguments.rounds), arguments.seconds)
+            for name, rounds in results.items():
+                print(f"{describe(rounds, results[arguments.servers[0]])}  [{text}] {name}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
