@@ -35,6 +35,11 @@ REDIRECTS = {
     "reference/lock-rules.html": "guides/locks.html",
     "internals/disk-reserve.html": "internals/quota.html#disk-reserve",
     "reference/queue.html": "reference/client-contract.html#waiting-with-queue",
+    "operating/overlaps.html": "operating/inspect-locks.html#when-a-lock-had-two-holders",
+    "operating/stuck-locks.html": "operating/inspect-locks.html",
+    "reference/errors.html": "operating/troubleshooting.html#error-replies",
+    "reference/lock-tracking.html": "operating/inspect-locks.html#which-keys-count-as-locks",
+    "reference/redis-files.html": "operating/migration.html#import-the-files-of-redis",
     "reference/streams.html": "reference/differences.html#streams",
     "reference/subcommands.html": "operating/command-line.html",
 }

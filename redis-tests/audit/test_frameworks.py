@@ -11,7 +11,7 @@ from lib import BINARY
 from lib.processes import dialogue, running
 from lib.waiting import LIMIT_S, wait_until
 
-TABLE = guide_table("framework")
+TABLE = {name: cells for names, cells in guide_table("framework").items() for name in names.split(", ")}
 HOLDERS = {
     "Redisson": (java, "redisson"),
     "Spring Integration": (java, "registry"),

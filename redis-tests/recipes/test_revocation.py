@@ -1,4 +1,4 @@
-"""The way to break a lock in docs/operating/stuck-locks.md."""
+"""The way to break a lock in docs/operating/inspect-locks.md."""
 
 from lib import BINARY
 from lib.releases import LEVEL

@@ -14,6 +14,8 @@ const SEARCHES = {
     'MySQL': ['guides/fencing', 'guides/libraries/spring'],
     'Helm': ['operating/kubernetes'],
     'environment variable': ['operating/config'],
+    'release a stuck lock': ['operating/inspect-locks'],
+    'upgrade from 0.7.0': ['changelog'],
 };
 const [SETUP, QUERY] = [0, 2];
 
