@@ -41,6 +41,14 @@ REDIRECTS = {
     "reference/lock-tracking.html": "operating/inspect-locks.html#which-keys-count-as-locks",
     "reference/redis-files.html": "operating/migration.html#import-the-files-of-redis",
     "reference/streams.html": "reference/differences.html#streams",
+    "operating/config.html": "operating/install.html#configuration",
+    "operating/deploy.html": "operating/install.html#docker-and-compose",
+    "operating/durability.html": "operating/install.html#durability",
+    "operating/members.html": "operating/cluster.html#add-and-remove-nodes",
+    "operating/placement.html": "operating/cluster.html#zones-and-regions",
+    "operating/platforms.html": "operating/install.html#platforms",
+    "operating/shared-server.html": "operating/sizing.html#a-shared-cache",
+    "reference/cluster.html": "operating/cluster.html#management-commands",
     "reference/subcommands.html": "operating/command-line.html",
 }
 # The script keeps the anchor of the old link, because the sections have kept their headings.

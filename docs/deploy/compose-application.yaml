@@ -1,4 +1,4 @@
-# The cluster of compose.yaml, and an application with an agent. See docs/operating/agent.md.
+# The cluster of compose.yaml, and an application with an agent. See docs/guides/agent.md.
 name: holdfast
 include: [compose.yaml]
 

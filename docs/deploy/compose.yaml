@@ -1,4 +1,4 @@
-# A cluster of three nodes on one machine. docs/operating/deploy.md explains how to create the secrets and start it.
+# A cluster of three nodes on one machine. docs/operating/install.md explains how to create the secrets and start it.
 name: holdfast
 
 x-node: &node

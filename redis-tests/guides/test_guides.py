@@ -67,7 +67,6 @@ SERVER = {
     "docs/guides/failover.md": CLUSTER,
     "docs/operating/backup.md": "holdfast --dir data",
     "docs/operating/cluster.md": CLUSTER,
-    "docs/operating/members.md": CLUSTER,
     "docs/reference/direct-clients.md": CLUSTER,
 }
 # What has happened before a section begins.

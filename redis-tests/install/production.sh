@@ -113,6 +113,6 @@ expect "no password" 77 "$(exit_code $application 'holdfast lock -n orders:42 --
 expect "no TLS" 69 "$(exit_code $admin '. ./admin.env; holdfast status --url redis://10.0.0.1')"
 [[ $(on $admin 'curl --silent --include --cacert ca.crt https://10.0.0.1:9121/locks') == 'HTTP/1.1 401'* ]]
 
-# The rolling restart of install.md, and a restart of the agent.
+# The rolling restart of cluster.md, and a restart of the agent.
 for host in "${nodes[@]}"; do on "$host" 'sudo systemctl restart holdfast'; done
 on $application "sudo systemctl restart holdfast-agent; holdfast lock $orders --wait 10 orders:test -- true"

@@ -13,7 +13,9 @@ const SEARCHES = {
     'Redlock': ['concepts/choosing', 'guides/redis-clients'],
     'MySQL': ['guides/fencing', 'guides/libraries/spring'],
     'Helm': ['operating/kubernetes'],
-    'environment variable': ['operating/config'],
+    'environment variable': ['operating/install'],
+    'rotate a password': ['operating/security'],
+    'restore': ['operating/backup'],
     'release a stuck lock': ['operating/inspect-locks'],
     'upgrade from 0.7.0': ['changelog'],
 };
