@@ -77,6 +77,7 @@ func Connect(urls string, config *Config) (*Client, error) {
 }
 
 // New returns a client that sends its requests through rdb: a plain, failover or cluster client of go-redis.
+// Observers take their connections from the pool of rdb, and can leave none for renewals if the server is full.
 func New(rdb redis.UniversalClient) *Client {
 	c, _ := NewWithConfig(rdb, nil) // the default is valid
 	return c
@@ -133,6 +134,7 @@ func (c *Client) LockAll(ctx context.Context, keys []string, options ...Option) 
 // ctx ends first, it closes the client at once, and returns the error of ctx.
 //
 // A request whose context derives from an open lock is still served, so that the work of that lock can finish.
+// Other waits fail with [ErrClosed], so shut down your HTTP server first if its waiting requests should be served.
 func (c *Client) Drain(ctx context.Context) error {
 	c.outer.close()
 	err := waitUntil(ctx, c.leases.isEmpty)
@@ -141,6 +143,7 @@ func (c *Client) Drain(ctx context.Context) error {
 
 // Close ends all waits and observers. Locks that are still held are lost: their work may still run, so they stay on the
 // server until their release, or until their leases end. Close does not close the client that was given to [New].
+// It allows cancelled waits up to a second to leave the queue.
 func (c *Client) Close() error {
 	c.outer.close()
 	c.inner.close()

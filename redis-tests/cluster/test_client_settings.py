@@ -1,4 +1,4 @@
-"""The rows of the table "Client settings" in docs/reference/direct-clients.md, with the real library. The suite
+"""The rows of the tables of settings in docs/guides/redis-clients.md, with the real library. The suite
 `third-party` runs rueidislock with its setting."""
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Clients of Redis Cluster, with the settings in docs/operating/cluster-clients.md. The leader is killed. Each client
+"""Clients of Redis Cluster, with the settings in docs/guides/redis-clients.md. The leader is killed. Each client
 must keep its first lock, and get new ones.
 
 The arguments of each program are the key of its first lock, and the ports of the nodes. It prints the time of each lock

@@ -16,7 +16,7 @@ SESSION_TIMEOUT_S = 10
 def test_only_a_dead_machine_loses_its_session_lock_behind_haproxy(server, tmp_path):
     install("haproxy")
     port, config = free_port(), tmp_path / "haproxy.cfg"
-    sample = re.search(r"(?s)listen holdfast.*?(?=```)", (ROOT / "docs/reference/direct-clients.md").read_text())[0]
+    sample = re.search(r"(?s)listen holdfast.*?(?=```)", (ROOT / "docs/guides/redis-clients.md").read_text())[0]
     sample = sample.replace("10.0.0.1:6379", server.address).replace("bind :6379", f"bind 127.0.0.1:{port}")
     config.write_text(f"global\n    maxconn 50\n{sample}")
 

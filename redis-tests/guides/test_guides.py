@@ -1,5 +1,5 @@
 """Runs the examples in the manual: the code blocks marked `sh`, `console`, `python`, `js`, `go`, `java` and `yaml`, in
-their order. Blocks marked `text` do not run. Other suites run the blocks with a title, and docs/guides/libraries/.
+their order. Blocks marked `text` do not run. Other suites run the blocks with a title, and the pages in `EXCERPTS`.
 
 The examples use their ports in a network namespace of their own, where the machines 10.0.0.x become 127.0.0.x.
 `shell.sh` changes how some commands run, so that they end.
@@ -21,8 +21,10 @@ from lib.packages import SOURCES, packages
 from lib.prometheus import RULES
 
 HERE = Path(__file__).resolve().parent
-GUIDES = ["README.md", *sorted(
-    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md") if path.parent.name != "libraries"),
+# The examples of these pages are parts of programs, which the suites `libraries`, `recipes` and `spring` run.
+EXCERPTS = {"docs/guides/languages.md", "docs/guides/spring.md"}
+GUIDES = ["README.md", "clients/README.md", "lua/README.md",
+    *sorted({str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md")} - EXCERPTS),
     *(f"clients/{language}/README.md" for language in ("python", "go", "node"))]
 JAVA = """
 import java.util.concurrent.*;
@@ -64,10 +66,10 @@ BEFORE = {
 CLUSTER = "holdfast --dir $(mktemp -d node.XXXXXX) --cluster-nodes $MACHINES"
 # The server with which each section of a guide begins, if it is not `holdfast`.
 SERVER = {
-    "docs/guides/failover.md": CLUSTER,
+    "docs/guides/agent.md": CLUSTER,
     "docs/operating/backup.md": "holdfast --dir data",
     "docs/operating/cluster.md": CLUSTER,
-    "docs/reference/direct-clients.md": CLUSTER,
+    "docs/guides/redis-clients.md": CLUSTER,
 }
 # What has happened before a section begins.
 EVENTS = {"Replace a node that has lost its files": "lose_files 3", "Renew a certificate": "start_production"}

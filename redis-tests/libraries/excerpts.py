@@ -6,8 +6,8 @@ from lib import ROOT
 
 
 def check(language, tests):
-    """Fails unless each example in docs/guides/libraries/LANGUAGE.md is in the file `tests`, apart from white space."""
-    page = (ROOT / "docs" / "guides" / "libraries" / f"{language}.md").read_text()
+    """Fails unless each example of `language` in the manual's page is in the file `tests`, apart from white space."""
+    page = (ROOT / "docs" / "guides" / "languages.md").read_text()
     examples = re.findall(rf"^```{language}\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     assert examples, "the page has no examples"
     for example in examples:

@@ -18,6 +18,7 @@ from lib.waiting import LIMIT_S, wait_until
 KEY = "stock:apple"
 PYTHON_PACKAGES = ("redis==8.2.1", "fastapi==0.170.8", "uvicorn==0.58.0", "django==5.2.20", "gunicorn==27.0.1",
                    "gevent==26.9.0", "pyuwsgi==2.0.31", "celery==5.7.0", "pytest==9.2.0")
+PAGES = ("docs/guides/libraries.md", "docs/guides/languages.md", "clients/python/README.md", "clients/node/README.md")
 GUNICORN = "gunicorn project --preload --workers 2 --bind 127.0.0.1:{port}"
 WEB_SERVERS = {
     "fastapi": "uvicorn api:app --port {port} --log-level warning",
@@ -38,8 +39,8 @@ def install(client):
     """Returns a directory with all recipes, and that of the programs of their Python environment."""
     folder = client.folder("shop")
     shutil.copytree(Path(__file__).with_name("shop"), folder, dirs_exist_ok=True)
-    for path in ("recipes.md", "libraries/python.md", "libraries/node.md"):
-        page = (ROOT / "docs" / "guides" / path).read_text()
+    for path in PAGES:
+        page = (ROOT / path).read_text()
         for name, code in re.findall(r'(?ms)^```\w+ title="(.+?)"\n(.*?)^```$', page):
             (folder / name).write_text(code)
     client.fetch(["npm", "install", "--prefix", folder, "--prefer-offline", "--no-audit", "--no-fund", "express@5.3.0",

@@ -1,4 +1,4 @@
-"""The recipes of docs/guides/libraries/python.md and node.md, in their frameworks."""
+"""The recipes of the manual and of the READMEs for Python and Node.js, in their frameworks."""
 
 import threading
 from collections import Counter

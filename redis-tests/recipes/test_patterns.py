@@ -1,4 +1,4 @@
-"""The recipes of docs/guides/recipes.md, each with the callers of two processes."""
+"""The recipes of docs/guides/libraries.md, each with the callers of two processes."""
 
 from collections import Counter
 

@@ -52,9 +52,10 @@ def test_three_steps_of_fencing(database_type):
 
 
 @pytest.mark.gate
-def test_recipes_are_tested():
-    """Each piece of Java in the guide's recipes is in the source of RecipesTest."""
-    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / "docs/guides/libraries/spring.md").read_text())[1]
+@pytest.mark.parametrize("page", ["docs/guides/spring.md", "clients/spring/README.md"])
+def test_recipes_are_tested(page):
+    """Each piece of Java in the recipes of the guide and of the README is in the source of RecipesTest."""
+    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / page).read_text())[1]
     source = (ROOT / "clients/spring/src/test/java/holdfast/spring/RecipesTest.java").read_text()
     blocks = re.findall(r"(?s)```java\n(.*?)```", recipes)
     assert blocks

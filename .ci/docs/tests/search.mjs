@@ -6,12 +6,12 @@ import { runInThisContext } from 'node:vm';
 // The first result must be one of these pages.
 const SEARCHES = {
     'Raft': ['start'],
-    'failover': ['guides/failover'],
+    'failover': ['guides/agent'],
     'high availability': ['start', 'operating/cluster'],
-    'reconnect': ['guides/failover'],
-    'watchdog': ['guides/redis-clients', 'guides/libraries'],
+    'reconnect': ['guides/agent'],
+    'watchdog': ['guides/redisson', 'guides/libraries'],
     'Redlock': ['concepts/choosing', 'guides/redis-clients'],
-    'MySQL': ['guides/fencing', 'guides/libraries/spring'],
+    'MySQL': ['guides/fencing', 'guides/spring'],
     'Helm': ['operating/kubernetes'],
     'environment variable': ['operating/install'],
     'rotate a password': ['operating/security'],

@@ -63,8 +63,9 @@ export class Locks implements AsyncDisposable {
     }
 
     /**
-     * Calls `work` while it holds the lock, and returns its result. Rejects with `LockLost` if the lock was lost. A
-     * release that reaches no server is only logged, so `Unavailable` never follows work that has succeeded.
+     * Calls `work` while it holds the lock, and returns its result. Rejects with `LockLost` if the lock was lost; its
+     * `cause` is any error of the work. A release that reaches no server is only logged, so `Unavailable` never follows
+     * work that has succeeded.
      */
     withLock<T>(keys: Keys, work: Work<T>): Promise<T>;
     withLock<T>(keys: Keys, options: LockOptions, work: Work<T>): Promise<T>;

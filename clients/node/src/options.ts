@@ -22,7 +22,7 @@ export interface ConnectOptions extends Login {
 
 /** The times of a request. */
 export interface WaitOptions {
-    /** The lease: how long the lock outlives a holder that has crashed. The default is 30,000. */
+    /** The lease: how long the lock outlives a holder that has crashed. The default is 30,000, the minimum 100. */
     ttlMs?: number;
     /** The time until `LockBusy`. With 0, it makes one attempt. By default it waits without a limit. */
     waitMs?: number;

@@ -1,5 +1,5 @@
 // The installed package in the projects of users. It needs jest, webpack, esbuild and redis, and no ioredis.
-// HOLDFAST_MANUAL names the page of this library.
+// HOLDFAST_MANUAL names the README of this library.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

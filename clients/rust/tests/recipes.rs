@@ -1,4 +1,4 @@
-//! The examples of the manual's page for Rust. `HOLDFAST_URL` names a server.
+//! Examples for users, one of which the manual quotes. `HOLDFAST_URL` names a server.
 
 use holdfast_lock::{Error, Locks};
 use std::sync::mpsc;

@@ -53,7 +53,7 @@ def drivers(folder):
 def own_tests(_folder, lettuce=OLDEST_LETTUCE):
     """With the oldest Lettuce, because the driver has the newest."""
     tests = "".join("".join(file.read_text().split()) for file in SOURCES.glob("java/src/test/**/*.java"))
-    for page in (SOURCES / "java" / "README.md", ROOT / "docs" / "guides" / "libraries" / "java.md"):
+    for page in (SOURCES / "java" / "README.md", ROOT / "docs" / "guides" / "languages.md"):
         for example in re.findall(r"^```java\n(.*?)^```", page.read_text(), re.MULTILINE | re.DOTALL):
             assert "".join(example.split()) in tests, f"no test has this example of {page.name}:\n{example}"
     return ["env", f"HOLDFAST_BIN={BINARY}", "MAVEN_OPTS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC", "mvn", "-B", "-q",

@@ -29,7 +29,7 @@ def drivers(_folder, root=ROOT):
 def own_tests(_folder):
     tests = shutil.copytree(SOURCES / "node" / "test", packages.node_project() / "test", dirs_exist_ok=True)
     return ["env", f"NODE_PATH={packages.npm(**TOOLS)}/node_modules",
-            f"HOLDFAST_MANUAL={ROOT}/docs/guides/libraries/node.md",
+            f"HOLDFAST_MANUAL={SOURCES}/node/README.md",
             "node", "--test", "--test-reporter=spec", *tests.glob("*.test.mjs")]
 
 

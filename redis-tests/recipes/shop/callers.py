@@ -1,4 +1,4 @@
-"""callers.py RECIPE COUNT: calls a recipe of docs/guides/recipes.md in so many threads, and prints each result."""
+"""callers.py RECIPE COUNT: calls a recipe of docs/guides/libraries.md in so many threads, and prints each result."""
 
 import os
 import sys

@@ -40,11 +40,13 @@ def connect(
         servers: The URLs of the nodes, separated by commas: `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or
             `unix://PATH`. Or a plain, Sentinel or cluster client of redis-py, also of `redis.asyncio`: the library
             copies its addresses, database, login and TLS settings, and takes nothing from its pool.
+            redis-py 5 does not verify host names by default, and the library keeps that setting of your client.
         timeout: The seconds that a node may take to reply before the library replaces the connection.
         key_prefix: Stands before each key on the server.
         listener: Gets a `LockEvent` for each grant, refusal, release and loss, in a thread of the library.
         settings: For URLs, as in redis-py: `username`, `password`, `credential_provider`, `client_name`, and
-            `ssl_ca_certs` and the others that begin with `ssl_`.
+            `ssl_ca_certs` and the others that begin with `ssl_`. The host name is verified unless you pass
+            `ssl_check_hostname=False`. A renewed certificate needs no restart.
     """
     if not 0 < timeout < math.inf:
         raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
@@ -62,6 +64,7 @@ class Locks:
     """Takes locks; `connect` returns it. One serves all threads and event loops of a process, and its forked children.
 
     Any number of holds and waits share at most seven connections. `with` and `async with` close it at their end.
+    To give it to a spawned process, pickle it.
     """
 
     def __init__(
@@ -129,6 +132,9 @@ class Locks:
 
         `key` is a format string with the names of parameters, such as `"orders:{order.id}"`. Or it is a function that
         gets the same arguments, and returns one key or several. The default `name` is that of the function.
+
+        It rejects a generator, also under `@contextmanager`, because its code would run after the release: use a
+        `with` block inside it. It also rejects a key whose text would differ between processes, such as a set.
         """
         if not isinstance(key, str) and not callable(key):
             raise TypeError("the key of synchronized() must be a format string or a function")
@@ -160,7 +166,9 @@ class Locks:
     def drain(self, limit: float | None) -> bool:
         """Ends all waits, refuses new requests, waits up to `limit` seconds for the open holds, and closes the client.
 
-        Code inside an open block may still wait for further locks, so that its work can finish.
+        The waits raise `WaitCancelled`. Code inside an open block may still wait for further locks, so that its work
+        can finish.
+
         Returns whether all holds have ended. The others are lost, as after `close`.
         """
         return False not in [outcome.result() for outcome in self._begin_drain(limit)]

@@ -46,7 +46,7 @@ public final class LockClient implements AutoCloseable {
     /**
      * A client for the nodes in {@code urls}, which commas separate. A URL is
      * {@code [redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]}. One without a scheme or a login takes those of the first.
-     * The first request opens a connection.
+     * {@code unix://PATH} needs Netty's native transport. The first request opens a connection.
      */
     public static LockClient connect(String urls) {
         return builder(urls).build();

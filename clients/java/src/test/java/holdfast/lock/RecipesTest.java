@@ -15,7 +15,7 @@ import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
-/** The examples of the README and of docs/guides/libraries/java.md, as redis-tests/libraries checks. */
+/** The examples of the README and of docs/guides/languages.md, as redis-tests/libraries checks. */
 @EnabledIfEnvironmentVariable(named = "HOLDFAST_BIN", matches = ".+")
 class RecipesTest extends WithServer {
     private final List<Long> writes = new CopyOnWriteArrayList<>();

@@ -12,10 +12,28 @@ import java.util.concurrent.CompletableFuture;
  * Runs a method of a bean under a lock, which outlasts the method's transaction and that of its caller. A lock that is
  * known to be lost rolls the transaction back with {@link LockException.Lost}.
  *
- * <p>The lock is reentrant in its thread. If the method returns a {@link CompletableFuture}, the lock lasts until that
- * completes. {@link CurrentLock} has the token. As with {@code @Transactional}, a call on {@code this} takes no lock.
+ * <p>{@link CurrentLock} has the token. As with {@code @Transactional}, a call on {@code this} takes no lock. An
+ * interrupt ends the wait with {@link java.util.concurrent.CancellationException}.
  *
- * <p>A call that the lock cannot guard fails with {@link IllegalStateException}, which names the remedy.
+ * <p>The lock is reentrant in its thread, and a key that the thread already holds keeps its lease and hold times. A
+ * writer can also read, but a reader that asks to write gets {@link LockException.Deadlock}.
+ *
+ * <p>If the method returns a {@link CompletableFuture} or a {@code CompletionStage}, the lock lasts until that
+ * completes, even if the caller cancels it, and the future carries any {@link LockException}. The wait blocks the
+ * caller unless the method is {@code @Async}.
+ *
+ * <p>A lock that outlasts its nested call ends without the thread, so it causes no {@code Deadlock}. While
+ * {@link #holdAtLeast} keeps such a lock, a real deadlock of that thread is reported only after the lock has expired. A
+ * wait that begins while a future keeps a lock of a synchronous call never gets {@code Deadlock}.
+ *
+ * <p>A loss that only the release finds is thrown if the method has no transaction of its own. After a commit, it is
+ * logged and counted. Once a loss is known, further attempts of Spring Retry throw it without running the method.
+ *
+ * <p>A call that the lock cannot guard fails with {@link IllegalStateException}, which names the remedy. The
+ * application fails to start if an expression uses an unknown name, the method is private, static or final,
+ * {@link OnBusy#SKIP} is used with a primitive result, or a fence could not work. It also fails if the work would
+ * continue after the method returns: with {@code Mono}, {@code Flux}, a plain {@code Future}, {@code Stream},
+ * {@code DeferredResult} or a suspending function.
  *
  * <p>A duration is written as {@code 500ms}, {@code 5s}, {@code PT5S} or {@code ${a.property}}.
  */
@@ -25,11 +43,16 @@ import java.util.concurrent.CompletableFuture;
 public @interface DistributedLock {
     /**
      * Expressions such as {@code "'orders:' + #id"}. Each gives a key, or a collection or an array of keys. The call
-     * takes all keys or none.
+     * takes all keys or none. {@code #p0} is the first argument, and arguments are never evaluated as expressions. An
+     * empty key, a null in a key, or an object without its own {@code toString()} causes an
+     * {@link IllegalArgumentException}.
      */
     String[] key();
 
-    /** The tag of the meters, and the end of the owner on the server. By default {@code Class.method}. */
+    /**
+     * The tag of the meters, and the end of the owner on the server. By default {@code Class.method}. Nested locks
+     * share the outermost owner.
+     */
     String name() default "";
 
     /** Makes the call a reader, which holds the lock together with other readers. */

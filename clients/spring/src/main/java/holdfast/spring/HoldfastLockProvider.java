@@ -16,7 +16,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /**
  * Gives ShedLock the key {@code shedlock:NAME}. The lease is renewed until {@code lockAtMostFor}, so the lock of a
- * crashed instance is free after one lease.
+ * crashed instance is free after one lease. A lock that is taken inside a transaction lasts until that ends.
+ * {@code LockExtender} is not supported.
  */
 public final class HoldfastLockProvider implements LockProvider {
     private static final Log LOG = LogFactory.getLog(HoldfastLockProvider.class);
