@@ -1,6 +1,7 @@
 //! The requests `AGENT ..`, which the agent sends for itself.
 //!
-//! They are no commands: they need no login, have no number, and reach no ACL rule, MONITOR, SLOWLOG or statistics.
+//! They are no commands: they have no number, and reach no ACL rule, MONITOR, SLOWLOG or statistics. They need no
+//! login, because the id of a connection is itself the secret that opens its receipts, and servers store only its hash.
 //! Agents and servers of different versions exchange them, so a change needs a new word.
 
 use super::frame::{ReplyFlags, Stamp};

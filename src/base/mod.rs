@@ -1,5 +1,12 @@
-//! Small building blocks that know nothing about keys or clients: limits, numbers, patterns, time, timers, a hash
-//! index, and the calls that differ between operating systems.
+//! Small building blocks that know nothing about keys or clients.
+//!
+//! - `limits`: the fixed limits, each with its reason. Every module may use them.
+//! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
+//! - `histogram` and `secrets`: durations and keys, as the metrics and the log may show them.
+//! - `allocator` and `shrink`: return memory that is not used.
+//! - `platform`: the calls that differ between Linux and macOS. No other module depends on the system.
+//! - `time`: points in time, and the clock. No other module reads a clock.
+//! - `wheel`: the timer wheel. `hash_index`: finds the keys of a database, and the elements of a large collection.
 
 pub(crate) mod allocator;
 pub(crate) mod event;

@@ -7,6 +7,14 @@
 //!
 //! The monotonic clock stops while the machine is suspended. Leases then stop too, like a client on the same machine
 //! that renews them.
+//!
+//! A deadline that was given as Unix time follows a step of the wall clock of more than 100 ms. `now` does not change
+//! during a command, a script or a transaction. The engine still holds a clock instead of getting the time with each
+//! request, because TIME advances inside a script, as in Redis 7.0.
+//!
+//! A single server sets its time back in two cases, by the time that the work took: after it has extended all leases,
+//! and after it has rebuilt its data because the journal lost entries. No command runs meanwhile, so no client and no
+//! entry sees the later time.
 
 use crate::base::platform::clock::{WITHOUT_SUSPENSION, boot_id};
 use nix::time::{ClockId, clock_gettime};

@@ -1,6 +1,18 @@
 //! The quota: which writes may run when memory or disk space is short.
 //!
-//! Memory and disk each have a [`Level`]. Each write has a [`Cost`], which names the highest level that admits it.
+//! Memory and disk each have a [`Level`]. Each write has a [`Cost`], which names the highest level that admits it:
+//!
+//! | purpose | example | memory | disk |
+//! |---|---|---|---|
+//! | growth | a new lock, MSET, RPUSH | `normal` | `normal` |
+//! | replacement | `SET .. XX` with more than 1 KB | `normal`, with a margin | `tight` |
+//! | update | the HINCRBY of a reentrant lock, LMOVE | all | `normal`; in a script `tight` |
+//! | release | PEXPIRE, `SET .. IFEQ`, UNLOCK, HDEL | all | `critical` |
+//! | deletion | DEL, UNLINK, FLUSHDB, FLUSHALL | all | all; in a script `critical` |
+//!
+//! A write that makes a value longer runs only up to the memory level `tight`, and a request of more than 4 KB only up
+//! to the disk level `tight`. A command whose entry contains stored data, such as SPOP or SWAPDB, needs the disk level
+//! `normal`.
 //!
 //! The engine cannot undo changes, so only the first write of a script or transaction can be refused. That write says
 //! little about the others, so a [`Ledger`] remembers the net growth that each script has caused during a shortage, and

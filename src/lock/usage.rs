@@ -3,6 +3,8 @@
 //! A lock is given back. A nonce, a throttle or an idempotency key is left to expire, a rate limiter is incremented,
 //! and a one-time code is consumed. But a cache entry and a password-reset token are deleted too, so only a release
 //! that compares an owner makes the verdict certain.
+//!
+//! Such a release is DELIFEQ, `DELEX .. IFEQ`, or a script that gets both the key and its value.
 
 use super::naming::shorten_key;
 use crate::base::limits::LOCK_RELEASES_MIN;

@@ -1,10 +1,28 @@
 //! Data commands: one file for each group of the Redis manual. Each command is a `const` declaration next to its
 //! function.
 //!
-//! They get a [`DataContext`] and a sink, and reach no client, Lua VM or journal. To add a command, edit one file:
-//! write the declaration and the function, and add the `const` to the `COMMANDS` slice of the file. Commands that need
-//! more (MULTI, EVAL, SUBSCRIBE, BLPOP, CLIENT) are in `execution/engine/` and `execution/server_commands/`. `cost.rs`
-//! says when a write must also declare its cost.
+//! They get a [`DataContext`] and a sink, and reach no client, Lua VM or journal. Only `apply`, which replays entries,
+//! and `snapshot.rs`, which makes them, know what an entry is. Commands that need more (MULTI, EVAL, SUBSCRIBE, BLPOP,
+//! CLIENT) are in `execution/engine/` and `execution/server_commands/`.
+//!
+//! # How to add a command
+//!
+//! Write a `const` with the declaration next to the function, in the file of its Redis group, and add it to the
+//! `COMMANDS` slice of that file or of its `mod.rs`. `cost.rs` says when a write must also declare its cost. Then write
+//! a transcript next to it: what a client sends, and what redis-server replies.
+//!
+//! The tests report what is missing:
+//!
+//! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
+//! - summary, version, syntax, or flags that contradict the keys: `execution/server_commands/command_info/tests.rs`;
+//! - the feature level of the next release, `..Spec::new(..).needs_level(10)`:
+//!   `execution/engine/leadership/feature_level/tests.rs`. A replicated setting needs the same call, and an effect that
+//!   is no command a line in `levels.rs`. Code that logs such an effect, or a new option of an old command, first calls
+//!   `engine.levels().check(..)`;
+//! - the page in `docs/reference/`, which `make reference` writes;
+//! - a write that has no line in `testing/replay/requests.txt`;
+//! - a write that is not recorded, or one that depends on the time or on chance and is logged as it was sent: tests run
+//!   the lines in that file with random arguments, and compare the replayed state.
 
 pub(crate) mod args;
 mod bitmap;

@@ -1,4 +1,7 @@
 //! Converts a State to the journal entries that rebuild it. A snapshot in the log consists of such entries.
+//!
+//! Deadlines, tokens, short strings and hashes of up to four fields are packed (`packed_keys.rs`). Other values are
+//! stored as the commands that create them.
 
 use super::LEVEL_EFFECT;
 use super::args::log_words;

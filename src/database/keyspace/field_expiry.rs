@@ -7,6 +7,9 @@
 //! batch, the hash hides them instead, and its timer deletes them. A write still deletes those that it names.
 //!
 //! Invariant: each hash with deadlines has a linked timer that is not later than any of them.
+//!
+//! Only a hash whose fields have deadlines has room for them, and its timers are outside of its item. So these
+//! deadlines cost a lock no memory.
 
 use super::db::{Db, after_deadline};
 use super::{ChangeKind, DbHandle, Event, HoldEnd, State};

@@ -3,6 +3,9 @@
 //! A connection registers nowhere. Each receipt gets the next *stamp*, and rows are forgotten in the order of their
 //! stamps, up to the *horizon*. So a missing row means that no request has written, if the agent has seen a stamp that
 //! is not before the horizon.
+//!
+//! Opening a connection, or only reading, therefore costs no entry. Snapshots of the journal contain the receipts, but
+//! `dump.rdb`, SYNC and `export-aof` do not.
 
 use crate::agent_protocol::control::{Attach, IdHash};
 use crate::agent_protocol::replies::{Replies, RepliesRef};

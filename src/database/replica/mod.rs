@@ -7,8 +7,9 @@
 //! [`Replica::install`] replaces State by what the entries of a journal or a snapshot make. A restart and the loss of
 //! journal entries both use that function.
 //!
-//! Server time belongs to the leader. A new one continues from the newest entry, so no lease ends early, whatever its
-//! own clock says.
+//! Server time belongs to the leader. Each entry carries it, and while any lease runs, the leader of a cluster also
+//! logs it once a second. A new leader continues from the newest entry, whatever its own clock says, so a failover only
+//! extends leases.
 
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;

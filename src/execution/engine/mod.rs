@@ -4,9 +4,9 @@
 //! [`Engine::finish_turn`] and unlocks the engine. These requests together are a *turn*. A timer calls
 //! [`Engine::run_timers`] when a key or a timeout is due, and [`Engine::tick`] once a second.
 //!
-//! The engine opens no socket and starts no thread. It puts replies and messages into the outboxes of sessions, and the
-//! caller sends them. The caller also provides the clock, the journal and an [`Environment`]. So a test or a simulator
-//! can drive the whole server.
+//! The engine opens no socket and starts no thread, and it waits for the disk only where Redis does too (SAVE, CONFIG
+//! REWRITE). It puts replies and messages into the outboxes of sessions, and the caller sends them. The caller also
+//! provides the clock, the journal and an [`Environment`]. So a test or a simulator can drive the whole server.
 //!
 //! [`Engine`] has three private parts: `replica` contains the data set, which the journal can rebuild; `journal` is the
 //! log of effects; `local` contains the state of this process. Most of that is in four structs with private fields,

@@ -3,6 +3,9 @@
 //! The session is handed over like that of any client, or stays on its leader if only a forwarding node is left. But no
 //! node carries the connection there. The link ends with the frame `Moved`, and the agent opens another one, which
 //! [joins](Attachment::Joining) the detached session. So the output of both links is one stream without a gap.
+//!
+//! Only one link gets the session, and only if the agent has read the earlier one to its end. The leader treats any
+//! other link as after a crash.
 
 use super::{AgentLink, Attachment, HandoverId, LinkPhase, Outbox, RestoreRequests, Session, SessionFlags};
 use crate::agent_protocol::control::IdHash;

@@ -4,6 +4,9 @@
 //! queue. All threads share [`Session`]: they put messages into its [`Outbox`], CLIENT LIST reads its [`ClientInfo`],
 //! and CLIENT KILL sets one of its [`SessionFlags`]. Reading the [`Registry`] of sessions needs no lock of the engine.
 //!
+//! The thread lends the `Client` to the engine with each request, so the common path needs no lookup and no second
+//! lock.
+//!
 //! Lock order: engine, then the state of a link, then outbox.
 
 mod agent_link;

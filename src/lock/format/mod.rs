@@ -18,6 +18,9 @@
 //! [`Format::of`] says what a key is, and [`Lock::hold_of`] whether an owner holds it. The list, LOCKCHECK and UNLOCK
 //! all ask these two, so they agree. A string or a collection may just as well be data, so `recognition.rs` decides
 //! which keys count as locks.
+//!
+//! A format is a table of functions, and reads other keys through a trait object. Only reports and the releases of
+//! operators call these, so the description costs a grant nothing.
 
 mod hold;
 pub(crate) mod hold_key;

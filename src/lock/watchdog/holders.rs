@@ -4,6 +4,9 @@
 //! without any, and that is final: a later connection begins a new holder, which may be a restarted process.
 //!
 //! For a rule with `connection`, the connection is a holder of its own, which is gone as soon as it closes.
+//!
+//! A connection that has sent nothing counts for its address, unless the server needs a password. Through an agent the
+//! address is the agent's, and through a follower the client's.
 
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;

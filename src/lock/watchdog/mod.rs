@@ -12,6 +12,9 @@
 //! An extension ends early only if the holder is known to be gone. Whatever the server forgets, as in a failover,
 //! leaves the lock *in doubt*: it stays until its release or its maximum. A renewal that names the owner ends the
 //! doubt, unless several clients have changed the lock.
+//!
+//! An extension sends no keyspace event, and aborts no transaction that watches the key. A lock keeps its holder when
+//! its rule changes.
 
 mod holders;
 mod holds;

@@ -3,6 +3,9 @@
 //! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
 //! on which it asks for a [`Report`] twice a second. The [`Question`] measures the round trip, and the leader can ask
 //! at any time. No decision of Raft depends on a report.
+//!
+//! From the fsync times and round trips in the reports, the leader computes how long a commit would take on each node
+//! (`execution/planned_failover/candidate.rs`). Its own round trips also decide when a batch starts.
 
 use super::peers::{read_frame, send};
 use super::{Cluster, ConnectionKind, PeerStream};

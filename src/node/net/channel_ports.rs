@@ -1,4 +1,6 @@
 //! Gives each channel of an agent a port, so that its `addr` names one client, and programs can parse it as usual.
+//!
+//! Beyond 65,535 channels from one IP address, further ones share the address of their agent's connection.
 
 use ahash::AHashMap;
 use parking_lot::Mutex;

@@ -1,8 +1,15 @@
 //! The journal: the effects of all commands, in order, so that State can be rebuilt from them.
 //!
-//! The engine runs a command first, and replies when that is safe. Each write appends an [`Entry`] and gets a
-//! [`Position`]; replies that depend on it wait until the journal has committed that position. This module knows
-//! entries as lists of effects and bytes; it has no keys, no clock and no clients.
+//! Each command, script or transaction that changes something appends one [`Entry`]: the server time, and its
+//! *effects*. These are commands with absolute times and without random choices, and the leader logs each expiry as a
+//! deletion. So applying an entry is deterministic, and a restart, a follower and the tests all use the same function.
+//! This module knows entries as lists of effects and bytes; it has no keys, no clock and no clients.
+//!
+//! The engine runs a command first, and replies when that is safe. Each entry gets a [`Position`], and each reply,
+//! message and event a [`Ticket`]: the position of the newest entry that it depends on. A connection sends its output
+//! in order, up to the *committed* position. So many clients share one fsync, and a client that reads a key without
+//! uncommitted changes does not wait for the disk. If a journal loses entries, the engine discards the delayed replies
+//! and rebuilds State. It never undoes a change.
 //!
 //! Kinds: [`Memory`] commits at once and keeps nothing. [`Wal`] commits an entry when it is on disk, or, as the log of
 //! a Raft node, when `replication` says so. All pass one conformance suite (`conformance`). `Flaky` is a test double

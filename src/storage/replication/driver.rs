@@ -5,6 +5,13 @@
 //!
 //! One Raft entry holds a batch of the engine's *records*, one for each command. Replies wait for records, so the
 //! driver also tracks with which record each entry ends.
+//!
+//! So reads continue during a slow fsync, and two followers can commit an entry that the leader has not written. If
+//! that leader is deposed, its engine loads the entries that are in its files, and applies the rest as the disk stores
+//! it.
+//!
+//! The node takes no further entries while more than 64 MB wait for the disk. If the disk hangs or has no space for an
+//! entry, the node also steps down, and does not stand for election.
 
 use super::core::{Core, ElectionReason, Event, LostEntries, Saved};
 use super::inbox::Inbox;

@@ -1,5 +1,12 @@
 //! Who belongs to a cluster. Entries of the Raft log change that, one at a time: the body of such an entry lists all
 //! members from then on.
+//!
+//! A new node is a *learner* until it has caught up. A node with an empty disk gets a new id, because under its old one
+//! it could vote twice, and lose locks.
+//!
+//! If the leader fails just after it has made a learner a voter, it can happen that no other node knows of this, and
+//! none can lead. The old leader must then start again. If its files are lost, `holdfast members reset` on the other
+//! old node lets the cluster continue.
 
 use crate::storage::journal::{MEMBERS_MARK, NodeId, SoundSnapshot};
 use bytes::Bytes;

@@ -5,6 +5,23 @@
 //! them. The write-ahead log stores batches, the hard state and snapshots, and lends two threads
 //! (`storage/journal/wal/replicated.rs`). One Raft entry holds one batch of that log, or a list of the members.
 //!
+//! # The way of a write
+//!
+//! The leader runs a command first, and replicates its effects afterwards. It holds back the reply until a quorum has
+//! them on disk, so a client never sees a lock that a failover could undo.
+//!
+//! 1. The engine appends the effects to the journal, which only queues them. The reply waits with its ticket.
+//! 2. At the end of its round, the I/O thread wakes the thread `replication`. That takes all queued records as one
+//!    batch (`storage/journal/wal/batcher.rs`), and proposes it as one Raft entry (`proposer.rs`).
+//! 3. `driver.rs` sends the entry to the followers. Meanwhile the thread `journal` writes it to the local disk and
+//!    calls fsync (`disk_worker.rs`). Each follower acknowledges it after its own fsync.
+//! 4. The thread `cluster` reads the acknowledgements and runs the driver. When a quorum has the entry, the driver
+//!    advances the commit position (`state.rs`), and `node/net/commit_watch.rs` sends the replies.
+//!
+//! A reply that changed nothing, such as the refusal of a LOCK, has no entry. It waits for Raft's ReadIndex instead
+//! (`read_requests.rs`). Only the message with which Redisson announces a release waits for neither: it merely makes
+//! the waiters try again, and the replies to their attempts do wait.
+//!
 //! # Names
 //!
 //! The journal also serves a single server, so some of its names are not those of Raft.

@@ -13,6 +13,8 @@
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
+//! It does not run the sockets and threads of `node/cluster/`, which `tests/` and `redis-tests/cluster` cover.
+//!
 //! `cargo test simulation` plays a few seeds. `seeds.rs` says how to choose others.
 
 mod acknowledgements;

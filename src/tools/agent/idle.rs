@@ -1,6 +1,9 @@
 //! After a failover, idle clients get their links in batches, so that they delay no client that waits.
 //!
 //! Most connections of a pool are idle, and all agents of a fleet reach the new leader at the same moment.
+//!
+//! A client is idle if it has no open request, watch, subscription, client-side cache or session lock. It stops waiting
+//! for its batch as soon as it sends a request.
 
 use super::Agent;
 use crate::execution::planned_failover::timeline::duration;

@@ -1,5 +1,8 @@
 //! Asks one node again and again who leads. The questions use the same connection as the links, so an answer also
 //! shows that this connection works, and to which cluster it leads.
+//!
+//! The answer waits for the confirmation of the leadership, like a read. The probe asks once a second, more often while
+//! an answer is late, and at once when the leader hands over or its connection closes.
 
 use super::Agent;
 use super::replaced::ReplacedConnections;

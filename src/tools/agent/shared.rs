@@ -3,6 +3,9 @@
 //! If the network loses a request, the kernel sends it again at growing intervals. Meanwhile its client may give up,
 //! take the lock on a new connection, and release it. The old request would then take the lock again, for nobody. Only
 //! a reset removes it from the kernel, so the agent must know when a connection loses packets.
+//!
+//! Under an emulator and on macOS the kernel does not tell, so the agent resets only a connection that it has found
+//! dead (`replaced.rs`).
 
 use crate::base::platform::sockets;
 use crate::base::time::Millis;

@@ -1,4 +1,7 @@
 //! The version for macOS. It uses only calls that Linux has too; some names of clocks and settings differ.
+//!
+//! On macOS, INFO lacks the CPU times of the main thread, `set-proc-title` has no effect, and the report after SIGABRT
+//! lists no threads. APFS needs new space for each write, so the disk reserve cannot work.
 
 pub(crate) mod clock;
 pub(crate) mod files;

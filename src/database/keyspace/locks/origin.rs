@@ -3,8 +3,9 @@
 //! A string keeps its origin until it is deleted, or until a plain SET stores another value. So each way to renew a
 //! lock keeps it.
 //!
-//! A cache entry has a mark of its own, because it must also have been *created* by a plain write. Any other write
-//! removes that mark.
+//! A cache entry has a mark of its own, because it must also have been *created* by a plain write, which the journal
+//! has as the effect PUT or MPUT. Any other write removes that mark. Snapshots and `dump.rdb` store it, and also which
+//! long strings were changed in place.
 
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::data_types::value::Value;

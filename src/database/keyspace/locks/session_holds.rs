@@ -5,6 +5,9 @@
 //!
 //! Invariant: only an item that a session or the watchdog keeps has a deadline without a linked timer. So an item that
 //! leaves its sessions first gets their lease as its own deadline.
+//!
+//! No journal contains the sessions. They are still in State, because the keyspace asks them before it lets a key
+//! expire, so that an idle session lock needs no timer.
 
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};

@@ -1,4 +1,22 @@
 //! Answers the requests `AGENT ..`.
+//!
+//! `AGENT LINK` has the id of a connection, the numbers of its answered and its sent requests, and the newest stamp
+//! that the agent has seen. The leader first closes any earlier link with that id, because requests may still be on
+//! their way there. The first case that applies then decides:
+//!
+//! | case | answer |
+//! |---|---|
+//! | The leader has closed the connection on purpose. | a refusal |
+//! | The *history* in the stamp differs. | a refusal |
+//! | The row of receipts has all frames that the agent lacks. | these frames, then the stamp |
+//! | There is no row, and no request is open or the stamp is not before the horizon. | the stamp |
+//! | otherwise | a refusal |
+//!
+//! The history changes whenever acknowledged entries may be lost: with a restore, with CLUSTER RESET, and with the
+//! start of a single server that does not fsync each write or was repaired.
+//!
+//! The answer waits for the newest entry, and for the confirmation of the leadership. Only then does the agent restore
+//! the connection, and send the remaining requests.
 
 use super::close;
 use crate::agent_protocol::control::{Attach, Control, IdHash, LinkOptions};

@@ -2,6 +2,10 @@
 //!
 //! The agent sends the login, these requests, the open transaction, and `AGENT RESUME`. They run with all checks, so
 //! the state needs no signature. If one fails, the connection of the client closes.
+//!
+//! The description travels in the frame of the reply that changes it. A session lock is restored by its token. The
+//! session locks are described again only after one was added or removed, so a renewal costs the same with any number
+//! of them.
 
 use super::close;
 use super::replies::note_request;

@@ -1,4 +1,5 @@
-//! Collects the messages of the running command until its changes are in the journal.
+//! Collects the messages of the running command. They are sent when it ends, because each must wait for the journal
+//! entry that it depends on.
 
 use crate::base::limits::{COMMAND_MESSAGE_BYTES_MAX, EXCESS_MESSAGE_BYTES_MAX};
 use crate::config::OutputLimits;

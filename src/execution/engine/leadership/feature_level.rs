@@ -3,7 +3,8 @@
 //! The level is a part of State, and an entry raises it. Entries of the new level follow that entry, and a snapshot
 //! begins with it. So a node knows that it is too old before it reads anything that it cannot apply.
 //!
-//! Everything up to [`FeatureLevel::MINIMUM`] is always allowed, because the handshake refuses older nodes.
+//! Everything up to [`FeatureLevel::MINIMUM`] is always allowed, because the handshake refuses older nodes. So a leader
+//! whose data name a lower level, or none, logs that minimum before anything else, and waits for no other member.
 //!
 //! A single server has no level, and uses all that its program supports.
 

@@ -5,7 +5,7 @@
 //! closes all connections and rebuilds State from the committed entries. It keeps what is not in the journal: settings,
 //! users, cached scripts, CLIENT PAUSE, and scheduled saves and compactions.
 //!
-//! A single server loses entries only if its disk has no space for them.
+//! A single server loses entries only if its disk has no space for them. Its leases do not run while it rebuilds State.
 //!
 //! In a cluster the journal reports a loss when this server is no longer the leader. The server then follows: it
 //! applies the entries of the new leader, runs no command, and leads again when it is elected. That ends CLIENT PAUSE.

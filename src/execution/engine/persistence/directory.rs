@@ -6,8 +6,9 @@
 //! redis-server does not use these locks.
 //!
 //! Creating and removing the file waits for the disk, which may hang. So the engine locks only the directory itself,
-//! and waits only briefly for the thread that locks the file. A thread must call [`DirectoryGuard::lock_files`] before
-//! it writes data. The engine does that only for SAVE, and before it replaces a deleted log.
+//! and waits up to half a second for the thread that locks the file: a reply can then name the server that uses the
+//! directory, and a hanging disk does not stop all clients. A thread must call [`DirectoryGuard::lock_files`] before it
+//! writes data. The engine does that only for SAVE, and before it replaces a deleted log.
 
 use super::Storage;
 use crate::base::platform::process::host_name;

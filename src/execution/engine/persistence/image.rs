@@ -1,4 +1,7 @@
 //! SAVE, BGSAVE, LASTSAVE and save points: they write all data into an RDB image, the file `dump.rdb`.
+//!
+//! If the disk of that file hangs, a save point delays no client, but it prevents compactions, because only one
+//! snapshot runs at a time. SAVE delays all clients, and so do FLUSHALL and SHUTDOWN if they save.
 
 use super::follower_saves::{SaveCommand, SaveOutcome};
 use super::{Persistence, SnapshotKind, SnapshotStream, Storage};

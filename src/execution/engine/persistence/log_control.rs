@@ -5,6 +5,11 @@
 //! commands run. A restart ignores the log until this snapshot is complete, so until then replies do not wait for the
 //! disk, and the client of CONFIG SET gets no reply. With its reply, the log contains the effects of all earlier
 //! replies, and each later reply waits for the disk.
+//!
+//! If the log of a single server is deleted or moved, the old files lack all later changes, so the server writes a new
+//! log in the same way. Until that is complete, it refuses new locks and delays other writes, and it then extends the
+//! leases by that delay. A crash in this time needs `--repair`, and so does the moved log. A node of a cluster stops
+//! instead, because the other nodes rely on its log and its vote.
 
 use super::compaction::Situation;
 use super::directory::{DirectoryGuard, DirectoryLocks};

@@ -4,7 +4,7 @@
 //! changes from small entries to large ones, or back. That can take as little as a second, so the work is in proportion
 //! to the data that turn over. Each node decides for itself, because each has its own allocator.
 //!
-//! If the resident memory still comes near the sizing rule, the leader evicts more until it has fallen.
+//! If the resident memory still comes near the sizing rule, the leader evicts up to a third of the cache.
 
 use crate::base::allocator::release_free_memory;
 use crate::base::limits::MEMORY_LIMIT_RESERVE_BYTES;

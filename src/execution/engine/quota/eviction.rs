@@ -5,7 +5,9 @@
 //! data must stay further below (`defragmentation.rs`).
 //!
 //! Keys are evicted between requests, and each deletion goes into the journal. So the server exceeds `maxmemory` for a
-//! moment, which counts as no shortage while eviction keeps up.
+//! moment, which counts as no shortage while eviction keeps up. The level becomes `tight` if a round finds no key, or
+//! if eviction falls behind by more than 1/32 of `maxmemory`. Transient memory that stays begins to count as data, by
+//! such a step in each second.
 
 use super::memory::request_bytes;
 use crate::database::command::Flags;

@@ -1,4 +1,21 @@
 //! [`Gate`]: applies the rule of the quota to one request, near a limit.
+//!
+//! # Scripts
+//!
+//! The first write of a script decides whether it runs. But a semaphore's release and a flash sale both begin by
+//! changing a counter. So during a shortage each script is charged with its net growth: the sizes of its keys after a
+//! run, minus their sizes before. All charged scripts share 1 MB equally, or 256 KB for the disk, and one that has used
+//! its share is refused at its first write.
+//!
+//! - A run is not charged if it takes an element from a collection, or if it deletes a string and adds at most 1 KB.
+//!   This ends at the memory level `exhausted`, and when the journal has used up its margin.
+//! - A script with the flag `allow-oom` is refused only from the memory level `critical` on.
+//! - On a full disk, a script is refused if an argument is longer than 256 KB, or than 4 KB from `critical` on.
+//! - A script with several keys that has read more than 128 KB may be about to move these data. It is refused unless
+//!   the disk has space for twice as much.
+//!
+//! A run that exceeds its headroom is stopped, and so are its later runs, at their first write. With `redis.pcall`, it
+//! can still finish within its [`Allowance`](crate::database::quota::Allowance).
 
 use super::accounts::{Accounts, KEY_OVERHEAD_BYTES, Run, Sizes};
 use super::memory::{MemoryMeter, request_bytes};

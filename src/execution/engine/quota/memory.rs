@@ -9,6 +9,11 @@
 //! All else that is no data is *overhead*. While a snapshot runs or the server evicts, the meter knows the usual
 //! overhead, and what exceeds that is *transient*. So one subtraction finds all that a snapshot keeps: copied pages,
 //! replaced or evicted values, and its buffers.
+//!
+//! The levels `critical` and `exhausted` count all used memory. Eviction and the level `tight` leave out memory without
+//! data: the cells of deleted keys, values that another thread is still freeing, and transient memory. They leave out
+//! up to a quarter of `maxmemory` plus 16 MB, but at most half the distance to `critical`. The size of the largest
+//! changed value is added to that, because a snapshot may copy all of it.
 
 use crate::base::allocator::allocated_bytes;
 use crate::config::Config;

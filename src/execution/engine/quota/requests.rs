@@ -1,6 +1,18 @@
 //! Which requests and transactions of a client run while the server exceeds `maxmemory`.
 //!
 //! A transaction is decided before EXEC runs, because many clients look only at whether EXEC has failed.
+//!
+//! As in Redis, a write counts before it runs, so a producer stops just below the limit. Workers must then still write,
+//! so two kinds of writes have a margin above `maxmemory`:
+//!
+//! - A replacement of existing values counts by what it adds, up to a sixteenth of `maxmemory`, but at most a quarter
+//!   of the distance to `critical`. For example, SAQ rewrites the job that it starts.
+//! - Any other write in a transaction has up to 1 MB more. For example, Celery stores the job that it has popped. What
+//!   it adds stays charged until its key is smaller than that, so a producer soon loses the margin, and each popped job
+//!   frees room.
+//!
+//! From the level `critical` on, the server also refuses what clients could accumulate without adding data:
+//! subscriptions, CLIENT TRACKING, a second or long WATCH, and long transactions and blocking requests.
 
 use super::gate::{OUT_OF_MEMORY, Request, hash_of};
 use super::memory::request_bytes;

@@ -5,6 +5,8 @@
 //!
 //! The keyspace and the commands report what happens through [`Events`], and know nothing of what becomes of it.
 //! `LockMonitor` adds what needs the clients. LOCKS and the metrics ask *questions*.
+//!
+//! The recorder holds it, and its events are calls, so that a usual grant or release copies no key.
 
 mod holds;
 mod overlaps;

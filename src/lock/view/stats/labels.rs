@@ -1,4 +1,7 @@
 //! [`LabelTotals`]: the counters that the metrics export by name. Unlike the rows of names, they never decrease.
+//!
+//! A name counts as `other` until it has had ten callers or an overlap, and a key with only one part until it has had
+//! an overlap. A pattern in `lock-names` always gets its own label.
 
 use super::row::{Counts, NameStats};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};

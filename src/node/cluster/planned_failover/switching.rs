@@ -2,7 +2,7 @@
 //!
 //! After a planned failover, the old leader delays the requests of these clients until they have switched, and drops
 //! those whose connection closes: see [`Discovery`]. A node knows such clients only by the IP address from which they
-//! use a Sentinel port.
+//! use a Sentinel port, so other clients at that address wait too.
 
 use crate::base::time::{Clock, Millis};
 use crate::execution::planned_failover::libraries::{Discovery, awaits_last_replies, repeatable_bytes};

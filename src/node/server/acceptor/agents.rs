@@ -1,5 +1,12 @@
 //! The shared connection of an agent. Each channel is admitted as if the agent had opened a new socket for it, and is
 //! then served or forwarded like any other client.
+//!
+//! So `maxclients`, protected mode and the agent's certificate are checked for each channel, and each has its own
+//! login. At `maxclients`, a channel that continues a session after a planned failover is still admitted, up to twice
+//! the limit.
+//!
+//! The shared connection itself needs no secret. So the node caps its credit and its queued output, accepts such
+//! connections only up to half of `maxclients`, and closes those that stay without a channel.
 
 use super::{Acceptor, IS_PROTECTED, PROTECTED_MODE};
 use crate::agent_protocol::control::CHANNELS_ACCEPTED;

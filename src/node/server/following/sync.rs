@@ -2,6 +2,8 @@
 //!
 //! PSYNC names the position in State. The source continues from there if its backlog still has it. Otherwise it begins
 //! a *full sync*: it sends an RDB image of all data, and then the stream from the position of that image.
+//!
+//! Both become batches of about 64 KB that never split a transaction. `REPLCONF ACK` names only committed entries.
 
 use super::clock::SourceClock;
 use super::connection::{Connection, IDLE_WAIT, Route};

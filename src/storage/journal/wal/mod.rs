@@ -6,12 +6,28 @@
 //! `files.rs` read a log, `opening.rs` opens it, `log.rs` writes it, and `disk.rs` is the interface to the disk. With
 //! `appendfsync everysec` a second thread syncs.
 //!
+//! | file | content |
+//! |---|---|
+//! | `holdfast.INDEX.log` | A segment of 32 MB. `INDEX` is its first record, in hexadecimal. |
+//! | `holdfast.INDEX.snapshot` | A snapshot that replaces all records up to `INDEX` (`snapshot.rs`). |
+//! | `holdfast.manifest` | The manifest (`manifest.rs`). |
+//! | `holdfast.lock` | Locked like the one in `dir`, so that two servers cannot share a journal through a link. |
+//! | `holdfast.*.part` | The next segment, or a snapshot that is being written. |
+//! | `holdfast.reserve*`, `holdfast.spare*`, `holdfast.placeholder*` | The disk reserve. |
+//! | `*.lost` | Files that a repair could not use. |
+//!
+//! Each version opens the files of all earlier ones, of which `tests/old-log`, `tests/old-cluster` and `tests/old-data`
+//! keep samples. A change that an older release could misread needs a new version in the magic number of the file, and
+//! a new effect needs a feature level.
+//!
 //! A crash may leave an unfinished write at the end of the newest segment. The next start removes it and logs that: no
 //! reply depended on it. Damage is something else. Each batch notes what was durable when it was written. If a later
 //! batch calls a record durable that is missing, the server does not start. Older segments are complete, because a
 //! segment begins only when the one before it is durable. A missing or empty file is damage, too, and so is an older
 //! copy of a file, as far as the manifest shows it. (After a crash no other file knows of the newest records.)
 //! `--repair` (`repair.rs`) continues with what is left.
+//!
+//! The log cannot detect that the whole directory was replaced by an older copy, because that is a valid log.
 //!
 //! The log keeps two snapshots, and the segments after the older one. So a damaged snapshot only costs a longer start.
 //! On a small or full disk the log removes the older snapshot, after it has checked the newer one.

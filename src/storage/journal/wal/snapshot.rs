@@ -9,6 +9,9 @@
 //!         in a cluster whose members have changed: bytes 4, CRC32C of these 4, then the list of the members
 //!         with padding (see `reserve/reuse.rs`): all ones 4, then any bytes
 //! ```
+//!
+//! The magic begins with `HFSNAP`. With padding, the file is longer than `aof_base_size`.
+//! `database/command/snapshot.rs` makes the entries.
 
 use super::disk::{Disk, DiskFile, SYNC_INTERVAL_BYTES, is_full};
 use super::files::{PADDING_MARK, PART, snapshot_name};

@@ -1,5 +1,8 @@
 //! Decides when a node stands for election. Safety depends on none of this: each attempt begins with a pre-vote, which
 //! fails while a majority hears from a leader.
+//!
+//! A node usually waits for its election timeout (`options.rs`). It stands at once just after its own start, and when
+//! it knows that the leader's process has ended. A wrong guess does no harm, because a failed pre-vote changes no term.
 
 use super::{Core, ElectionReason};
 use crate::storage::journal::NodeId;

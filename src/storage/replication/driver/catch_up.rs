@@ -1,4 +1,12 @@
 //! Sends entries that are only on the disk to the followers that lack them.
+//!
+//! A node keeps its newest 8 MB of entries in memory. Older ones are read from the segments, also across one
+//! compaction. A follower that lacks entries from before the newest snapshot gets that snapshot instead if one of these
+//! applies:
+//!
+//! - The journal has removed the entries, after another compaction or because the disk is full.
+//! - They are more than twice as large as the snapshot, which is then faster.
+//! - The leader has restarted since the compaction, because a start reads only the segments after the newest snapshot.
 
 use super::Driver;
 use crate::storage::journal::{EntryId, NodeId};

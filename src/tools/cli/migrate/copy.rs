@@ -1,4 +1,6 @@
 //! Copies the keys, scripts and functions from Redis to holdfast.
+//!
+//! Each batch checks that holdfast has had no other write since the one before it.
 
 use super::error::{Error, Result, Server};
 use super::leases::{LEASE_MS_MAX, Leases};

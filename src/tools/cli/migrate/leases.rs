@@ -1,8 +1,17 @@
 //! [`Leases`]: adds the pause, in which no holder can renew or release, to the TTL of each key that moves.
 //!
-//! It does not guess which keys are locks, because a longer TTL cannot make two holders. A TTL that could end in the
-//! pause grows on Redis at once. Each other one grows in the copy, or on Redis after a cancel. The table remembers what
-//! each has got, so that none gets the pause twice.
+//! It does not guess which keys are locks, because a longer TTL cannot make two holders. Before the pause it reads the
+//! TTL of each key, and MONITOR then shows which ones are written. The table remembers what each lease has got, so that
+//! none gets the pause twice:
+//!
+//! | lease | gets | where |
+//! |---|---|---|
+//! | could end within two pauses | `--max-pause` | on Redis, at the start of the pause |
+//! | any other, in the copy | `--max-pause` | on holdfast |
+//! | any other, after a cancel | the real pause | on Redis |
+//!
+//! So no copied key expires before its subscribers are on holdfast. An extension on Redis is a write, so it causes an
+//! `expire` event and ends a WATCH.
 
 use super::error::Result;
 use super::proxy::Proxy;

@@ -1,8 +1,10 @@
 //! `holdfast migrate`: moves an application from a single Redis, the *source*, to holdfast while it runs.
 //!
-//! All clients pass through one `proxy`. For the switch it holds their requests, copies the keys, writes a marker to
-//! holdfast, and continues each connection there. **Each reply of Redis precedes the copy, and each request to holdfast
-//! follows the marker.** A proxy that starts reads the marker first, so no crash leads a client back to Redis.
+//! All clients pass through one `proxy`. For the switch it holds their requests, copies the keys with ordinary
+//! commands, writes a marker to holdfast, and continues each connection there through an embedded agent. The server
+//! takes no part in this protocol. **Each reply of Redis precedes the copy, and each request to holdfast follows the
+//! marker**, so no moment has two servers. A proxy that starts cancels a running attempt and reads the marker before it
+//! relays, so no crash leads a client back to Redis.
 //!
 //! - **The proxy:** `process` has its options, ports and signals, and `steering` decides which server the clients use.
 //!   `failover` follows the primary of Redis.
@@ -12,8 +14,6 @@
 //! - **An attempt to switch:** `attempt` runs the `check`, and then the `pause`. `watch` looks for clients that bypass
 //!   the proxy. `leases` adds the pause to each TTL, which it cannot do for `deadlines` in values. `scan` finds the
 //!   `selection` of keys and keeps a `tally`, and `copy` moves them. `error` has each reason for a refusal.
-//!
-//! `docs/internals/migration.md` explains why each step is safe.
 
 mod attempt;
 mod check;

@@ -3,6 +3,9 @@
 //! The new leader takes it over before it runs its first command. So no message is lost, no change of a watched key is
 //! missed, and no client overtakes a waiter, in whatever order the connections arrive. A handover is not part of the
 //! log. Without it, the connections close, as after a crash.
+//!
+//! It names the old leader's term and its last Raft entry. The successor uses it only if it is elected in the next
+//! term, and no later entry has changed the data. Otherwise it drops the handover, and logs and counts that.
 
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;

@@ -3,6 +3,9 @@
 //! Most connections of a fleet are idle, and describing them in the [`Handover`](super::Handover) would make the pause
 //! grow with the fleet. So the leader copies them while it still serves. The handover then only says which copies are
 //! still valid. A session that has changed since is described in the handover like any other.
+//!
+//! The new leader registers all these sessions before its first command, so they keep their ids and logins, and CLIENT
+//! LIST shows them. The old leader ends their links last, one agent after the other.
 
 use crate::agent_protocol::frame::ReplyFlags;
 use crate::execution::engine::Engine;

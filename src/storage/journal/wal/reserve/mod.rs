@@ -1,6 +1,7 @@
 //! The disk reserve: space that the log holds in advance, so that locks can be renewed and released on a full disk.
 //!
-//! That is promised on an ext4 or XFS volume that only this server uses. Everywhere else it is best effort.
+//! Each renewal appends to the log, so even a constant set of locks keeps using new space. Only a compaction frees
+//! space, and it first needs space for a second snapshot. The log therefore allocates both kinds of space in advance.
 //!
 //! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
 //! space for it, that half is the reserve, which only releases and renewals of locks may use (`WriteClass`), and the
@@ -9,8 +10,50 @@
 //! (`data_size.rs`). On a nearly full disk, a single server reuses its old files (`reuse.rs`).
 //!
 //! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
-//! the log discards it and all later records, and reports `Progress::Lost`: no reply has depended on them, and
-//! renewals must not wait for space. If the reserve is used up anyway, the batch waits for space instead.
+//! the log discards it and all later records, and reports `Progress::Lost`: no reply has depended on them, and renewals
+//! must not wait for space. For a minute it then refuses changes of more than 8 MB, and those whose size is hard to
+//! estimate. If the reserve is used up anyway, the batch waits for space instead.
+//!
+//! If no new file can be created, the log continues in its open segment, and cannot compact. It then counts as full at
+//! 1 GB, at a third of the volume, or with about 100 MB left.
+//!
+//! # Sizes
+//!
+//! | reserve | size |
+//! |---|---|
+//! | half a segment | 16 MB, of which the last 512 KB serve only deletions. New data need 24 MB again. |
+//! | `holdfast.reserve` | The last snapshot and up to 8 MB more. In a cluster it has at most 32 MB. |
+//! | its growth | While its memory grows, a single server adds up to 128 MB plus the size of that snapshot. |
+//! | `holdfast.reserve2` | The data plus 16 MB, on a single server. |
+//! | margin | 1 to 4 MB above the limit for data, for renewals and releases that also add data. |
+//!
+//! The sizing rule of the manual is the last of these sums, because it is safe in all three cases:
+//!
+//! | purpose | space |
+//! |---|---|
+//! | segments and snapshots on a volume of their own | 90 MB + 3 × data |
+//! | also a reserve that grows with the data | 250 MB + 6 × data |
+//! | also files for reuse | 500 MB + 9 × data |
+//!
+//! On a dedicated volume, its surplus covers what the first sum leaves out: twice the size of `dump.rdb`, three times
+//! the largest write, and four times the writes during one compaction (up to 100 MB of them). At the low end, 64 MB of
+//! free space are enough for 5 MB of data, and a first start needs about 128 KB.
+//!
+//! # Where it is best effort
+//!
+//! The reserve is promised on an ext4 or XFS volume that only this server uses, but not in these cases:
+//!
+//! - **A shared volume.** Another program can fill the disk before the reserve has grown. Files are not reused in a
+//!   cluster, at a user or group quota, if they have hard links, or if the data have outgrown them.
+//! - **btrfs.** Each write needs space for metadata, which cannot be reserved. The log turns off copy-on-write for its
+//!   files, but a snapshot of the volume turns it on again.
+//! - **Other file systems.** ZFS never overwrites in place. ext3 lacks `fallocate`, so the reserve does not grow. NFS
+//!   cannot swap two names.
+//! - **A copy with shared blocks.** After `cp --reflink`, neither copy has a reserve.
+//! - **`ulimit -f`.** It must exceed 16 MB and the size of a snapshot.
+//!
+//! Without a reserve, renewals fail or wait until there is space. A leader then steps down, and a node that cannot
+//! store its vote exits.
 //!
 //! # Interface
 //!

@@ -1,7 +1,8 @@
 //! Whether holdfast would run the requests of the clients.
 //!
-//! holdfast judges the samples itself. They do not show what a script does, so for a user who runs scripts, the
-//! patterns of keys and channels on both servers are compared too.
+//! holdfast judges the samples itself, with ACL DRYRUN. That covers commands, keys and channels, but neither options
+//! nor what a script does. So for a user who runs scripts, the patterns of keys and channels on both servers are
+//! compared too.
 
 use super::{Remarks, list};
 use crate::base::glob;
