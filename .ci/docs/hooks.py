@@ -19,7 +19,6 @@ LINK = re.compile(r"(?<=\]\()[^)#:\s]+(?=[)#])")
 CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 LIST_ITEM = re.compile(r"^((-|\d\.) .*\n)((?:\n*  .*\n)+)", re.MULTILINE)
 NOT_SEARCHED = "---\nsearch: { exclude: true }\n---\n"
-RANKED_LOWER = "---\nsearch: { boost: 0.3 }\n---\n"
 
 # Former pages, and the pages that have their content now.
 REDIRECTS = {
@@ -33,7 +32,16 @@ REDIRECTS = {
     "reference/glossary.html": "index.html",
     "reference/holdfast-lock.html": "guides/shell.html",
     "reference/lock-rules.html": "guides/locks.html",
-    "internals/disk-reserve.html": "internals/quota.html#disk-reserve",
+    "internals/agent.html": "repository/src/agent_protocol/mod.rs.html",
+    "internals/code.html": "repository/src/lib.rs.html",
+    "internals/disk-reserve.html": "repository/src/storage/journal/wal/reserve/mod.rs.html",
+    "internals/file-formats.html": "repository/src/storage/journal/wal/mod.rs.html",
+    "internals/journal.html": "repository/src/storage/journal/mod.rs.html",
+    "internals/migration.html": "repository/src/tools/cli/migrate/mod.rs.html",
+    "internals/planned-changes.html": "repository/src/execution/planned_failover/mod.rs.html",
+    "internals/quota.html": "repository/src/database/quota.rs.html",
+    "internals/replication.html": "repository/src/storage/replication/mod.rs.html",
+    "internals/tests.html": "repository/redis-tests/index.html",
     "guides/failover.html": "guides/agent.html",
     "guides/libraries/go.html": "guides/languages.html#go",
     "guides/libraries/java.html": "guides/languages.html#java",
@@ -134,8 +142,7 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
             continue
         done.add(path)
         if path in manual:
-            rank = RANKED_LOWER if path.parent.name == "internals" else ""
-            files.src_uris[site_path(path)].content_string = rank + page_of(path, pending)
+            files.src_uris[site_path(path)].content_string = page_of(path, pending)
         else:
             files.append(File.generated(config, site_path(path), content=NOT_SEARCHED + page_of(path, pending)))
     files.append(File.generated(config, "assets/iframe-worker.js", abs_src_path=str(HERE / "iframe-worker.js")))
@@ -153,4 +160,5 @@ def on_post_build(config: MkDocsConfig) -> None:
             raise PluginError(f"The redirect from {old} leads to {new}, which does not exist.")
 
         url = os.path.relpath(new, Path(old).parent)
+        (site / old).parent.mkdir(exist_ok=True)
         (site / old).write_text(REDIRECT_PAGE.format(url=url, page=url.partition("#")[0]))

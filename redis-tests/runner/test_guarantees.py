@@ -1,4 +1,4 @@
-"""Each promise in docs/concepts/guarantees.md has a test in docs/internals/tests.md, and the gate runs all of these."""
+"""Each promise in docs/concepts/guarantees.md has a test in redis-tests/README.md, and the gate runs all of these."""
 
 import re
 import subprocess
@@ -9,7 +9,8 @@ from lib import ROOT
 
 pytestmark = pytest.mark.gate
 
-GUARANTEES = "".join((ROOT / "docs" / page).read_text() for page in ("concepts/guarantees.md", "internals/tests.md"))
+TABLE = (ROOT / "redis-tests/README.md").read_text().partition("\n## The tests of each promise\n")[2]
+GUARANTEES = (ROOT / "docs/concepts/guarantees.md").read_text() + TABLE
 
 
 @pytest.fixture(scope="module")

@@ -69,7 +69,7 @@ pub(crate) const RULES: &[Rule] = &[
         why: "readers search for the words that they know",
         check: private_words,
         bad: &[&[("README.md", "Connect\nagain.")], &[("docs/guides/a.md", "in a planned change")]],
-        good: &[&[("docs/a.md", "copyrights, a planned changeover"), ("docs/internals/a.md", "a planned change")]],
+        good: &[&[("docs/a.md", "copyrights, a planned changeover"), ("lua/README.md", "a planned change")]],
     },
     Rule {
         name: "No log line and no error contains the debug output of Rust",
@@ -137,8 +137,7 @@ fn banned(tree: &Tree) -> Vec<String> {
 }
 
 fn private_words(tree: &Tree) -> Vec<String> {
-    // The pages about the code use its names, such as that of the module `planned_change`.
-    let is_for_users = |path: &str| path == "README.md" || path.starts_with("docs/") && !path.contains("/internals/");
+    let is_for_users = |path: &str| path == "README.md" || path.starts_with("docs/");
     let mut violations = Vec::new();
     for page in tree.files.iter().filter(|file| file.path.ends_with(".md") && is_for_users(&file.path)) {
         let text = page.text.to_ascii_lowercase().replace('\n', " ");
