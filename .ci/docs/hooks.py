@@ -55,7 +55,7 @@ REDIRECTS = {
     "reference/agent.html": "guides/agent.html",
     "reference/client-contract.html": "guides/libraries.html",
     "reference/direct-clients.html": "guides/redis-clients.html#without-an-agent",
-    "reference/queue.html": "repository/clients/README.html#waiting-with-queue",
+    "reference/queue.html": "repository/clients/index.html#waiting-with-queue",
     "reference/spring-starter.html": "guides/spring.html",
     "operating/overlaps.html": "operating/inspect-locks.html#when-a-lock-had-two-holders",
     "operating/stuck-locks.html": "operating/inspect-locks.html",
