@@ -45,8 +45,9 @@ SOURCE = Path(__file__).with_name("FlashSale.java")
 # On two cores, the optimising compilers of four JVMs would compete with the sale for minutes.
 JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 JVMS, PRODUCTS = 4, 1_000_000
-ROUNDS, HOT_SECONDS, COLD_SECONDS = 3, 3.5, 2
-WARM_UP_SECONDS, FIRST_ROUND_SECONDS = 5, 0.5
+# A round on the hot lock must be longer than the slowest order.
+HOT_ROUNDS, HOT_SECONDS, COLD_ROUNDS, COLD_SECONDS = 3, 3.5, 8, 1
+WARM_UP_SECONDS, FIRST_ROUND_SECONDS = 5, 1
 
 
 @dataclass(frozen=True)
@@ -183,10 +184,10 @@ def measure(setup: Setup) -> str:
             started = {name: servers.start(plan) for name, plan in plans.items()}
             defaults = {name: started[name] for name in (redis, "holdfast")}
             shop.warm_up(started[redis], HOT, setup.seconds(WARM_UP_SECONDS))
-            cold += rows(release, shop.alternate(defaults, COLD, setup.rounds(ROUNDS), setup.seconds(COLD_SECONDS)),
-                         references)
-            hot += rows(release, shop.alternate(started, HOT, setup.rounds(ROUNDS), setup.seconds(HOT_SECONDS)),
-                        references)
+            of_hot = shop.alternate(started, HOT, setup.rounds(HOT_ROUNDS), setup.seconds(HOT_SECONDS))
+            of_cold = shop.alternate(defaults, COLD, setup.rounds(COLD_ROUNDS), setup.seconds(COLD_SECONDS))
+        hot += rows(release, of_hot, references)
+        cold += rows(release, of_cold, references)
 
     head = ["orders per second", "ratio to Redis", "median, ms", "p99, ms", "ratio to Redis"]
     return (table(["one hot lock", *head, "refused attempts per order"], hot) + "\n"
@@ -216,7 +217,7 @@ def main() -> None:
     parser.add_argument("--redisson", default=REDISSON, help=f"its version, such as {OLD_REDISSON}")
     parser.add_argument("--round-trip-ms", type=float, help="between all hosts, with 1 ms for each fsync; needs root")
     parser.add_argument("--seconds", type=float, default=HOT_SECONDS, help="of each round")
-    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    parser.add_argument("--rounds", type=int, default=HOT_ROUNDS)
     arguments = parser.parse_args()
     sales = {text: Sale.parse(text) for text in arguments.load or [""]}
     # Downloads must precede the lab, which has no route to the outside.
