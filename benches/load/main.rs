@@ -3,7 +3,7 @@
 //! ```text
 //! load ADDRESS CLIENTS WORK_MS resp PIPELINE STEP...     a step is the start of the expected reply, then the request
 //! load ADDRESS CLIENTS WORK_MS etcd NAME                 `Lock` and `Unlock` of the lock service
-//! load ADDRESS                                           no load, but the server of `answer.rs`
+//! load ADDRESS [FILE]                                    no load, but the server of `answer.rs`
 //! ```
 //!
 //! `#` in a step or a name stands for a number that differs for each client, and for each cycle of a pipeline. A client
@@ -38,8 +38,8 @@ fn main() -> Result<()> {
 }
 
 async fn start(arguments: &[String]) -> Result<()> {
-    if let [address] = arguments {
-        return answer::serve(address).await;
+    if let [address] | [address, _] = arguments {
+        return answer::serve(address, arguments.get(1).map(String::as_str)).await;
     }
 
     let [address, count, work_ms, protocol, first, steps @ ..] = arguments else {

@@ -37,9 +37,8 @@ PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
 # The page has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
 ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
     "redisson": flash_sale.measure,
-    "one-server": one_server.in_memory,
+    "one-server": one_server.measure,
     "redis-benchmark": redis_benchmark.measure,
-    "fsync": one_server.with_fsync,
     "three-nodes": three_nodes.measure,
     "zones": zones.latency,
     "busy-key": zones.busy_key,
