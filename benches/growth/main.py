@@ -24,6 +24,8 @@ from syntax import Command, Request, declared_commands
 # Between the two sizes, a quadratic time grows ten times as much as a linear one. Caches explain a factor of two.
 GROWTH_MAX = 3
 RATIO_MAX = 2
+# Two starts of a server differ by about this much CPU time.
+NOISE_SECONDS = 0.005
 END = b"end of the pipeline"
 # The value stays in database 1, and each request gets a copy of its own in database 0.
 PREPARE = """redis.call('SELECT', 2) redis.call('FLUSHDB') redis.call('SELECT', 0) redis.call('FLUSHDB')
@@ -39,7 +41,7 @@ class Effort:
     # A pipeline takes about so long, unless it has this many requests.
     seconds: float
     requests_max: int
-    loaded_elements: int
+    loaded_bytes: int
 
 
 @dataclass(frozen=True)
@@ -160,16 +162,29 @@ def replication_seconds(redis: Path, binary: Path, shape: Shape, add: Callable[[
         return cpu_seconds(server)
 
 
+def key_count(redis: Path, shape: Shape, size: int, total_bytes: int) -> int:
+    """So many values of this size take `total_bytes` on Redis."""
+    with start(redis, shape) as server, server.connect(600) as client:
+        create(client, shape, size)
+        client.ask("SELECT", 1)
+        return max(2, total_bytes // int(client.ask("MEMORY", "USAGE", "value")))
+
+
 def time_loads(binary: Path, redis: Path, shape: Shape, effort: Effort) -> dict[str, list[float]]:
-    """The seconds for one key at each size, with its share of the server's start."""
+    """The seconds for one key at each size, without the time that a server needs for hardly any data."""
     ways = {
         "start from `dump.rdb`": partial(restart_seconds, False),
         "start from the journal": partial(restart_seconds, True),
         "`REPLICAOF`": partial(replication_seconds, redis),
     }
-    counts = {size: max(2, effort.loaded_elements // size) for size in (shape.size, 10 * shape.size)}
-    return {name: [load(binary, shape, partial(fill, shape=shape, size=size, count=count)) / count
-                   for size, count in counts.items()] for name, load in ways.items()}
+    counts = {size: key_count(redis, shape, size, effort.loaded_bytes) for size in (shape.size, 10 * shape.size)}
+    times = {}
+    for name, load in ways.items():
+        empty, *filled = (load(binary, shape, partial(fill, shape=shape, size=size, count=count))
+                          for size, count in [(1, 0), *counts.items()])
+        times[name] = [max(seconds - empty, NOISE_SECONDS) / count
+                       for seconds, count in zip(filled, counts.values(), strict=True)]
+    return times
 
 
 def compare(redis: Path, shapes: list[Shape], effort: Effort) -> tuple[list[Case], list[str]]:
@@ -206,7 +221,7 @@ def main() -> int:
         parser.error("the values are: " + "; ".join(shape.name for shape in SHAPES))
 
     folder = subprocess.check_output([ROOT / "redis-tests" / "conda-server", "redis"], text=True).strip()
-    effort = Effort(3, 0.02, 200, 200_000)
+    effort = Effort(3, 0.02, 200, 16 << 20)
     if options.short:
         effort, shapes = Effort(1, 0, 2, 0), list({shape.group: replace(shape, size=2) for shape in shapes}.values())
     cases, unmeasured = compare(Path(folder, "redis-server"), shapes, effort)
