@@ -164,7 +164,7 @@ fn directory_changes_only_to_one_without_a_server() {
     drop(third);
     assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
     let reply = client.ask(&format!("CONFIG SET dir {b}"));
-    assert!(reply.ends_with("the log cannot be moved while appendonly is yes"), "{reply}");
+    assert!(reply.ends_with("the journal cannot be moved while appendonly is yes"), "{reply}");
     assert_eq!(client.ask(&format!("CONFIG SET dir {b} appendonly no")), "+OK");
 }
 

@@ -133,7 +133,7 @@ fn appendfilename(name: &[u8]) -> Result<(), &'static str> {
     } else if name.contains(&b'/') {
         Err("appendfilename can't be a path, just a filename")
     } else if name == b"holdfast" {
-        Err("appendfilename can't be holdfast, because the log has files with this name")
+        Err("appendfilename can't be holdfast, because the journal has files with this name")
     } else {
         Ok(())
     }

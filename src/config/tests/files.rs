@@ -220,7 +220,7 @@ fn error_names_an_invalid_line_and_the_reason() {
         ("unixsocketperm 1777", "argument must be between 0 and 777 inclusive"),
         ("dir /nonexistent", "No such file or directory"),
         ("dir /dev/null", "Not a directory"),
-        ("appendfilename holdfast", "appendfilename can't be holdfast, because the log has files with this name"),
+        ("appendfilename holdfast", "appendfilename can't be holdfast, because the journal has files with this name"),
         ("dbfilename a/b", "dbfilename can't be a path, just a filename"),
         ("appenddirname \"\"", "appenddirname can't be empty"),
         ("replicaof a b", "Invalid master port"),

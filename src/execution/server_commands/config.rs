@@ -199,7 +199,7 @@ fn lock_directories(
         return Ok(None);
     };
     if name == "dir" && engine.config().appendonly && config.appendonly {
-        return Err(ConfigError::not_applied(name, "the log cannot be moved while appendonly is yes"));
+        return Err(ConfigError::not_applied(name, "the journal cannot be moved while appendonly is yes"));
     }
     engine
         .lock_directories(config)

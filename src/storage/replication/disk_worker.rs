@@ -77,7 +77,7 @@ impl DiskWorker {
                 self.outcomes.push(Outcome::HardStateSaved(hard_state));
             }
             Job::Publish { snapshot, last, members } => match snapshot.publish_in_cluster(last, members) {
-                Err(error) if is_full(&error) => tracing::warn!("Cannot compact the log: {error}"),
+                Err(error) if is_full(&error) => tracing::warn!("Cannot compact the journal: {error}"),
                 published => self.outcomes.push(Outcome::Published(published?)),
             },
             Job::Discard(snapshot) => drop(snapshot),

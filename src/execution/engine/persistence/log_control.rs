@@ -65,7 +65,7 @@ impl ServerContext<'_> {
             out.status("OK");
             return Ok(Flow::Next);
         }
-        let wait = self.wait_for_reply(Reply::Error("ERR The log is still being started".to_owned()));
+        let wait = self.wait_for_reply(Reply::Error("ERR The journal is still being started".to_owned()));
         if let Some(start) = &mut self.engine.local.persistence.log_start {
             start.clients.push(wait);
         }
@@ -145,7 +145,9 @@ impl Engine {
     /// Stops the log, or cancels its start. All entries for which the disk had space are on it then.
     pub(crate) fn stop_log(&mut self) {
         self.extend_delayed_leases();
-        self.end_log_start(&Reply::Error("ERR appendonly was set to no while the log was being started".to_owned()));
+        self.end_log_start(&Reply::Error(
+            "ERR appendonly was set to no while the journal was being started".to_owned(),
+        ));
         self.drop_log(None);
         self.local.persistence.log_is_deleted = false;
         self.serve_disk_waits();
@@ -229,11 +231,14 @@ impl Engine {
     /// all writes instead: clients expect that their locks are on disk.
     fn fail_log_start(&mut self, error: &str) {
         if self.local.persistence.log_is_deleted {
-            tracing::warn!(limited = true, "The deleted log cannot be replaced, so all writes are refused: {error}");
+            tracing::warn!(
+                limited = true,
+                "The deleted journal cannot be replaced, so all writes are refused: {error}"
+            );
             self.drop_log(Some(error.to_owned()));
             return self.end_log_start(&Reply::Error("ERR Unable to turn on AOF. Check server logs.".to_owned()));
         }
-        tracing::warn!("The log cannot be started, so appendonly is no again: {error}");
+        tracing::warn!("The journal cannot be started, so appendonly is no again: {error}");
         self.drop_log(None);
         let mut config = self.config().clone();
         config.set(&[(b"appendonly", b"no")], false).expect("a value of the setting");

@@ -166,7 +166,7 @@ impl Persistence {
     #[inline]
     pub(super) fn check_growth(&self, config: &Config) -> Result<(), CommandError> {
         if self.log_is_deleted {
-            return Err(CommandError::Text("MISCONF The log was deleted, and the new one is not complete yet"));
+            return Err(CommandError::Text("MISCONF The journal was deleted, and the new one is not complete yet"));
         }
         self.saves.check_writes(config)
     }

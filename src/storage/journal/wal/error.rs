@@ -47,7 +47,7 @@ pub(crate) enum WalError {
         file: String,
     },
     /// This server must not use the log.
-    #[error("The log {0}")]
+    #[error("The journal {0}")]
     Membership(&'static str),
 }
 

@@ -98,7 +98,7 @@ impl Parts {
             return Ok(());
         }
         let text = "was deleted, replaced or moved while the server ran, so later changes may be missing".to_owned();
-        Err(WalError::Missing { file: "A file of the log".to_owned(), text })
+        Err(WalError::Missing { file: "A file of the journal".to_owned(), text })
     }
 
     /// Takes the files that do not count out of `files`, and names them in `files.parts`.

@@ -58,7 +58,7 @@ impl Wal {
     /// Starts the thread that runs the `writer` of this log.
     pub(crate) fn with_thread(mut self, writer: Writer) -> Result<Self, WalError> {
         let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || writer.run());
-        self.threads.push(thread.map_err(WalError::io("the log's thread"))?);
+        self.threads.push(thread.map_err(WalError::io("the journal's thread"))?);
         Ok(self)
     }
 

@@ -252,7 +252,7 @@ impl WalShared {
 
     /// Ends the log: no record is committed any more.
     pub(super) fn fail(&self, error: &io::Error) {
-        log_warning(&format!("The log failed, and the server must end: {error}"));
+        log_warning(&format!("The journal failed, and the server must end: {error}"));
         *self.failure.lock() = Some(error.to_string());
         self.refuse_writes(error.to_string(), 0);
         self.has_failed.store(true, Ordering::Release);

@@ -113,7 +113,7 @@ impl Handovers {
         if let Some(handover) = &self.expected
             && handover.entry < *current_entries(journal).start()
         {
-            self.drop_expected("it does not fit the log of this node");
+            self.drop_expected("it does not fit the journal of this node");
         }
     }
 
@@ -123,7 +123,7 @@ impl Handovers {
         if handover.term + 1 != term {
             self.drop_expected("another election came between");
         } else if !current_entries(journal).contains(&handover.entry) {
-            self.drop_expected("it does not fit the log of this node");
+            self.drop_expected("it does not fit the journal of this node");
         }
         self.expected.take()
     }

@@ -38,7 +38,7 @@ impl WalShared {
             drop(queue);
 
             log_warning(&format!(
-                "The log takes no new data: {text}. Locks can still be released and renewed while the journal's \
+                "The journal takes no new data: {text}. Locks can still be released and renewed while the journal's \
                  reserve of {left} bytes lasts. If the disk is full, it needs up to {} MB more",
                 (self.space.segment_bytes / 4 * 3) >> 20
             ));
@@ -62,7 +62,7 @@ impl WalShared {
     pub(super) fn admit_writes(&self) {
         self.space.refuses_writes.store(false, Ordering::Release);
         if self.space.refusal.lock().take().is_some() {
-            log_warning("The log takes all writes again");
+            log_warning("The journal takes all writes again");
         }
     }
 
