@@ -57,6 +57,7 @@ REDIRECTS = {
     "reference/direct-clients.html": "guides/redis-clients.html#without-an-agent",
     "reference/queue.html": "repository/clients/index.html#waiting-with-queue",
     "reference/spring-starter.html": "guides/spring.html",
+    "operating/command-line.html": "operating/install.html#command-line",
     "operating/overlaps.html": "operating/inspect-locks.html#when-a-lock-had-two-holders",
     "operating/stuck-locks.html": "operating/inspect-locks.html",
     "reference/errors.html": "operating/troubleshooting.html#error-replies",
@@ -71,7 +72,7 @@ REDIRECTS = {
     "operating/platforms.html": "operating/install.html#platforms",
     "operating/shared-server.html": "operating/sizing.html#a-shared-cache",
     "reference/cluster.html": "operating/cluster.html#management-commands",
-    "reference/subcommands.html": "operating/command-line.html",
+    "reference/subcommands.html": "operating/install.html#command-line",
 }
 # The script keeps the anchor of the old link, because the sections have kept their headings.
 REDIRECT_PAGE = """<!doctype html>

@@ -36,7 +36,8 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   --requirepass-file PATH, --masterauth-file PATH, ...
                     read a secret from a file, so that it does not appear on the command line
   -                 read the config file from standard input
-  --check-config    check the configuration and the ACL file, print all errors, and exit without changing anything
+  --check-config    check the configuration and the ACL file, print all errors and the options that have no effect,
+                    and exit without changing anything
   --repair          start even if the journal is damaged. All data after the damage is lost: the damaged file is
                     truncated, and later files get the suffix .lost. Back up the data directory first
   --restore-users   regain access to a cluster in which no user may run ACL: replace the users of all nodes with those
@@ -76,6 +77,9 @@ Common options (docs/reference/options.md in the manual lists all):
 
 You can also set each option with an environment variable, such as HOLDFAST_HTTP_PORT or HOLDFAST_REQUIREPASS_FILE.
 Environment variables override the config file, and the command line overrides both.
+
+If the current directory has a file with the name of a subcommand, that word alone starts a server with this config
+file. To run the subcommand instead, add any option, such as --url.
 
 Examples:
   holdfast

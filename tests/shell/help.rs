@@ -19,6 +19,14 @@ fn short_flag_is_help_only_when_it_stands_alone() {
 }
 
 #[test]
+fn help_of_each_subcommand_has_its_exit_codes() {
+    for name in ["lock", "locks", "unlock", "status", "members", "failover", "backup", "audit", "migrate", "agent"] {
+        let help = run(&mut client(free_port(), &format!("help {name}"))).output;
+        assert!(help.to_lowercase().contains("exit code") && help.contains("  64 "), "{name}: {help}");
+    }
+}
+
+#[test]
 fn mistyped_subcommand_gets_a_suggestion() {
     let port = free_port();
     for (words, name) in

@@ -51,7 +51,8 @@ pub(super) struct AgentArguments {
     /// lock that is a subscription, such as portalocker's RedisLock: it can get two holders
     #[arg(long, env = "HOLDFAST_AGENT_RESTORE_SUBSCRIPTIONS", value_parser = BoolishValueParser::new())]
     restore_subscriptions: bool,
-    /// After SIGTERM, keep serving for up to this long, until all clients have disconnected
+    /// After SIGTERM, keep serving for up to this long, until all clients have disconnected. A second signal ends the
+    /// wait
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_WAIT_FOR_CLIENTS", value_parser = seconds)]
     #[arg(default_value = "0")]
     wait_for_clients: Duration,

@@ -1,5 +1,6 @@
 //! The command lines of the subcommands.
 
+use super::help;
 use super::outcome::Exit;
 use crate::base::limits::{LOCKS_COUNT_MAX, STATS_MINUTES_MAX};
 use crate::base::number::parse_duration_ms;
@@ -8,53 +9,26 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const EXIT_CODES: &str = "\
-TIME is a number of seconds, or a number with a unit: 500ms, 30s, 5m, 2h, 1d.
-COMMAND gets the environment variables HOLDFAST_KEY, HOLDFAST_OWNER and HOLDFAST_TOKEN (the fencing token).
-
-The exit code is that of COMMAND, or 128 + the number of the signal that killed it, or one of these:
-  64  invalid arguments         76   the lock was lost, even if COMMAND returned 0
-  69  no server is available    77   wrong password, or permission denied
-  75  the lock is busy          126  COMMAND cannot be run (127: it was not found)
-
-Example:
-  holdfast lock -n nightly-backup -- ./backup.sh --full";
-
-const STATUS_CODES: &str = "\
-Exit codes:
-  0  healthy                                64  invalid arguments
-  1  degraded: a node is down or lagging    69  no server is reachable
-  2  no leader                              77  wrong password, or no permission to run INFO";
-
-const OPERATOR_CODES: &str = "\
-Exit codes:
-  0   success
-  1   the lock or node does not exist, or the request was refused
-  64  invalid arguments, or the URLs belong to different clusters
-  69  no server is reachable, or the cluster has no leader
-  74  the backup cannot be written, or is damaged
-  77  wrong password, or permission denied";
-
 #[derive(Debug, Parser)]
 #[command(name = "holdfast")]
 pub(super) enum Subcommand {
     /// Run a command while holding a lock, and stop the command if the lock is lost
-    #[command(after_help = EXIT_CODES)]
+    #[command(after_help = help::LOCK)]
     Lock(LockArguments),
     /// List locks, or show the holders, waiters and history of one lock
-    #[command(after_help = OPERATOR_CODES)]
+    #[command(after_help = help::with_exit_codes(help::LOCKS))]
     Locks(LocksArguments),
     /// Revoke a stuck lock or release it by force, after showing its holder and asking for confirmation
-    #[command(after_help = OPERATOR_CODES)]
+    #[command(after_help = help::with_exit_codes(help::UNLOCK))]
     Unlock(UnlockArguments),
     /// List, add or remove the nodes of a cluster
-    #[command(after_help = OPERATOR_CODES)]
+    #[command(after_help = help::with_exit_codes(help::MEMBERS))]
     Members(MembersArguments),
     /// Hand over the leadership to another node (a planned failover)
-    #[command(after_help = OPERATOR_CODES)]
+    #[command(after_help = help::with_exit_codes(help::FAILOVER))]
     Failover(FailoverArguments),
     /// Download a backup of all data to a file, and verify it
-    #[command(after_help = OPERATOR_CODES)]
+    #[command(after_help = help::with_exit_codes(help::BACKUP))]
     Backup(BackupArguments),
     /// Find unsafe locks in the traffic of a Redis, Valkey or holdfast server, without changing anything
     #[command(after_help = super::audit::HELP)]
@@ -63,9 +37,10 @@ pub(super) enum Subcommand {
     #[command(after_help = super::migrate::HELP)]
     Migrate(super::migrate::MigrateArguments),
     /// Print a shell completion script
+    #[command(after_help = help::COMPLETIONS)]
     Completions { shell: clap_complete::Shell },
     /// Show the health of a cluster, with the role, version and lag of each node. Works without a leader
-    #[command(after_help = STATUS_CODES)]
+    #[command(after_help = help::STATUS)]
     Status(StatusArguments),
     /// Run a local proxy that keeps connections open through a failover, without running any request twice
     #[command(after_help = super::agent::HELP)]
@@ -123,7 +98,7 @@ pub(super) struct LockArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct LocksArguments {
-    /// Show only this lock
+    /// Show the holders, the queue and the last ten holds of this lock. The URL selects the database
     #[arg(value_name = "KEY", conflicts_with_all = ["pattern", "with_nx", "all"])]
     pub(super) lock: Option<OsString>,
     /// Show only locks whose owner matches this pattern, such as 'web-1:*'
@@ -301,14 +276,15 @@ pub(super) enum Order {
 #[command(next_help_heading = "Connection")]
 pub(super) struct Servers {
     #[arg(help = "The server: redis://[USER@]HOST[:PORT][/DB], rediss://... for TLS, or unix://PATH. For a cluster, \
-        repeat it for each node")]
+        list the nodes with commas, as in redis://a,b,c. A database other than 0 needs the permission +select")]
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
     #[arg(default_value = "redis://127.0.0.1:6379", global = true)]
     pub(super) urls: Vec<String>,
-    /// Read the password from this file [default: the environment variable REDISCLI_AUTH]
+    /// Read the password from this file, unless the URL has one [default: the value of REDISCLI_AUTH, or else the file
+    /// that HOLDFAST_REQUIREPASS_FILE names]
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) password_file: Option<PathBuf>,
-    /// The certificate authority (CA) file for verifying the server [default: the system's CA certificates]
+    /// The certificate authority (CA) file for verifying the server [default: SSL_CERT_FILE, or the system's CAs]
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) cacert: Option<PathBuf>,
     /// The client certificate, for mutual TLS

@@ -23,6 +23,7 @@ mod connection;
 mod console;
 mod entry;
 mod frames;
+mod help;
 mod identity;
 mod invocation;
 mod lock;

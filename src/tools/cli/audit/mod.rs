@@ -46,12 +46,33 @@ use std::time::Duration;
 use traffic::Traffic;
 
 pub(super) const HELP: &str = "\
-The audit only reads, and needs only the ACL permission +monitor. MONITOR slows the server while the audit runs.
+The audit only reads, but MONITOR slows the server while it runs. A capture can be in UTF-8, or in UTF-16 with a byte
+order mark. A last line without a line break is skipped, because it may be cut off.
+
+These findings can be certain: overlap, outlived-lease, no-ttl, two-step (SETNX and then EXPIRE), plain-del and
+get-then-del (a release without an atomic owner check), and blind-renewal. These are only likely: never-released
+(clients kept asking for 30 seconds, or half of a shorter audit), del-after-failure, constant-owner, and near-lease (the
+work took 75% of a lease that is never renewed). HOLDS counts an attempt only once a release, a renewal or a script has
+shown that the key can be acquired. If the audit cannot keep up, it disconnects and reports what it has seen.
+
+ACL permissions: +monitor. For warnings about eviction and replicas, also +info.
+
+Fields of --json:
+  summary, certain, likely            the last line of the report, and the numbers of findings
+  commands, skipped-lines, period-ms  how much was read, and the time from the first command to the last
+  locks             for each name: name, its certainty as a lock, recognised (it has the format of a lock, or most holds
+                    are released), holds, releases, refusals, the shortest lease-ms, longest-hold-ms and findings
+  findings          of a lock: id, certainty, count, problem, remedy, the corrected command, and an example with key,
+                    db, client, at (Unix milliseconds) and detail
+  notes             sentences that say what to do next
+  missing-commands  each command that holdfast lacks, and its calls
+  warnings          a text and an id: eviction, replicas, one-shard, no-info or too-many-keys. After an early end also
+                    interrupted, disconnected or fell-behind
 
 Exit codes:
-  0   no certain finding      69  no server is reachable, it lacks MONITOR, or the audit was cut off
-  1   a certain finding       74  the capture cannot be read, or has no command
-  64  invalid arguments       77  wrong password, or permission denied
+  0   no certain finding                69  no server is reachable, it lacks MONITOR, or the audit was cut off
+  1   a certain finding                 74  the capture cannot be read, or has no command
+  64  invalid arguments, or a replica   77  wrong password, or permission denied
 After a signal such as Ctrl-C, the code is 128 + its number. A certain finding gives 1 even if the audit ended early.
 
 Example:
