@@ -1,7 +1,7 @@
 //! The links of the manual and of the README files.
 
 use crate::Rule;
-use crate::source::{File, Tree};
+use crate::source::{File, Tree, line_of};
 
 const INDEX: &str = "docs/README.md";
 
@@ -22,6 +22,20 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     },
     Rule {
+        name: "A page of the manual that a file names exists",
+        why: "messages, alerts and comments name pages by their path, and pages move",
+        check: missing_pages,
+        bad: &[
+            &[("src/a.rs", "//! See `docs/guides/a.md`."), ("docs/a.md", "")],
+            &[("redis-tests/a.sh", "cat $root/docs/a.md")],
+            &[("src/a.rs", "// See docs/a.md.")],
+        ],
+        good: &[
+            &[("src/a.rs", "// See docs/guides/a.md."), ("docs/guides/a.md", "")],
+            &[("README.md", "https://x.org/docs/a.md, docs/*.md, docs/guides")],
+        ],
+    },
+    Rule {
         name: "docs/README.md lists each page of the manual",
         why: "it is the only list of the pages, and the site takes its navigation from it",
         check: unlisted_pages,
@@ -39,6 +53,23 @@ fn broken_links(tree: &Tree) -> Vec<String> {
             let has_heading = |text: &str| heading.is_empty() || text.lines().any(|line| anchor(line) == heading);
             if !tree.file(&path).is_some_and(|file| has_heading(&file.text)) {
                 violations.push(format!("{}: {link}", guide.path));
+            }
+        }
+    }
+    violations
+}
+
+fn missing_pages(tree: &Tree) -> Vec<String> {
+    let is_in_path = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
+    let mut violations = Vec::new();
+    // The samples of the rules name pages that do not exist.
+    for file in tree.files.iter().filter(|file| !file.path.starts_with("tests/tidy/")) {
+        for (at, _) in file.text.match_indices("docs/") {
+            let (before, rest) = file.text.split_at(at);
+            let is_url = before.rsplit(char::is_whitespace).next().is_some_and(|word| word.contains("://"));
+            let path = rest.split(|letter| !is_in_path(letter)).next().unwrap_or(rest).trim_end_matches('.');
+            if path.ends_with(".md") && !is_url && tree.file(path).is_none() {
+                violations.push(format!("{}:{}: {path}", file.path, line_of(&file.text, at)));
             }
         }
     }
