@@ -10,10 +10,9 @@ use page::{Page, code_list};
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\
-If you set the [option](options.md#network) `http-port`, holdfast serves these metrics for Prometheus at `/metrics`, in
-[two text formats](http.md#format-of-the-metrics). A histogram consists of the series `_bucket`, `_sum` and `_count`.
-Each node reports its own view of the cluster, and the label `peer` is the client address of another member. A single
-server counts as one voter without peers.";
+holdfast serves these metrics for Prometheus at `/metrics` on its [HTTP port](http.md). Each node reports its own view
+of the cluster, and the label `peer` is the client address of another member. A single server counts as one voter
+without peers.";
 
 #[test]
 fn page_of_metrics_is_current() {

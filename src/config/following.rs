@@ -9,25 +9,22 @@ use super::table::{SettingSpec, one_of, text, yes_no};
 
 pub(super) const SOURCE: &[SettingSpec] = &[
     text("source-user", "").effect(|s, v| s.source_user = v.text().to_vec()).about(
-        "The user name for logging in to the source, the Redis server given to `REPLICAOF`; by default `default`. It \
-         needs permission to run `PSYNC`, `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",
+        "The user on the source, the Redis server given to `REPLICAOF`. It must be allowed `PSYNC`, `REPLCONF`, \
+         `TIME` and `CLUSTER INFO`.",
     ),
-    text("source-password", "").sensitive().effect(|s, v| s.source_password = v.text().to_vec()).about(
-        "The password of `source-user`. `masterauth` is never sent to the source. Each node of a cluster needs these \
-         three options in its own files, because `CONFIG SET` changes only the leader. Only in holdfast.",
-    ),
+    text("source-password", "")
+        .sensitive()
+        .effect(|s, v| s.source_password = v.text().to_vec())
+        .about("The password of `source-user`. Each node needs these options in its own files."),
     one_of("source-tls", "no", &["no", "yes", "any-name"])
         .effect(|s, v| s.source_tls = SourceTls::of(v.choice()))
         .about(
-            "`yes`: the connection to the source uses TLS, and its certificate must have the host of `REPLICAOF`; \
-         `any-name`: it may have any name, as in Redis. It is verified with the certificate authorities (CAs) in \
-         `tls-ca-cert-file` and `tls-ca-cert-dir`. If neither is set, `yes` uses the system's CAs. The server presents \
-         `tls-cert-file` if it has one. Only in holdfast.",
+            "Whether the connection to the source uses TLS, with the certificate and the CAs of the `tls-` options. \
+             Without CAs, `yes` trusts those of the system. `any-name` does not check the host name, as in Redis.",
         ),
-    yes_no("tls-replication", "no").effect(|s, v| s.tls_replication = v.bool()).about(
-        "Replication must use TLS. It turns `source-tls no` into `any-name`, and a node of a cluster then needs \
-         `tls-cluster yes`.",
-    ),
+    yes_no("tls-replication", "no")
+        .effect(|s, v| s.tls_replication = v.bool())
+        .about("Turns `source-tls no` into `any-name`. A node of a cluster then needs `tls-cluster yes`."),
 ];
 
 impl SourceTls {

@@ -32,7 +32,7 @@ pub(super) struct SettingSpec {
     pub(super) level: u16,
     /// The value names a file. CONFIG SET reads the file again even if the name is the same.
     pub(super) names_file: bool,
-    /// The description for users, in Markdown. Each setting with an effect has one.
+    /// The description for users, in Markdown. Empty if the setting works as in Redis, or has no effect.
     pub(super) about: &'static str,
 }
 

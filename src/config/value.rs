@@ -71,7 +71,7 @@ pub(super) enum Kind {
     Watchdog,
 }
 
-pub(super) const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
+const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
 
 impl Kind {
     /// Whether a value may be several words.

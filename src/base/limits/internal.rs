@@ -1,12 +1,9 @@
-//! What the page of limits omits: safeguards against extreme input, tuning values, and details that follow Redis.
+//! What the page of limits omits: safeguards against extreme input, timeouts, tuning values, and details of Redis.
 //!
 //! Each comment says what is limited, what happens at the limit, and why. Some limits are smaller in unit tests, so
 //! that a test reaches them with little memory.
 
-use super::{
-    FAILOVER_TIMEOUT_MAX, INLINE_REQUEST_BYTES_MAX, KB, LOG_QUEUE_BYTES_MAX, LOGIN_ARGUMENT_BYTES_MAX, MB,
-    NAME_BYTES_MAX, STRING_BYTES_MAX,
-};
+use super::{INLINE_REQUEST_BYTES_MAX, KB, LOGIN_ARGUMENT_BYTES_MAX, MB, NAME_BYTES_MAX, STRING_BYTES_MAX};
 use std::time::Duration;
 
 // Any command
@@ -20,6 +17,20 @@ pub(crate) const EVENTS_PER_COMMAND_MAX: usize = 1000;
 
 // Locks
 
+/// An owner keeps its place in the queue for this time after its last `LOCK` has ended, so that it can send the next
+/// one. Later it starts at the end.
+pub(crate) const LOCK_PLACE_KEPT_MS: i64 = 1000;
+/// An owner that waits with `QUEUE` has this time to repeat its request when its turn comes. Then all places of its
+/// channel are suspended, so that a process that hangs delays the others only once.
+pub(crate) const LOCK_TURN_MS: i64 = 1000;
+/// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A younger one
+/// is lost in a crash.
+pub(crate) const LOCK_PLACE_DURABLE_MS: i64 = 1000;
+/// The search for deadlocks ignores a younger wait, so that requests pay nothing for it.
+pub(crate) const DEADLOCK_WAIT_MS_MIN: i64 = 1000;
+/// The keys of all long waits, plus these locks and their holders. With more, the search for deadlocks logs a warning
+/// and decides nothing, because it would delay other clients.
+pub(crate) const DEADLOCK_STEPS_MAX: usize = 100_000;
 /// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then others
 /// may take it, because these owners may be gone.
 pub(crate) const LOCK_PLACE_AWAITED_MS: i64 = 2000;
@@ -39,6 +50,37 @@ pub(crate) const RESTORED_TOKEN_MAX: u64 = 1 << 62;
 
 // Observation of locks
 
+/// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name of a
+/// disconnected client in `LOCKS`. The rest is cut, so that logs and metrics stay small.
+pub(crate) const SHOWN_NAME_BYTES_MAX: usize = 256;
+/// The memory of a collection that `LOCKS` shows because of its name. A larger one counts as data.
+pub(crate) const NAMED_LOCK_BYTES_MAX: usize = 8 * KB;
+/// The holders of one lock, and the waiters of one fair lock, that `LOCKS` reads. It does not count the others, because
+/// any client can store a million fields that look like a lock.
+pub(crate) const LOCK_OWNERS_MAX: usize = 1000;
+/// The owners that failed to take a lock, and the disconnected clients, that `LOCKS` remembers. It does not show
+/// further waiters, and forgets the oldest clients, because they count for `maxmemory`.
+pub(crate) const REMEMBERED_CLIENTS_MAX: usize = 10_000;
+/// The holds whose clients a leader passes on in a planned failover, apart from session locks. Those with waiters come
+/// first. The clients of the others are unknown until their next renewal. The number is limited because all requests
+/// wait during the failover.
+pub(crate) const HANDED_HOLDS_MAX: usize = 25_000;
+/// The number of unresolved and of refused deadlocks that `LOCKS DEADLOCKS` keeps. It omits the others, so that its
+/// memory is bounded.
+pub(crate) const DEADLOCKS_MAX: usize = 100;
+/// A hold from before a failover that expires within this time after it causes no report of an overlap, because the
+/// failover may have delayed its release.
+pub(crate) const FAILOVER_DELAY_MS_MAX: i64 = 5000;
+/// The expired holds of locks that are remembered in case their holders return, and separately those of keys that may
+/// be locks. An overlap with an older hold is not reported.
+pub(crate) const LOST_HOLDS_MAX: usize = 4000;
+/// The time series of `holdfast_slow_lock_seconds`. Further holds and waits are omitted, because Prometheus stores each
+/// series.
+pub(crate) const SLOW_LOCK_SERIES_MAX: usize = 60;
+/// A name, and a key, in `LOCKS STATS`. The rest of a name becomes `*`, and a key is cut.
+pub(crate) const STATS_NAME_BYTES_MAX: usize = 128;
+/// The minutes that `LOCKS STATS` keeps. It forgets older ones, so that its memory is bounded.
+pub(crate) const STATS_MINUTES_MAX: i64 = 60;
 /// `LOCKS DEADLOCKS` lists a deadlock for this time after a request got the error. Later it is only in the log.
 pub(crate) const REFUSED_DEADLOCK_KEPT_MS: i64 = 60_000;
 /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
@@ -74,6 +116,13 @@ pub(crate) const HISTORY_NAME_BYTES_MAX: usize = 512 * KB;
 /// A hold of this length is long for `LOCKS HISTORY`, so that shorter ones do not replace it there.
 pub(crate) const LONG_HOLD_MS_MIN: i64 = 1000;
 
+// Spare connections
+
+/// The connections beyond `maxclients` for `holdfast status`, `locks`, `unlock` and `failover`.
+pub(crate) const SPARE_CONNECTIONS_MAX: usize = 8;
+/// The time in which such a connection must send its first request. Any other gets the error of `maxclients`.
+pub(crate) const SPARE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
 // Before the login
 
 /// The log lines of each kind in a minute that anyone on the network can cause. The rest is omitted, so that they
@@ -100,6 +149,11 @@ pub(crate) const DEFERRED_DENIALS_MAX: usize = 1000;
 
 // TLS
 
+/// The handshake of a client. A slower client is disconnected, because it counts for `maxclients`.
+pub(crate) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The intermediate certificates of a peer. The server ignores further ones, and uses only the first for each subject,
+/// because it checks signatures on all paths through them while other clients wait.
+pub(crate) const TLS_INTERMEDIATES_MAX: usize = 4;
 /// The remaining validity of the server's certificate, in days. With less, the log, the dashboard and `holdfast status`
 /// warn, so that there is time to replace it.
 pub(crate) const TLS_VALID_DAYS_MIN: i64 = 14;
@@ -110,6 +164,15 @@ pub(crate) const TLS_FILE_BYTES_MAX: u64 = 16 * MB as u64;
 
 // Requests and replies
 
+/// A client with more unread replies must read some before its next request runs, so that a pipeline cannot fill the
+/// memory. Meanwhile it can send up to half of `client-query-buffer-limit`.
+pub(crate) const UNREAD_REPLY_BYTES_MAX: usize = 64 * MB;
+/// The result of `SORT .. STORE`. A larger one gets an error, because `GET` can copy a large value once for each
+/// element.
+pub(crate) const SORT_STORE_BYTES_MAX: usize = if cfg!(test) { MB } else { 2 * STRING_BYTES_MAX };
+/// `MIGRATE` ends with an error after this time, even if its timeout is longer, because clients cannot renew their
+/// locks meanwhile.
+pub(crate) const MIGRATE_MS_MAX: u64 = 2000;
 /// The arguments of one request, as in Redis. The client gets a protocol error and is disconnected.
 pub(crate) const ARGUMENTS_MAX: usize = i32::MAX as usize;
 /// The fields and values of one entry of a stream. A larger one gets an error, as in Redis, because `dump.rdb` could
@@ -134,6 +197,16 @@ pub(crate) const BUSY_REQUEST_BYTES_MAX: usize = 512 * KB;
 
 // Messages and client-side caching
 
+/// The unread output of a client that gets a message, unless `client-output-buffer-limit` sets a hard limit. The client
+/// is disconnected, because messages arrive whether or not it reads.
+pub(crate) const UNREAD_MESSAGE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
+/// The names of tracked keys, unless `tracking-table-max-keys` is 0: above it, the server invalidates keys. Also the
+/// keys that one script, transaction or pipeline changes under the prefixes of `BCAST` (about two million): above it,
+/// all clients in this mode get the message that all keys are invalid.
+pub(crate) const TRACKING_BYTES_MAX: usize = if cfg!(test) { MB } else { COPIED_BYTES_MAX };
+/// The unread output of all clients of `SYNC` together, without images in files. Above it, new ones and those that lag
+/// are disconnected.
+pub(crate) const SYNC_UNREAD_BYTES_MAX: usize = if cfg!(test) { MB } else { STRING_BYTES_MAX };
 /// The messages of one command, script or transaction for all receivers together, because each receiver gets a copy.
 /// Above it, `EXCESS_MESSAGE_BYTES_MAX` applies.
 pub(crate) const COMMAND_MESSAGE_BYTES_MAX: usize = STRING_BYTES_MAX;
@@ -149,6 +222,15 @@ pub(crate) const SYNC_COMMAND_BYTES_MAX: usize = if cfg!(test) { MB } else { COP
 
 // Scripts
 
+/// The scripts of `SCRIPT LOAD` that a new leader knows. Older ones give `NOSCRIPT` there.
+pub(crate) const LOADED_SCRIPTS_MAX: usize = 10_000;
+/// The texts of each of these two kinds in a cluster, or a sixteenth of `maxmemory` if that is less. A new leader does
+/// not know older scripts. They must leave most memory to the keys, because a restart keeps them.
+pub(crate) const STORED_SCRIPT_BYTES_MAX: usize = 64 * MB;
+/// The compilation of a script of 16 KB or more. It fails after this time, because all clients wait.
+pub(crate) const COMPILE_TIMEOUT_US: i64 = 1_000_000;
+/// A message of `redis.log`. The rest is cut, so that one call cannot flood the log.
+pub(crate) const SCRIPT_LOG_BYTES_MAX: usize = 16 * KB;
 /// A small `maxmemory` does not lower `STORED_SCRIPT_BYTES_MAX` below this, so that the scripts of locks fit.
 pub(crate) const STORED_SCRIPT_BYTES_MIN: usize = MB;
 /// The text of a script. A longer one gets an error, because Lua counts lines and the `=` of a long bracket in 31 bits,
@@ -170,6 +252,23 @@ pub(crate) const LUA_PAUSE_PERCENT_MIN: i32 = 120;
 
 // Above maxmemory and on a full disk
 
+/// The step between the levels of memory pressure: `tight` begins at `maxmemory`, and `critical` and `exhausted` each
+/// this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must not fill the memory of
+/// the machine. In a container, the step is at most a third of the room between `maxmemory` and the memory limit.
+pub(crate) const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
+/// The headroom of one script or transaction in memory: what it may take from the level `critical` on, also for its
+/// journal entry and its messages. Its further writes get `OOM`. In a container, it is an eighth of the step between
+/// the levels.
+pub(crate) const SCRIPT_MEMORY_BYTES_MAX: u64 = MEMORY_LEVEL_BYTES / 8;
+/// By how much scripts and transactions may grow the data above `maxmemory`. All that do so share it equally. One that
+/// has used its share is refused before its first change.
+pub(crate) const SCRIPT_GROWTH_BYTES: usize = MB;
+/// The usual renewal or release, also as a transaction. A longer request cannot use the last part of the disk reserve.
+pub(crate) const SMALL_WRITE_BYTES: usize = 4 * KB;
+/// By how much one script or transaction may grow the data on a full disk. Beyond that, it may still renew and release
+/// with this many bytes of requests. It is also the amount of data that all scripts may add on a full disk. The journal
+/// keeps a margin of twice this size.
+pub(crate) const ALLOWANCE_BYTES: usize = 256 * KB;
 /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it reaches
 /// the limit, the server uses that value instead, but at least a quarter of the limit.
 pub(crate) const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
@@ -194,6 +293,15 @@ pub(crate) const KEPT_BYTES_MAX: usize = 16 * KB;
 
 // Journal
 
+/// The changes of one command, script or transaction. Further writes get an error, because the journal stores lengths
+/// in 32 bits.
+pub(crate) const ENTRY_BYTES_MAX: usize = 2048 * MB;
+/// The changes that wait for the disk. Above it, writes that add data are refused, so that a slow disk cannot fill the
+/// memory.
+pub(crate) const JOURNAL_QUEUE_BYTES_MAX: usize = if cfg!(test) { 8 * MB } else { 256 * MB };
+/// The size of a cluster node's journal, unless its snapshot is larger. Above it, the node compacts the journal
+/// regardless of its options, because it rereads the journal whenever it loses the leadership.
+pub(crate) const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
 /// The changes that a follower has received but not applied, or 1/32 of `maxmemory` if that is less. Above it, the
 /// follower takes no more, because it can be slower than its leader for any length of time.
 pub(crate) const UNAPPLIED_BYTES_MAX: usize = 256 * MB;
@@ -203,6 +311,15 @@ pub(crate) const UNAPPLIED_BYTES_MIN: usize = 8 * MB;
 
 // Cluster
 
+/// `FAILOVER` without `TIMEOUT` waits this long for a slow script, or for a node that has all entries. Then it fails,
+/// and the old leader continues.
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The option `TIMEOUT` of `FAILOVER`. A greater one gets an error, because the node that has passed the command to the
+/// leader waits for a limited time.
+pub(crate) const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// Adding or removing a member (`holdfast members`, which sends `CLUSTER MEET` and `CLUSTER FORGET`) fails if a quorum
+/// has not stored the change within this time.
+pub(crate) const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lowest `cluster-election-timeout`. With less, a busy machine would cause elections.
 pub(crate) const ELECTION_TIMEOUT_MS_MIN: i64 = 200;
 /// The highest `cluster-election-timeout`. With more, a planned failover that fails would delay requests for too long.
@@ -234,6 +351,23 @@ pub(crate) const SENTINEL_SUBSCRIPTIONS_MAX: usize = 100;
 
 // holdfast agent
 
+/// The receipts (replies that the agent has not confirmed yet) that the servers keep for one connection. If a failure
+/// loses more, and one of these requests or a later one has written, the agent closes the connection.
+pub(crate) const RECEIPT_BYTES_MAX: usize = 64 * KB;
+/// Replaces `RECEIPT_BYTES_MAX` before a client has logged in, and while the disk is too full for new data, so that
+/// releases still fit.
+pub(crate) const RECEIPT_REDUCED_BYTES_MAX: usize = 256;
+/// The servers keep the receipts of a connection for at least this time after its last write.
+pub(crate) const RECEIPT_KEPT_MS: i64 = 60_000;
+/// The receipts of all connections. Above this, the leader forgets the older half early.
+pub(crate) const RECEIPTS_BYTES_MAX: usize = 32 * MB;
+/// The receipts of all connections also take at most `maxmemory` divided by this.
+pub(crate) const RECEIPTS_MAXMEMORY_DIVISOR: usize = 16;
+/// The requests that restore a connection: about 50 bytes and the name for each channel and session lock. With more,
+/// the connection closes after a failure.
+pub(crate) const AGENT_STATE_BYTES_MAX: usize = RECEIPT_BYTES_MAX / 2;
+/// The agent passes a longer reply on in parts. A failure before the last part closes the connection.
+pub(crate) const AGENT_WHOLE_REPLY_BYTES_MAX: usize = MB;
 /// The agent switches to another node if its current node has not responded for this long and the other one responds.
 pub(crate) const AGENT_SILENCE_MS: i64 = 300;
 /// The leader remembers up to this many connections that it has closed on purpose, so that no agent continues them.
@@ -255,11 +389,22 @@ pub(crate) const AGENT_UNUSED_MS_MAX: i64 = 10_000;
 
 // Following a Redis server
 
+/// The time to connect to the source of `REPLICAOF`, and for each step of the TLS handshake.
+pub(crate) const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The server reconnects if the source sends nothing for this long. Redis sends `PING` every 10 seconds.
+pub(crate) const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after a connection to the source has failed.
 pub(crate) const SOURCE_RETRY: Duration = Duration::from_secs(1);
 
 // HTTP
 
+/// The connections to `http-port`. One more closes the oldest, so that idle ones cannot keep a health check out.
+pub(crate) const HTTP_CONNECTIONS_MAX: usize = 32;
+/// The replies of the commands for one request. With more, the request fails, because as JSON they can take six times
+/// as much.
+pub(crate) const HTTP_REPLY_BYTES_MAX: u64 = 8 * MB as u64;
+/// The commands for one request. The request fails after this time, for example during `CLIENT PAUSE`.
+pub(crate) const HTTP_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The head of a request, and its body. A longer one is refused. Both have room for the name of a lock.
 pub(crate) const HTTP_REQUEST_BYTES_MAX: usize = 16 * NAME_BYTES_MAX;
 /// A client must send the head of a request, and read a response, within this time. Otherwise its connection closes,
@@ -270,6 +415,19 @@ pub(crate) const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
 
 // Subcommands
 
+/// The time in which a server must answer `holdfast lock` or `holdfast status`, which otherwise exits with 69. It is
+/// longer than an election. An owner that is already in the queue waits longer by `--ttl`.
+pub(crate) const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and `backup`.
+pub(crate) const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
+/// `holdfast backup` fails if the server is silent for this time, and `members add` if the new node is.
+pub(crate) const CLI_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// `holdfast members add` tries to reach the new node for this time, which outlasts the usual DNS caches.
+pub(crate) const CLI_NEW_NODE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A shorter `--ttl` gets an error, because the lease could end before the command has started.
+pub(crate) const CLI_TTL_MIN: Duration = Duration::from_millis(100);
+/// If a process of the command still runs this long after SIGKILL, the lock is not released.
+pub(crate) const CLI_KILL_TIMEOUT: Duration = Duration::from_secs(3);
 /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.
 pub(crate) const CLI_HELPER_TIME: Duration = Duration::from_secs(2);
 /// How long a subcommand waits for its other URLs, to check that all belong to one cluster.
@@ -277,6 +435,16 @@ pub(crate) const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
 
 // holdfast audit
 
+/// One line of `MONITOR`. A longer line is skipped and counted, so that a large value takes no memory.
+pub(crate) const AUDIT_LINE_BYTES_MAX: usize = MB;
+/// A line is late if it takes this much longer to arrive than the fastest one.
+pub(crate) const AUDIT_LAG_MAX: Duration = Duration::from_secs(2);
+/// The late lines in a row. The audit then disconnects and reports, because Redis buffers without limit.
+pub(crate) const AUDIT_LATE_BYTES_MAX: usize = MB;
+/// The keys that the audit follows. At the limit it forgets half of them, and held locks last.
+pub(crate) const AUDIT_KEYS_MAX: usize = if cfg!(test) { 500 } else { 50_000 };
+/// The lock names. Further keys are counted under a wider name, and the report has a warning.
+pub(crate) const AUDIT_NAMES_MAX: usize = 5000;
 /// The names that differ only in a word, such as `user:alice`. Further ones are counted as `user:*`.
 pub(crate) const AUDIT_FAMILY_MEMBERS_MAX: usize = 100;
 /// The keys that the audit follows in one run of a script. It ignores the others.
@@ -286,6 +454,11 @@ pub(crate) const AUDIT_MISSING_COMMANDS_MAX: usize = 200;
 
 // Settings, statistics and log
 
+/// The addresses in `bind`, as in Redis. More get an error.
+pub(crate) const BIND_ADDRESSES_MAX: usize = 16;
+/// The log lines that wait for a slow disk or reader. Further lines are omitted, so that clients do not wait. The log
+/// says later how many are missing.
+pub(crate) const LOG_QUEUE_BYTES_MAX: usize = 64 * KB;
 /// The nesting of `include` in config files. With more, the server does not start: a file may include itself.
 pub(crate) const INCLUDE_DEPTH_MAX: usize = 16;
 /// The invalid lines of config files that holdfast lists. A file with more is probably no config file.

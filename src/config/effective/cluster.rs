@@ -14,8 +14,8 @@ pub(super) const REPLICAS: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.min_replicas_to_write = v.int() as u32)
         .about(
-            "Reject writes while fewer replicas are available. A cluster counts the other nodes that have responded in \
-             the last second. You do not need this option, because every reply already waits for a quorum.",
+            "Reject writes while fewer other nodes have responded in the last second. You do not need this option, \
+             because every reply already waits for a quorum.",
         ),
     int("min-replicas-max-lag", "10", 0, I32)
         .alias("min-slaves-max-lag")
@@ -27,16 +27,17 @@ pub(super) const REPLICAS: &[SettingSpec] = &[
 pub(super) const CLUSTER: &[SettingSpec] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
         "The addresses of all nodes; the cluster bootstraps when all of them run. If the option is repeated in one \
-         file or on the command line, the lists are combined. Changing it later does not add or remove nodes: use \
-         `holdfast members set` for that. Only in holdfast.",
+         file, the lists are combined. Changing it later does not [add or remove \
+         nodes](../operating/cluster.md#add-and-remove-nodes).",
     ),
     yes_no("cluster-bootstrap", "yes").immutable().effect(|s, v| s.cluster_bootstrap = v.bool()).about(
-        "Nodes that do not belong to a cluster bootstrap a new one automatically. With `no`, they wait for [`holdfast \
-         members bootstrap`](../operating/members.md#prevent-an-unwanted-bootstrap). Only in holdfast.",
+        "With `no`, nodes that do not belong to a cluster wait for [`holdfast members \
+         bootstrap`](../operating/cluster.md#prevent-an-unwanted-bootstrap) instead of forming a new one.",
     ),
     yes_no("cluster-rejoin", "no").immutable().effect(|s, v| s.cluster_rejoin = v.bool()).about(
-        "A node that starts empty [replaces the member](../operating/members.md#replace-nodes-automatically) at its \
-         address, and a removed node sets its files aside so that it can be added again. Only in holdfast.",
+        "A node that starts empty [replaces the \
+         member](../operating/cluster.md#replace-a-node-that-has-lost-its-files) at its address, and a removed \
+         node sets its files aside.",
     ),
     int("cluster-port", "0", 0, 65535)
         .immutable()
@@ -46,77 +47,68 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         .immutable()
         .effect(|s, v| s.cluster.sentinel_port = u16::try_from(v.int()).ok())
         .about(
-            "The port for clients that use Redis Sentinel to find the leader, and for `FAILOVER` and `CLUSTER`; -1: \
-             `port` + 20000; 0: none. Its offset from `port` must be the same on all nodes. Only in holdfast.",
+            "The port for Sentinel clients and for management; -1: `port` + 20000; 0: none. Its offset from `port` \
+             must be the same on all nodes.",
         ),
     yes_no("cluster-enabled", "no").immutable().effect(|s, v| s.cluster_enabled = v.bool()).about(
-        "The server or the cluster serves [clients of Redis Cluster](../operating/cluster-clients.md), as one shard \
-         with all slots. It does not form a cluster: `cluster-nodes` does. Set it on all nodes.",
+        "Serve [clients of Redis Cluster](../guides/redis-clients.md#redis-cluster-clients), as one shard with \
+         all slots. It does not form a cluster: `cluster-nodes` does.",
     ),
     checked("sentinel-master-name", "mymaster", master_name)
         .immutable()
         .effect(|s, v| s.sentinel_master_name = v.text().to_vec())
-        .about(
-            "The master name that Sentinel clients use to look up the leader. It must be the same on all nodes. Only \
-             in holdfast.",
-        ),
-    yes_no("sentinel-open-lookup", "no").immutable().effect(|s, v| s.sentinel_open_lookup = v.bool()).about(
-        "Clients of the Sentinel port find the leader without a login, as with Sentinels that have no password. They \
-         learn the addresses of the nodes; management still needs a login. Set it on all nodes. Only in holdfast.",
-    ),
+        .about("The master name that Sentinel clients look up."),
+    yes_no("sentinel-open-lookup", "no")
+        .immutable()
+        .effect(|s, v| s.sentinel_open_lookup = v.bool())
+        .about("Sentinel clients find the leader without a login. Management still needs one."),
     yes_no("tls-sentinel", "no").immutable().effect(|s, v| s.tls_sentinel = v.bool()).about(
         "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. The offset between \
-         `tls-port` and `port` must be the same on all nodes. Only in holdfast.",
+         `tls-port` and `port` must be the same on all nodes.",
     ),
     yes_no("cluster-always-master", "no").immutable().effect(|s, v| s.cluster_always_master = v.bool()).about(
-        "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that use a load balancer and refuse a \
-         replica. The Sentinel port then lists no replicas. Set it on all nodes. Only in holdfast.",
+        "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that refuse a replica. The Sentinel \
+         port then lists no replicas.",
     ),
     text("cluster-announce-ip", "")
         .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned())
-        .about(
-            "The host at which others can reach this node, for example if it runs in a container. By default, the \
-             other nodes detect it.",
-        ),
+        .about("The host at which others can reach this node. By default, the other nodes detect it."),
     int("cluster-announce-port", "0", 0, 65535)
         .effect(|s, v| s.cluster.announce_port = v.int() as u16)
-        .about("The client port at which others can reach this node; 0: the other nodes detect it."),
+        .about("The same for the client port."),
     int("cluster-announce-bus-port", "0", 0, 65535)
         .effect(|s, v| s.cluster.announce_bus_port = v.int() as u16)
-        .about("The cluster port at which other nodes can reach this node; 0: they detect it."),
+        .about("The same for the cluster port."),
     text("cluster-config-file", "nodes.conf").immutable().effect(|s, v| s.cluster.config_file = v.path()).about(
         "The file in `dir` with the id of the node and the members of its cluster. Never copy it to another node.",
     ),
     text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()).about(
-        "The shared secret with which nodes authenticate each other. Without it, a node accepts any process at a \
-         listed address. So a node whose clients need a password must have this option or `masterauth-alternate`.",
+        "The shared secret with which nodes authenticate each other. It is required if clients need a password.",
     ),
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
-        "The nodes encrypt their connections with the certificates of `tls-cert-file`, which must be valid for clients \
-         and for servers. Without it, followers reject TLS clients.",
+        "The nodes encrypt their connections with `tls-cert-file`, which must be valid for clients and for \
+         servers. Without it, followers reject TLS clients.",
     ),
     int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
         .immutable()
         .effect(|s, v| s.election_timeout_ms = v.int())
         .about(
-            "The Raft election timeout: how many milliseconds the other nodes wait for a silent leader before they \
-             elect a new one. If the leader's process has crashed, they do so immediately. Give all nodes the same \
-             value. Only in holdfast.",
+            "How many milliseconds the other nodes wait for a silent leader before they elect a new one. If its \
+             process has crashed, they do so immediately.",
         ),
     one_of("cluster-move-leader", "yes", &["yes", "disk-only", "no"])
         .replicated()
         .effect(|s, v| s.move_leader = MoveLeader::of(v.choice()))
         .about(
             "Whether the leader automatically hands over to a [better \
-             node](../operating/placement.md#which-node-leads); `disk-only`: only if its disk is full or hangs. Only \
-             in holdfast.",
+             node](../operating/cluster.md#which-node-leads); `disk-only`: only if its disk is full or hangs.",
         ),
     int("replica-priority", "100", 0, I32)
         .alias("slave-priority")
         .effect(|s, v| s.replica_priority = v.int() as u32)
         .about(
-            "A cluster prefers the node with the lowest value as its leader. A node with 0 stays the leader only \
-             while no other node can lead.",
+            "The node with the lowest value is preferred as the leader. One with 0 leads only while no other node \
+             can.",
         ),
     text("masterauth-alternate", "")
         .sensitive()
@@ -124,17 +116,17 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         .effect(|s, v| s.alternate_secret = v.text().to_vec())
         .about(
             "A second secret that the node accepts while you rotate `masterauth`; `nopass` stands for nodes without a \
-             secret. Only in holdfast.",
+             secret.",
         ),
     yes_no("tls-cluster-optional", "no")
         .immutable()
         .effect(|s, v| s.tls_cluster_optional = v.bool())
-        .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
+        .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`."),
     checked("cluster-feature-level-max", "-1", |text| parse_level_max(text).map(drop))
         .immutable()
         .effect(|s, v| s.feature_level_max = parse_level_max(v.text()).expect("the value was checked"))
         .about(
             "Keeps the cluster at this [feature level](../operating/upgrade.md#feature-levels), which must be at \
-             least 9, so that you can roll back an upgrade; -1: no limit. Only in holdfast.",
+             least 9, so that you can roll back an upgrade; -1: no limit.",
         ),
 ];

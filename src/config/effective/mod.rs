@@ -28,7 +28,7 @@ pub(super) static EFFECTIVE: &[(&str, &[SettingSpec])] = &[
     ("Cluster", cluster::CLUSTER),
     ("Following a Redis server", super::following::SOURCE),
     ("Locks", locks::LOCKS),
-    ("Scripts, events and tracking", data::SCRIPTS),
+    ("Scripts", data::SCRIPTS),
     ("Observation", locks::OBSERVATION),
 ];
 

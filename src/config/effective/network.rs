@@ -10,43 +10,27 @@ pub(super) const NETWORK: &[SettingSpec] = &[
         .effect(|s, v| s.port = v.int() as u16)
         .about("The TCP port for clients; 0 disables it."),
     row("bind", "* -::*", Kind::Bind).effect(|s, v| s.bind = addresses(v)).about(
-        "The addresses to listen on. `*` is all of IPv4 and `::*` all of IPv6; a leading `-` skips an address that the \
-         machine does not have. A name stands for its preferred address and its first IPv4 address.",
+        "The addresses to listen on. `*` is all of IPv4 and `::*` all of IPv6; a leading `-` skips an address \
+         that the machine does not have.",
     ),
     int("http-port", "0", 0, 65535).effect(|s, v| s.http_port = v.int() as u16).about(
-        "The port for the dashboard, the metrics and the health checks; 0 disables it. If `tls-port` is set, it uses \
-         HTTPS with the same certificates, and `tls-auth-clients` applies, except to the health checks. Only in \
-         holdfast.",
+        "The port for the dashboard, the metrics and the health checks; 0 disables it. If `tls-port` is set, it \
+         uses HTTPS.",
     ),
-    row("http-bind", "127.0.0.1 -::1", Kind::Bind).effect(|s, v| s.http_bind = addresses(v)).about(
-        "The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines. Only in holdfast.",
-    ),
-    text("unixsocket", "")
-        .immutable()
-        .effect(|s, v| s.unixsocket = v.path_if_any())
-        .about("The path of a Unix socket."),
-    row("unixsocketperm", "0", Kind::Octal { max: 0o777 })
-        .immutable()
-        .effect(|s, v| s.unixsocketperm = v.int() as u32)
-        .about("The file mode of the Unix socket; 0: the umask decides."),
+    row("http-bind", "127.0.0.1 -::1", Kind::Bind)
+        .effect(|s, v| s.http_bind = addresses(v))
+        .about("The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines."),
+    text("unixsocket", "").immutable().effect(|s, v| s.unixsocket = v.path_if_any()),
+    row("unixsocketperm", "0", Kind::Octal { max: 0o777 }).immutable().effect(|s, v| s.unixsocketperm = v.int() as u32),
     yes_no("protected-mode", "yes")
         .effect(|s, v| s.protected_mode = v.bool())
         .about("While the user `default` has no password, the server accepts only clients on the same machine."),
-    int("tcp-backlog", "511", 0, I32)
-        .immutable()
-        .effect(|s, v| s.tcp_backlog = v.int() as i32)
-        .about("The length of the queue of connections that the server has not accepted yet."),
-    int("timeout", "0", 0, I32)
-        .replicated()
-        .effect(|s, v| s.timeout_s = v.int() as u32)
-        .about("Disconnect a client after it has been idle for this many seconds; 0: never."),
-    int("tcp-keepalive", "300", 0, I32)
-        .replicated()
-        .effect(|s, v| s.tcp_keepalive_s = v.int() as u32)
-        .about("Send TCP keepalive probes after this many idle seconds, to detect dead clients; 0: never."),
+    int("tcp-backlog", "511", 0, I32).immutable().effect(|s, v| s.tcp_backlog = v.int() as i32),
+    int("timeout", "0", 0, I32).replicated().effect(|s, v| s.timeout_s = v.int() as u32),
+    int("tcp-keepalive", "300", 0, I32).replicated().effect(|s, v| s.tcp_keepalive_s = v.int() as u32),
     int("maxclients", "10000", 1, U32).effect(|s, v| s.maxclients = v.int() as u32).about(
-        "The maximum number of connections, including the clients of agents. For direct clients, the server lowers \
-         the value if its [limit on open files](../operating/sizing.md#connections) is too low.",
+        "The maximum number of connections, including the clients of agents. A low [limit on open \
+         files](../operating/sizing.md#connections) lowers it.",
     ),
     int("io-threads", "1", 1, 128)
         .immutable()
@@ -56,18 +40,16 @@ pub(super) const NETWORK: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.client_query_buffer_limit_bytes = v.size())
         .about(
-            "A client is disconnected if its pending requests exceed this size. A script fails when one of its writes \
-             is larger; with a journal, all writes of the script or its transaction count together, and the earlier \
-             ones are kept.",
+            "A client is disconnected if its pending requests exceed this size. It also limits the writes of one \
+             script or transaction.",
         ),
     row("client-output-buffer-limit", OUTPUT_LIMITS, Kind::OutputLimits).replicated().effect(set_output_limits).about(
-        "A client is disconnected when its unread output reaches the hard limit, or stays above the soft limit for the \
-         given number of seconds; 0: none. `pubsub` also applies to `MONITOR`.",
+        "A client is disconnected when its unread output reaches the hard limit, or stays above the soft limit \
+         for that many seconds. `pubsub` also applies to `MONITOR`.",
     ),
     memory("proto-max-bulk-len", "536870912", 1 << 20, I64)
         .replicated()
-        .effect(|s, v| s.proto_max_bulk_len_bytes = v.size())
-        .about("The maximum size of one argument of a request."),
+        .effect(|s, v| s.proto_max_bulk_len_bytes = v.size()),
 ];
 
 pub(super) const TLS: &[SettingSpec] = &[
@@ -75,33 +57,24 @@ pub(super) const TLS: &[SettingSpec] = &[
         .effect(|s, v| s.tls.port = v.int() as u16)
         .about("The port for TLS; 0: none. `port` stays open unless it is 0."),
     text("tls-cert-file", "").names_file().effect(|s, v| s.tls.cert_file = v.path_if_any()).about(
-        "The certificate chain of the server, in PEM format. A cluster node reloads a renewed certificate \
-         automatically. On a single server, set this option and `tls-key-file` again with `CONFIG SET`, even if the \
-         paths are unchanged.",
+        "The certificate chain of the server, in PEM format. See [Renew a \
+         certificate](../operating/security.md#renew-a-certificate).",
     ),
     text("tls-key-file", "")
         .names_file()
         .effect(|s, v| s.tls.key_file = v.path_if_any())
         .about("The private key of the server, in PEM format."),
-    text("tls-key-file-pass", "")
-        .sensitive()
-        .effect(|s, v| s.tls.key_file_pass = v.text().to_vec())
-        .about("The password of the private key."),
+    text("tls-key-file-pass", "").sensitive().effect(|s, v| s.tls.key_file_pass = v.text().to_vec()),
     text("tls-ca-cert-file", "")
         .names_file()
         .effect(|s, v| s.tls.ca_cert_file = v.path_if_any())
-        .about("The certificate authority (CA) certificates that are used to verify client certificates."),
-    text("tls-ca-cert-dir", "")
-        .names_file()
-        .effect(|s, v| s.tls.ca_cert_dir = v.path_if_any())
-        .about("A directory with additional CA certificates."),
+        .about("The certificate authorities (CAs) that verify client certificates."),
+    text("tls-ca-cert-dir", "").names_file().effect(|s, v| s.tls.ca_cert_dir = v.path_if_any()),
     one_of("tls-auth-clients", "yes", &["no", "yes", "optional"]).effect(set_tls_auth_clients).about(
-        "`yes`: a client needs a certificate (X.509 version 3); `optional`: it is checked if the client sends one; \
-         `no`: it is ignored.",
+        "Whether a client needs a certificate (X.509 version 3). With `optional`, it is checked if the client \
+         sends one.",
     ),
-    yes_no("tls-session-caching", "yes")
-        .effect(|s, v| s.tls.forgets_sessions = !v.bool())
-        .about("Clients may resume a TLS session, which shortens the handshake."),
+    yes_no("tls-session-caching", "yes").effect(|s, v| s.tls.forgets_sessions = !v.bool()),
     text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()).about(
         "The allowed TLS versions. The default is `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 \
          and AES-GCM, the server closes a connection after about 16 million replies.",

@@ -7,46 +7,32 @@ use crate::config::value::{Kind, Value};
 
 pub(super) const SAVING: &[SettingSpec] = &[
     row("save", "", Kind::Save).effect(set_save).about(
-        "The server writes `dbfilename` when both the seconds and the number of changes of any pair are reached, and \
-         when it stops. With `appendonly no`, the default is that of Redis, `3600 1 300 100 60 10000`. **`save` \
+        "The save points for `dump.rdb`, as in Redis, whose default applies with `appendonly no`. **`save` \
          without `appendonly yes` turns the journal off**, so `save \"\"` alone keeps the data only in memory.",
     ),
-    checked("dbfilename", "dump.rdb", dbfilename)
-        .protected()
-        .effect(|s, v| s.dbfilename = v.path())
-        .about("The file in `dir` for `SAVE` and `BGSAVE`. A server without a journal loads it at its start."),
-    yes_no("rdbcompression", "yes")
-        .effect(|s, v| s.rdbcompression = v.bool())
-        .about("Compress strings in the RDB file."),
-    yes_no("rdbchecksum", "yes")
-        .immutable()
-        .effect(|s, v| s.rdbchecksum = v.bool())
-        .about("End the RDB file with a checksum."),
-    int("rdb-key-save-delay", "0", -I32 - 1, I32).hidden().effect(|s, v| s.rdb_key_save_delay_us = v.int()).about(
-        "For tests: the microseconds of pause after each saved key. A negative value is the number of keys between \
-         pauses of one microsecond.",
-    ),
+    checked("dbfilename", "dump.rdb", dbfilename).protected().effect(|s, v| s.dbfilename = v.path()),
+    yes_no("rdbcompression", "yes").effect(|s, v| s.rdbcompression = v.bool()),
+    yes_no("rdbchecksum", "yes").immutable().effect(|s, v| s.rdbchecksum = v.bool()),
+    int("rdb-key-save-delay", "0", -I32 - 1, I32).hidden().effect(|s, v| s.rdb_key_save_delay_us = v.int()),
     yes_no("stop-writes-on-bgsave-error", "yes").effect(|s, v| s.stop_writes_on_bgsave_error = v.bool()).about(
-        "If there are save points and the last background save has failed, writes are refused. `PING`, renewals and \
-         releases still work.",
+        "With save points, writes are refused after a failed background save. Renewals and releases still work.",
     ),
 ];
 
 pub(super) const JOURNAL: &[SettingSpec] = &[
     yes_no("appendonly", "yes").effect(|s, v| s.appendonly = v.bool()).about(
-        "Persist all data in a journal on disk, the equivalent of Redis's append-only file (AOF). If `save` is given, \
-         the default is `no`, as in Redis. Always `yes` in a cluster. `CONFIG SET appendonly yes` replaces any old \
-         journal, and replies when the new one has all data (inside a transaction, it replies immediately).",
+        "Store each change in the [journal](../operating/install.md#durability), the equivalent of Redis's append-only \
+         file (AOF). If `save` is given, the default is `no`. Always `yes` in a cluster. `CONFIG SET appendonly yes` \
+         replaces any old journal, and replies when the new one has all data.",
     ),
     checked("appenddirname", "appendonlydir", appenddirname)
         .immutable()
         .effect(|s, v| s.appenddirname = v.path())
         .about("The directory of the journal, inside `dir`."),
     one_of("appendfsync", "always", &["everysec", "always", "no"]).effect(set_appendfsync).about(
-        "With `always`, replies wait for fsync, as they always do in a cluster. With `everysec` or `no`, a machine \
-         crash can lose locks, because replies wait only for the operating system. They then wait for fsync only after \
-         every 32 MB, after a compaction and during `WAITAOF`. **The `redis.conf` that comes with Redis contains \
-         `everysec`: remove that line.**",
+        "With `always`, replies wait for fsync, as they always do in a cluster. With `everysec`, which the \
+         `redis.conf` of Redis has, or with `no`, **a machine crash can lose locks**. Replies then wait for fsync only \
+         after every 32 MB, after a compaction and during `WAITAOF`.",
     ),
     memory("auto-aof-rewrite-min-size", "67108864", 0, I64)
         .effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size())
@@ -54,19 +40,18 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
     int("auto-aof-rewrite-percentage", "100", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_percentage = v.int() as u64)
         .about(
-            "The server compacts the journal when it has grown by this percentage; 0: never. `BGREWRITEAOF` does it at \
-             once. On a small or full disk, the server compacts regardless of the three `auto-aof` settings.",
+            "The server compacts the journal when it has grown by this percentage; 0: never. On a small or full disk, \
+             it compacts regardless of these three options.",
         ),
     int("auto-aof-rewrite-min-interval", "10", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int())
-        .about("The minimum number of seconds between two automatic compactions. Only in holdfast."),
+        .about("The minimum number of seconds between two automatic compactions."),
     int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
-        "After a restart, a lock lasts up to this many milliseconds longer than its lease, so that its holder can \
-         renew it. Choose a value that is longer than a restart takes. Only in holdfast.",
+        "After a restart, a lock lasts up to this many milliseconds longer, so that its holder can renew it. \
+         Choose more than a restart takes.",
     ),
     yes_no("import-skip-unsupported", "no").effect(|s, v| s.import_skip_unsupported = v.bool()).about(
-        "An import from Redis or Valkey skips keys of a type that holdfast lacks, and logs their names. With `no`, \
-         such a key stops the import. Only in holdfast.",
+        "An import from Redis or Valkey skips and logs keys of a type that holdfast lacks, instead of stopping.",
     ),
 ];
 

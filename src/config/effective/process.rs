@@ -10,46 +10,33 @@ pub(super) const PROCESS: &[SettingSpec] = &[
         .immutable()
         .effect(|s, v| s.daemonize = v.bool())
         .about("The server runs in the background, except under systemd."),
-    one_of("supervised", "auto", &["upstart", "systemd", "auto", "no"]).immutable().effect(set_supervised).about(
-        "`auto` and `systemd` notify systemd if it has started the server; `upstart` acts as `no`. The default of \
-         Redis is `no`.",
-    ),
-    text("pidfile", "")
+    one_of("supervised", "auto", &["upstart", "systemd", "auto", "no"])
         .immutable()
-        .effect(|s, v| s.pidfile = v.path_if_any())
-        .about("The file for the process id; with `daemonize yes` and no name, `/var/run/redis.pid`."),
+        .effect(set_supervised)
+        .about("`auto` and `systemd` notify systemd if it has started the server; `upstart` acts as `no`."),
+    text("pidfile", "").immutable().effect(|s, v| s.pidfile = v.path_if_any()),
     one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning", "nothing"])
         .effect(set_loglevel)
-        .about("The minimum severity of log messages. `verbose` also logs every connection, without a rate limit."),
+        .about("The minimum severity of log messages. `verbose` also logs every connection."),
     text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
-        "The log file. If it is not set or cannot be written, the server logs to standard output. After log rotation \
-         has renamed the file, the server creates a new one.",
+        "The log file, instead of standard output. After log rotation has renamed it, the server creates a new \
+         one.",
     ),
     row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()).about(
-        "The data directory. It must exist, and only one server can use it. With a config file, use absolute paths: \
-         `CONFIG REWRITE` saves this option as an absolute path, and a relative `--dir` or `include` is then resolved \
-         from there.",
+        "The data directory. It must exist, and only one server can use it. With a config file, use absolute \
+         paths, because `CONFIG REWRITE` makes this one absolute.",
     ),
-    yes_no("set-proc-title", "yes")
-        .immutable()
-        .effect(|s, v| s.set_proc_title = v.bool())
-        .about("The server sets the title of its process, which `ps` shows."),
+    yes_no("set-proc-title", "yes").immutable().effect(|s, v| s.set_proc_title = v.bool()),
     checked("proc-title-template", "{title} {listen-addr} {server-mode}", title::check)
-        .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned())
-        .about(
-            "The template for the process title. It can also contain `{port}`, `{tls-port}`, `{unixsocket}` and \
-             `{config-file}`.",
-        ),
+        .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned()),
     int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize).about(
-        "The number of databases, at most 10,000. Key expiry scans each of them, so more than 1,000 slow it down. A \
-         cluster keeps the number that it was bootstrapped with.",
+        "The number of databases. More than 1,000 slow down key expiry. A cluster keeps the number that it was \
+         bootstrapped with.",
     ),
     row("shutdown-on-sigint", "default", Kind::ShutdownOptions)
-        .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v))
-        .about("The options of `SHUTDOWN` that apply after SIGINT."),
+        .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v)),
     row("shutdown-on-sigterm", "default", Kind::ShutdownOptions)
-        .effect(|s, v| s.shutdown_on_sigterm = shutdown_options(v))
-        .about("The options of `SHUTDOWN` that apply after SIGTERM."),
+        .effect(|s, v| s.shutdown_on_sigterm = shutdown_options(v)),
 ];
 
 /// Upstart, which is no longer maintained, is never notified.

@@ -7,14 +7,13 @@ use crate::execution::server_commands::FAMILIES;
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\
-This page lists the [lock commands](#lock-commands) first, then the other commands that Redis 7.0 lacks, and finally the
-[supported commands of Redis 7.0](#commands-of-redis-70). A running server describes any of them with
-`COMMAND DOCS name` and `COMMAND INFO name`. In the syntax, `[..]` is optional, `<..>` is a group, and `|` separates
-alternatives. The Sentinel port has [its own commands](cluster.md#management-commands).";
+A running server describes each command with `COMMAND DOCS name`: its purpose, its arguments and its cost. In the
+syntax, `[..]` is optional, `<..>` is a group, and `|` separates alternatives. [Locks](../guides/locks.md) has examples,
+and [Replies of LOCKS](locks-replies.md) the fields of those replies.";
 
 const WITHOUT_FEATURE: &str = "\
-On the client port, the `cluster` commands require [`cluster-enabled yes`](../operating/cluster-clients.md). `FAILOVER`
-works only on the Sentinel port. Use `REPLICAOF` or `SLAVEOF` to [migrate from Redis](../operating/migration.md).";
+On the client port, the `cluster` commands require `cluster-enabled yes`. `FAILOVER` is a
+[management command](../operating/cluster.md#management-commands) of the Sentinel port.";
 
 /// The commands that the page begins with, in this order.
 const LOCK_COMMANDS: [&str; 8] =
@@ -31,22 +30,18 @@ fn page_is_current() {
     let added = || all().filter(|row| is_new(row) && row.subcommands.is_empty());
     page.block("## Lock commands");
     for command in LOCK_COMMANDS {
-        for row in added().filter(|row| parent_name(row) == command) {
+        for row in added().filter(|row| parent_name(row) == command && row.spec.name != "help") {
             describe(&mut page, row);
-            let cost = row.spec.complexity.trim_end_matches('.');
-            page.block(&format!("ACL categories: {}. Cost: {cost}.", categories(row.spec)));
         }
     }
 
     page.block("## Commands that Redis 7.0 lacks");
-    for row in added().filter(|row| !LOCK_COMMANDS.contains(&parent_name(row))) {
-        describe(&mut page, row);
-    }
+    page.block(&code_list(added().filter(|row| !LOCK_COMMANDS.contains(&parent_name(row))).map(name)));
 
     page.block("## Options that Redis 7.0 lacks");
     let additions = all().filter(|row| !is_new(row)).flat_map(|row| {
         let changes = row.spec.history.iter().filter(|(version, _)| is_after_7_0(version));
-        changes.map(|(_, change)| [code_list([syntax(row)]), (*change).to_owned()])
+        changes.map(|(_, change)| [code_list([name(row)]), (*change).to_owned()])
     });
     page.table(["command", "addition"], additions);
 
@@ -67,7 +62,7 @@ fn describe(page: &mut Page, row: &RegisteredCommand) {
         let level = row.spec.level();
         page.block(&format!("A cluster needs [feature level](../operating/upgrade.md#feature-levels) {level} for it."));
     }
-    page.block(row.spec.summary);
+    page.block(&format!("{} ACL categories: {}.", row.spec.summary, categories(row.spec)));
 }
 
 /// The name without that of a subcommand.

@@ -2,20 +2,18 @@
 
 use super::page::Page;
 use crate::base::limits::{Limit, TOPICS};
-use crate::execution::planned_failover::timeline;
 
 const INTRODUCTION: &str = "\
-These limits are built into holdfast. Each row says what is limited, what happens when the limit is reached, and why.
-The names are those of the constants in the source code, and 1 KB is 1,024 bytes. For limits that you can configure,
-such as `maxmemory`, see the [options](options.md). Safeguards against extreme input and tuning values are described
-[in the source](../../src/base/limits/internal.rs).";
+These limits are built into holdfast; the [options](options.md) have those that you can configure. The names are those
+of the constants in the source code, and 1 KB is 1,024 bytes. Safeguards against extreme input and internal timeouts
+are described [in the source](../../src/base/limits/internal.rs).";
 
 #[test]
 fn page_is_current() {
-    let mut page = Page::new("Limits", "src/base/limits.rs and src/execution/planned_failover/timeline.rs");
+    let mut page = Page::new("Limits", "src/base/limits.rs");
     page.block(INTRODUCTION);
     let row = |limit: &Limit| [format!("`{}`", limit.name), value(limit), limit.doc.trim().to_owned()];
-    for (topic, limits) in TOPICS.iter().chain(timeline::TOPICS) {
+    for (topic, limits) in TOPICS {
         page.block(&format!("## {topic}"));
         page.table(["limit", "value", "meaning"], limits.iter().map(row));
     }
@@ -33,9 +31,7 @@ fn value(limit: &Limit) -> String {
     let has = |word| limit.name.split('_').any(|part| part == word);
     let units: &[(i64, &str)] = match number {
         _ if has("BYTES") => &[(1 << 30, "GB"), (1 << 20, "MB"), (1 << 10, "KB"), (1, "bytes")],
-        _ if has("MS") => &[(1000, "s"), (1, "ms")],
         _ if has("US") => &[(1_000_000, "s"), (1000, "ms"), (1, "us")],
-        _ if number > i64::from(u32::MAX) && number.count_ones() == 1 => return format!("2^{}", number.ilog2()),
         _ => return text,
     };
     let (factor, unit) = units.iter().find(|(factor, _)| number % factor == 0).expect("the last factor is 1");

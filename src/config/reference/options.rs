@@ -3,17 +3,16 @@
 use super::page::{Page, code_list};
 use crate::config::cluster::FIXED;
 use crate::config::effective::EFFECTIVE;
-use crate::config::inert::INERT;
-use crate::config::other_versions::{IGNORED, ONLY_OFF, RENAMED};
 use crate::config::table::{I32, SettingSpec};
-use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
+use crate::config::value::Kind;
 
 const INTRODUCTION: &str = "\
-holdfast uses the option names and the file format of `redis.conf`, including `include`, `rename-command` and `user`.
-[Configuration](../operating/config.md) shows how to set them, and how to read secrets from files. A size is a number of
-bytes, or a number with a unit: `kb`, `mb` or `gb`. The Kubernetes units `Ki`, `Mi` and `Gi` work too.
+holdfast uses the option names and the file format of `redis.conf`.
+[Configuration](../operating/install.md#configuration) shows how to set them. A size is a number of bytes, or has a unit
+such as `mb`, `gb` or `Gi`. Redis 7.0 lacks the options that are marked with †. In a cluster, give all nodes the same
+options, apart from their addresses, files and priority.
 
-In the tables below, the `CONFIG SET` column says where a change on a running server applies:";
+The column `CONFIG SET` says where a change on a running server applies:";
 
 const CHANGES: [[&str; 2]; 5] = [
     ["no", "Changing the option requires a restart."],
@@ -24,50 +23,52 @@ const CHANGES: [[&str; 2]; 5] = [
 ];
 
 const WITHOUT_EFFECT: &str = "\
-holdfast accepts these options so that an existing `redis.conf` works unchanged, and `CONFIG GET` returns them. At
-startup, it logs those that differ from their defaults. An option that asks for protection is never ignored: it
-has its effect, or the server refuses it.";
+holdfast accepts most other options of Redis and Valkey, so that an existing config file works.
+`holdfast FILE --check-config` names those that have no effect. An option that asks for protection, such as
+`tls-ciphers`, is never ignored: the server refuses it, and says why.";
 
-const OF_OTHER_VERSIONS: &str = "\
-Config files and the command line may also contain the following options of Valkey and of other Redis versions. holdfast
-logs each one that it finds and ignores it. `CONFIG GET` and `CONFIG SET` do not know them.";
+/// Each line has the name of an option, and its default unless that is empty.
+const OPTIONS_OF_REDIS: &str = include_str!("../tests/redis_7_0_15.txt");
 
 #[test]
 fn page_is_current() {
     let mut page = Page::new("Options", "src/config/");
     page.block(INTRODUCTION);
     page.table(["`CONFIG SET`", "meaning"], CHANGES.map(|row| row.map(str::to_owned)));
+
     for (topic, rows) in EFFECTIVE {
+        let described = rows.iter().filter(|row| !row.about.is_empty());
         page.block(&format!("## {topic}"));
-        page.table(["option", "default", "values", "`CONFIG SET`", "meaning"], rows.iter().map(describe));
+        page.table(["option", "default", "values", "`CONFIG SET`", "meaning"], described.map(describe));
     }
-    page.block("## Options with only one value");
-    let only = INERT.iter().filter_map(|row| Some((row, row.only?.1)));
-    let only = only.map(|(row, error)| [code_list(row.names()), default(row), error.to_owned()]);
-    let off = |value: &str| if value.is_empty() { "none".to_owned() } else { code_list([value]) };
-    let only_off = ONLY_OFF.iter().map(|(name, value, error)| [code_list([name]), off(value), (*error).to_owned()]);
-    page.table(["option", "value", "error for other values"], only.chain(only_off));
-    page.block("## Names in Valkey");
-    page.table(["name", "option"], RENAMED.iter().map(|(new, old)| [code_list([new]), code_list([old])]));
+
+    let all = EFFECTIVE.iter().flat_map(|(_, rows)| *rows);
+    let plain: Vec<_> = all.filter(|row| row.about.is_empty() && !row.hidden).collect();
+    for row in &plain {
+        assert!(default_in_redis(row) == Some(row.default), "`{}` is not as in Redis: call `about`", row.name);
+    }
+    let names = |word| code_list(plain.iter().filter(|row| change(row) == word).map(|row| row.name));
+    let groups = CHANGES.map(|[word, _]| [word.to_owned(), names(word)]);
+    page.block("## Options that work as in Redis");
+    page.table(["`CONFIG SET`", "options"], groups.into_iter().filter(|[_, names]| !names.is_empty()));
+
     page.block("## Options without effect");
     page.block(WITHOUT_EFFECT);
-    let mut inert: Vec<_> = INERT.iter().filter(|row| row.only.is_none()).flat_map(SettingSpec::names).collect();
-    inert.sort_unstable();
-    page.block(&code_list(inert));
-    page.block(OF_OTHER_VERSIONS);
-    let mut ignored = IGNORED.to_vec();
-    ignored.sort_unstable();
-    page.block(&code_list(ignored));
     page.assert_current("options.md");
 }
 
+fn default_in_redis(row: &SettingSpec) -> Option<&'static str> {
+    let mut options = OPTIONS_OF_REDIS.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
+    options.find(|(name, _)| *name == row.name).map(|(_, default)| default)
+}
+
 fn describe(row: &SettingSpec) -> [String; 5] {
-    assert!(!row.about.is_empty(), "`{}` needs a description: call `about`", row.name);
+    let mark = if default_in_redis(row).is_none() && !row.hidden { "†" } else { "" };
     let mut about = row.about.to_owned();
     if row.level > 0 {
         about += &format!(" In a cluster, `CONFIG SET` needs feature level {}.", row.level);
     }
-    [code_list(row.names()), default(row), values(row.kind), change(row).to_owned(), about]
+    [code_list(row.names()) + mark, default(row), values(row.kind), change(row).to_owned(), about]
 }
 
 fn default(row: &SettingSpec) -> String {
@@ -88,17 +89,14 @@ fn size(bytes: u64) -> String {
 /// Omits bounds that are only those of an integer type.
 fn values(kind: Kind) -> String {
     let text = match kind {
-        Kind::Int { min, .. } if min < -I32 => "integer",
         Kind::Int { min, max } if max >= I32 => &format!("{min} or more"),
         Kind::Int { min, max } => &format!("{min} to {max}"),
         Kind::Seconds => "seconds, such as `10` or `10s`",
-        Kind::Octal { max } => &format!("octal, up to {max:o}"),
         Kind::Memory { min: 0, .. } => "size",
         Kind::Memory { min, .. } => &format!("size, `{}` or more", size(min)),
         Kind::MemoryOrPercent => "size, or a part of `maxmemory` such as `10%`",
         Kind::YesNo => "`yes`, `no`",
         Kind::OneOf(choices) => &code_list(choices),
-        Kind::ShutdownOptions => &format!("some of {}", code_list(SHUTDOWN_OPTIONS)),
         Kind::Text(_) => "text",
         Kind::Dir => "path",
         Kind::Bind => "addresses",
@@ -106,9 +104,7 @@ fn values(kind: Kind) -> String {
         Kind::Watchdog => "`pattern time [connection] ...`, or `off`",
         Kind::Save => "`seconds changes ...`",
         Kind::OutputLimits => "`class hard soft seconds ...`",
-        Kind::Events => "letters, as in Redis",
-        Kind::Percentiles => "numbers from 0 to 100",
-        Kind::Hz | Kind::ReplicaOf | Kind::OomScores => unreachable!("no setting of this kind has an effect"),
+        _ => unreachable!("no setting of this kind has a description"),
     };
     text.to_owned()
 }

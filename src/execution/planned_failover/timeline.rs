@@ -1,46 +1,32 @@
 //! Each duration of a planned failover, and how the durations depend on each other.
 //!
-//! Those that users need to know are declared as in `base/limits.rs`, and appear on the same page of the manual. Many
-//! were tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.
+//! Many were tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.
 
-use crate::base::limits::{FAILOVER_TIMEOUT, limits};
+use crate::base::limits::FAILOVER_TIMEOUT;
 use crate::base::time::Millis;
 use std::time::Duration;
 
-limits! {
-    "A planned failover" {
-        /// A node must confirm the announcement of the failover within this time and four round trips. Otherwise its
-        /// clients may lose their connections.
-        const ANNOUNCEMENT_MS_MAX: i64 = 1000;
-        /// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile
-        /// it commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise
-        /// the change fails, and the old leader runs the requests.
-        const HOLD_MS_MAX: i64 = 1000;
-        /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor
-        /// that is not elected gives up earlier, so this matters only if no node leads.
-        const ELECTION_MS_MAX: i64 = 2000;
-        /// A connection closes if the new leader takes longer to accept it.
-        const RESUMPTION_MS_MAX: i64 = 3000;
-        /// The memory for the keys that one connection watches. With more, its next `EXEC` fails after the change.
-        const HANDOVER_WATCH_BYTES_MAX: usize = 64 * 1024;
-        /// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this
-        /// time, so that they switch first. After three seconds Redisson would repeat a request.
-        const SENTINEL_SWITCH_MS_MAX: i64 = 2300;
-        /// The corresponding delay for clients that subscribe on the Sentinel port, and so get a message about the new
-        /// leader.
-        const SENTINEL_MESSAGE_MS_MAX: i64 = 200;
-    }
-
-    "Graceful shutdown" {
-        /// After SIGTERM, a leader looks for a successor for up to this long. Then it stops without one.
-        const STOP_TRANSFER_MS_MAX: i64 = 3000;
-        /// The process ends this long after SIGTERM, even if a client has not read its reply.
-        const STOP_MS_MAX: i64 = 4700;
-    }
-}
-
 // The steps of a planned failover
 
+/// A node must confirm the announcement of the failover within this time and four round trips. Otherwise its clients
+/// may lose their connections.
+pub(crate) const ANNOUNCEMENT_MS_MAX: i64 = 1000;
+/// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile it
+/// commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise the change
+/// fails, and the old leader runs the requests.
+pub(crate) const HOLD_MS_MAX: i64 = 1000;
+/// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor that is
+/// not elected gives up earlier, so this matters only if no node leads.
+pub(crate) const ELECTION_MS_MAX: i64 = 2000;
+/// A connection closes if the new leader takes longer to accept it.
+pub(crate) const RESUMPTION_MS_MAX: i64 = 3000;
+/// The memory for the keys that one connection watches. With more, its next `EXEC` fails after the change.
+pub(crate) const HANDOVER_WATCH_BYTES_MAX: usize = 64 * 1024;
+/// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this time, so
+/// that they switch first. After three seconds Redisson would repeat a request.
+pub(crate) const SENTINEL_SWITCH_MS_MAX: i64 = 2300;
+/// The corresponding delay for clients that subscribe on the Sentinel port, and so get a message about the new leader.
+pub(crate) const SENTINEL_MESSAGE_MS_MAX: i64 = 200;
 /// A node must say within this time and two round trips whether it can lead. Otherwise the leader prefers another
 /// successor.
 pub(crate) const READINESS_MS_MAX: i64 = 300;
@@ -71,6 +57,10 @@ pub(crate) const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
 
 // The steps of a graceful shutdown
 
+/// After SIGTERM, a leader looks for a successor for up to this long. Then it stops without one.
+pub(crate) const STOP_TRANSFER_MS_MAX: i64 = 3000;
+/// The process ends this long after SIGTERM, even if a client has not read its reply.
+pub(crate) const STOP_MS_MAX: i64 = 4700;
 /// Until this time after SIGTERM, the node waits for its connections to reach the successor.
 pub(crate) const STOP_MOVE_MS_MAX: i64 = 3200;
 /// Until this time after SIGTERM, the leader *drains* the connections of the node: it closes each one when its client
