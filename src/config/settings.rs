@@ -214,6 +214,8 @@ pub(crate) struct Settings {
     pub(crate) hide_user_data_from_log: bool,
     /// `lock-queue-durable`.
     pub(crate) lock_queue_durable: bool,
+    /// `lock-turns`.
+    pub(crate) lock_turns: bool,
     /// `lock-shared-tokens`.
     pub(crate) lock_shared_tokens: bool,
     /// `lock-memory-reserve`.

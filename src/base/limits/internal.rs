@@ -48,6 +48,19 @@ pub(crate) const SEMAPHORE_MESSAGES_MAX: i64 = 100;
 /// reply.
 pub(crate) const RESTORED_TOKEN_MAX: u64 = 1 << 62;
 
+// Turns
+
+/// The longest time for which a free lock is left to clients of Redisson. They must get a message and send an attempt,
+/// which takes one round trip and no commit. So this suits three zones, with room for a short garbage collection.
+pub(crate) const TURN_MS: i64 = 20;
+/// A lock of Redisson gets turns once a caller has waited so long. Shorter waits need no order, and turns would often
+/// go to a process that has just stopped waiting.
+pub(crate) const HOT_WAIT_MS: i64 = 50;
+/// The locks of Redisson whose waiting callers the server follows at one time. Further locks get no turns.
+pub(crate) const CONTENDED_LOCKS_MAX: usize = 4096;
+/// The callers of all these locks together. Each takes about 100 bytes.
+pub(crate) const CONTENDERS_MAX: usize = 50_000;
+
 // Observation of locks
 
 /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name of a

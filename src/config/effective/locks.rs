@@ -26,6 +26,10 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
          second.",
     ),
+    yes_no("lock-turns", "yes").replicated().needs_level(10).effect(|s, v| s.lock_turns = v.bool()).about(
+        "On a hot lock of Redisson, a release wakes only the process that has waited longest. With `no`, it wakes all, \
+         as on Redis. Only in holdfast.",
+    ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep \
          growing even after a restore. Your storage then needs 64 bits for a token.",

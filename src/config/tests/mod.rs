@@ -127,6 +127,7 @@ mod table_rows {
             "lock-session-timeout",
             "lock-watchdog",
             "lock-queue-durable",
+            "lock-turns",
             "lock-shared-tokens",
             "lua-memory-limit",
             "lock-names",

@@ -14,8 +14,9 @@ use ahash::AHashMap as HashMap;
 use crate::base::glob;
 use crate::base::shrink::Shrink;
 use crate::lock::libraries::channels::{AwaitedChannels, Subscriptions};
+use crate::lock::libraries::turns::SubscriptionId;
 use crate::protocol::request::ClientId;
-use subscribers::{Subscribers, SubscriptionId};
+use subscribers::Subscribers;
 
 /// The three kinds of subscription. They are separate: a shard channel `x` is not the channel `x`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -26,15 +27,6 @@ pub(crate) enum Kind {
     Pattern,
     /// SSUBSCRIBE, SPUBLISH.
     Shard,
-}
-
-/// One message to one client. A client that subscribed to a channel and to two patterns that match it gets three.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Delivery<'a, S> {
-    /// The subscriber that gets it.
-    pub(crate) to: &'a S,
-    /// The pattern that matched, for a `pmessage`; `None` for a `message` or `smessage`.
-    pub(crate) pattern: Option<&'a [u8]>,
 }
 
 /// The name of a channel or pattern, shared by all tables.
@@ -208,24 +200,22 @@ impl<S> PubSub<S> {
 
     /// The subscribers of exactly this name, in order of subscription.
     pub(crate) fn receivers(&self, kind: Kind, name: &[u8]) -> impl Iterator<Item = &S> {
+        self.subscriptions(kind, name).map(|(_, to)| to)
+    }
+
+    /// The same, each with the number of its subscription.
+    pub(crate) fn subscriptions(&self, kind: Kind, name: &[u8]) -> impl Iterator<Item = (SubscriptionId, &S)> {
         self.subscribers(kind, name).into_iter().flat_map(Subscribers::iter)
     }
 
     /// The subscribers of all patterns that match `channel`, each with its pattern: patterns in the order of their
-    /// first subscription, the subscribers of each in order of subscription.
+    /// first subscription, the subscribers of each in order of subscription. (Redis 7.0 has no particular order.)
     pub(crate) fn pattern_receivers<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a S)> {
         self.patterns
             .ordered
             .values()
             .filter(move |(pattern, _)| glob::matches(pattern, channel))
-            .flat_map(|(pattern, subscribers)| subscribers.iter().map(|to| (&pattern[..], to)))
-    }
-
-    /// All deliveries of a PUBLISH to `channel` in Redis's order: subscribers of the channel first, then those
-    /// of patterns. PUBLISH replies with their number. (Redis 7.0 visits the patterns in no particular order.)
-    pub(crate) fn deliveries<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = Delivery<'a, S>> {
-        let direct = self.receivers(Kind::Channel, channel).map(|to| Delivery { to, pattern: None });
-        direct.chain(self.pattern_receivers(channel).map(|(pattern, to)| Delivery { to, pattern: Some(pattern) }))
+            .flat_map(|(pattern, subscribers)| subscribers.iter().map(|(_, to)| (&pattern[..], to)))
     }
 
     /// Number of subscribers of a name: PUBSUB NUMSUB, PUBSUB SHARDNUMSUB. Cost: one lookup.

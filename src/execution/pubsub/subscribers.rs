@@ -1,9 +1,7 @@
 //! The subscribers of one channel or pattern, in order of subscription.
 
+use crate::lock::libraries::turns::SubscriptionId;
 use smallvec::SmallVec;
-
-/// The number of a subscription. Later subscriptions of the server have larger numbers.
-pub(super) type SubscriptionId = u64;
 
 /// Subscribers in ascending order of subscription. Unsubscribing leaves an empty entry; when half of the entries are
 /// empty, they are removed. So unsubscribing costs a binary search, publishing visits an array, and a single
@@ -31,8 +29,8 @@ impl<S> Subscribers<S> {
         self.entries.len() - self.empty
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &S> {
-        self.entries.iter().filter_map(|entry| entry.subscriber.as_ref())
+    pub(super) fn iter(&self) -> impl Iterator<Item = (SubscriptionId, &S)> {
+        self.entries.iter().filter_map(|entry| Some((entry.id, entry.subscriber.as_ref()?)))
     }
 
     /// Adds a subscriber. `id` must be larger than all earlier ones.

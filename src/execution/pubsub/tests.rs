@@ -89,8 +89,9 @@ fn assert_same(pubsub: &PubSub<ClientId>, model: &Model) {
             assert_eq!(receivers, model.receivers(kind, name));
             assert_eq!(pubsub.receiver_count(kind, name), receivers.len());
         }
-        let deliveries: Vec<_> =
-            pubsub.deliveries(name).map(|delivery| (*delivery.to, delivery.pattern.map(<[u8]>::to_vec))).collect();
+        let direct = pubsub.receivers(Kind::Channel, name).map(|to| (*to, None));
+        let matching = pubsub.pattern_receivers(name).map(|(pattern, to)| (*to, Some(pattern.to_vec())));
+        let deliveries: Vec<_> = direct.chain(matching).collect();
         assert_eq!(deliveries, model.deliveries(name));
     }
     for kind in KINDS {
@@ -143,8 +144,8 @@ fn client_gets_one_message_for_each_subscription() {
     pubsub.subscribe(Kind::Channel, 2, 2, b"news");
     pubsub.subscribe(Kind::Channel, 1, 1, b"news");
     pubsub.subscribe(Kind::Shard, 3, 3, b"news");
-    let deliveries: Vec<_> = pubsub.deliveries(b"news").map(|delivery| (*delivery.to, delivery.pattern)).collect();
-    assert_eq!(deliveries, [(2, None), (1, None), (1, Some(&b"n*"[..])), (2, Some(&b"*s"[..]))]);
+    assert!(pubsub.receivers(Kind::Channel, b"news").eq(&[2, 1]));
+    assert!(pubsub.pattern_receivers(b"news").eq([(&b"n*"[..], &1), (&b"*s"[..], &2)]));
     assert_eq!(pubsub.subscription_count(1), 2);
     assert_eq!(pubsub.shard_subscription_count(3), 1);
     assert_eq!(pubsub.active(Kind::Channel, Some(b"x*")), Vec::<&[u8]>::new());

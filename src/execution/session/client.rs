@@ -83,6 +83,8 @@ pub(crate) struct Client {
     pub(crate) no_touch: bool,
     /// The client asked for the script debugger, which does not exist.
     pub(crate) wants_debugger: bool,
+    /// The next request is an attempt to take a lock that has waited for a turn, so it must not wait again.
+    pub(crate) has_waited_for_turn: bool,
     /// The options for SYNC.
     pub(crate) sync_options: SyncOptions,
     /// Replies to the current batch of requests. They are not in the outbox yet.
@@ -109,6 +111,7 @@ impl Client {
             watched: WatchedKeys::default(),
             no_touch: false,
             wants_debugger: false,
+            has_waited_for_turn: false,
             sync_options: SyncOptions::default(),
             reply: Vec::new(),
             ticket: Position::default(),

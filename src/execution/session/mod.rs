@@ -49,7 +49,7 @@ bitflags::bitflags! {
         const WATCH_BROKEN = 1 << 2;
         /// A blocking command waits. The server reads no further request.
         const BLOCKED = 1 << 3;
-        /// CLIENT PAUSE delays the next request.
+        /// A pause or the turn of another client delays the next request.
         const PAUSED = 1 << 4;
         /// MONITOR is on.
         const MONITOR = 1 << 5;

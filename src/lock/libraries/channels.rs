@@ -1,7 +1,7 @@
 //! The client libraries that wait for a lock by subscribing to a channel, and how they name these channels.
 
 use crate::lock::Name;
-use crate::lock::format::redisson::{key_of_name, redisson_name, without_owner};
+use crate::lock::format::redisson::{key_of_name, redisson_keys, redisson_name, without_owner};
 use std::collections::BTreeMap;
 
 /// What the subscribers of a channel wait for.
@@ -103,6 +103,12 @@ pub(crate) trait Subscriptions {
 /// applications use such names too.
 pub(crate) fn awaited_key_kind(channel: &[u8]) -> Option<Awaited> {
     Awaited::of_subscription(channel, false).map(|(awaited, _)| awaited).filter(|it| *it != Awaited::Registry)
+}
+
+/// The keys for which Redisson's plain and fenced locks use this channel.
+pub(in crate::lock) fn keys_of_plain_lock(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let awaited = Awaited::of_subscription(channel, false).filter(|(awaited, _)| *awaited == Awaited::Lock);
+    awaited.into_iter().flat_map(|(_, name)| redisson_keys(name))
 }
 
 fn is_of_lock(channel: &[u8]) -> bool {

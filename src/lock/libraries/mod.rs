@@ -1,14 +1,15 @@
 //! How the clients of other lock libraries wait. [`format`](super::format) has what they store.
 //!
 //! `channels.rs` and `key_names.rs` know how these libraries name things, and `fair_queue.rs` reads a queue that one of
-//! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, and `turns.rs` shares a lock between
-//! these clients and the queue.
+//! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, `turns.rs` leaves a free lock to these
+//! clients for a moment, and `contention.rs` chooses one of them if the lock is hot.
 //! `token_sharing.rs` joins Redisson's tokens with ours.
 
 pub(crate) mod announcements;
 pub(crate) mod channels;
+pub(crate) mod contention;
 pub(crate) mod fair_queue;
 pub(crate) mod key_names;
 pub(crate) mod token_sharing;
-pub(super) mod turns;
+pub(crate) mod turns;
 pub(crate) mod wakeups;

@@ -8,7 +8,6 @@ use crate::lock::claim::{Claim, Order};
 use crate::lock::request::{Action, LockRequest, Occupancy};
 use crate::protocol::request::ClientId;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// What [`Queues::serve`] must know about the rest of the server.
 pub(crate) trait Surroundings {
@@ -109,9 +108,9 @@ impl Queues {
         state: KeyState,
         surroundings: &mut impl Surroundings,
     ) -> Option<Next> {
-        let queue = self.table.queue_mut(db, key).filter(|queue| !queue.turns.is_running())?;
-        if state == KeyState::AwaitedByOutsiders && (!queue.has_candidate() || queue.turns.is_due()) {
-            self.turn_ends.insert((queue.turns.begin(surroundings.now()), db, Arc::clone(&queue.key)));
+        let queue = self.table.queue(db, key).filter(|queue| queue.turns.running.is_none())?;
+        if state == KeyState::AwaitedByOutsiders && queue.is_turn_next() {
+            self.begin_turn(db, key, None, surroundings.now());
             return Some(Next::Outsiders);
         }
         while let Some(head) = self.table.queue(db, key).and_then(|queue| queue.head()) {

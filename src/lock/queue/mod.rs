@@ -8,7 +8,7 @@
 //! The caller reports each changed key. When the command has ended, it takes these locks with
 //! [`Queues::next_changed`], and calls [`Queues::serve`] for each one.
 //!
-//! *Outsiders* wait for a lock without a place, and take it with another command. They share one turn.
+//! *Outsiders* wait for a lock without a place, and take it with another command. `outsiders.rs` gives them turns.
 //!
 //! This file has the events, and `grants.rs` the decisions. `place.rs` has the life of a place, `invitations.rs` the
 //! waits without a call, `table.rs` the indexes, and `succession.rs` what the next leader gets.
@@ -17,6 +17,7 @@ mod grants;
 #[cfg(any(test, debug_assertions))]
 mod invariants;
 mod invitations;
+mod outsiders;
 mod place;
 mod succession;
 mod table;
@@ -29,6 +30,7 @@ pub(crate) use place::{Contact, Place};
 pub(crate) use succession::HandedClaim;
 
 use super::claim::{Claim, Order};
+use super::libraries::contention::Contention;
 use super::request::LockRequest;
 use super::{LockName, Name};
 use crate::base::shrink::Shrink;
@@ -37,7 +39,6 @@ use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use place::Presence;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use succession::Durability;
 use table::Table;
 
@@ -51,6 +52,10 @@ pub(crate) struct Queues {
     postponed: BTreeSet<(usize, Name)>,
     /// The ends of the turns of the outsiders.
     turn_ends: BTreeSet<(Millis, usize, Name)>,
+    /// The outsiders of each lock, as far as their attempts show them.
+    contention: Contention,
+    /// The clients whose attempts no longer wait for a turn, until the caller wakes them.
+    resumed: Vec<ClientId>,
     /// What the caller has not published yet.
     messages: Vec<Message>,
     durability: Durability,
@@ -129,21 +134,6 @@ impl Queues {
         self.table.mark_changed(db, key)
     }
 
-    /// A client holds the lock that did not take it with LOCK. The next grant goes to the queue.
-    pub(crate) fn taken_by_other_command(&mut self, db: usize, key: &[u8]) {
-        if let Some(queue) = self.table.queue_mut(db, key)
-            && let Some(at) = queue.turns.used()
-        {
-            self.turn_ends.remove(&(at, db, Arc::clone(&queue.key)));
-        }
-    }
-
-    /// An owner is about to release the lock while the outsiders wait for it. They get a turn even if no owner
-    /// waits. Otherwise the owner could take the lock again before they notice that it is free.
-    pub(crate) fn releasing_for_outsiders(&mut self, db: usize, key: &[u8]) {
-        self.table.queue_or_new(db, &key.into(), 0);
-    }
-
     /// The server can grant locks again.
     pub(crate) fn resume(&mut self) {
         for (db, key) in std::mem::take(&mut self.postponed) {
@@ -151,8 +141,8 @@ impl Queues {
         }
     }
 
-    /// Time has passed: ends places, and turns of the outsiders.
-    pub(crate) fn run_timers(&mut self, now: Millis, mut is_free: impl FnMut(usize, &[u8]) -> bool) {
+    /// Time has passed: ends places, and turns of the outsiders. Returns how many turns a single subscriber has missed.
+    pub(crate) fn run_timers(&mut self, now: Millis, is_free: impl FnMut(usize, &[u8]) -> bool) -> u64 {
         while let Some((_, order)) = self.table.next_timer().filter(|(at, _)| *at <= now) {
             match self.table.place(order).expect("each timer has a place").presence {
                 Presence::Awaited { kept_until, .. } => {
@@ -162,21 +152,11 @@ impl Queues {
                 _ => drop(self.remove(order)),
             }
         }
-        while self.turn_ends.first().is_some_and(|(at, ..)| *at <= now)
-            && let Some((at, db, key)) = self.turn_ends.pop_first()
-        {
-            let Some(queue) = self.table.queue_mut(db, &key) else { continue };
-            queue.turns.timed_out(at);
-            // Without a place, `serve` would only give the outsiders one turn after the other.
-            if queue.has_candidate() {
-                self.key_changed(db, &key);
-            } else if is_free(db, &key) {
-                self.drop_if_empty(db, &key);
-            }
-        }
+        let missed_turns = self.end_missed_turns(now, is_free);
         self.durability.run_timer(&mut self.table, now);
         #[cfg(debug_assertions)]
         self.assert_invariants_if_few();
+        missed_turns
     }
 
     /// Changes a presence in a way that may give a lock to another place.
@@ -205,7 +185,8 @@ impl Queues {
         !self.calls.is_empty()
     }
 
-    /// Whether [`Queues::next_changed`] has a lock, or [`Queues::take_messages`] a message.
+    /// Whether [`Queues::next_changed`] has a lock, or [`Queues::take_messages`] a message. A turn ends with a
+    /// change of its lock, so this also covers [`Queues::take_resumed`].
     #[inline]
     pub(crate) fn has_changes(&self) -> bool {
         self.table.has_changes() || !self.messages.is_empty()

@@ -86,10 +86,15 @@ impl Queue {
         self.head().is_some() || self.awaits_reader()
     }
 
+    /// Whether the outsiders get the lock next, if they wait for it.
+    pub(super) fn is_turn_next(&self) -> bool {
+        self.turns.running.is_none() && (!self.has_candidate() || self.turns.is_due())
+    }
+
     /// Whether no place keeps the lock from a request with this order, and it is not the turn of the outsiders.
     pub(super) fn admits(&self, order: Order, class: Class) -> bool {
         let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
-        !self.turns.is_running()
+        self.turns.running.is_none()
             && is_first(&self.blocking_all)
             && (class == Class::Plain || is_first(&self.blocking_non_plain))
             && (class == Class::Reader || is_first(&self.invited_readers))

@@ -9,6 +9,7 @@
 //! `stalls.rs` has slow links and disks, with the default election timeout.
 //! `zones.rs` checks what may happen while a commit is on its way.
 //! `watchdog.rs` has holders that work past their leases.
+//! `turns.rs` has processes that wait for one hot lock as Redisson does.
 //! `eviction.rs` turns a cache over beside idle locks.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
@@ -36,6 +37,7 @@ mod settings;
 mod snapshots;
 mod stalls;
 mod transfers;
+mod turns;
 mod watchdog;
 mod workload;
 mod world;

@@ -39,6 +39,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
             super::agents::play(seed);
             super::modes::play(seed);
             super::planned::play(seed);
+            super::turns::play(seed);
             super::watchdog::play(&mut super::World::new(seed));
             play(seed)
         });

@@ -10,8 +10,9 @@ use crate::base::event::EventClasses;
 use crate::base::limits::{LOGIN_OUTPUT_BYTES_MAX, REPLY_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::database::keyspace::Event;
-use crate::execution::pubsub::{Delivery, Kind};
+use crate::execution::pubsub::Kind;
 use crate::execution::session::{Client, Session, SessionFlags, Verdict};
+use crate::lock::libraries::turns::SubscriptionId;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::Ticket;
 use std::sync::Arc;
@@ -142,34 +143,20 @@ impl Clients {
 
     /// Sends a message to the subscribers of a channel and of matching patterns. Returns the number of messages.
     pub(crate) fn publish(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        self.publish_with(Departure::AfterCommit, channel, message)
+        self.publish_without_patterns(Kind::Channel, Departure::AfterCommit, channel, message)
+            + self.publish_to_patterns(channel, message)
     }
 
-    /// The same, with a choice for the subscribers of the channel itself. Those of patterns wait for the commit.
-    pub(crate) fn publish_with(&mut self, departure: Departure, channel: &[u8], message: &[u8]) -> usize {
-        let mut texts = EncodedMessage::new(departure);
-        let mut pattern_texts = EncodedMessage::default();
-        let mut last_pattern: Option<&[u8]> = None;
-        let mut count = 0;
-        self.messages.drop_excess(&self.output_limits);
-        for Delivery { to, pattern } in self.pubsub.deliveries(channel) {
-            let texts = match pattern {
-                None => &mut texts,
-                Some(_) => {
-                    if pattern != last_pattern {
-                        // All subscribers of the channel itself come first, so `texts` is not used again.
-                        self.messages.drop_excess(&self.output_limits);
-                        pattern_texts = EncodedMessage::default();
-                        last_pattern = pattern;
-                    }
-                    &mut pattern_texts
-                }
-            };
-            let words: &[&[u8]] = match &pattern {
-                None => &[b"message", channel, message],
-                Some(pattern) => &[b"pmessage", pattern, channel, message],
-            };
-            count += usize::from(self.messages.send(to, texts, words));
+    /// Sends a message to the subscribers of the patterns that match `channel`. Returns the number of messages.
+    pub(crate) fn publish_to_patterns(&mut self, channel: &[u8], message: &[u8]) -> usize {
+        let (mut texts, mut last_pattern, mut count) = (EncodedMessage::default(), None, 0);
+        for (pattern, to) in self.pubsub.pattern_receivers(channel) {
+            if last_pattern.replace(pattern) != Some(pattern) {
+                // This moves the texts, so it must not happen while one of them is in use.
+                self.messages.drop_excess(&self.output_limits);
+                texts = EncodedMessage::default();
+            }
+            count += usize::from(self.messages.send(to, &mut texts, &[b"pmessage", pattern, channel, message]));
         }
         count
     }
@@ -182,10 +169,23 @@ impl Clients {
         channel: &[u8],
         message: &[u8],
     ) -> usize {
+        self.publish_to_some(kind, departure, (channel, message), |_| true)
+    }
+
+    /// The same for the subscriptions that `is_chosen`. The others still count.
+    #[inline]
+    pub(crate) fn publish_to_some(
+        &mut self,
+        kind: Kind,
+        departure: Departure,
+        (channel, message): (&[u8], &[u8]),
+        is_chosen: impl Fn(SubscriptionId) -> bool,
+    ) -> usize {
         let mut texts = EncodedMessage::new(departure);
         self.messages.drop_excess(&self.output_limits);
         let words: &[&[u8]] = &[if kind == Kind::Shard { b"smessage" } else { b"message" }, channel, message];
-        self.pubsub.receivers(kind, channel).filter(|to| self.messages.send(to, &mut texts, words)).count()
+        let subscriptions = self.pubsub.subscriptions(kind, channel);
+        subscriptions.filter(|(id, to)| !is_chosen(*id) || self.messages.send(to, &mut texts, words)).count()
     }
 
     /// Publishes a keyspace event to those of its two channels that `classes` turn on.

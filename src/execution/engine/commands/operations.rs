@@ -71,6 +71,7 @@ impl Engine {
 impl Engine {
     /// CLIENT PAUSE.
     pub(crate) fn pause_clients(&mut self, mode: PauseMode, until: Millis) {
+        self.end_turns();
         self.local.pause.start(mode, until, self.replica.now);
         self.request_timer(until);
     }

@@ -28,6 +28,7 @@ impl Engine {
     /// of SHUTDOWN. The caller must then call [`Engine::run_scheduled_shutdown`]. Returns whether a leader must
     /// transfer its leadership to another node first: the option NOW prevents that.
     pub(crate) fn schedule_shutdown(&mut self, is_term: bool) -> bool {
+        self.end_turns();
         let config = &self.local.config;
         let options = if is_term { config.shutdown_on_sigterm } else { config.shutdown_on_sigint };
         !self.local.scheduled_shutdown.get_or_insert(options).contains(ShutdownOptions::NOW)

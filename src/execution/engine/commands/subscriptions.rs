@@ -103,9 +103,9 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let departure = note_message(cx);
     cx.engine.replica.recorder.output.announcements.client_published(cx.args[2]);
-    let receivers = cx.engine.local.clients.publish_with(departure, cx.args[1], cx.args[2]);
+    let mut receivers = send_to_subscribers(cx, Kind::Channel);
+    receivers += cx.engine.local.clients.publish_to_patterns(cx.args[1], cx.args[2]);
     cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
@@ -124,19 +124,28 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let departure = note_message(cx);
-    let receivers = cx.engine.local.clients.publish_without_patterns(Kind::Shard, departure, cx.args[1], cx.args[2]);
+    let receivers = send_to_subscribers(cx, Kind::Shard);
     cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
 }
 
-/// Notes the message of a client for the wake-ups of locks. Redisson's waiters get the message of a release before its
-/// commit, so that their next attempt is on its way meanwhile. The reply to that attempt waits for the commit.
-fn note_message(cx: &mut ServerContext<'_>) -> Departure {
+/// Sends the message of a client to the subscribers of its channel, and returns their number.
+///
+/// Redisson's waiters get the message of a release before its commit, so that their next attempt is on its way
+/// meanwhile. The reply to that attempt waits for the commit. On a hot lock, they get that message in turns.
+fn send_to_subscribers(cx: &mut ServerContext<'_>, kind: Kind) -> usize {
+    let (channel, message) = (cx.args[1], cx.args[2]);
     let wakeups = cx.engine.local.waiters.wakeups_mut();
-    wakeups.client_published(cx.args[1]);
-    if wakeups.is_release(cx.args[1], cx.args[2]) { Departure::AtOnce } else { Departure::AfterCommit }
+    wakeups.client_published(channel);
+    let departure = if wakeups.is_release(channel, message) { Departure::AtOnce } else { Departure::AfterCommit };
+
+    let audience = cx.engine.begin_turn_at_release(kind, (cx.client.db, channel, message));
+    let clients = &mut cx.engine.local.clients;
+    match audience {
+        Some(woken) => clients.publish_to_some(kind, Departure::AtOnce, (channel, message), |id| woken.contains(id)),
+        None => clients.publish_without_patterns(kind, departure, channel, message),
+    }
 }
 
 const ASKING: Flags = Flags::PUBSUB.union(Flags::LOADING).union(Flags::STALE);

@@ -49,6 +49,9 @@ pub(crate) struct Stats {
     pub(crate) error_replies: u64,
     /// With `cluster-enabled yes`, the requests that a Redis Cluster would refuse.
     pub(crate) cross_slot_requests: u64,
+    /// The turns that single subscribers of hot locks have got, and those of them in which nobody took the lock.
+    pub(crate) lock_turns: u64,
+    pub(crate) lock_turns_missed: u64,
     /// The reply of the running script contains an error.
     pub(crate) fails: bool,
     /// Requests refused by ACL rules, by [`crate::execution::acl::Reason`].

@@ -254,7 +254,8 @@ impl Engine {
 
         let replica = &mut self.replica;
         replica.state.sessions.run_timers(now, is_paused);
-        self.local.waiters.locks_mut().run_timers(now, |db, key| replica.db_handle(db).peek(key).is_none());
+        let is_free = |db, key: &[u8]| replica.db_handle(db).peek(key).is_none();
+        self.local.stats.lock_turns_missed += self.local.waiters.locks_mut().run_timers(now, is_free);
         self.resume_locks();
         self.continue_deadlock_search();
     }

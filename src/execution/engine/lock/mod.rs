@@ -2,7 +2,7 @@
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
 //! QUEUE, `revoke.rs` has LOCKREVOKE, `forced.rs` has the releases of operators, and `check.rs` has the commands that
-//! only read.
+//! only read. `turns.rs` orders the attempts on a hot lock of Redisson.
 
 mod check;
 mod deadlocks;
@@ -16,6 +16,7 @@ mod places;
 mod revoke;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod wakeups;
 mod watchdog;
 

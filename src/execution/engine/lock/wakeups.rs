@@ -108,6 +108,9 @@ impl Local {
             return self.timer.request_any(self.waiters.locks().next_timer());
         }
         let Some((awaited, name)) = Awaited::of_subscription(channel, kind == Kind::Pattern) else { return };
+        if self.waiters.locks().is_reserved(keys.db, channel) {
+            return;
+        }
         let to = Subscription { session, kind, name: channel };
         let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
         if let Some((message, count)) = missed_message((awaited, name), unix_ms, |key| keys.peek(key)) {

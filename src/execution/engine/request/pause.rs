@@ -4,6 +4,7 @@ use crate::base::time::Millis;
 use crate::database::command::Flags;
 use crate::execution::session::{Client, Session, SessionFlags};
 use crate::protocol::request::ClientId;
+use ahash::AHashSet;
 use std::sync::Arc;
 
 /// Which commands a pause delays.
@@ -149,12 +150,22 @@ impl Pause {
         self.transferring
     }
 
-    /// Makes the client wait until the pause ends.
-    fn delay(&mut self, client: &Client) {
+    /// Makes the client wait until a pause ends, or until [`Pause::resume`].
+    pub(in crate::execution::engine) fn delay(&mut self, client: &Client) {
         if !client.session.has(SessionFlags::PAUSED) {
             client.session.set_flags(SessionFlags::PAUSED);
             self.paused_clients.push(Arc::clone(&client.session));
         }
+    }
+
+    /// Ends the waits of these clients. Returns those whose commands must be tried again.
+    pub(in crate::execution::engine) fn resume(&mut self, clients: &[ClientId]) -> Vec<Arc<Session>> {
+        if clients.is_empty() {
+            return Vec::new();
+        }
+        let clients: AHashSet<_> = clients.iter().collect();
+        let resumed = self.paused_clients.extract_if(.., |session| clients.contains(&session.id));
+        resumed.inspect(|session| session.clear_flags(SessionFlags::PAUSED)).collect()
     }
 
     pub(crate) fn drop_client(&mut self, id: ClientId) {

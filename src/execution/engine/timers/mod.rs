@@ -174,6 +174,7 @@ impl Engine {
             self.limit_tracking_table();
             self.tend_links();
             self.tend_watchdog();
+            self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.replica.now);
             self.log_time_if_idle();
         }
     }

@@ -123,6 +123,7 @@ impl Engine {
             }
             engine.announce_freed_locks();
             engine.local.publish_invitations();
+            engine.resume_delayed_attempts();
         });
         self.finish_changes();
         self.local.clients.serve(None);

@@ -56,6 +56,8 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     page.line("eventloop_duration_cmd_sum", stats.command_us);
     page.line("instantaneous_eventloop_cycles_per_sec", rounds.round() as u64);
     page.line("instantaneous_eventloop_duration_usec", if rounds > 0.0 { (round_us / rounds) as u64 } else { 0 });
+    page.line("lock_turns", stats.lock_turns);
+    page.line("lock_turns_missed", stats.lock_turns_missed);
     for (reason, name) in DENIED {
         page.line(&format!("acl_access_denied_{name}"), stats.denied[*reason as usize]);
     }

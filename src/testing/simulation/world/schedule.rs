@@ -45,6 +45,11 @@ impl World {
         None
     }
 
+    /// Lets a node run its timers now. Otherwise they wait for its next event.
+    pub(in crate::testing::simulation) fn wake(&mut self, id: NodeId) {
+        self.add(0, Event::Wake(id));
+    }
+
     /// Cuts a node off from all others.
     pub(in crate::testing::simulation) fn isolate(&mut self, id: NodeId) {
         self.cut.extend(self.nodes.keys().flat_map(|other| [(id, *other), (*other, id)]));

@@ -24,6 +24,7 @@ impl Engine {
 
     /// Makes all requests wait until [`Engine::end_transfer`].
     pub(crate) fn hold_requests(&mut self) {
+        self.end_turns();
         self.local.pause.set_transferring(true);
         if self.leads() {
             self.log_transfer_time();

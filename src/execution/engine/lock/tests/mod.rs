@@ -12,6 +12,7 @@ mod revoke;
 mod session;
 mod several_keys;
 mod shared;
+mod turns;
 mod wakeups;
 mod watchdog;
 

@@ -1,0 +1,333 @@
+//! Turns on a hot lock of Redisson.
+//!
+//! A thread is named by the letter of its process and a digit, as in `a1`, and has a connection of that name. The
+//! subscriber of that process is `A`.
+
+use crate::base::limits::{CONTENDERS_MAX, HOT_WAIT_MS, TURN_MS};
+use crate::config::Config;
+use crate::lock::libraries::contention::{Attempt, Outcome};
+use crate::testing::transcript::{Stage, split};
+
+const CHANNEL: &str = "redisson_lock__channel:{k}";
+const TAKE: &str = "if redis.call('exists', KEYS[1]) == 1 then return 1 end \
+                    redis.call('hset', KEYS[1], ARGV[2], 1) redis.call('pexpire', KEYS[1], ARGV[1])";
+const RENEW: &str = "return redis.call('pexpire', KEYS[1], ARGV[1])";
+const RELEASE: &str = "redis.call('del', KEYS[1]) return redis.call(ARGV[1], KEYS[2], 0)";
+const TAKEN: Option<&str> = Some("nil");
+const REFUSED: Option<&str> = Some(":1");
+const WAITS: Option<&str> = None;
+
+struct Shop {
+    stage: Stage,
+    /// The number of keys of an attempt, and these keys.
+    keys: &'static str,
+    /// `S` for shard channels.
+    prefix: &'static str,
+}
+
+fn owner(thread: &str) -> String {
+    format!("{}b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{}", &thread[..1], &thread[1..])
+}
+
+impl Shop {
+    fn on(stage: Stage) -> Self {
+        Self { stage, keys: "1 k", prefix: "" }
+    }
+
+    /// `a0` holds a hot lock. `a1`, `b1`, `c1`, `a2`, `b2` and `c2` have waited long for it, in this order.
+    fn heated(mut self) -> Self {
+        self.attempt("c0", TAKEN);
+        for subscriber in ["A", "B", "C"] {
+            self.stage.play(&format!("{subscriber}: {}SUBSCRIBE {CHANNEL}\n{subscriber}~ [", self.prefix));
+        }
+        for thread in ["a0", "b0", "a1", "b1", "c1", "a2", "b2", "c2"] {
+            self.begin_wait(thread);
+        }
+        self.stage.advance(HOT_WAIT_MS);
+        assert_eq!(self.release(), "ABC", "nobody was refused after a long wait yet");
+        self.attempt("a0", TAKEN);
+        self.attempt("b0", REFUSED);
+        self
+    }
+
+    fn hot() -> Self {
+        Self::on(Stage::new()).heated()
+    }
+
+    fn attempt_on(&mut self, connection: &str, thread: &str, expected: Option<&str>) {
+        self.stage.send(connection, split(&format!("EVAL \"{TAKE}\" {} 30000 {}", self.keys, owner(thread))));
+        self.expect(connection, expected);
+    }
+
+    fn attempt(&mut self, thread: &str, expected: Option<&str>) {
+        self.attempt_on(thread, thread, expected);
+    }
+
+    fn expect(&mut self, connection: &str, expected: Option<&str>) {
+        assert_eq!(self.stage.next_reply(connection).as_deref(), expected, "{connection}");
+    }
+
+    fn begin_wait(&mut self, thread: &str) {
+        self.attempt(thread, REFUSED);
+        self.attempt(thread, REFUSED);
+        self.stage.advance(1);
+    }
+
+    /// Returns the subscribers that have a message, once for each.
+    fn woken(&mut self) -> String {
+        let messages = |name: &str| name.repeat(std::iter::from_fn(|| self.stage.next_reply(name)).count());
+        ["A", "B", "C"].map(messages).concat()
+    }
+
+    fn release(&mut self) -> String {
+        self.stage.play(&format!("H: EVAL \"{RELEASE}\" 2 k {CHANNEL} {}PUBLISH", self.prefix));
+        self.stage.next_reply("H");
+        self.woken()
+    }
+
+    /// Releases the lock, which must wake only the process of `thread`. That thread takes it.
+    fn hand_to(&mut self, thread: &str) {
+        assert_eq!(self.release(), thread[..1].to_uppercase(), "the turn of {thread}");
+        self.attempt(thread, TAKEN);
+        self.stage.advance(1);
+    }
+}
+
+#[test]
+fn subscribers_of_plain_and_fenced_locks_take_turns() {
+    for (keys, prefix) in [("1 k", ""), ("2 k redisson_lock_token:{k}", ""), ("1 k", "S")] {
+        let mut shop = Shop { stage: Stage::new(), keys, prefix }.heated();
+        ["a1", "b1", "c1", "a2"].iter().for_each(|thread| shop.hand_to(thread));
+        shop.stage.play("H: INFO stats\nH~ .*lock_turns:4.*lock_turns_missed:0");
+    }
+}
+
+#[test]
+fn without_the_option_each_release_wakes_all() {
+    let mut shop = Shop::on(Stage::with_options(&["--lock-turns", "no"])).heated();
+    assert_eq!(shop.release(), "ABC");
+    shop.attempt("b9", TAKEN);
+}
+
+#[test]
+fn turn_goes_to_the_process_of_the_longest_wait() {
+    let mut shop = Shop::hot();
+    ["a3", "a4", "a5"].iter().for_each(|thread| shop.begin_wait(thread));
+    ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
+    shop.begin_wait("c3");
+    shop.stage.advance(HOT_WAIT_MS);
+    ["a2", "b2", "c2", "b0", "a3", "a4", "a5"].iter().for_each(|thread| shop.hand_to(thread));
+}
+
+#[test]
+fn callers_that_have_given_up_gain_their_process_one_turn() {
+    let mut shop = Shop::hot();
+    ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
+    ["a3", "a4"].iter().for_each(|thread| shop.begin_wait(thread));
+    shop.stage.advance(HOT_WAIT_MS);
+    // `a2` never comes.
+    ["a3", "b2"].iter().for_each(|thread| shop.hand_to(thread));
+}
+
+#[test]
+fn lock_cools_down_when_the_woken_caller_has_not_waited_long() {
+    let mut shop = Shop::hot();
+    shop.begin_wait("a3");
+    shop.hand_to("a3");
+    assert_eq!(shop.release(), "ABC");
+}
+
+#[test]
+fn newcomer_waits_until_the_woken_caller_has_tried() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+    shop.stage.play("b9: PING\nb9! nothing\nH: EXISTS k\nH= :0");
+    shop.attempt("a1", TAKEN);
+    shop.expect("b9", REFUSED);
+    shop.expect("b9", Some("+PONG"));
+}
+
+#[test]
+fn only_an_attempt_for_that_lock_waits_and_never_in_a_transaction() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    let newcomer = owner("b9");
+    shop.stage.play(&format!(
+        r#"
+        b9: EVAL "{RENEW}" 1 k 30000 {newcomer}
+        b9= :0
+        b9: EVAL "{TAKE}" 1 other 30000 {newcomer}
+        b9= nil
+        b8: SELECT 1
+        b8= +OK
+        b8: EVAL "{TAKE}" 1 k 30000 {newcomer}
+        b8= nil
+        b9: MULTI
+        b9= +OK
+        b9: EVAL "{TAKE}" 1 k 30000 {newcomer}
+        b9= +QUEUED
+        b9: EXEC
+        b9= [nil]
+        "#
+    ));
+}
+
+#[test]
+fn attempt_never_waits_on_the_last_free_connection_of_its_process() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt_on("a0", "a7", WAITS);
+    shop.attempt_on("a1", "a8", WAITS);
+    shop.attempt_on("a2", "a9", TAKEN);
+    shop.expect("a0", REFUSED);
+}
+
+#[test]
+fn attempt_waits_for_one_turn_at_most() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+
+    // The next turn begins before the thread of `b9` runs.
+    let (take, release) = (format!("EVAL \"{TAKE}\" 1 k 30000 {}", owner("a1")), format!("EVAL \"{RELEASE}\" 2 k"));
+    shop.stage.pipeline("a1", &[&take, &format!("{release} {CHANNEL} PUBLISH")]);
+    assert_eq!(shop.woken(), "B");
+    shop.stage.run_pending();
+    shop.expect("b9", TAKEN);
+}
+
+#[test]
+fn waiting_attempt_is_dropped_with_its_connection() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+    shop.stage.play(&format!("b9.close\nadvance {TURN_MS}\nH: EXISTS k\nH= :0"));
+}
+
+#[test]
+fn missed_turn_is_announced_to_all_and_lets_newcomers_try() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+    shop.stage.advance(TURN_MS - 1);
+    assert_eq!(shop.woken(), "");
+    shop.expect("b9", WAITS);
+
+    shop.stage.advance(1);
+    assert_eq!(shop.woken(), "ABC");
+    shop.expect("b9", TAKEN);
+    shop.stage.play("H: INFO stats\nH~ .*lock_turns:1.*lock_turns_missed:1");
+}
+
+#[test]
+fn subscriber_that_keeps_missing_its_turns_costs_few_and_gets_each_message() {
+    let mut shop = Shop::hot();
+    let (mut missed, mut messages) = (0, 0);
+    for round in 10..310 {
+        ["b", "c"].iter().for_each(|process| shop.begin_wait(&format!("{process}{round}")));
+        let mut woken = shop.release();
+        messages += usize::from(woken.contains('A'));
+        if woken == "A" {
+            missed += 1;
+            shop.stage.advance(TURN_MS);
+            woken = shop.woken();
+        }
+
+        // The last of the woken processes wins, and `b2` keeps the lock hot.
+        let process = woken[woken.len() - 1..].to_lowercase();
+        shop.attempt(&format!("{process}{round}"), TAKEN);
+        shop.stage.advance(1);
+        shop.attempt("b2", REFUSED);
+    }
+    assert!(messages > 270, "{messages} messages");
+    assert!((5..=9).contains(&missed), "{missed} turns are missed");
+}
+
+#[test]
+fn publish_counts_all_subscribers_and_patterns_get_each_message() {
+    let mut shop = Shop::hot();
+    shop.stage.play(&format!("P: PSUBSCRIBE redisson*\nP~ [\nH: EVAL \"{RELEASE}\" 2 k {CHANNEL} PUBLISH\nH= :4"));
+    assert_eq!(shop.woken(), "A");
+    shop.stage.play("P~ [\"pmessage\"");
+
+    // So do all subscribers for a message that is no release.
+    shop.attempt("a1", TAKEN);
+    shop.stage.play(&format!("H: PUBLISH {CHANNEL} 0\nH= :4"));
+    assert_eq!(shop.woken(), "ABC");
+}
+
+#[test]
+fn chosen_message_leaves_before_the_commit() {
+    let (stage, journal) = Stage::with_flaky_journal(Config::default());
+    let mut shop = Shop::on(stage);
+    let attempt = |shop: &mut Shop, thread: &str| {
+        shop.stage.send(thread, split(&format!("EVAL \"{TAKE}\" 1 k 30000 {}", owner(thread))));
+    };
+    attempt(&mut shop, "a0");
+    shop.stage.play(&format!("A: SUBSCRIBE {CHANNEL}\nB: SUBSCRIBE {CHANNEL}\nC: PING"));
+    for _ in 0..3 {
+        attempt(&mut shop, "a1");
+        shop.stage.advance(HOT_WAIT_MS);
+    }
+    journal.commit_all();
+    shop.woken();
+
+    assert_eq!(shop.release(), "A");
+    assert!(!shop.stage.engine.has_committed_all());
+}
+
+#[test]
+fn new_subscriber_gets_no_message_until_the_turn_is_missed() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.stage.play(&format!("N: SUBSCRIBE {CHANNEL}\nN~ [\"subscribe\nN! nothing\nadvance {TURN_MS}\nN~ [\"message"));
+}
+
+#[test]
+fn turns_end_before_a_pause_a_handover_and_a_shutdown() {
+    let stops: [fn(&mut Stage); 3] = [
+        |stage| stage.play("H: CLIENT PAUSE 1000 WRITE\nH= +OK"),
+        |stage| stage.engine.hold_requests(),
+        |stage| _ = stage.engine.schedule_shutdown(true),
+    ];
+    for stop in stops {
+        let mut shop = Shop::hot();
+        assert_eq!(shop.release(), "A");
+        stop(&mut shop.stage);
+        assert_eq!(shop.woken(), "ABC");
+    }
+}
+
+#[test]
+fn turns_of_subscribers_alternate_with_grants_to_the_queue() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.stage.play("Q: LOCK k q PX 60000 BLOCK 0\nQ! nothing");
+    shop.attempt("a1", TAKEN);
+    shop.release();
+    shop.stage.play("Q~ :\nQ: UNLOCK k q\nQ= :1\nQ: LOCK k q PX 60000\nQ= nil");
+    assert_eq!(shop.woken(), "ABC");
+    shop.attempt("b1", TAKEN);
+}
+
+#[test]
+fn lock_gets_no_turns_while_the_server_cannot_follow_all_of_its_callers() {
+    let mut shop = Shop::hot();
+    let local = &mut shop.stage.engine.local;
+    for nth in 10..CONTENDERS_MAX + 10 {
+        let owner = owner(&format!("a{nth}"));
+        let argv: [&[u8]; 6] = [b"EVAL", TAKE.as_bytes(), b"1", b"k", b"30000", owner.as_bytes()];
+        let attempt = Attempt::of(1, 0, &argv).expect("an attempt");
+        local.waiters.locks_mut().attempted(attempt, Outcome::Refused, local.clients.pubsub(), shop.stage.clock.now());
+    }
+    assert_eq!(shop.release(), "ABC");
+    shop.attempt("a1", TAKEN);
+
+    // Callers that have tried only once are soon forgotten.
+    shop.stage.advance(1001);
+    shop.stage.engine.tick();
+    shop.begin_wait("b9");
+    shop.attempt("b1", REFUSED);
+    assert_eq!(shop.release(), "A");
+}
