@@ -28,7 +28,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
     ),
     yes_no("lock-turns", "yes").replicated().needs_level(10).effect(|s, v| s.lock_turns = v.bool()).about(
         "On a hot lock of Redisson, a release wakes only the process that has waited longest. With `no`, it wakes all, \
-         as on Redis. Only in holdfast.",
+         as on Redis.",
     ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep \

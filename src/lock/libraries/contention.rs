@@ -11,8 +11,8 @@
 //! No request says when a caller gives up, or to which process a subscription belongs. So these records are guesses.
 //! That is safe, because they only choose an order: a wrong guess costs one turn, and changes no result.
 //!
-//! A read-write lock gets no such turns. The release of a writer wakes all threads of a process at once, so they have no
-//! order, and each waiting reader could enter.
+//! A read-write lock gets no such turns. The release of a writer wakes all threads of a process at once, so they have
+//! no order, and each waiting reader could enter.
 
 use super::channels::{Awaited, Subscriptions};
 use super::turns::{Backoff, SubscriptionId};
@@ -291,7 +291,8 @@ impl ContendedLock {
         let Some(earlier_place) = earlier_place else { return };
         process.line.remove(&earlier_place);
         if !self.is_hot && caller.has_waited_long(now) {
-            // Until now, each release has woken all subscribers. The unknown ones go first, which shows their processes.
+            // Until now, each release has woken all subscribers. The unknown ones go first, which shows their
+            // processes.
             for subscriber in self.subscribers.values_mut() {
                 subscriber.place = if subscriber.process.is_some() { self.last_place } else { 0 };
             }

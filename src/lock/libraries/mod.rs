@@ -1,9 +1,9 @@
 //! How the clients of other lock libraries wait. [`format`](super::format) has what they store.
 //!
 //! `channels.rs` and `key_names.rs` know how these libraries name things, and `fair_queue.rs` reads a queue that one of
-//! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, `turns.rs` leaves a free lock to these
-//! clients for a moment, and `contention.rs` chooses one of them if the lock is hot.
-//! `token_sharing.rs` joins Redisson's tokens with ours.
+//! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, `turns.rs` leaves a free lock to
+//! these clients for a moment, and `contention.rs` chooses one of them if the lock is hot. `token_sharing.rs` joins
+//! Redisson's tokens with ours.
 
 pub(crate) mod announcements;
 pub(crate) mod channels;

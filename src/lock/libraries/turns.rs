@@ -1,8 +1,8 @@
 //! A *turn*: for a moment, a free lock is left to clients of Redisson, which must first get a message.
 //!
 //! These clients have no places in the queue of `LOCK`. So all of them share a turn, which alternates with grants to
-//! the queue. On a hot lock, the turn belongs to one subscriber, which [`contention`](super::contention) chooses. A turn
-//! ends when a client takes the lock, or after [`TURN_MS`]. Whoever misses a turn gets the next one later.
+//! the queue. On a hot lock, the turn belongs to one subscriber, which [`contention`](super::contention) chooses. A
+//! turn ends when a client takes the lock, or after [`TURN_MS`]. Whoever misses a turn gets the next one later.
 //!
 //! [`Queues`](crate::lock::queue::Queues) begins and ends the turns of all locks.
 

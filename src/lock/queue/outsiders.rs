@@ -1,4 +1,5 @@
-//! Begins and ends the [turns](crate::lock::libraries::turns) of the *outsiders*, which wait for a lock without a place.
+//! Begins and ends the [turns](crate::lock::libraries::turns) of the *outsiders*, which wait for a lock without a
+//! place.
 //!
 //! A lock has a queue at least while a turn runs, so each change of its key is reported, and LOCK respects the turn. If
 //! the chosen subscriber misses its turn, the lock counts as changed: [`Queues::serve`] then treats it like any other
@@ -61,7 +62,8 @@ impl Queues {
             let Some(queue) = self.table.queue_mut(db, &key) else { continue };
             let Some(turn) = queue.turns.timed_out(at) else { continue };
 
-            // After a turn for all, and without a place, `serve` would only give the outsiders one turn after the other.
+            // After a turn for all, and without a place, `serve` would only give the outsiders one turn after the
+            // other.
             if turn.chosen.is_some() || queue.has_candidate() {
                 self.key_changed(db, &key);
             } else if is_free(db, &key) {

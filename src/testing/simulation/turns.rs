@@ -89,6 +89,10 @@ pub(super) fn play(seed: u64) {
 impl Sale {
     fn run(seed: u64, gives_turns: &str, faults: Faults) -> Self {
         let mut sale = Self::open(seed, gives_turns);
+        if faults != Faults::All {
+            // A few syncs take fifty times as long as this, and would hide a missed turn.
+            sale.world.sync_us_max = 40;
+        }
         let mut next_fault_us = sale.world.now_us + 500_000;
         while sale.world.now_us < sale.end_us || sale.threads.iter().any(|thread| thread.step != Step::Idle) {
             assert!(sale.world.now_us < END_US, "a thread sleeps although the lock is free");
