@@ -1,8 +1,8 @@
 //! LOCK over real sockets: clients that end in different ways, and a server that restarts.
 
-use crate::harness::{Connection, Scratch, Server, send_signal, suspend};
+use crate::harness::{Connection, Scratch, Server, info, send_signal, suspend, wait_for};
 use nix::sys::signal::Signal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Less than any lease in these tests.
 const SOON: Duration = Duration::from_secs(20);
@@ -76,13 +76,14 @@ fn a_waiting_client_that_ends_gets_no_lock() {
     let server = Server::start(&[]);
     let (mut holder, mut second, mut third) = (server.connect(), server.connect(), server.connect());
     token(&holder.ask("LOCK lock a PX 60000"));
-    assert_eq!(second.ask_within("LOCK lock b PX 60000 BLOCK 0", Duration::from_millis(100)), None);
-    assert_eq!(third.ask_within("LOCK lock c PX 60000 BLOCK 0", Duration::from_millis(100)), None);
+
+    second.send("LOCK lock b PX 60000 BLOCK 0");
+    wait_for("the client that ends is first in the queue", || info(&mut holder, "blocked_clients") == "1");
+    third.send("LOCK lock c PX 60000 BLOCK 0");
+    wait_for("the other client waits behind it", || info(&mut holder, "blocked_clients") == "2");
+
     reset(second);
-    let deadline = Instant::now() + SOON;
-    while holder.ask("INFO clients").contains("blocked_clients:2") {
-        assert!(Instant::now() < deadline, "the server does not notice");
-    }
+    wait_for("the server notices the reset", || info(&mut holder, "blocked_clients") == "1");
     assert_eq!(holder.ask("UNLOCK lock a"), ":1");
     token(&third.reply_within(SOON).expect("the lock"));
 }

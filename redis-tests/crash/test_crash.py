@@ -242,7 +242,9 @@ def test_failing_sync(tmp_path):
 def test_failing_stat(tmp_path):
     """stat of the lock file fails: the server starts, and holds the lock on that file."""
     path = os.path.join(tmp_path, "holdfast.lock")
-    server = started(tmp_path, wrapper=["strace", "-f", "-o", "/dev/null", "-P", path, "-e", "inject=statx:error=EIO"])
+    trace = tmp_path / "trace"
+    server = started(tmp_path, wrapper=["strace", "-f", "-o", trace, "-P", path, "-e", "inject=statx:error=EIO"])
+    wait_until("strace has made a stat of the lock file fail", lambda: "(INJECTED)" in trace.read_text())
     expect(server.connect(), b"OK", "SET", "lock", "token", "NX", "PX", LEASE_MS)
     if subprocess.run(["flock", "--nonblock", path, "true"]).returncode == 0:
         raise AssertionError("another process could lock the file")

@@ -2,6 +2,7 @@
 
 use super::World;
 use super::world::CAMPAIGN_NOW;
+use crate::execution::session::SessionFlags;
 use crate::storage::journal::NodeId;
 use crate::testing::size::seeds;
 
@@ -106,16 +107,28 @@ fn sessions_end_if_their_connections_do_not_arrive() {
 
 #[test]
 fn deleted_user_loses_a_detached_session() {
-    let mut clients = Clients::new(0);
-    clients.world.move_us = 1_000_000..1_000_001;
-    clients.ask("a", "ACL SETUSER app on >old ~* +@all");
-    assert_eq!(clients.ask("a", "AUTH app old"), "+OK");
-    clients.fail_over();
-    assert_eq!(clients.ask("b", "ACL DELUSER app"), ":1");
-    clients.ask("b", "ACL SETUSER app on >new ~* +@all");
-    clients.world.pass(1000);
-    clients.ask("a", "SET key value");
-    assert_eq!(clients.ask("b", "EXISTS key"), ":0");
+    for is_deleted in [false, true] {
+        let mut clients = Clients::new(0);
+        clients.world.move_us = 2_000_000..2_000_001;
+        assert_eq!(clients.ask("a", "ACL SETUSER app on >old ~* +@all"), "+OK");
+        assert_eq!(clients.ask("a", "AUTH app old"), "+OK");
+        clients.fail_over();
+        assert!(clients.ask("b", "CLIENT LIST").contains("user=app"), "the new leader has the session");
+
+        if is_deleted {
+            assert_eq!(clients.ask("b", "ACL DELUSER app"), ":1");
+            assert_eq!(clients.ask("b", "ACL SETUSER app on >new ~* +@all"), "+OK");
+        }
+        assert_eq!(clients.ask("a", "SET key value"), "", "the connection is still on its way");
+
+        clients.world.pass(2000);
+        let expected = if is_deleted { ["", ":0"] } else { ["+OK", ":1"] };
+        assert_eq!([clients.next("a"), clients.ask("b", "EXISTS key")], expected);
+
+        // The simulator does not close the socket, so only the session shows why there is no reply.
+        let session = clients.world.on_node(clients.node, |stage| stage.session("a")).expect("the leader runs");
+        assert_eq!(session.has(SessionFlags::KILLED), is_deleted);
+    }
 }
 
 #[test]
