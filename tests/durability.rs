@@ -395,17 +395,17 @@ fn server_starts_with_a_damaged_log_only_with_repair() {
     assert!((1..20).contains(&left), "{left}");
 }
 
-/// Older versions wrote the files in `old-log` and were killed: `format-1` has no manifest, `format-2` is older than
-/// clusters. Only zeros at the end of the newest segment were removed. Leases of 30 seconds and more continue, because
-/// the log does not say how long ago the server ended.
+/// Older versions wrote the files in `old-journal` and were killed: `format-1` has no manifest, `format-2` is older
+/// than clusters. Only zeros at the end of the newest segment were removed. Leases of 30 seconds and more continue,
+/// because the log does not say how long ago the server ended.
 #[test]
 fn logs_of_older_versions_open_completely() {
-    open_old_log("tests/old-log/format-1");
-    open_old_log("tests/old-log/format-2");
+    open_old_log("tests/old-journal/format-1");
+    open_old_log("tests/old-journal/format-2");
 }
 
 fn open_old_log(files: &str) {
-    let dir = Scratch::new("old-log");
+    let dir = Scratch::new("old-journal");
     let log = dir.path().join("appendonlydir");
     std::fs::create_dir(&log).expect("a new directory");
     let old = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(files);

@@ -2,8 +2,8 @@
 
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON, ask};
-use crate::exchange::{Redis, fill};
 use crate::harness::{Connection, Scratch, Server, free_port, info, wait_for};
+use crate::redis_files::{Redis, fill};
 use std::io::Write;
 use std::net::TcpListener;
 

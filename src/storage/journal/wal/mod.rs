@@ -16,9 +16,9 @@
 //! | `holdfast.reserve*`, `holdfast.spare*`, `holdfast.placeholder*` | The disk reserve. |
 //! | `*.lost` | Files that a repair could not use. |
 //!
-//! Each version opens the files of all earlier ones, of which `tests/old-log`, `tests/old-cluster` and `tests/old-data`
-//! keep samples. A change that an older release could misread needs a new version in the magic number of the file, and
-//! a new effect needs a feature level.
+//! Each version opens the files of all earlier ones, of which `tests/old-journal`, `tests/old-cluster` and
+//! `tests/old-data` keep samples. A change that an older release could misread needs a new version in the magic number
+//! of the file, and a new effect needs a feature level.
 //!
 //! A crash may leave an unfinished write at the end of the newest segment. The next start removes it and logs that: no
 //! reply depended on it. Damage is something else. Each batch notes what was durable when it was written. If a later

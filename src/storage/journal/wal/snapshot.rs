@@ -412,7 +412,7 @@ mod tests {
     fn snapshots_of_older_versions_are_sound() {
         for (format, index) in [(1, 8), (2, 7)] {
             let (disk, name) = (Simulated::default(), snapshot_name(index));
-            let path = format!("{}/tests/old-log/format-{format}/{name}", env!("CARGO_MANIFEST_DIR"));
+            let path = format!("{}/tests/old-journal/format-{format}/{name}", env!("CARGO_MANIFEST_DIR"));
             let bytes = std::fs::read(path).expect("a file");
             let mut file = disk.create(&name, 0).expect("a directory");
             file.write_at(&bytes, 0).and_then(|()| file.sync()).expect("there is space");

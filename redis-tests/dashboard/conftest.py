@@ -12,7 +12,7 @@ from lib.downloads import Downloads, install
 @pytest.fixture(scope="module")
 def browser():
     install("chromium")
-    Downloads("page").make_importable("playwright==1.66.1")
+    Downloads("dashboard").make_importable("playwright==1.66.1")
     sys.path.append(str(ROOT / "clients/python/src"))
     from playwright.sync_api import sync_playwright
     with sync_playwright() as playwright:

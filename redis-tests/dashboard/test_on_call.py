@@ -5,11 +5,11 @@ import time
 from contextlib import closing, contextmanager
 
 import pytest
+from dashboard.window import LEASE_MS, LIMIT_MS, Window, open_page
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.resp import encode
 from lib.waiting import wait_for, wait_until
-from page.window import LEASE_MS, LIMIT_MS, Window, open_page
 
 VIEWS = ("Holders", "Most waiters", "By name", "Slow", "History")
 FOCUS = "document.activeElement.closest('tr')?.querySelector('bdi').textContent"

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 import redis
+from dashboard import incident
+from dashboard.window import LEASE_MS, LIMIT_MS, PALE_TEXTS, PHONE, Window, open_page
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
 from lib.resp import encode
-from page import incident
-from page.window import LEASE_MS, LIMIT_MS, PALE_TEXTS, PHONE, Window, open_page
 
 HERE = Path(__file__).resolve().parent
 # Measures the longest time in which the page could not react to a click.
