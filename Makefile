@@ -110,7 +110,7 @@ reference:
 bench:
 	benches/run
 
-# The figures of the README and the manual: the same benchmarks, for the binary of `make release`.
+# The same benchmarks, for the binary of `make release`.
 bench-release: release
 	HOLDFAST_BIN=target/packaging/$(shell uname -m)/$(TARGET)/packaged/holdfast HOLDFAST_BUILD='make release' benches/run
 

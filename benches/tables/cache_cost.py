@@ -1,4 +1,9 @@
-"""The CPU time of the leader for the requests of a cache, beside a master of Redis with two replicas."""
+"""The CPU time of the leader for the requests of a cache, beside a master of Redis with two replicas.
+
+The table compares the leader of three nodes with a master of Redis that has `appendonly yes` and two replicas, each
+with `maxmemory 64mb`. Each `GET` of `redis-benchmark` finds its key, and each `SET` evicts one. The time includes
+compactions. Only holdfast waits for a quorum before it replies.
+"""
 
 import contextlib
 import os

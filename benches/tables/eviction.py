@@ -1,4 +1,12 @@
-"""Eviction with `allkeys-lru`: the hit ratio and the cost of a SET beside Redis, and the delay of locks."""
+"""Eviction with `allkeys-lru`: the hit ratio and the cost of a SET beside Redis, and the delay of locks.
+
+The servers are shared caches with `maxmemory 32mb` and `allkeys-lru`. For the hits, a client reads entries of 400 bytes
+with a Zipf distribution, and writes those that it misses. There are four times as many entries as fit into Redis. The
+pipelined `SET`s write 100 bytes to new keys. Neither server has a journal.
+
+In the second table, one client repeats `LOCK` and `UNLOCK` on three nodes, while another writes entries of 5 KB. One
+cluster must evict, and the other has room for all writes.
+"""
 
 import contextlib
 import itertools

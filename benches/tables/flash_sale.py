@@ -33,7 +33,7 @@ from pathlib import Path
 from statistics import mean, median
 
 from deployments import Deployment, Deployments, Plan
-from lib import BINARY
+from lib import BINARY, ROOT
 from lib.jvm import OLD_REDISSON, REDISSON, redisson_class_path
 from lib.processes import dialogue
 from markdown import average, figure, ratio, table
@@ -42,6 +42,7 @@ from setup import Setup, from_conda, short_version
 from zones import awake_cores
 
 SOURCE = Path(__file__).with_name("FlashSale.java")
+QUICK_BINARY = ROOT / "target" / "quick" / "holdfast"
 # On two cores, the optimising compilers of four JVMs would compete with the sale for minutes.
 JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 JVMS, PRODUCTS = 4, 1_000_000
@@ -173,6 +174,7 @@ def measure(setup: Setup) -> str:
         redis: Plan(setup.new_redis),
         "holdfast in memory": Plan(BINARY, ("--appendonly", "no", "--save", "")),
         "holdfast": Plan(BINARY),
+        "`make run`": Plan(QUICK_BINARY),
         replicated: Plan(setup.new_redis, is_replicated=True),
         "three nodes with agents": Plan(BINARY, is_replicated=True),
     }
@@ -182,7 +184,7 @@ def measure(setup: Setup) -> str:
     for release, class_path in setup.redissons.items():
         with Deployments(JVMS) as servers, Shop(class_path, JVMS) as shop:
             started = {name: servers.start(plan) for name, plan in plans.items()}
-            defaults = {name: started[name] for name in (redis, "holdfast")}
+            defaults = {name: started[name] for name in (redis, "holdfast", "`make run`")}
             shop.warm_up(started[redis], HOT, setup.seconds(WARM_UP_SECONDS))
             of_hot = shop.alternate(started, HOT, setup.rounds(HOT_ROUNDS), setup.seconds(HOT_SECONDS))
             of_cold = shop.alternate(defaults, COLD, setup.rounds(COLD_ROUNDS), setup.seconds(COLD_SECONDS))

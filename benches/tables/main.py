@@ -1,4 +1,4 @@
-"""Measures each table in a process of its own, so that a failure loses no other one, and updates the page."""
+"""Measures each table in a process of its own, so that a failure loses no other one, and updates the pages."""
 
 import argparse
 import hashlib
@@ -33,9 +33,9 @@ from lib.jvm import OLD_REDISSON, REDISSON
 from lib.processes import forks
 from setup import Setup, version
 
-PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
-# The page has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
-ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
+PAGES = (ROOT / "docs" / "reference" / "benchmarks.md", ROOT / "benches" / "README.md")
+# One of the pages has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
+PUBLISHED: dict[str, Callable[[Setup], str]] = {
     "redisson": flash_sale.measure,
     "one-server": one_server.measure,
     "redis-benchmark": redis_benchmark.measure,
@@ -46,13 +46,16 @@ ON_THE_PAGE: dict[str, Callable[[Setup], str]] = {
     "fleet": agents.fleet,
     "agent": agents.overhead,
     "memory": memory.measure,
+}
+TABLES = {
+    **PUBLISHED,
     "shapes": shapes.measure,
     "renewals": renewals.measure,
     "snapshots": snapshots.measure,
     "eviction": eviction.measure,
     "cache-cost": cache_cost.measure,
+    "ten-million": ten_million.measure,
 }
-TABLES = {**ON_THE_PAGE, "ten-million": ten_million.measure}
 # Only a table that hangs takes so long.
 LIMIT_S = 900
 
@@ -80,32 +83,33 @@ def measure(name: str, setup: Setup, file: Path) -> None:
     file.unlink(missing_ok=True)
     start, process = time.monotonic(), forks.Process(target=work)
     process.start()
-    process.join(LIMIT_S if name in ON_THE_PAGE else None)
+    process.join(None if name == "ten-million" else LIMIT_S)
     for end in process.terminate, process.kill:
         end()
         process.join(10)
     print(file.read_text() if file.exists() else "FAILED", f"({time.monotonic() - start:.0f} s)\n", flush=True)
 
 
-def update_page(results: Path) -> None:
+def update_pages(results: Path) -> None:
     """A table without a result loses its old figures, because they are of another run."""
     def part(found: re.Match[str]) -> str:
         file = results / f"{found[1]}.md"
         text = file.read_text() if file.exists() else "Not measured.\n"
         return f"<!-- begin {found[1]} -->\n\n{text}\n<!-- end {found[1]} -->"
 
-    PAGE.write_text(re.sub(r"(?s)<!-- begin (\S+) -->.*?<!-- end \1 -->", part, PAGE.read_text()))
+    for page in PAGES:
+        page.write_text(re.sub(r"(?s)<!-- begin (\S+) -->.*?<!-- end \1 -->", part, page.read_text()))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="run")
-    parser.add_argument("--short", action="store_true", help="only checks that all works; leaves the page as it is")
+    parser.add_argument("--short", action="store_true", help="only checks that all works; leaves the pages alone")
     parser.add_argument("tables", nargs="*", help=", ".join(TABLES))
     arguments = parser.parse_args()
     if unknown := set(arguments.tables) - set(TABLES):
         parser.error(f"unknown tables: {', '.join(unknown)}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    setup, names = Setup(arguments.short), arguments.tables or list(ON_THE_PAGE)
+    setup, names = Setup(arguments.short), arguments.tables or list(PUBLISHED)
     # One directory for each binary, so that a table can be measured again, but two builds never meet on the page.
     digest = hashlib.sha256(BINARY.read_bytes()).hexdigest()[:12]
     results = ROOT / "bench-results" / (digest + "-short" * setup.is_short)
@@ -115,9 +119,9 @@ def main() -> None:
     print((results / "run.md").read_text())
     for name in names:
         measure(name, setup, results / f"{name}.md")
-        is_complete = all((results / f"{each}.md").exists() for each in ON_THE_PAGE)
+        is_complete = all((results / f"{each}.md").exists() for each in PUBLISHED)
         if not setup.is_short and (is_complete or not arguments.tables):
-            update_page(results)
+            update_pages(results)
     print(f"saved in {results}")
     if failed := [name for name in names if not (results / f"{name}.md").exists()]:
         sys.exit(f"failed; to try again: HOLDFAST_BIN={BINARY} benches/run {' '.join(failed)}")

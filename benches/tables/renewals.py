@@ -1,4 +1,9 @@
-"""The slowest renewal of a lease while another client works on one huge collection, beside Redis."""
+"""The slowest renewal of a lease while another client works on one huge collection, beside Redis.
+
+One client sends requests with 500 elements each, or reads a hash whose other fields expire together. After each of its
+requests, another client renews a lease. The figure is the most CPU time that the server has used from one renewal to
+the next, as the median of five runs. No server has a journal.
+"""
 
 import contextlib
 import itertools

@@ -1,4 +1,8 @@
-"""The resident memory of small collections, beside Redis."""
+"""The resident memory of small collections, beside Redis.
+
+Each server is new and has no journal. The figure is the growth of its resident memory for each of 40,000 keys with
+names of 15 bytes, including the auxiliary keys that Redisson stores with them.
+"""
 
 import time
 from collections.abc import Callable

@@ -1,4 +1,11 @@
-"""The peak memory of a backup and of a compaction while clients use one large collection, beside Redis."""
+"""The peak memory of a backup and of a compaction while clients use one large collection, beside Redis.
+
+One server with `maxmemory 100mb` and a journal holds a single collection of 80 MB, while a client adds and removes
+2,000 elements per second. Elements of the sorted set have 100 bytes, and the others 1 KB. The client removes the oldest
+ones, except in the rows with a random order. The figures of Redis include the pages that its child does not share. The
+limit is the memory that the manual recommends for this `maxmemory`. A snapshot keeps removed elements until it has
+written their collection, so a slower machine has a higher peak.
+"""
 
 import contextlib
 import hashlib
