@@ -56,6 +56,9 @@ pub(crate) const TURN_MS: i64 = 20;
 /// A lock of Redisson gets turns once a caller has waited so long. Shorter waits need no order, and turns would often
 /// go to a process that has just stopped waiting.
 pub(crate) const HOT_WAIT_MS: i64 = 50;
+/// Or once so many places were taken behind it. Otherwise a crowd that arrives at once, or one that is served quickly,
+/// would be mixed up for `HOT_WAIT_MS` each time.
+pub(crate) const HOT_WAIT_PLACES: u64 = 32;
 /// The locks of Redisson whose waiting callers the server follows at one time. Further locks get no turns.
 pub(crate) const CONTENDED_LOCKS_MAX: usize = 4096;
 /// The callers of all these locks together. Each takes about 100 bytes.

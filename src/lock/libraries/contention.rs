@@ -4,9 +4,11 @@
 //! caller of each process. One of them wins, unless a newcomer is faster, and the others go to the back of their lines.
 //! So some callers wait ten times as long as most. Like Go's `sync.Mutex`, a lock therefore has two modes:
 //!
-//! 1. It becomes *hot* when a caller is refused again after [`HOT_WAIT_MS`]. Until then, all is as on Redis.
+//! 1. It becomes *hot* when a caller is refused again after a long wait. Until then, all is as on Redis.
 //! 2. The release of a hot lock wakes only the process that has waited longest, and newcomers wait until it has tried.
-//! 3. The lock cools down when the woken caller has waited less than that, or does not come.
+//! 3. The lock cools down when the woken caller has not waited long, or does not come.
+//!
+//! A wait is long after [`HOT_WAIT_MS`], or once others have taken [`HOT_WAIT_PLACES`] places behind it.
 //!
 //! No request says when a caller gives up, or to which process a subscription belongs. So these records are guesses.
 //! That is safe, because they only choose an order: a wrong guess costs one turn, and changes no result.
@@ -16,7 +18,9 @@
 
 use super::channels::{Awaited, Subscriptions};
 use super::turns::{Backoff, SubscriptionId};
-use crate::base::limits::{CONTENDED_LOCKS_MAX, CONTENDERS_MAX, HOT_WAIT_MS, NAME_BYTES_MAX, POLLING_WAITER_MS_MAX};
+use crate::base::limits::{
+    CONTENDED_LOCKS_MAX, CONTENDERS_MAX, HOT_WAIT_MS, HOT_WAIT_PLACES, NAME_BYTES_MAX, POLLING_WAITER_MS_MAX,
+};
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
@@ -36,7 +40,7 @@ const SCRIPTS_MAX: usize = 256;
 /// Stands for a name. A collision is only another wrong guess.
 type Digest = u64;
 
-/// Counts the times that a caller of a lock has gone to sleep, so a lower place has slept longer.
+/// A caller takes the next place of its lock when it goes to sleep, and a subscriber when it has had a turn.
 type Place = u64;
 
 /// A request that has the keys and arguments with which Redisson takes a plain or fenced lock. A renewal has them too.
@@ -236,7 +240,6 @@ impl Contention {
         let due = lock.subscribers.iter().filter(|(_, subscriber)| subscriber.backoff.is_due());
         let chosen = due.min_by_key(|(_, subscriber)| lock.first_place(subscriber)).map(|(id, _)| *id);
 
-        // Counting the turn too keeps the subscribers in order while no caller goes to sleep.
         lock.last_place += 1;
         let mut unreliable = Vec::new();
         for (id, subscriber) in &mut lock.subscribers {
@@ -283,6 +286,7 @@ impl ContendedLock {
             return earlier_call.into_iter().for_each(|caller| self.leave_line(caller));
         };
 
+        let has_waited_long = caller.has_waited_long(self.last_place, now);
         self.last_place += 1;
         let earlier_place = caller.place.replace(self.last_place);
         process.line.insert(self.last_place);
@@ -290,7 +294,7 @@ impl ContendedLock {
 
         let Some(earlier_place) = earlier_place else { return };
         process.line.remove(&earlier_place);
-        if !self.is_hot && caller.has_waited_long(now) {
+        if has_waited_long && !self.is_hot {
             // Until now, each release has woken all subscribers. The unknown ones go first, which shows their
             // processes.
             for subscriber in self.subscribers.values_mut() {
@@ -301,7 +305,7 @@ impl ContendedLock {
     }
 
     fn turn_used(&mut self, chosen: SubscriptionId, caller: Caller, now: Millis) {
-        self.is_hot = caller.has_waited_long(now);
+        self.is_hot = caller.has_waited_long(self.last_place, now);
         if let Some(subscriber) = self.subscribers.get_mut(&chosen) {
             (subscriber.process, subscriber.backoff) = (Some(caller.process), Backoff::default());
         }
@@ -338,13 +342,14 @@ impl ContendedLock {
 }
 
 impl Caller {
-    fn has_waited_long(&self, now: Millis) -> bool {
-        now.since(self.first_refusal) >= HOT_WAIT_MS
+    fn has_waited_long(&self, last_place: Place, now: Millis) -> bool {
+        let places_behind = self.place.map_or(0, |place| last_place - place);
+        now.since(self.first_refusal) >= HOT_WAIT_MS || places_behind >= HOT_WAIT_PLACES
     }
 
     /// Whether its next attempt follows a message. A new leader has not seen the first attempts, so age counts too.
     fn sleeps(&self, now: Millis) -> bool {
-        self.place.is_some() || self.has_waited_long(now)
+        self.place.is_some() || now.since(self.first_refusal) >= HOT_WAIT_MS
     }
 
     fn is_gone(&self, now: Millis) -> bool {

@@ -3,7 +3,7 @@
 //! A thread is named by the letter of its process and a digit, as in `a1`, and has a connection of that name. The
 //! subscriber of that process is `A`.
 
-use crate::base::limits::{CONTENDERS_MAX, HOT_WAIT_MS, TURN_MS};
+use crate::base::limits::{CONTENDERS_MAX, HOT_WAIT_MS, HOT_WAIT_PLACES, TURN_MS};
 use crate::config::Config;
 use crate::lock::libraries::contention::{Attempt, Outcome};
 use crate::testing::transcript::{Stage, split};
@@ -135,6 +135,18 @@ fn lock_cools_down_when_the_woken_caller_has_not_waited_long() {
     shop.begin_wait("a3");
     shop.hand_to("a3");
     assert_eq!(shop.release(), "ABC");
+}
+
+#[test]
+fn crowd_gets_turns_before_anybody_has_waited_long() {
+    for (behind, woken) in [(HOT_WAIT_PLACES - 1, "AB"), (HOT_WAIT_PLACES, "A")] {
+        let mut shop = Shop::on(Stage::new());
+        shop.attempt("c0", TAKEN);
+        shop.stage.play(&format!("A: SUBSCRIBE {CHANNEL}\nA~ [\nB: SUBSCRIBE {CHANNEL}\nB~ [\nC: PING\nC~ +"));
+        (0..=behind).for_each(|nth| shop.begin_wait(&format!("a{nth}")));
+        shop.attempt("a0", REFUSED);
+        assert_eq!(shop.release(), woken);
+    }
 }
 
 #[test]
