@@ -26,13 +26,13 @@
 //! 7. The reply goes into the outbox of the connection (`execution/session/`) with a *ticket*: the position of the
 //!    newest entry that it depends on. The thread unlocks the engine.
 //! 8. The journal writes all waiting entries as one batch. They are *committed* when they are on disk, or in a cluster
-//!    on the disks of a quorum ([`storage::replication`] has these steps).
+//!    on the disks of a quorum (`storage/replication/` has these steps).
 //! 9. `node/net/commit_watch.rs` sends each reply whose ticket is committed. In a cluster, a reply that changed nothing
 //!    waits until a quorum has confirmed that this node still leads.
 //!
 //! An application usually connects through `holdfast agent`, which keeps each request until it has the reply. The
 //! leader stores the reply to a write in the entry of that write. So after a failover, the agent either gets the stored
-//! reply or can safely send the request again ([`agent_protocol`]).
+//! reply or can safely send the request again (`agent_protocol/`).
 //!
 //! # The folders
 //!
@@ -40,44 +40,44 @@
 //! `tests/tidy/layers.rs` checks that for every module. Code imports a module by its folder, as in
 //! `crate::protocol::resp`. The crate has no public interface except [`main`].
 //!
-//! - [`base`]: limits, numbers, time, timers and the hash index. Only `time` reads a clock, and only `platform` depends
+//! - `base/`: limits, numbers, time, timers and the hash index. Only `time` reads a clock, and only `platform` depends
 //!   on the operating system.
-//! - [`protocol`]: requests, replies and their bytes. Input may end after any byte, and a command writes its reply
+//! - `protocol/`: requests, replies and their bytes. Input may end after any byte, and a command writes its reply
 //!   without knowing the version of the protocol.
-//! - [`config`]: settings from files, the command line and CONFIG SET. It only reads and checks values, and other
+//! - `config/`: settings from files, the command line and CONFIG SET. It only reads and checks values, and other
 //!   modules apply them.
-//! - [`data_types`]: strings, hashes and the other values, and their RDB format. A value knows neither its key nor the
+//! - `data_types/`: strings, hashes and the other values, and their RDB format. A value knows neither its key nor the
 //!   time. Invalid bytes are refused, and never cost more memory than their length.
-//! - [`lock`]: the formats, queues, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
+//! - `lock/`: the formats, queues, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
 //!   Events go in and decisions come out: it has no engine, no keyspace and no clock.
-//! - [`script`]: Lua 5.1 as EVAL offers it. It knows the server only through one trait, and no other module may use
+//! - `script/`: Lua 5.1 as EVAL offers it. It knows the server only through one trait, and no other module may use
 //!   `unsafe`.
-//! - [`storage`]: the journal, and one Raft group on top of it. It does not know what an entry means. Neither an append
+//! - `storage/`: the journal, and one Raft group on top of it. It does not know what an entry means. Neither an append
 //!   nor a heartbeat waits for the disk.
-//! - [`agent_protocol`]: how a request through the agent runs exactly once. It has no sockets and no clock.
-//! - [`database`]: the keys, the data commands and the quota. Every change goes through a database handle, and a data
+//! - `agent_protocol/`: how a request through the agent runs exactly once. It has no sockets and no clock.
+//! - `database/`: the keys, the data commands and the quota. Every change goes through a database handle, and a data
 //!   command reaches no client, script or journal. Only a leader runs commands and deletes expired keys. Applying an
 //!   entry reads no clock and uses no randomness, so the same entries always make the same data.
-//! - [`execution`]: the engine, sessions, permissions, subscriptions and server commands. It opens no socket and starts
+//! - `execution/`: the engine, sessions, permissions, subscriptions and server commands. It opens no socket and starts
 //!   no thread. The engine's fields are private, and it never undoes a change: if the journal loses entries, it closes
 //!   all connections and rebuilds its data.
-//! - [`node`]: the process with its sockets and threads, TLS, HTTP, and the connections to other nodes. It decides
+//! - `node/`: the process with its sockets and threads, TLS, HTTP, and the connections to other nodes. It decides
 //!   nothing about data, and makes no Raft decision.
-//! - [`tools`]: the agent, `holdfast lock`, `holdfast migrate` and the subcommands for operators. They are clients, and
+//! - `tools/`: the agent, `holdfast lock`, `holdfast migrate` and the subcommands for operators. They are clients, and
 //!   know a server only by its replies.
-//! - `testing`: transcripts on a bare engine, fuzzing, and a simulated cluster. Only tests compile it.
+//! - `testing/`: transcripts on a bare engine, fuzzing, and a simulated cluster. Only tests compile it.
 //!
 //! # Where to read on
 //!
 //! | subject | module |
 //! |---|---|
-//! | the rules of locks, and how to add a format | [`lock`] |
-//! | how to add a command | [`database::command`] |
-//! | server time, which no step of the wall clock changes | [`base::time`] |
+//! | the rules of locks, and how to add a format | `lock/` |
+//! | how to add a command | `database/command/` |
+//! | server time, which no step of the wall clock changes | `base/time.rs` |
 //! | the files of the journal, and its reserve for a full disk | `storage/journal/wal/` |
-//! | which writes run on a full server | [`database::quota`] |
-//! | planned failovers | [`execution::planned_failover`] |
-//! | the threads | [`node`] |
+//! | which writes run on a full server | `database/quota.rs` |
+//! | planned failovers | `execution/planned_failover/` |
+//! | the threads | `node/` |
 
 mod agent_protocol;
 mod base;

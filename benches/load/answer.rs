@@ -1,5 +1,5 @@
-//! The least that a server can do: it answers each request with `+OK`, and parses nothing. So its rate is the limit that
-//! the kernel and the clients set. Each `*` counts as the start of a request.
+//! The least that a server can do: it answers each request with `+OK`, and parses nothing. So its rate is the limit
+//! that the kernel and the clients set. Each `*` counts as the start of a request.
 //!
 //! With a file, it is the least that a durable server can do: it appends each read to the file, and answers after an
 //! fdatasync that all reads of one round share. It has one thread, so it does nothing else while the disk works.

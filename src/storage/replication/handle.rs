@@ -31,8 +31,8 @@ impl NodeHandle {
         self.node.submit_and_step(|inbox| inbox.push_message(from, message));
     }
 
-    /// From now on, `send` gets the messages with long entries instead of [`SendMessage`](super::SendMessage), in parts
-    /// that it must join. So the leader does not copy each entry for each follower. Only the first call has an effect.
+    /// From now on, `send` gets the messages with long entries instead of `SendMessage`, in parts that it must join.
+    /// So the leader does not copy each entry for each follower. Only the first call has an effect.
     pub(crate) fn send_long_entries_with(&self, send: impl Fn(NodeId, Vec<Bytes>) + Send + Sync + 'static) {
         self.node.send_parts.get_or_init(|| Box::new(send));
     }
