@@ -2,6 +2,7 @@
 
 use crate::harness::{Connection, Scratch, Server, info, send_signal, suspend, wait_for};
 use nix::sys::signal::Signal;
+use std::net::Shutdown;
 use std::time::Duration;
 
 /// Less than any lease in these tests.
@@ -69,6 +70,34 @@ fn a_session_lock_outlives_a_connection_that_gave_up_its_renewal() {
         assert_eq!(server.connect().ask("LOCK lock b PX 1000 BLOCK 500"), "nil");
         assert_eq!(server.connect().ask("LOCK lock a SESSION XX"), held);
     }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_client_that_ends_while_it_waits_for_a_turn_takes_no_lock_and_keeps_none() {
+    const CHANNEL: &str = "redisson_lock__channel:{hot}";
+    const TAKE: &str = "return(redis.call('exists',KEYS[1])==1)or(redis.call('hset',KEYS[1],ARGV[2],1))";
+    let attempt = |thread: u32| format!("EVAL {TAKE} 1 hot 30000 5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{thread}");
+    let server = Server::start(&["--lock-session-timeout", "600"]);
+    let (mut subscriber, mut crowd, mut ending) = (server.connect(), server.connect(), server.connect());
+    token(&ending.ask("LOCK other a SESSION"));
+    subscriber.ask(&format!("SUBSCRIBE {CHANNEL}"));
+
+    // Each thread is refused three times, so the lock becomes hot. Its last holder shows the server the script.
+    (0..120).for_each(|nth| drop(crowd.ask(&attempt(nth % 40))));
+    assert_eq!(crowd.ask("DEL hot"), ":1");
+    crowd.ask(&attempt(1));
+
+    // The server reads the release, the attempt and the end of the connection at once.
+    suspend(server.pid());
+    ending.send(&format!("EVAL redis.call('del','hot')redis.call('publish','{CHANNEL}',0) 0"));
+    ending.send(&attempt(99));
+    ending.socket.shutdown(Shutdown::Write).expect("an open connection");
+    send_signal(server.pid(), Signal::SIGCONT);
+
+    wait_for("the turn is over", || info(&mut crowd, "lock_turns_missed") == "1");
+    token(&crowd.ask("LOCK other b PX 1000 BLOCK 10000"));
+    assert_eq!(crowd.ask("EXISTS hot"), ":0");
 }
 
 #[test]

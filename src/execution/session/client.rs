@@ -172,6 +172,7 @@ impl Client {
         let skips = self.muted.contains(Muted::NEXT);
         self.muted.remove(Muted::NEXT);
         self.muted.set(Muted::THIS, skips);
+        self.has_waited_for_turn = false;
     }
 
     /// The activity for CLIENT LIST.

@@ -5,8 +5,9 @@
 //! So some callers wait ten times as long as most. Like Go's `sync.Mutex`, a lock therefore has two modes:
 //!
 //! 1. It becomes *hot* when a caller is refused again after a long wait. Until then, all is as on Redis.
-//! 2. The release of a hot lock wakes only the process that has waited longest, and newcomers wait until it has tried.
-//! 3. The lock cools down when the woken caller has not waited long, or does not come.
+//! 2. The release of a hot lock wakes only the process that has waited longest, and newcomers wait until the turn ends.
+//! 3. The lock cools down when a turn is missed, or when [`HEAT`] turns in a row go to callers that have not waited
+//!    long.
 //!
 //! A wait is long after [`HOT_WAIT_MS`], or once others have taken [`HOT_WAIT_PLACES`] places behind it.
 //!
@@ -36,6 +37,9 @@ const SLEEP_MS_MAX: i64 = 60_000;
 const CONNECTIONS_MAX: usize = 16;
 /// Each version of Redisson has at most four scripts that take such a lock.
 const SCRIPTS_MAX: usize = 256;
+
+/// A single short wait means nothing, because a caller that is about to sleep can take the message of the first one.
+const HEAT: u8 = 2;
 
 /// Stands for a name. A collision is only another wrong guess.
 type Digest = u64;
@@ -73,7 +77,7 @@ impl<'a> Attempt<'a> {
         is_attempt.then_some(Self { db, key, client, owner, script })
     }
 
-    /// `value` is that of the lock after the request. `None` for a renewal, a reentry or an error.
+    /// `value` is that of the lock after the request. `None` if the owner held the lock before, or if it is still free.
     pub(crate) fn outcome(&self, was_free: bool, value: Option<&Value>) -> Option<Outcome> {
         match value? {
             Value::Hash(hash) if hash.get(self.owner).is_some() => was_free.then_some(Outcome::Taken),
@@ -116,7 +120,8 @@ pub(in crate::lock) struct Contention {
 #[derive(Default)]
 struct ContendedLock {
     channel: Vec<u8>,
-    is_hot: bool,
+    /// The number of short waits after which it cools down; 0 if it is not hot.
+    heat: u8,
     callers: AHashMap<Digest, Caller>,
     processes: AHashMap<Digest, Process>,
     /// The subscriptions at the last turn.
@@ -141,6 +146,8 @@ struct Caller {
 struct Process {
     /// The places of its sleeping callers. Messages wake them in this order.
     line: BTreeSet<Place>,
+    /// The place that its last turn has used up.
+    woken: Option<Place>,
     /// The connections of its latest attempts, newest first.
     connections: VecDeque<ClientId>,
 }
@@ -175,7 +182,7 @@ impl Contention {
         let is_new = !lock.callers.contains_key(&attempt.caller());
         if is_new && self.caller_count >= CONTENDERS_MAX {
             // This caller would later be mistaken for a newcomer, and wait for its own turn.
-            lock.is_hot = false;
+            lock.heat = 0;
             return;
         }
         self.caller_count += usize::from(is_new);
@@ -204,7 +211,7 @@ impl Contention {
     /// Nobody has taken the lock in the turn of the subscription `chosen`.
     pub(in crate::lock) fn missed(&mut self, db: usize, key: &[u8], chosen: SubscriptionId) {
         let Some(lock) = self.locks.get_mut(&digest_of_lock(db, key)) else { return };
-        lock.is_hot = false;
+        lock.heat = 0;
         lock.subscribers.entry(chosen).and_modify(|subscriber| subscriber.backoff.missed());
     }
 
@@ -222,7 +229,7 @@ impl Contention {
 /// Decisions.
 impl Contention {
     pub(in crate::lock) fn is_hot(&self, db: usize, key: &[u8]) -> bool {
-        self.locks.get(&digest_of_lock(db, key)).is_some_and(|lock| lock.is_hot)
+        self.locks.get(&digest_of_lock(db, key)).is_some_and(|lock| lock.heat > 0)
     }
 
     /// Chooses who gets the message of a release; `None` if all subscribers do. O(n log n) for n subscriptions.
@@ -239,6 +246,12 @@ impl Contention {
 
         let due = lock.subscribers.iter().filter(|(_, subscriber)| subscriber.backoff.is_due());
         let chosen = due.min_by_key(|(_, subscriber)| lock.first_place(subscriber)).map(|(id, _)| *id);
+
+        // Each turn uses up one place, so that neither a process that hangs nor a caller that has given up stays first.
+        let process = chosen.and_then(|chosen| lock.subscribers[&chosen].process);
+        if let Some(process) = process.and_then(|process| lock.processes.get_mut(&process)) {
+            process.woken = process.line.pop_first();
+        }
 
         lock.last_place += 1;
         let mut unreliable = Vec::new();
@@ -294,26 +307,26 @@ impl ContendedLock {
 
         let Some(earlier_place) = earlier_place else { return };
         process.line.remove(&earlier_place);
-        if has_waited_long && !self.is_hot {
+        if has_waited_long && self.heat == 0 {
             // Until now, each release has woken all subscribers. The unknown ones go first, which shows their
             // processes.
             for subscriber in self.subscribers.values_mut() {
                 subscriber.place = if subscriber.process.is_some() { self.last_place } else { 0 };
             }
-            (self.is_hot, self.last_place_at_turn) = (true, 0);
+            (self.heat, self.last_place_at_turn) = (HEAT, 0);
         }
     }
 
     fn turn_used(&mut self, chosen: SubscriptionId, caller: Caller, now: Millis) {
-        self.is_hot = caller.has_waited_long(self.last_place, now);
+        self.heat = if caller.has_waited_long(self.last_place, now) { HEAT } else { self.heat.saturating_sub(1) };
         if let Some(subscriber) = self.subscribers.get_mut(&chosen) {
             (subscriber.process, subscriber.backoff) = (Some(caller.process), Backoff::default());
         }
 
-        // The message would have woken the callers before this one, so they have probably given up. They lose their
-        // places, or their process would always seem to have waited longest. If one does come, it is still no newcomer.
-        if let (Some(process), Some(place)) = (self.processes.get_mut(&caller.process), caller.place) {
-            process.line = process.line.split_off(&place);
+        // If an earlier caller has come, which seemed to have given up, the expected one still sleeps.
+        if let Some(process) = self.processes.get_mut(&caller.process) {
+            let still_sleeping = process.woken.take().filter(|woken| caller.place.is_some_and(|place| place < *woken));
+            process.line.extend(still_sleeping);
         }
     }
 

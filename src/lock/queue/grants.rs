@@ -76,9 +76,11 @@ impl Queues {
     /// A request that [`Queues::admits`] takes its locks. If the owner waits for them again, its place is the last one.
     #[inline]
     pub(crate) fn admitted(&mut self, request: &LockRequest<'_>) {
-        if !self.is_empty()
-            && let Some((order, place)) = self.place_of(request)
-        {
+        if self.is_empty() {
+            return;
+        }
+        request.keys.iter().for_each(|key| self.end_chosen_turn(request.db, key));
+        if let Some((order, place)) = self.place_of(request) {
             let calls = if place.is_reachable() { self.grant(order) } else { self.remove(order) };
             debug_assert!(calls.is_empty(), "only the queue grants to an owner with a call");
         }

@@ -1,7 +1,7 @@
 //! Begins and ends the [turns](crate::lock::libraries::turns) of the *outsiders*, which wait for a lock without a
 //! place.
 //!
-//! A lock has a queue at least while a turn runs, so each change of its key is reported, and LOCK respects the turn. If
+//! A lock has a queue at least while a turn runs, so each change of its key is reported. If
 //! the chosen subscriber misses its turn, the lock counts as changed: [`Queues::serve`] then treats it like any other
 //! free lock, and wakes all.
 
@@ -82,15 +82,17 @@ impl Queues {
     /// were any.
     pub(crate) fn end_chosen_turns(&mut self) -> bool {
         let count = self.turn_ends.len();
-        for (at, db, key) in self.turn_ends.clone() {
-            let queue = self.table.queue_mut(db, &key);
-            if let Some(turn) = queue.and_then(|queue| queue.turns.running.take_if(|turn| turn.chosen.is_some())) {
-                self.turn_ends.remove(&(at, db, Arc::clone(&key)));
-                self.resumed.extend(turn.delayed);
-                self.key_changed(db, &key);
-            }
-        }
+        self.turn_ends.clone().into_iter().for_each(|(_, db, key)| self.end_chosen_turn(db, &key));
         self.turn_ends.len() < count
+    }
+
+    /// Ends the turn of a single subscriber, which is not to blame for that.
+    pub(super) fn end_chosen_turn(&mut self, db: usize, key: &[u8]) {
+        let Some(queue) = self.table.queue_mut(db, key) else { return };
+        let Some(turn) = queue.turns.running.take_if(|turn| turn.chosen.is_some()) else { return };
+        self.turn_ends.remove(&(turn.end, db, Arc::clone(&queue.key)));
+        self.resumed.extend(turn.delayed);
+        self.key_changed(db, key);
     }
 
     /// Whether the lock of this channel is free only for the turn of one subscriber. A new subscriber then needs no

@@ -5,7 +5,7 @@ use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Order;
-use crate::lock::libraries::turns::Turns;
+use crate::lock::libraries::turns::{Turn, Turns};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeBounds;
@@ -94,7 +94,9 @@ impl Queue {
     /// Whether no place keeps the lock from a request with this order, and it is not the turn of the outsiders.
     pub(super) fn admits(&self, order: Order, class: Class) -> bool {
         let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
-        self.turns.running.is_none()
+        // The turn of one subscriber only orders the outsiders. A request that cannot wait would never get a hot lock.
+        let is_open = |turn: &Turn| turn.chosen.is_some() && !self.has_candidate();
+        self.turns.running.as_ref().is_none_or(is_open)
             && is_first(&self.blocking_all)
             && (class == Class::Plain || is_first(&self.blocking_non_plain))
             && (class == Class::Reader || is_first(&self.invited_readers))

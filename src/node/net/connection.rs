@@ -392,7 +392,9 @@ impl Connection {
         if self.input.ends_with(BYE) {
             self.session().set_flags(SessionFlags::CLIENT_LEFT);
         }
-        if self.last_turn_ran_lock && self.link.has_output() || self.session().has(SessionFlags::PAUSED) {
+        // No library gives up within the turn of another client.
+        let is_paused = self.session().has(SessionFlags::PAUSED) && !self.client.has_waited_for_turn;
+        if self.last_turn_ran_lock && self.link.has_output() || is_paused {
             self.session().set_flags(SessionFlags::INTERRUPTED);
         }
     }

@@ -26,7 +26,7 @@ impl Engine {
         let Some(attempt) = attempt else { return self.call(client, row, argv, Context::Direct, out) };
 
         // The next turn may have begun before the thread of a delayed attempt has run it again.
-        if !std::mem::take(&mut client.has_waited_for_turn) && self.must_wait_for_turn(attempt) {
+        if !client.has_waited_for_turn && self.must_wait_for_turn(attempt) {
             client.has_waited_for_turn = true;
             self.local.pause.delay(client);
             return Flow::Paused;

@@ -130,10 +130,32 @@ fn callers_that_have_given_up_gain_their_process_one_turn() {
 }
 
 #[test]
-fn lock_cools_down_when_the_woken_caller_has_not_waited_long() {
+fn caller_that_takes_the_message_of_another_costs_its_process_no_place() {
     let mut shop = Shop::hot();
-    shop.begin_wait("a3");
-    shop.hand_to("a3");
+    ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
+    ["a3", "a4", "c3"].iter().for_each(|thread| shop.begin_wait(thread));
+    shop.stage.advance(HOT_WAIT_MS);
+    shop.begin_wait("a9");
+    ["a9", "b2", "c2", "b0", "a2", "a3", "a4"].iter().for_each(|thread| shop.hand_to(thread));
+}
+
+#[test]
+fn hanging_process_keeps_no_message_from_the_others_while_outsiders_take_the_lock() {
+    let mut shop = Shop::hot();
+    ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
+    let woken = ["A", "B", "C"].map(|_| {
+        let woken = shop.release();
+        shop.attempt("d0", TAKEN);
+        woken
+    });
+    assert_eq!(woken, ["A", "B", "C"]);
+}
+
+#[test]
+fn lock_cools_down_when_two_woken_callers_have_not_waited_long() {
+    let mut shop = Shop::hot();
+    ["a3", "b3"].iter().for_each(|thread| shop.begin_wait(thread));
+    ["a3", "b3"].iter().for_each(|thread| shop.hand_to(thread));
     assert_eq!(shop.release(), "ABC");
 }
 
@@ -315,12 +337,24 @@ fn turns_end_before_a_pause_a_handover_and_a_shutdown() {
 fn turns_of_subscribers_alternate_with_grants_to_the_queue() {
     let mut shop = Shop::hot();
     assert_eq!(shop.release(), "A");
-    shop.stage.play("Q: LOCK k q PX 60000 BLOCK 0\nQ! nothing");
     shop.attempt("a1", TAKEN);
+    shop.stage.play("Q: LOCK k q PX 60000 BLOCK 0\nR: LOCK k r PX 60000 BLOCK 0");
     shop.release();
-    shop.stage.play("Q~ :\nQ: UNLOCK k q\nQ= :1\nQ: LOCK k q PX 60000\nQ= nil");
+    shop.stage.play("Q~ :\nQ: UNLOCK k q\nQ= :1\nR! nothing");
     assert_eq!(shop.woken(), "ABC");
     shop.attempt("b1", TAKEN);
+    shop.release();
+    shop.stage.play("R~ :");
+}
+
+#[test]
+fn lock_without_a_wait_can_take_a_hot_lock() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+    shop.stage.play("Q: LOCK k q PX 60000\nQ~ :\nQ: UNLOCK k q\nQ= :1");
+    shop.expect("b9", REFUSED);
+    assert_eq!(shop.woken(), "ABC");
 }
 
 #[test]
