@@ -56,6 +56,17 @@ def test_values_are_overwritten_after_a_restart():
         assert peak_megabytes(server) < before + 20
 
 
+def test_values_are_overwritten_after_a_slow_script():
+    wait = "for n = 1, 5e7 do end"
+    with Server("--maxmemory", MAXMEMORY_MB * MB, "--busy-reply-threshold", 10) as server:
+        write(server, "page")
+        before = peak_megabytes(server)
+        server.ask("EVAL", wait, 0)
+        assert "Slow script detected" in server.log()
+        write(server, "page")
+        assert peak_megabytes(server) < before + 20
+
+
 def test_cluster_that_starts_from_a_backup():
     restored = Cluster(options=OPTIONS)
     with Server() as source:

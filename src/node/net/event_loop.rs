@@ -7,21 +7,21 @@
 //! both sides pay for one wake-up per reply.
 //!
 //! When a connection runs a slow script, its thread keeps only that connection. A new task on another thread serves all
-//! others.
+//! others until the script has ended.
 
-use super::SharedServer;
 use super::connection::Connection;
 use super::link::Link;
-use super::threads::wake_after_other_tasks;
+use super::threads::{move_tasks_to_spare_thread, wake_after_other_tasks};
+use super::{BUSY_RETRY, SharedServer};
 use crate::execution::session::{Session, SessionFlags};
 use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Duration;
+use std::thread::{ThreadId, current};
 
 /// A round ends after this many connections or this time, so that expiry and new connections are not delayed, and the
 /// first replies of a thousand requests do not wait for the last one.
@@ -55,6 +55,8 @@ pub(crate) struct EventLoop {
     queues: Mutex<Queues>,
     /// The number of the task that serves this loop. A slow script replaces the task.
     current_task: AtomicU32,
+    /// The thread that has served this loop first, and so has allocated its data.
+    first_thread: OnceLock<ThreadId>,
 }
 
 #[derive(Default)]
@@ -397,6 +399,7 @@ impl EventLoop {
 /// number 0.
 pub(crate) async fn serve(shared: Arc<SharedServer>, thread: usize, task: u32) {
     let event_loop = shared.event_loop(thread);
+    event_loop.first_thread.get_or_init(|| current().id());
     let rounds = std::future::poll_fn(|cx| {
         SERVED_LOOP.with(|served| {
             served.get_or_init(|| (Arc::clone(&shared), thread));
@@ -408,24 +411,36 @@ pub(crate) async fn serve(shared: Arc<SharedServer>, thread: usize, task: u32) {
 }
 
 /// Moves all other connections of this thread to a new thread; a slow script calls this. Returns when the new thread
-/// has taken them, because tokio would give them back if the blocking section ended earlier.
+/// has taken them.
 pub(crate) fn hand_over_connections() {
-    /// Many short waits, so that a pause of the whole process ends only one of them.
-    const WAITS_MAX: usize = 50;
-    const TIMEOUT: Duration = Duration::from_millis(100);
     let Some((shared, thread)) = SERVED_LOOP.with(|served| served.get().cloned()) else { return };
     let task = shared.event_loop(thread).replace_task();
-    tokio::task::block_in_place(|| {
-        let (started, wait) = std::sync::mpsc::channel();
-        tokio::spawn(async move {
-            // Fails if the script stopped waiting before the new thread started.
-            let _ = started.send(());
-            serve(shared, thread, task).await;
-        });
-        if (0..WAITS_MAX).all(|_| wait.recv_timeout(TIMEOUT).is_err()) {
-            tracing::warn!("No thread took over the connections while a slow script runs");
+    if !move_tasks_to_spare_thread() {
+        tracing::warn!("No thread took over the connections while a slow script runs");
+    }
+    tokio::spawn(serve(Arc::clone(&shared), thread, task));
+    tokio::spawn(return_to_first_thread(shared, thread, task));
+}
+
+/// Moves the loop back to its first thread once the slow script has ended. The allocator lets no other thread reuse the
+/// pages of the data, so the server would otherwise need its memory a second time when new values replace them.
+async fn return_to_first_thread(shared: Arc<SharedServer>, thread: usize, task: u32) {
+    /// The first thread may not be idle yet, and tokio may choose another spare thread.
+    const ATTEMPTS_MAX: usize = 32;
+    let event_loop = shared.event_loop(thread);
+    let mut attempts = 0;
+    loop {
+        tokio::time::sleep(BUSY_RETRY).await;
+        // A later slow script starts a task of its own for this.
+        let is_replaced = event_loop.current_task.load(Ordering::Relaxed) != task;
+        if is_replaced || event_loop.first_thread.get() == Some(&current().id()) || attempts == ATTEMPTS_MAX {
+            return;
         }
-    });
+        if !shared.busy_handler.is_busy() {
+            attempts += 1;
+            move_tasks_to_spare_thread();
+        }
+    }
 }
 
 #[cfg(test)]

@@ -33,6 +33,20 @@ pub(crate) fn io_thread(number: usize) -> io::Result<Runtime> {
     build_runtime(builder.max_blocking_threads(8))
 }
 
+/// Moves all other tasks of this I/O thread to a spare thread. Returns true when that thread runs them, because tokio
+/// would give them back if the blocking section ended earlier. The calling task follows when it next waits.
+pub(crate) fn move_tasks_to_spare_thread() -> bool {
+    /// Many short waits, so that a pause of the whole process ends only one of them.
+    const WAITS_MAX: usize = 50;
+    const TIMEOUT: Duration = Duration::from_millis(100);
+    tokio::task::block_in_place(|| {
+        let (started, wait) = channel();
+        // The sending fails if the caller stopped waiting before the new thread started.
+        tokio::spawn(async move { started.send(()) });
+        (0..WAITS_MAX).any(|_| wait.recv_timeout(TIMEOUT).is_ok())
+    })
+}
+
 /// Wakes `task` when this thread has run all tasks that are ready, and has polled its sockets. On a thread that runs no
 /// tasks, wakes it at once.
 pub(crate) fn wake_after_other_tasks(task: &Waker) {
