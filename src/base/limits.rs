@@ -108,9 +108,8 @@ limits! {
         /// A prefix of `CLIENT TRACKING`. A longer one gets an error, because each write searches the prefixes in a
         /// time that is quadratic in their length.
         const TRACKING_PREFIX_BYTES_MAX: usize = KB;
-        /// The setting `databases` of a server that starts without data. It refuses a greater number, because each
-        /// database takes memory and slows down key expiry. Existing data keep their number, and so does a node that
-        /// joins a cluster with `cluster-bootstrap no`.
+        /// The setting `databases`. A server does not start with a greater number, because each database takes memory
+        /// and slows down key expiry, unless its stored data or its cluster need more databases.
         const DATABASES_MAX: usize = 10_000;
     }
 

@@ -77,7 +77,7 @@ pub(crate) fn check_directory(config: &Config) -> Result<(), String> {
 }
 
 /// Whether a node of a cluster has written the log in `dir`.
-pub(super) fn has_node_log(config: &Config) -> bool {
+pub(crate) fn has_node_log(config: &Config) -> bool {
     Wal::exists(&config.log_dir()) && WalReader::open(&config.log_dir()).is_ok_and(|log| log.belongs_to_node())
 }
 

@@ -1,6 +1,8 @@
 //! The process of the server: working directory, background, limit of open files, pid file, panics.
 
+use super::export::check_data;
 use super::listener::BoundListeners;
+use super::with_large_stack;
 use crate::base::limits::DATABASES_MAX;
 use crate::base::platform::process::{avoid_huge_pages, daemonize};
 use crate::config::{Config, Settings};
@@ -112,23 +114,34 @@ pub(super) fn claim_directories(config: &Config) -> Result<(DirectoryLocks, Dire
         StartError::Other(format!("{error}. Choose another directory with `--dir`{alternative}"))
     };
     check_writable(config).map_err(unusable)?;
+    // Before the lock creates the directory of the journal, which would hide `dump.rdb` from this check.
+    check_databases(config).map_err(StartError::Other)?;
     let mut locks = DirectoryLocks::default();
     let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard)).map_err(unusable)?;
 
     cluster::check_directory(config)
         .and_then(|()| EarlierData::check_log_is_used(config))
-        .and_then(|()| check_databases(config))
         .map_err(StartError::Other)?;
     Ok((locks, guard))
 }
 
-/// Refuses too many databases, unless the server's data or the cluster that it joins may need them.
+/// Refuses too many databases, unless the server's data or its cluster may need them.
 fn check_databases(config: &Config) -> Result<(), String> {
-    let joins_cluster = config.is_clustered() && (config.rejoins_cluster() || !config.bootstraps_cluster());
-    if config.databases <= DATABASES_MAX || joins_cluster || EarlierData::find(config) != EarlierData::Absent {
+    let joins_cluster = || config.is_clustered() && (config.rejoins_cluster() || !config.bootstraps_cluster());
+    if config.databases <= DATABASES_MAX || joins_cluster() || may_need_more_databases(config) {
         return Ok(());
     }
     Err(format!("`databases` must be at most {DATABASES_MAX}, because each one takes memory and slows down key expiry"))
+}
+
+/// Whether the stored data may not open with [`DATABASES_MAX`]. They do not record their number, so this loads them
+/// once. A node takes the number from its cluster.
+fn may_need_more_databases(config: &Config) -> bool {
+    let mut limited = config.clone();
+    limited.set_databases(DATABASES_MAX);
+    // On a thread that ends, so that the real load can reuse the memory.
+    let load = || with_large_stack(|| check_data(&limited).map_err(StartError::Other));
+    EarlierData::find(config) != EarlierData::Absent && (cluster::has_node_log(config) || load().is_err())
 }
 
 /// Fails if the server could not create its journal, or its first `dump.rdb`.
