@@ -38,13 +38,23 @@ pub(super) fn register_of(element: &[u8]) -> (usize, u8) {
 pub(super) fn cardinality(registers: &Registers) -> i64 {
     const ALPHA: f64 = 0.5 / std::f64::consts::LN_2;
     const M: f64 = REGISTERS as f64;
-    let mut histogram = [0u32; 256];
-    for &value in registers {
-        histogram[usize::from(value)] += 1;
-    }
+    let histogram = histogram(registers);
     let saturated = M * tau((M - f64::from(histogram[RANK_BITS + 1])) / M);
     let sum = histogram[1..=RANK_BITS].iter().rfold(saturated, |sum, count| (sum + f64::from(*count)) * 0.5);
     (ALPHA * M * M / (sum + M * sigma(f64::from(histogram[0]) / M))).round() as i64
+}
+
+/// How many registers have each value.
+fn histogram(registers: &Registers) -> [u32; 64] {
+    // Neighbours often have the same value. With one counter for it, each addition would wait for the one before.
+    let mut lanes = [[0u32; 64]; 4];
+    for &[a, b, c, d] in registers.as_chunks().0 {
+        lanes[0][usize::from(a % 64)] += 1;
+        lanes[1][usize::from(b % 64)] += 1;
+        lanes[2][usize::from(c % 64)] += 1;
+        lanes[3][usize::from(d % 64)] += 1;
+    }
+    std::array::from_fn(|value| lanes.iter().map(|lane| lane[value]).sum())
 }
 
 /// Adds terms to `sum` until they no longer change it.

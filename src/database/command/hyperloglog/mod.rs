@@ -173,10 +173,12 @@ fn pfmerge(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (registers, has_dense) = union(&mut cx.keys, &cx.args[1..])?;
     modify(cx, cx.args[1], |sketch, sparse_bytes_max| {
         if has_dense {
-            sketch.make_dense()?;
+            // The union includes the destination, so no register falls.
+            sketch.set_dense(&registers);
+            return Ok(1);
         }
-        for register in registers.into_iter().enumerate().filter(|(_, value)| *value > 0) {
-            sketch.raise(register, sparse_bytes_max)?;
+        for (index, value) in registers.iter().enumerate().filter(|(_, value)| **value > 0) {
+            sketch.raise((index, *value), sparse_bytes_max)?;
         }
         Ok(1)
     })?;

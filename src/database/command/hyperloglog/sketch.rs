@@ -108,12 +108,17 @@ impl<B: DerefMut<Target = Vec<u8>>> Sketch<B> {
         if self.is_dense() {
             return Ok(false);
         }
-        let mut bytes = Vec::with_capacity(DENSE_BYTES);
-        bytes.extend(&self.0[..HEADER_BYTES]);
-        bytes[ENCODING_AT] = DENSE;
-        bytes.extend(dense::encode(&self.registers()?));
-        *self.0 = bytes;
+        self.set_dense(&self.registers()?);
         Ok(true)
+    }
+
+    /// Replaces all registers, and makes the encoding dense.
+    pub(super) fn set_dense(&mut self, registers: &Registers) {
+        let mut bytes = vec![0; DENSE_BYTES];
+        bytes[..HEADER_BYTES].copy_from_slice(&self.0[..HEADER_BYTES]);
+        bytes[ENCODING_AT] = DENSE;
+        dense::encode(registers, &mut bytes[HEADER_BYTES..]);
+        *self.0 = bytes;
     }
 
     /// Raises a register to a value; returns false if it is not lower. A sparse string that would grow beyond
