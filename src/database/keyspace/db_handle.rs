@@ -428,9 +428,9 @@ impl DbHandle<'_> {
 
     /// Drops a value; a large one is freed by another thread.
     pub(crate) fn discard(&mut self, value: Value) {
-        // Smaller values are cheaper to free than to pass to another thread. A string is a single allocation.
-        let large_len = if matches!(value, Value::String(_)) { 64 << 10 } else { 64 };
-        if value.len() > large_len {
+        /// Smaller values are cheaper to free than to pass to another thread, which has to be woken.
+        const LARGE_BYTES: usize = 64 << 10;
+        if value.memory_usage() > LARGE_BYTES {
             self.recorder.output.garbage.push(Garbage::Value(value));
         }
     }
