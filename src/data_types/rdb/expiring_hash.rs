@@ -133,7 +133,7 @@ mod tests {
             cut in any::<prop::sample::Index>(),
         ) {
             let value = Value::Hash(hash_of(fields.iter().map(|(field, value, at)| (&field[..], &value[..], *at))));
-            let sealed = dump(&value);
+            let sealed = dump(&value, 0);
             let payload = Payload::open(&sealed).expect("sound");
             prop_assert_eq!(payload.format == Format::REDIS_7_0, !value.has_field_deadlines());
             prop_assert_eq!(payload.value(true, &EncodingLimits::default()).expect("sound"), value);

@@ -175,7 +175,7 @@ impl<W: Write> ImageWriter<W> {
 /// Computes the checksum while writing, if the image has one.
 struct ChecksumWriter<W> {
     out: W,
-    checksum: Option<crc::Digest<'static, u64>>,
+    checksum: Option<crc::Digest<'static, u64, crc::Table<16>>>,
 }
 
 impl<W: Write> Write for ChecksumWriter<W> {
@@ -195,7 +195,7 @@ impl<W: Write> Write for ChecksumWriter<W> {
 /// Counts bytes and computes their checksum while reading.
 struct ChecksumReader<R> {
     source: R,
-    checksum: crc::Digest<'static, u64>,
+    checksum: crc::Digest<'static, u64, crc::Table<16>>,
     at: u64,
 }
 

@@ -123,6 +123,7 @@ impl<'a> Elements<'a> {
         Ok(Self { rest, expected: (count != COUNT_UNKNOWN).then_some(count.into()), done: false })
     }
 
+    #[inline(always)]
     fn read(&mut self) -> Result<Option<Scalar<'a>>, Error> {
         let before = self.rest.remaining();
         let first = self.rest.byte()?;
@@ -134,16 +135,26 @@ impl<'a> Elements<'a> {
             };
         }
         if let Some(expected) = &mut self.expected {
-            *expected = expected.checked_sub(1).ok_or(Error::Corrupt("too many elements in a listpack"))?;
+            let Some(left) = expected.checked_sub(1) else {
+                return Err(Error::Corrupt("too many elements in a listpack"));
+            };
+            *expected = left;
         }
         let element = self.element(first)?;
-        let (length, size) = encode_back_length(before - self.rest.remaining());
-        if self.rest.slice(size)? != &length[..size] {
+        let has_back_length = match before - self.rest.remaining() {
+            length @ 0..128 => self.rest.byte()? == length as u8,
+            length => {
+                let (bytes, size) = encode_back_length(length);
+                self.rest.slice(size)? == &bytes[..size]
+            }
+        };
+        if !has_back_length {
             return Err(Error::Corrupt("wrong back length in a listpack"));
         }
         Ok(Some(element))
     }
 
+    #[inline(always)]
     fn element(&mut self, first: u8) -> Result<Scalar<'a>, Error> {
         let rest = &mut self.rest;
         let int = match first {
@@ -175,6 +186,7 @@ impl<'a> Elements<'a> {
 impl<'a> Iterator for Elements<'a> {
     type Item = Result<Scalar<'a>, Error>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.done {
             return None;

@@ -41,7 +41,7 @@ pub(super) fn compress(source: &[u8], limit: usize) -> Option<Vec<u8>> {
 
 fn slot(source: &[u8], slots: usize) -> usize {
     let three = u32::from_le_bytes([source[0], source[1], source[2], 0]);
-    (three.wrapping_mul(0x9e37_79b1) >> 18) as usize % slots
+    (three.wrapping_mul(0x9e37_79b1) >> 18) as usize & (slots - 1)
 }
 
 /// The number of equal bytes at `before` and `at`; 0 if the distance is too large.
@@ -90,8 +90,9 @@ pub(super) fn decompress(packed: &[u8], length: usize) -> Option<Vec<u8>> {
             let distance = usize::from(first & 0x1f) << 8 | usize::from(low);
             let from = out.len().checked_sub(distance + 1)?;
             // Source and target may overlap: a run of equal bytes is a match with distance 1.
-            for at in from..from + count {
-                out.push(out[at]);
+            let end = out.len() + count;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
             }
             rest = tail;
         }

@@ -32,6 +32,8 @@ pub(crate) use payload::{dump, read_libraries, seal, unseal};
 pub(crate) use read::{Error, Reader};
 pub(crate) use write::{Strings, push_string};
 
+use crc::{Crc, Table};
+
 /// The first byte of a function library, in an image and in the reply of FUNCTION DUMP; its code follows as a string.
 pub(crate) const FUNCTION: u8 = 245;
 
@@ -45,5 +47,5 @@ const COMPRESSED: u8 = 0xc3;
 const LENGTH32: u8 = 0x80;
 const LENGTH64: u8 = 0x81;
 
-/// The checksum of Redis: CRC-64 with the polynomial of Jones.
-static CHECKSUM: crc::Crc<u64> = crc::Crc::<u64>::new(&crc::CRC_64_REDIS);
+/// The checksum of Redis: CRC-64 with the polynomial of Jones. With 16 tables it takes 16 bytes in each step.
+static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&crc::CRC_64_REDIS);

@@ -69,8 +69,8 @@ pub(crate) fn value_type(value: &Value) -> u8 {
 }
 
 /// Appends the data that follow the type byte of [`value_type`].
-pub(crate) fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
-    write_value(out, value, strings, 0).expect(IN_MEMORY);
+pub(crate) fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings, wall_offset_ms: i64) {
+    write_value(out, value, strings, wall_offset_ms).expect(IN_MEMORY);
 }
 
 /// See [`push_value`]. Writes a large collection element by element, or node by node. `wall_offset_ms` converts the
@@ -289,7 +289,10 @@ fn fill_set(
 }
 
 fn add(set: &mut SetFiller<'_>, member: Scalar<'_>) -> Result<(), Error> {
-    let is_new = set.insert(member.bytes(&mut IntBuffer::new()));
+    let is_new = match member {
+        Scalar::Int(int) => set.insert_int(int),
+        Scalar::Bytes(bytes) => set.insert(bytes),
+    };
     if is_new { Ok(()) } else { Err(Error::Corrupt("duplicate member in a set")) }
 }
 
@@ -354,11 +357,12 @@ fn read_sorted_set<'a>(
     })
 }
 
+#[inline(always)]
 fn pair<'a>(
     elements: &mut impl Iterator<Item = Result<Scalar<'a>, Error>>,
 ) -> Result<Option<(Scalar<'a>, Scalar<'a>)>, Error> {
     let Some(first) = elements.next().transpose()? else { return Ok(None) };
-    let second = elements.next().ok_or(Error::Corrupt("odd number of elements in a list of pairs"))?;
+    let Some(second) = elements.next() else { return Err(Error::Corrupt("odd number of elements in a list of pairs")) };
     Ok(Some((first, second?)))
 }
 

@@ -8,10 +8,11 @@ use crate::data_types::value::{EncodingLimits, Value};
 
 const FOOTER: usize = size_of::<u16>() + size_of::<u64>();
 
-/// The payload that DUMP returns for a value and RESTORE accepts. Deadlines of fields must be in Unix time.
-pub(crate) fn dump(value: &Value) -> Vec<u8> {
+/// The payload that DUMP returns for a value and RESTORE accepts. `wall_offset_ms` converts the deadlines of
+/// fields to Unix time.
+pub(crate) fn dump(value: &Value, wall_offset_ms: i64) -> Vec<u8> {
     let mut payload = vec![value_type(value)];
-    push_value(&mut payload, value, Strings::Compressed);
+    push_value(&mut payload, value, Strings::Compressed, wall_offset_ms);
     seal_as(Format::for_value(value), payload)
 }
 

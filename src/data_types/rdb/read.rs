@@ -162,8 +162,9 @@ impl<'a> Reader<&'a [u8]> {
     }
 
     /// The next bytes, without a copy.
+    #[inline]
     pub(super) fn slice(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        let (slice, rest) = self.source.split_at_checked(length).ok_or(Error::CutShort)?;
+        let Some((slice, rest)) = self.source.split_at_checked(length) else { return Err(Error::CutShort) };
         self.source = rest;
         Ok(slice)
     }

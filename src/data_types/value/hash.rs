@@ -113,6 +113,14 @@ impl Hash {
         self.make_table().store(field, value)
     }
 
+    /// Prepares for `count` fields that are about to be set. If they cannot all be packed, none of them needs a search
+    /// in the packed block.
+    pub(crate) fn expect_fields(&mut self, count: usize, limits: &EncodingLimits) {
+        if count > limits.hash_max_listpack_entries {
+            self.make_table();
+        }
+    }
+
     /// Removes a field; returns true if it existed.
     pub(crate) fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {

@@ -120,6 +120,7 @@ impl List {
         let len = self.len();
         assert!(index <= len, "an element is inserted next to another one");
         match self.with_room(len + 1, element) {
+            Encoding::Packed(packed) if index == len => packed.push([Scalar::of(element)]),
             Encoding::Packed(packed) => packed.splice(packed.offsets_of(index..index), [Scalar::of(element)]),
             Encoding::Pages(pages) if index == len => pages.push(End::Back, StringValue::new(element)),
             Encoding::Pages(pages) if index == 0 => pages.push(End::Front, StringValue::new(element)),

@@ -9,7 +9,6 @@
 //! A snapshot shares a large collection with the keyspace, and a command copies only the pages that it changes
 //! (`pages.rs`, `shared.rs`).
 
-use std::borrow::Cow;
 use std::ops::Range;
 
 mod byte_string;
@@ -99,19 +98,6 @@ impl Value {
     #[inline]
     pub(crate) fn has_field_deadlines(&self) -> bool {
         matches!(self, Value::Hash(hash) if hash.has_deadlines())
-    }
-
-    /// The value with the deadlines of its fields in Unix time, as other servers need them.
-    pub(crate) fn in_unix_time(&self, wall_offset_ms: i64) -> Cow<'_, Value> {
-        match self {
-            Value::Hash(hash) if hash.first_deadline(false).is_some() => {
-                let mut copy = hash.clone();
-                let deadlines = hash.deadlines().map(|(field, deadline)| (field, deadline.to_unix(wall_offset_ms)));
-                copy.set_deadlines(&Vec::from_iter(deadlines));
-                Cow::Owned(Value::Hash(copy))
-            }
-            _ => Cow::Borrowed(self),
-        }
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0.

@@ -126,6 +126,20 @@ impl Packed {
         self.splice(offset..offset, elements);
     }
 
+    /// Adds elements at the end.
+    #[inline]
+    pub(super) fn push<const N: usize>(&mut self, elements: [Scalar<'_>; N]) {
+        let size: usize = elements.iter().map(|element| size_of_element(*element)).sum();
+        match self {
+            Packed::Large(large) if large.end + size <= large.bytes.len() => {
+                let start = large.end;
+                (large.len, large.end) = (large.len + N, start + size);
+                elements.into_iter().fold(&mut Arc::make_mut(&mut large.bytes)[start..], write_element);
+            }
+            _ => self.insert(self.data_bytes(), elements),
+        }
+    }
+
     /// Removes the elements between two offsets.
     #[inline]
     pub(super) fn remove(&mut self, offsets: Range<usize>) {

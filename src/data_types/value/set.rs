@@ -69,7 +69,11 @@ impl Set {
         if let Encoding::Ints(ints) = &mut self.0
             && let Some(int) = parse_int(member)
         {
-            let Err(index) = ints.binary_search(&int) else { return false };
+            // A snapshot adds the members in ascending order.
+            let is_greatest = ints.last().is_none_or(|last| *last < int);
+            let Err(index) = (if is_greatest { Err(ints.len()) } else { ints.binary_search(&int) }) else {
+                return false;
+            };
             ints.insert(index, int);
             if ints.len() > limits.set_max_intset_entries {
                 self.leave_intset();
@@ -265,10 +269,23 @@ impl SetFiller<'_> {
             && packed.len() < PACKED_LEN_MAX
             && member.len() <= PACKED_MEMBER_BYTES_MAX
         {
-            packed.insert(packed.data_bytes(), [Scalar::Bytes(member)]);
+            packed.push([Scalar::Bytes(member)]);
             return true;
         }
         self.set.insert(member, self.limits)
+    }
+
+    /// [`SetFiller::insert`] for the text of an integer. Stored sets have them in ascending order.
+    #[inline]
+    pub(crate) fn insert_int(&mut self, int: i64) -> bool {
+        if let Encoding::Ints(ints) = &mut self.set.0
+            && ints.len() < self.limits.set_max_intset_entries
+            && ints.last().is_none_or(|last| *last < int)
+        {
+            ints.push(int);
+            return true;
+        }
+        self.insert(IntBuffer::new().format(int))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::database::keyspace::{
 use crate::lock::StringOrigin;
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
+use smallvec::SmallVec;
 
 /// An entry is complete with so many bytes. They are few, because the buffer counts for `maxmemory`.
 const FULL_ENTRY_BYTES: usize = 128 << 10;
@@ -223,18 +224,48 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut pu
             }
         }
         Value::String(string) => push_string(string.bytes(&mut IntBuffer::new())),
-        Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
-        Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
+        Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [Word::from(element)]), push),
+        Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [Word::from(member)]), push),
         Value::Hash(fields) => {
-            let pairs = fields.iter().map(|(field, value)| [field.to_vec(), Scalar::to_vec(value)]);
+            let pairs = fields.iter().map(|(field, value)| [Word::Stored(field), Word::from(value)]);
             push_in_parts(bytes_max, b"HSET", key, pairs, &mut push);
             push_in_parts(bytes_max, stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
         }
         Value::SortedSet(set) => {
-            let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);
+            let pairs = set.iter().map(|(member, score)| [Word::number(&format_double(score)), Word::Stored(member)]);
             push_in_parts(bytes_max, b"ZADD", key, pairs, push);
         }
         Value::Stream(stream) => push_stream(key, stream, push),
+    }
+}
+
+/// A word of an effect that needs no allocation.
+pub(super) enum Word<'a> {
+    Stored(&'a [u8]),
+    Number(SmallVec<[u8; 24]>),
+}
+
+impl Word<'_> {
+    fn number(text: &[u8]) -> Self {
+        Self::Number(SmallVec::from_slice(text))
+    }
+}
+
+impl<'a> From<Scalar<'a>> for Word<'a> {
+    fn from(scalar: Scalar<'a>) -> Self {
+        match scalar {
+            Scalar::Bytes(bytes) => Self::Stored(bytes),
+            Scalar::Int(int) => Self::number(IntBuffer::new().format(int)),
+        }
+    }
+}
+
+impl AsRef<[u8]> for Word<'_> {
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Self::Stored(bytes) => bytes,
+            Self::Number(text) => text,
+        }
     }
 }
 
@@ -247,7 +278,7 @@ fn effect_bytes(key: &[u8]) -> usize {
 pub(super) fn push_elements<const N: usize>(
     command: &[u8],
     key: &[u8],
-    elements: impl Iterator<Item = [Vec<u8>; N]>,
+    elements: impl Iterator<Item = [impl AsRef<[u8]>; N]>,
     push: impl FnMut(&[&[u8]]),
 ) {
     push_in_parts(effect_bytes(key), command, key, elements, push);
@@ -258,17 +289,17 @@ fn push_in_parts<const N: usize>(
     bytes_max: usize,
     command: &[u8],
     key: &[u8],
-    elements: impl Iterator<Item = [Vec<u8>; N]>,
+    elements: impl Iterator<Item = [impl AsRef<[u8]>; N]>,
     mut push: impl FnMut(&[&[u8]]),
 ) {
     const WORD_BYTES: usize = size_of::<Vec<u8>>();
     let mut elements = elements.peekable();
     let (mut words, mut bytes) = (Vec::new(), 0);
     while let Some(element) = elements.next() {
-        bytes += element.iter().map(|word| WORD_BYTES + word.len()).sum::<usize>();
+        bytes += element.iter().map(|word| WORD_BYTES + word.as_ref().len()).sum::<usize>();
         words.extend(element);
         if bytes >= bytes_max || elements.peek().is_none() {
-            push(&[command, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>());
+            push(&[command, key].into_iter().chain(words.iter().map(AsRef::as_ref)).collect::<Vec<_>>());
             words.clear();
             bytes = 0;
         }

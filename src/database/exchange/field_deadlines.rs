@@ -19,18 +19,14 @@ pub(super) fn leases_note(value: &Value) -> Option<Vec<u8>> {
 
 /// Converts the deadlines that `note` marks back to server time, which is ahead of the image's time by `lead_ms`.
 pub(super) fn restore_leases(hash: &mut Hash, note: &[u8], lead_ms: i64) {
-    let marked = hash.rows().zip(note).filter(|(_, mark)| **mark == 1);
     let lease = |deadline: FieldDeadline| FieldDeadline::new(deadline.at_ms().saturating_add(lead_ms), false);
-    let leases = Vec::from_iter(marked.filter_map(|(row, _)| Some((row.field.to_vec(), lease(row.deadline?)))));
-    hash.set_deadlines(&leases);
+    hash.map_deadlines(|index, deadline| if note.get(index) == Some(&1) { lease(deadline) } else { deadline });
 }
 
 /// Converts the Unix times of a hash from an image, which are those of `clock`, to server time.
 pub(super) fn convert_to_server_time(value: &mut Value, clock: UnixClock) {
     let Value::Hash(hash) = value else { return };
-    let convert = |deadline: FieldDeadline| FieldDeadline::new(clock.deadline(deadline.at_ms()).at.0, false);
-    let deadlines = Vec::from_iter(hash.deadlines().map(|(field, deadline)| (field.to_vec(), convert(deadline))));
-    hash.set_deadlines(&deadlines);
+    hash.map_deadlines(|_, deadline| FieldDeadline::new(clock.deadline(deadline.at_ms()).at.0, false));
 }
 
 /// The commands that set the deadlines of the fields in a payload of RESTORE again, in the same Unix time.

@@ -16,6 +16,10 @@ use std::io::{self, Read};
 /// The engine applies a batch of this size in about a millisecond.
 const BATCH_BYTES: usize = 64 << 10;
 
+/// A value is only read in order on its way to the batches, so up to this length it needs no table or tree. The engine
+/// gets such a value as one effect, and applies its own limits.
+const PACKED_LEN_MAX: usize = 10_000;
+
 /// Why an image was not read to its end.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SourceImageError {
@@ -38,7 +42,12 @@ pub(crate) fn read_source_image(
 ) -> Result<(), SourceImageError> {
     let clock = UnixClock { offset_ms: clock_offset_ms, is_own: false };
     let (mut batches, mut failure) = (Batches { packer: Packer::for_keys(), clock, store }, None);
-    let read = read_any_image(bytes, &EncodingLimits::default(), |item| {
+    let limits = EncodingLimits {
+        hash_max_listpack_entries: PACKED_LEN_MAX,
+        zset_max_listpack_entries: PACKED_LEN_MAX,
+        ..EncodingLimits::default()
+    };
+    let read = read_any_image(bytes, &limits, |item| {
         let taken = match item {
             Ok(item) => batches.add(item),
             Err(data) => unsupported.skip(data).map_err(SourceImageError::Unusable),

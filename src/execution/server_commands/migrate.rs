@@ -194,7 +194,7 @@ impl ServerContext<'_> {
         let mut keys = self.keys();
         let Some((value, deadline)) = keys.inspect(key) else { return false };
         let ttl_ms = deadline.map_or(0, |deadline| deadline.at.since(now).max(1)).to_string();
-        let payload = rdb::dump(&value.in_unix_time(offset_ms));
+        let payload = rdb::dump(value, offset_ms);
         let words: [&[u8]; 5] = [b"RESTORE", key, ttl_ms.as_bytes(), &payload, b"REPLACE"];
         requests.push(if replace { &words } else { &words[..4] });
         true

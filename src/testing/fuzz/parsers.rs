@@ -76,7 +76,7 @@ pub(super) fn image() -> Target {
     Target::new(images(), move |input| {
         let read = read_any_image(input, &limits, |item| {
             if let Ok(Item::Key { value, .. }) = item {
-                let sealed = rdb::dump(&value);
+                let sealed = rdb::dump(&value, 0);
                 assert_eq!(rdb::Payload::open(&sealed).expect("sound").value(false, &limits).expect("sound"), value);
             }
             Ok(())

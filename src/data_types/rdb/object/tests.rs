@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 fn written(value: &Value) -> Vec<u8> {
     let mut out = vec![value_type(value)];
-    push_value(&mut out, value, Strings::Compressed);
+    push_value(&mut out, value, Strings::Compressed, 0);
     out
 }
 

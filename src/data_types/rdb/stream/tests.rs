@@ -37,7 +37,7 @@ fn read(bytes: &[u8]) -> Result<Value, Error> {
 }
 
 fn rewritten(value: &Value) -> Value {
-    read(unseal(&dump(value)).expect("a valid checksum")).expect("holdfast has written it")
+    read(unseal(&dump(value, 0)).expect("a valid checksum")).expect("holdfast has written it")
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn any_stream() -> impl Strategy<Value = Value> {
 fn any_payload() -> impl Strategy<Value = Vec<u8>> {
     let plain = any_stream().prop_map(|value| {
         let mut bytes = vec![StreamFormat::Redis7 as u8];
-        crate::data_types::rdb::push_value(&mut bytes, &value, Strings::Plain);
+        crate::data_types::rdb::push_value(&mut bytes, &value, Strings::Plain, 0);
         bytes
     });
     prop_oneof![plain, prop::sample::select(&[OF_REDIS_7_0, OF_VALKEY_9_1, OF_REDIS_8_8][..]).prop_map(bytes_of)]

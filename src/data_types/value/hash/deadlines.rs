@@ -158,11 +158,34 @@ impl Hash {
             _ => return deadlines.filter(|(field, deadline)| !self.set_deadline(field, *deadline)).count() == 0,
         };
 
+        // Snapshots and images have the order of the rows, so that usually no field is left for the map.
+        let mut deadlines = deadlines.peekable();
+        let mut take_next = |name: &[u8]| deadlines.next_if(|(field, _)| *field == name).map(|(_, deadline)| deadline);
+        let mut rows: Vec<_> =
+            packed.rows().map(|row| FieldRow { deadline: take_next(row.field).or(row.deadline), ..row }).collect();
         let mut unused: AHashMap<_, _> = deadlines.collect();
-        let rows = packed.rows().map(|row| FieldRow { deadline: unused.remove(row.field).or(row.deadline), ..row });
-        *packed = PackedHash::with_deadlines(rows);
+        if !unused.is_empty() {
+            rows.iter_mut().for_each(|row| row.deadline = unused.remove(row.field).or(row.deadline));
+        }
+
+        *packed = PackedHash::with_deadlines(rows.into_iter());
         packed.drop_unused_deadlines();
         unused.is_empty()
+    }
+
+    /// Replaces each deadline by the result of `map`, which also gets the index of its field in [`Hash::rows`].
+    pub(crate) fn map_deadlines(&mut self, map: impl Fn(usize, FieldDeadline) -> FieldDeadline) {
+        if !self.has_deadlines() {
+            return;
+        }
+        let rows = self.rows().enumerate();
+        let rows = rows.map(|(index, row)| FieldRow { deadline: row.deadline.map(|it| map(index, it)), ..row });
+        if matches!(self.0, Encoding::Packed(_)) {
+            self.0 = Encoding::Packed(PackedHash::with_deadlines(rows));
+        } else {
+            let deadlines = Vec::from_iter(rows.filter_map(|row| Some((row.field.to_vec(), row.deadline?))));
+            self.set_deadlines(&deadlines);
+        }
     }
 
     /// Makes a field persistent; returns false if it had no deadline. O(log n) for a large hash.

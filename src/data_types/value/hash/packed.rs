@@ -111,12 +111,12 @@ impl PackedHash {
     /// Adds a field that must be absent.
     pub(super) fn push_row(&mut self, FieldRow { field, value, deadline }: FieldRow<'_>) {
         if deadline.is_none() && !self.has_deadlines() {
-            return self.0.insert(self.0.data_bytes(), [Scalar::Bytes(field), value]);
+            return self.0.push([Scalar::Bytes(field), value]);
         }
         if !self.has_deadlines() {
             *self = PackedHash::with_deadlines(self.rows());
         }
-        self.0.insert(self.0.data_bytes(), [element_of(deadline), Scalar::Bytes(field), value]);
+        self.0.push([element_of(deadline), Scalar::Bytes(field), value]);
     }
 
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {

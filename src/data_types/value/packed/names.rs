@@ -31,7 +31,7 @@ impl Names {
 
 #[inline(never)]
 fn hashes_of<'a>(names: impl Iterator<Item = &'a [u8]>) -> AHashSet<u64> {
-    let mut hashes = AHashSet::with_capacity(8 * SEARCHES_MAX);
+    let mut hashes = AHashSet::with_capacity(32 * SEARCHES_MAX);
     for name in names {
         note(&mut hashes, name);
     }

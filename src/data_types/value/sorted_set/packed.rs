@@ -56,7 +56,7 @@ impl PackedSortedSet {
 
     /// Adds a member that must be absent, at the end. Until [`PackedSortedSet::sort`], ranks may be wrong.
     pub(super) fn push(&mut self, member: &[u8], score: f64) {
-        self.0.insert(self.0.data_bytes(), row_of(member, &score.to_le_bytes()));
+        self.0.push(row_of(member, &score.to_le_bytes()));
     }
 
     pub(super) fn sort(&mut self) {

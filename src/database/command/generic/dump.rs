@@ -27,7 +27,7 @@ pub(super) const DUMP: DataCommand = Command::new(
         let offset_ms = cx.keys.state.wall_offset_ms();
         match cx.keys.read(cx.args[1]) {
             None => out.nil(),
-            Some(value) => out.bulk(&rdb::dump(&value.in_unix_time(offset_ms))),
+            Some(value) => out.bulk(&rdb::dump(value, offset_ms)),
         }
         Ok(())
     },
@@ -92,7 +92,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     }
     growth::admit_value(cx.keys.recorder, &value)?;
-    let converted = (is_converted && cx.keys.recorder.is_recording()).then(|| rdb::dump(&value));
+    let converted = (is_converted && cx.keys.recorder.is_recording()).then(|| rdb::dump(&value, 0));
     store_as_new(cx, key, value, deadline);
     if let Some(idle_s) = options.idle_s {
         cx.keys.set_idle(key, idle_s);

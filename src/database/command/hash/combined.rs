@@ -108,6 +108,7 @@ fn hsetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let mut change =
         if let Time::Set(deadline) = time { Some(FieldChange::new(Some(deadline), &cx.keys)) } else { None };
     let hash = cx.keys.write_or_create::<Hash>(key)?;
+    hash.expect_fields(pairs.len(), cx.limits);
     for [field, value] in pairs {
         if time == Time::Remove {
             hash.remove_deadline(field);

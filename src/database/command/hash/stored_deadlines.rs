@@ -2,8 +2,10 @@
 //! HPEXPIREAT for each deadline, a snapshot would repeat the key for each field.
 
 use crate::base::number::parse_int;
-use crate::data_types::value::{FieldDeadline, Hash};
+use crate::data_types::value::{FieldDeadline, Hash, IntBuffer};
+use crate::database::command::snapshot::Word;
 use crate::database::keyspace::DbHandle;
+use smallvec::SmallVec;
 
 pub(in crate::database::command) const EFFECT: &[u8] = b"FIELD-DEADLINES";
 
@@ -11,12 +13,11 @@ pub(in crate::database::command) const EFFECT: &[u8] = b"FIELD-DEADLINES";
 const UNIX: &[u8] = b"@";
 
 /// Each field that has a deadline, with its time.
-pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [Vec<u8>; 2]> {
+pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [Word<'_>; 2]> {
     hash.deadlines().map(|(field, deadline)| {
-        [
-            field.to_vec(),
-            [if deadline.is_unix() { UNIX } else { b"" }, deadline.at_ms().to_string().as_bytes()].concat(),
-        ]
+        let mut time = SmallVec::from_slice(if deadline.is_unix() { UNIX } else { b"" });
+        time.extend_from_slice(IntBuffer::new().format(deadline.at_ms()));
+        [Word::Stored(field), Word::Number(time)]
     })
 }
 

@@ -25,7 +25,7 @@ fn restore(stage: &mut Stage, key: &str, payload: &[u8]) -> String {
 
 fn payload_of(stage: &Stage, key: &[u8]) -> Vec<u8> {
     let state = stage.engine.state();
-    rdb::dump(&state.value(0, key).expect("a key").in_unix_time(state.wall_offset_ms()))
+    rdb::dump(state.value(0, key).expect("a key"), state.wall_offset_ms())
 }
 
 #[test]
