@@ -27,8 +27,9 @@ RATIO_MAX = 2
 # Two starts of a server differ by about this much CPU time.
 NOISE_SECONDS = 0.005
 END = b"end of the pipeline"
-# The value stays in database 1, and each request gets a copy of its own in database 0.
-PREPARE = """redis.call('SELECT', 2) redis.call('FLUSHDB') redis.call('SELECT', 0) redis.call('FLUSHDB')
+# The value stays in database 1, and each request gets a copy of its own in database 0. With `SYNC`, no other thread
+# frees the earlier copies during the measurement.
+PREPARE = """for _, db in ipairs({2, 0}) do redis.call('SELECT', db) redis.call('FLUSHDB', 'SYNC') end
              redis.call('SELECT', 1) redis.call('COPY', 'value', 'other', 'DB', 0)
              for n = 1, tonumber(ARGV[1]) do redis.call('COPY', 'value', 'key:' .. n, 'DB', 0) end"""
 
@@ -103,7 +104,8 @@ def pipeline_seconds(server: Server, client: Connection, request: Request, count
 
 def request_seconds(server: Server, client: Connection, request: Request, is_new: bool, effort: Effort) -> float:
     measure = partial(pipeline_seconds, server, client, request, is_new=is_new)
-    count = max(2, min(effort.requests_max, int(effort.seconds / measure(1))))
+    # The first request after another command can be much slower than later ones.
+    count = max(2, min(effort.requests_max, int(effort.seconds / min(measure(1), measure(1)))))
     return min(measure(count) for _ in range(effort.rounds))
 
 
