@@ -159,6 +159,8 @@ def test_waiting_node_stops_when_a_late_volume_hides_its_file():
         nodes = cleanup.push(Cluster()).nodes
         nodes[0].start(nodes)
         wait_for_log(nodes[0], "Waiting for the cluster")
+        # Until then, the node may still be writing its file.
+        wait_for_log(nodes[0], "Ready to accept connections")
         file = nodes[0].directory / "nodes.conf"
         file.write_text("node 7\n")
         assert nodes[0].process.wait(60) == 1
