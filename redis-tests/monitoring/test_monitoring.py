@@ -177,6 +177,7 @@ def test_alerts_fire_and_end(client):
     # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
     rules = re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE)
     rules = rules.replace('{kind="lock"}[5m]', '{kind="lock"}[15s]')
+    rules = re.sub(r'(\{kind="lock"} > 0 .* holdfast_uptime_seconds <) 300', r"\1 15", rules)
     login = {"username": "prometheus", "password": "password"}
     with (WatchedCluster() as cluster,
           start_prometheus(client, [node.http for node in cluster.nodes], rules, basic_auth=login) as prometheus):
