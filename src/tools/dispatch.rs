@@ -92,7 +92,9 @@ Examples:
 /// Does what the arguments of this process ask for, and returns its exit status.
 pub fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
-    if args == ["help"] && !Path::new("help").is_file() || args == ["help", "export-aof"] {
+    let asks_about_export =
+        [["help", "export-aof"], ["export-aof", "-h"], ["export-aof", "--help"]].iter().any(|words| args == words);
+    if args == ["help"] && !Path::new("help").is_file() || asks_about_export {
         args = vec!["--help".into()];
     }
     if args == ["version"] && !Path::new("version").is_file() {

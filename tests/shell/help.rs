@@ -19,6 +19,14 @@ fn short_flag_is_help_only_when_it_stands_alone() {
 }
 
 #[test]
+fn export_aof_has_help() {
+    for words in ["help export-aof", "export-aof -h", "export-aof --help"] {
+        let help = run(&mut client(free_port(), words));
+        assert!(help.code == 0 && help.output.contains("holdfast export-aof DIR"), "{words}: {help:?}");
+    }
+}
+
+#[test]
 fn help_of_each_subcommand_has_its_exit_codes() {
     for name in ["lock", "locks", "unlock", "status", "members", "failover", "backup", "audit", "migrate", "agent"] {
         let help = run(&mut client(free_port(), &format!("help {name}"))).output;
