@@ -267,11 +267,11 @@ impl Contention {
         chosen.map(|chosen| Audience { chosen, unreliable })
     }
 
-    /// Whether an attempt must wait for the end of a turn. `is_free` says whether a connection can send a request.
+    /// Whether an attempt must wait for the end of a turn. `is_idle` says whether a connection can send a request.
     pub(in crate::lock) fn must_wait(
         &self,
         attempt: Attempt<'_>,
-        is_free: impl Fn(ClientId) -> bool,
+        is_idle: impl Fn(ClientId) -> bool,
         now: Millis,
     ) -> bool {
         let Some(lock) = self.locks.get(&digest_of_lock(attempt.db, attempt.key)) else { return false };
@@ -280,7 +280,7 @@ impl Contention {
         // The woken caller may belong to the same process, and needs a connection of the same pool.
         let has_other_connection = || {
             let known = lock.processes.get(&attempt.process()).map(|process| &process.connections);
-            known.is_some_and(|known| known.iter().any(|client| *client != attempt.client && is_free(*client)))
+            known.is_some_and(|known| known.iter().any(|client| *client != attempt.client && is_idle(*client)))
         };
         is_newcomer && self.scripts.contains(&xxh3_64(attempt.script)) && has_other_connection()
     }

@@ -1,9 +1,9 @@
 //! Begins and ends the [turns](crate::lock::libraries::turns) of the *outsiders*, which wait for a lock without a
 //! place.
 //!
-//! A lock has a queue at least while a turn runs, so each change of its key is reported. If
-//! the chosen subscriber misses its turn, the lock counts as changed: [`Queues::serve`] then treats it like any other
-//! free lock, and wakes all.
+//! A lock has a queue at least while a turn runs, so each change of its key is reported. If the chosen subscriber
+//! misses its turn, the lock counts as changed: [`Queues::serve`] then treats it like any other free lock, and wakes
+//! all.
 
 use super::Queues;
 use crate::base::time::Millis;
@@ -108,12 +108,12 @@ impl Queues {
 
 /// Attempts.
 impl Queues {
-    /// Returns whether an attempt must wait until [`Queues::take_resumed`] names its client. `is_free` says whether a
+    /// Returns whether an attempt must wait until [`Queues::take_resumed`] names its client. `is_idle` says whether a
     /// connection can send a request.
-    pub(crate) fn delay(&mut self, attempt: Attempt<'_>, is_free: impl Fn(ClientId) -> bool, now: Millis) -> bool {
+    pub(crate) fn delay(&mut self, attempt: Attempt<'_>, is_idle: impl Fn(ClientId) -> bool, now: Millis) -> bool {
         let turn = self.table.queue_mut(attempt.db, attempt.key).and_then(|queue| queue.turns.running.as_mut());
         let Some(Turn { chosen: Some(_), delayed, .. }) = turn else { return false };
-        let must_wait = self.contention.must_wait(attempt, is_free, now);
+        let must_wait = self.contention.must_wait(attempt, is_idle, now);
         delayed.extend(must_wait.then_some(attempt.client));
         must_wait
     }

@@ -45,8 +45,8 @@ impl Engine {
     fn must_wait_for_turn(&mut self, attempt: Attempt<'_>) -> bool {
         let occupied = SessionFlags::PAUSED | SessionFlags::BLOCKED | SessionFlags::KILLED;
         let sessions = self.local.clients.sessions();
-        let is_free = |client: ClientId| sessions.get(&client).is_some_and(|session| !session.has(occupied));
-        self.local.waiters.locks_mut().delay(attempt, is_free, self.replica.now)
+        let is_idle = |client: ClientId| sessions.get(&client).is_some_and(|session| !session.has(occupied));
+        self.local.waiters.locks_mut().delay(attempt, is_idle, self.replica.now)
     }
 
     /// Begins a turn if this message of a client announces the release of a hot lock. Returns who gets the message.
