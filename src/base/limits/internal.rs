@@ -31,8 +31,8 @@ pub(crate) const DEADLOCK_WAIT_MS_MIN: i64 = 1000;
 /// The keys of all long waits, plus these locks and their holders. With more, the search for deadlocks logs a warning
 /// and decides nothing, because it would delay other clients.
 pub(crate) const DEADLOCK_STEPS_MAX: usize = 100_000;
-/// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then others
-/// may take it, because these owners may be gone.
+/// A free lock waits this long for an owner that has lost its call in a failover or a restart, or with the link of its
+/// agent. Then others may take it, because that owner may be gone.
 pub(crate) const LOCK_PLACE_AWAITED_MS: i64 = 2000;
 /// A counter of `RFencedLock` above this does not raise the tokens of the server. Tokens pass through Lua, which is
 /// exact up to 2^53.

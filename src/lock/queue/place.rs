@@ -8,7 +8,7 @@
 //!             └── no subscriber ──────┴──> BetweenCalls ── a subscriber ──> Queued
 //! ```
 
-use crate::base::limits::LOCK_PLACE_KEPT_MS;
+use crate::base::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_KEPT_MS};
 use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Claim;
@@ -24,7 +24,7 @@ pub(super) enum Presence {
     Calling,
     /// The last call has ended. The owner is probably sending the next one.
     BetweenCalls { until: Millis },
-    /// The place comes from the journal. The owner is probably connecting to this server.
+    /// The place comes from the journal, or an agent must repeat its call. The owner is probably connecting.
     Awaited { until: Millis, kept_until: Millis },
     /// The owner has not come in time. It may still come.
     Absent { until: Millis },
@@ -39,6 +39,11 @@ pub(super) enum Presence {
 impl Presence {
     pub(super) fn between_calls(now: Millis) -> Self {
         Self::BetweenCalls { until: Millis(now.0 + LOCK_PLACE_KEPT_MS) }
+    }
+
+    /// For [`LOCK_PLACE_AWAITED_MS`] no later request gets the locks, and for `kept_ms` the owner keeps its position.
+    pub(super) fn awaited(now: Millis, kept_ms: i64) -> Self {
+        Self::Awaited { until: Millis(now.0 + LOCK_PLACE_AWAITED_MS), kept_until: Millis(now.0 + kept_ms) }
     }
 }
 

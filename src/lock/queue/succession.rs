@@ -6,7 +6,7 @@
 use super::Queues;
 use super::place::{Contact, Place, Presence};
 use super::table::Table;
-use crate::base::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, NAME_BYTES_MAX};
+use crate::base::limits::{LOCK_PLACE_DURABLE_MS, NAME_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::lock::claim::{Claim, Order, StoredPlaces, number};
 use crate::lock::request::Mode;
@@ -105,17 +105,15 @@ impl Queues {
         }
     }
 
-    /// This server begins to lead, and gives the owners of the stored places time to connect: for
-    /// [`LOCK_PLACE_AWAITED_MS`] no later request gets their locks, and for `kept_ms` they keep their position.
-    /// Unless `is_enabled`, the places end.
+    /// This server begins to lead, and gives the owners of the stored places time to connect: see
+    /// [`Presence::awaited`]. Unless `is_enabled`, the places end.
     pub(crate) fn restore(&mut self, stored: &StoredPlaces, is_enabled: bool, now: Millis, kept_ms: i64) {
-        let (until, kept_until) = (Millis(now.0 + LOCK_PLACE_AWAITED_MS), Millis(now.0 + kept_ms));
         for (order, claim) in stored.iter() {
             self.last_order = self.last_order.max(order);
             if !is_enabled {
                 self.durability.unwritten.push(order);
             } else if !self.table.place(order).is_some_and(has_come) {
-                let place = Place::new(claim.clone(), 0, Presence::Awaited { until, kept_until });
+                let place = Place::new(claim.clone(), 0, Presence::awaited(now, kept_ms));
                 self.replace(order, Place { is_durable: true, ..place });
             }
         }
@@ -123,11 +121,16 @@ impl Queues {
 
     /// Treats the places of these clients as [`Queues::restore`] does, because a handover has lacked their connections.
     pub(crate) fn await_owners(&mut self, is_absent: impl Fn(ClientId) -> bool, now: Millis, kept_ms: i64) {
-        let (until, kept_until) = (Millis(now.0 + LOCK_PLACE_AWAITED_MS), Millis(now.0 + kept_ms));
-        let has_lost_call = |place: &Place| !place.is_calling() && place.contact.is_none() && is_absent(place.client);
-        let absent = self.table.places(..).filter(|(_, place)| has_lost_call(place));
+        let absent = self.table.places(..).filter(|(_, place)| is_absent(place.client));
         for order in absent.map(|(order, _)| order).collect::<Vec<_>>() {
-            self.table.update(order, |place| place.presence = Presence::Awaited { until, kept_until });
+            self.await_owner(order, now, kept_ms);
+        }
+    }
+
+    /// The same for one place, whose call will be sent again. No effect if its owner still has a call or a contact.
+    pub(crate) fn await_owner(&mut self, order: Order, now: Millis, kept_ms: i64) {
+        if self.table.place(order).is_some_and(|place| !place.is_calling() && place.contact.is_none()) {
+            self.table.update(order, |place| place.presence = Presence::awaited(now, kept_ms));
         }
     }
 

@@ -190,10 +190,17 @@ impl Engine {
 
     /// Makes sure that no link with this id runs a request that is still on its way.
     fn close_earlier_link(&mut self, id: IdHash) {
-        if let Some(earlier) = self.local.links.open.get(&id).cloned().filter(|_| !is_made(Mistake::KeepEarlierLink)) {
-            self.local.links.remove(&earlier);
-            self.kill(&earlier);
-            self.local.clients.drop_if_detached(&earlier);
+        let earlier = self.local.links.open.get(&id).cloned().filter(|_| !is_made(Mistake::KeepEarlierLink));
+        let Some(earlier) = earlier else { return };
+        let place = self.local.waiters.locks().order_of_call(earlier.id);
+        self.local.links.remove(&earlier);
+        self.kill(&earlier);
+        self.local.clients.drop_if_detached(&earlier);
+
+        // The client still waits for its lock, and its agent will repeat the request. No later owner may pass it.
+        if let Some(order) = place {
+            let kept_ms = self.local.config.lock_session_timeout_ms;
+            self.local.waiters.locks_mut().await_owner(order, self.replica.now, kept_ms);
         }
     }
 

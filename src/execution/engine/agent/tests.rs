@@ -5,7 +5,7 @@ mod planned;
 
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
-use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
+use crate::base::limits::{AGENT_STATE_BYTES_MAX, LOCK_PLACE_AWAITED_MS, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
 use crate::config::Config;
 use crate::execution::session::SessionFlags;
 use crate::storage::journal::{Memory, WriteClass};
@@ -185,6 +185,25 @@ fn a_blocked_command_keeps_its_deadline_and_its_position_in_a_stream() {
     assert_eq!(setup.pass(1000).ask("XREAD BLOCK 0 STREAMS s $"), "*nil");
     setup.cut().stage.play("A: XADD s 1-1 f v");
     assert_eq!(setup.replies(), r#"[["s", [["1-1", ["f", "v"]]]]]"#);
+}
+
+/// After a failover, a link that the agent has given up can arrive through a follower, and close the one that it uses.
+#[test]
+fn no_later_owner_passes_a_waiter_whose_link_is_replaced() {
+    for does_repeat in [true, false] {
+        let mut setup = Setup::new(&[]);
+        setup.stage.play("A: LOCK k holder PX 60000\nA~ :");
+        assert_eq!(setup.ask("LOCK k first PX 60000 BLOCK 0"), "");
+        let _earlier = setup.client.cut();
+        setup.client.deliver(&mut setup.stage);
+        setup.stage.play("A: UNLOCK k holder\nA= :1\nA: LOCK k later PX 60000\nA= nil");
+
+        if does_repeat {
+            assert!(setup.replies().starts_with(':'));
+        } else {
+            setup.pass(LOCK_PLACE_AWAITED_MS).stage.play("A: LOCK k later PX 60000\nA~ :");
+        }
+    }
 }
 
 #[test]
