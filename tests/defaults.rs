@@ -171,6 +171,7 @@ fn advice_for_a_read_only_directory_works() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn server_in_a_container_refuses_data_before_the_kernel_kills_it() {
     let (dir, port) = (Scratch::new("defaults-container"), free_port());
     fs::create_dir_all(dir.path().join("groups/memory")).expect("a directory");
