@@ -4,7 +4,7 @@ use crate::client::Shared;
 use crate::enter;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::pipeline::Command;
+use crate::pipeline::{Command, Pipeline, Reply};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -22,24 +22,28 @@ pub(crate) struct Cleanups {
 }
 
 impl Cleanups {
-    /// Runs `work`, which waits for the reply to `command`, for at most `limit`. If the runtime ends first, as after a
-    /// return from `main`, a blocking connection sends the command.
-    pub(crate) fn spawn<T: Send + 'static>(
+    /// Sends `command` now, and passes its reply to `then`. Both together take at most `limit`. If the runtime ends
+    /// first, as after a return from `main`, a blocking connection sends the command.
+    pub(crate) fn spawn<F: Future<Output: Send + 'static> + Send>(
         client: &Arc<Shared>,
+        via: &Pipeline,
         command: Command,
         limit: Duration,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<Option<T>> {
+        then: impl FnOnce(Reply) -> F + Send + 'static,
+    ) -> JoinHandle<Option<F::Output>> {
+        let (send, reply) = via.prepare(Arc::clone(&command));
         client.cleanups.running.fetch_add(1, Ordering::SeqCst);
         let unsent = Arc::new(OnceLock::new());
         let cleanup = Cleanup { client: Arc::clone(client), unsent: Some(Arc::clone(&unsent)) };
         let task = client.runtime.spawn(async move {
-            let result = timeout(limit, work).await.ok();
+            let result = timeout(limit, async { then(reply.await).await }).await.ok();
             cleanup.finish();
             result
         });
-        // A runtime that is ending has dropped the task by now. So a guard that this end has dropped keeps its lock,
-        // which matters because the `spawn_blocking` of its task runs on.
+
+        // A runtime that is ending has dropped the task by now, so neither connection sends the command. A guard that
+        // this end has dropped thus keeps its lock, which matters because the `spawn_blocking` of its task runs on.
+        send();
         let _ = unsent.set(command);
         task
     }

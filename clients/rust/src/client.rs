@@ -227,7 +227,7 @@ impl Shared {
         via: &Pipeline,
         limit: Duration,
     ) -> JoinHandle<Option<Reply>> {
-        Cleanups::spawn(self, claim.unlock(), limit, via.call(claim.unlock(), Duration::ZERO))
+        Cleanups::spawn(self, via, claim.unlock(), limit, std::future::ready)
     }
 
     pub(crate) fn unavailable(&self) -> Error {

@@ -60,6 +60,19 @@ struct Request {
     on_reply: Box<dyn FnOnce(Reply) + Send>,
 }
 
+impl Request {
+    fn new(
+        command: Command,
+        blocks: Duration,
+        is_optional: bool,
+        on_reply: impl FnOnce(Reply) + Send + 'static,
+    ) -> (Self, Interest) {
+        let interest = Interest(Arc::new(()));
+        let (weak, on_reply) = (Arc::downgrade(&interest.0), Box::new(on_reply));
+        (Self { command, blocks, is_optional, attempts: 0, interest: weak, on_reply }, interest)
+    }
+}
+
 /// Dropping it prevents further attempts of a request.
 pub(crate) struct Interest(Arc<()>);
 
@@ -96,10 +109,22 @@ impl Pipeline {
         is_optional: bool,
         on_reply: impl FnOnce(Reply) + Send + 'static,
     ) -> Interest {
-        let interest = Interest(Arc::new(()));
-        let (weak, on_reply) = (Arc::downgrade(&interest.0), Box::new(on_reply));
-        let _ = self.requests.send(Request { command, blocks, is_optional, attempts: 0, interest: weak, on_reply });
+        let (request, interest) = Request::new(command, blocks, is_optional, on_reply);
+        let _ = self.requests.send(request);
         interest
+    }
+
+    /// Returns a function that sends the request, and its reply. Dropping the future withdraws the request, also before
+    /// it is sent. If the runtime ends, the future stays pending, so only a task of that runtime may wait for it.
+    pub(crate) fn prepare(&self, command: Command) -> (impl FnOnce(), impl Future<Output = Reply> + use<>) {
+        let (sender, reply) = oneshot::channel();
+        let (request, interest) = Request::new(command, Duration::ZERO, false, |reply| drop(sender.send(reply)));
+        let reply = async move {
+            let reply = reply.await;
+            drop(interest);
+            if let Ok(reply) = reply { reply } else { pending().await }
+        };
+        (move || drop(self.requests.send(request)), reply)
     }
 
     /// Sends a request now. Dropping the future withdraws it.

@@ -17,10 +17,9 @@ pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
     let duration = hold.begin_release().then(|| granted.steady_elapsed());
     let is_early = duration.is_some_and(|duration| claim.shortest_hold.saturating_sub(duration).as_millis() > 0);
     let command = if is_early { last_renewal(hold) } else { claim.unlock() };
-    let reply = client.main.call(Arc::clone(&command), Duration::ZERO);
     let release = Release { hold: Arc::clone(hold), duration };
-    let task = Cleanups::spawn(client, command, claim.ttl.max(RELEASE_LIMIT), async move {
-        let (hold, reply) = (&release.hold, reply.await);
+    let task = Cleanups::spawn(client, &client.main, command, claim.ttl.max(RELEASE_LIMIT), move |reply| async move {
+        let hold = &release.hold;
         let result = if is_early { Box::pin(check_last_renewal(hold, reply)).await } else { check_unlock(hold, reply) };
         release.finish(result)
     });

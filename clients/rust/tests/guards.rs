@@ -2,7 +2,7 @@
 
 use holdfast_lock::{Error, Locks};
 use std::time::Duration;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
 /// Much longer than [`SOON`], so that no lock expires.
@@ -77,7 +77,12 @@ async fn a_grant_that_has_aged_unread_waits_for_the_new_holder() -> Result<(), E
 
 #[test]
 fn only_a_guard_that_is_dropped_before_the_end_of_its_runtime_releases() -> Result<(), Box<dyn std::error::Error>> {
-    for runtime in [Runtime::new()?, tokio::runtime::Builder::new_current_thread().enable_all().build()?] {
+    // Several workers drop the tasks in another order each time.
+    for workers in std::iter::repeat_n(4, 300).chain([0]) {
+        let runtime = match workers {
+            0 => Builder::new_current_thread().enable_all().build()?,
+            _ => Builder::new_multi_thread().worker_threads(workers).enable_all().build()?,
+        };
         runtime.block_on(async {
             let locks = Locks::connect(&url())?;
             let working = locks.lock("rust:working").ttl(TTL).await?;
