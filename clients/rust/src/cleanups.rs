@@ -31,12 +31,18 @@ impl Cleanups {
         limit: Duration,
         then: impl FnOnce(Reply) -> F + Send + 'static,
     ) -> JoinHandle<Option<F::Output>> {
-        let (send, reply) = via.prepare(Arc::clone(&command));
+        let (send, reply) = via.prepare(Arc::clone(&command), Duration::ZERO);
+        let work = async move {
+            // Without a reply the runtime is ending, and must drop this task unfinished to send the command.
+            let Some(reply) = reply.await else { return std::future::pending().await };
+            then(reply).await
+        };
+
         client.cleanups.running.fetch_add(1, Ordering::SeqCst);
         let unsent = Arc::new(OnceLock::new());
         let cleanup = Cleanup { client: Arc::clone(client), unsent: Some(Arc::clone(&unsent)) };
         let task = client.runtime.spawn(async move {
-            let result = timeout(limit, async { then(reply.await).await }).await.ok();
+            let result = timeout(limit, work).await.ok();
             cleanup.finish();
             result
         });

@@ -114,28 +114,29 @@ impl Pipeline {
         interest
     }
 
-    /// Returns a function that sends the request, and its reply. Dropping the future withdraws the request, also before
-    /// it is sent. If the runtime ends, the future stays pending, so only a task of that runtime may wait for it.
-    pub(crate) fn prepare(&self, command: Command) -> (impl FnOnce(), impl Future<Output = Reply> + use<>) {
+    /// Returns a function that sends the request, and its reply, which is `None` if the runtime has ended. Dropping the
+    /// future withdraws the request, also before it is sent.
+    pub(crate) fn prepare(
+        &self,
+        command: Command,
+        blocks: Duration,
+    ) -> (impl FnOnce(), impl Future<Output = Option<Reply>> + use<>) {
         let (sender, reply) = oneshot::channel();
-        let (request, interest) = Request::new(command, Duration::ZERO, false, |reply| drop(sender.send(reply)));
+        let (request, interest) = Request::new(command, blocks, false, |reply| drop(sender.send(reply)));
         let reply = async move {
             let reply = reply.await;
             drop(interest);
-            if let Ok(reply) = reply { reply } else { pending().await }
+            reply.ok()
         };
         (move || drop(self.requests.send(request)), reply)
     }
 
     /// Sends a request now. Dropping the future withdraws it.
     pub(crate) fn call(&self, command: Command, blocks: Duration) -> impl Future<Output = Reply> + use<> {
-        let (sender, reply) = oneshot::channel();
-        let interest = self.send(command, blocks, false, |reply| drop(sender.send(reply)));
-        async move {
-            let reply = reply.await;
-            drop(interest);
-            reply.unwrap_or_else(|_| Reply { result: Err(runtime_ended()), sent: Moment::now(), is_repeated: false })
-        }
+        let (send, reply) = self.prepare(command, blocks);
+        send();
+        let ended = || Reply { result: Err(runtime_ended()), sent: Moment::now(), is_repeated: false };
+        reply.map(move |reply| reply.unwrap_or_else(ended))
     }
 }
 
