@@ -106,6 +106,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.7.0/single",
         "tests/old-data/0.8.0/single",
         "tests/old-data/0.9.0/single",
+        "tests/old-data/0.10.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -148,6 +149,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.7.0/level-8",
         "tests/old-data/0.8.0/level-9",
         "tests/old-data/0.9.0/level-9",
+        "tests/old-data/0.10.0/level-10",
     ];
     for files in recordings {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
