@@ -7,7 +7,7 @@ use crate::execution::server_commands::FAMILIES;
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\
-A running server describes each command with `COMMAND DOCS name`: its purpose, its arguments and its cost. In the
+A running server describes each command with `COMMAND DOCS name`: its purpose and its arguments. In the
 syntax, `[..]` is optional, `<..>` is a group, and `|` separates alternatives. [Locks](../guides/locks.md) has examples,
 and [Replies of LOCKS](locks-replies.md) the fields of those replies.";
 

@@ -347,8 +347,6 @@ pub(crate) struct Spec {
     pub(crate) since: &'static str,
     /// A description in one line.
     pub(crate) summary: &'static str,
-    /// Cost.
-    pub(crate) complexity: &'static str,
     /// Arguments in the notation of the Redis manual: `key [NX | XX] [EX seconds] value [value ...]`. A word in
     /// capitals is a literal token; COMMAND DOCS derives its argument tree from this. [`super::syntax`] has the rest.
     pub(crate) syntax: &'static str,
@@ -377,7 +375,6 @@ impl Spec {
             categories: Categories::empty(),
             since: "1.0.0",
             summary: "",
-            complexity: "O(1)",
             syntax: "",
             history: &[],
             replaced_by: None,

@@ -16,7 +16,6 @@ const CONFIG: ServerCommand = Command {
     spec: Spec {
         since: "2.0.0",
         summary: "Reads and changes the settings.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("config", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -25,7 +24,6 @@ const CONFIG: ServerCommand = Command {
             Spec {
                 since: "2.0.0",
                 summary: "Lists the settings whose names match some patterns, with their values.",
-                complexity: "O(N) when N is the number of configuration parameters provided",
                 syntax: "parameter=<parameter> [parameter=<parameter> ...]",
                 history: &[("7.0.0", "Accepts several patterns.")],
                 ..Spec::new("get", -3, Group::Server, FLAGS)
@@ -44,7 +42,6 @@ const CONFIG: ServerCommand = Command {
             Spec {
                 since: "2.0.0",
                 summary: "Changes settings. If one of them is invalid, changes none.",
-                complexity: "O(N) when N is the number of configuration parameters provided",
                 syntax: "parameter value [parameter value ...]",
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 history: &[("7.0.0", "Accepts several settings.")],

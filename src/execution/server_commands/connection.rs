@@ -94,7 +94,6 @@ fn ids(engine: &mut Engine) -> String {
 const AUTH: ServerCommand = ServerCommand::connection(
     Spec {
         summary: "Authenticates the connection.",
-        complexity: "O(N) where N is the number of passwords defined for the user",
         syntax: "[username] password",
         history: &[("6.0.0", "Accepts a `username`.")],
         ..Spec::new("auth", -2, Group::Connection, ALWAYS)

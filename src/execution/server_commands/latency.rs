@@ -24,7 +24,6 @@ const LATENCY: ServerCommand = Command {
     spec: Spec {
         since: "2.8.13",
         summary: "A container for commands on slow events and durations.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("latency", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -34,7 +33,6 @@ const LATENCY: ServerCommand = Command {
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",
-                complexity: "O(N) where N is the number of commands with latency information being retrieved.",
                 ..sub(
                     "histogram",
                     -2,

@@ -17,7 +17,6 @@ const MEMORY: ServerCommand = Command {
     spec: Spec {
         since: "4.0.0",
         summary: "A container for commands on memory usage.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("memory", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -35,7 +34,6 @@ const MEMORY: ServerCommand = Command {
             Spec {
                 since: "4.0.0",
                 summary: "Not supported: the allocator has no statistics.",
-                complexity: "Depends on how much memory is allocated, could be slow",
                 tips: PER_SHARD,
                 ..Spec::new("malloc-stats", 2, Group::Server, Flags::empty())
             },
@@ -48,7 +46,6 @@ const MEMORY: ServerCommand = Command {
             Spec {
                 since: "4.0.0",
                 summary: "Accepted without effect: the allocator returns freed memory to the system by itself.",
-                complexity: "Depends on how much memory is allocated, could be slow",
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 ..Spec::new("purge", 2, Group::Server, Flags::empty())
             },

@@ -34,7 +34,6 @@ const MIGRATE: ServerCommand = ServerCommand::engine(
         categories: Categories::DANGEROUS,
         since: "2.6.0",
         summary: "Moves or copies keys to another server. Commands that write wait until it has finished.",
-        complexity: "O(N) where N is the size of the values, on both servers.",
         // With KEYS the first key is empty.
         syntax: "host port key_or_empty_string=<key | \"\"> destination-db timeout=integer [COPY] [REPLACE] \
                  authentication=[<[AUTH password] | [AUTH2 username password]>] [KEYS key [key ...]]",

@@ -9,7 +9,6 @@ const MODULE: ServerCommand = Command {
     spec: Spec {
         since: "4.0.0",
         summary: "Lists the modules. holdfast cannot load one.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("module", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,

@@ -19,7 +19,6 @@ pub(crate) const COMMANDS: &[ServerCommand] = &[MONITOR];
 const MONITOR: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Sends every command that the server runs to this connection, until RESET.",
-        complexity: "",
         ..Spec::new(
             "monitor",
             1,

@@ -96,7 +96,6 @@ const LOLWUT: ServerCommand = ServerCommand::engine(
     Spec {
         since: "5.0.0",
         summary: "Returns the version of the server.",
-        complexity: "",
         syntax: "[VERSION version]",
         ..Spec::new("lolwut", -1, Group::Server, Flags::READONLY.union(Flags::FAST))
     },
@@ -117,8 +116,6 @@ fn lolwut(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 const SHUTDOWN: ServerCommand = ServerCommand::connection(
     Spec {
         summary: "Stops the server.",
-        complexity: "O(N) when saving, where N is the total number of keys in all databases when saving data, \
-                     otherwise O(1)",
         syntax: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         history: &[("7.0.0", "Accepts `NOW`, `FORCE` and `ABORT`.")],
         ..Spec::new(

@@ -18,7 +18,6 @@ const SLOWLOG: ServerCommand = Command {
     spec: Spec {
         since: "2.2.12",
         summary: "A container for commands on the slow log.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("slowlog", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -27,7 +26,6 @@ const SLOWLOG: ServerCommand = Command {
             Spec {
                 since: "2.2.12",
                 summary: "Lists the newest slow commands: ten, or the given number; -1 lists all.",
-                complexity: "O(N) where N is the number of entries returned",
                 syntax: "[count]",
                 tips: &["request_policy:all_nodes", "nondeterministic_output"],
                 history: &[("4.0.0", "Returns the client's address and name.")],
@@ -51,7 +49,6 @@ const SLOWLOG: ServerCommand = Command {
             Spec {
                 since: "2.2.12",
                 summary: "Empties the slow log.",
-                complexity: "O(N) where N is the number of entries in the slowlog",
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 ..Spec::new("reset", 2, Group::Server, FLAGS)
             },

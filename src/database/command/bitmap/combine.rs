@@ -19,7 +19,6 @@ pub(super) const BITOP: DataCommand = Command::new(
         ],
         since: "2.6.0",
         summary: "Combines strings with AND, OR, XOR or NOT, stores the result and returns its length.",
-        complexity: "O(N) where N is the number of bytes in all strings.",
         syntax: "operation destkey=key key [key ...]",
         history: &[(
             "8.2.0",

@@ -12,8 +12,6 @@ use crate::protocol::reply::Sink;
 use smallvec::SmallVec;
 use std::ops::Range;
 
-const COMPLEXITY: &str = "O(N) where N is the number of operations.";
-
 macro_rules! operation_syntax {
     () => {
         "operation=<GET encoding offset | write=<[OVERFLOW WRAP | SAT | FAIL] \
@@ -26,7 +24,6 @@ pub(super) const BITFIELD: DataCommand = Command::new(
         keys: &[KeySpec::one(1, READ_AND_UPDATE.union(Access::VARIABLE_FLAGS))],
         since: "3.2.0",
         summary: "Reads, sets and increments integers of any width within a string, and returns a result for each.",
-        complexity: COMPLEXITY,
         syntax: concat!("key [", operation_syntax!(), " [", operation_syntax!(), " ...]]"),
         cost: Some(bitfield_cost),
         ..Spec::new("bitfield", -2, Group::Bitmap, WRITE)
@@ -46,7 +43,6 @@ pub(super) const BITFIELD_RO: DataCommand = Command::new(
         keys: READ_KEY,
         since: "6.0.0",
         summary: "Returns integers of any width within a string.",
-        complexity: COMPLEXITY,
         syntax: "key [GET encoding offset [GET encoding offset ...]]",
         ..Spec::new("bitfield_ro", -2, Group::Bitmap, Flags::READONLY.union(Flags::FAST))
     },

@@ -7,7 +7,6 @@ use crate::database::command::{Command, CommandError, CommandResult, DataCommand
 use crate::protocol::reply::Sink;
 use std::ops::Range;
 
-const COMPLEXITY: &str = "O(N) where N is the number of bytes in the range.";
 const HISTORY: &[(&str, &str)] = &[("7.0.0", "Accepts an `index_unit`.")];
 
 /// The number of bits in one unit of a range.
@@ -60,7 +59,6 @@ pub(super) const BITCOUNT: DataCommand = Command::new(
         keys: READ_KEY,
         since: "2.6.0",
         summary: "Returns the number of set bits in a string, or in a range of its bytes or bits.",
-        complexity: COMPLEXITY,
         syntax: "key index=[start end index_unit=[BYTE | BIT]]",
         history: HISTORY,
         ..Spec::new("bitcount", -2, Group::Bitmap, Flags::READONLY)
@@ -93,7 +91,6 @@ pub(super) const BITPOS: DataCommand = Command::new(
         keys: READ_KEY,
         since: "2.8.7",
         summary: "Returns the offset of the first bit with a value in a string or a range of it; -1 if none has it.",
-        complexity: COMPLEXITY,
         syntax: "key bit index=[start end_index=[end index_unit=[BYTE | BIT]]]",
         history: HISTORY,
         ..Spec::new("bitpos", -3, Group::Bitmap, Flags::READONLY)

@@ -27,7 +27,6 @@ const fn flusher(name: &'static str, summary: &'static str) -> Spec {
     Spec {
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
         summary,
-        complexity: "O(1); another thread frees the values.",
         syntax: "async=[ASYNC | SYNC]",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         history: &[("4.0.0", "Accepts `ASYNC`."), ("6.2.0", "Accepts `SYNC`.")],
@@ -71,7 +70,6 @@ pub(super) const SWAPDB: DataCommand = Command::new(
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
         since: "4.0.0",
         summary: "Exchanges two databases for all connections.",
-        complexity: "O(N) where N is the number of session locks, and of keys that clients watch, cache or wait for.",
         syntax: "index1 index2",
         logs_data: true,
         cost: Some(swapdb_cost),

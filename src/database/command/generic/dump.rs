@@ -18,7 +18,6 @@ pub(super) const DUMP: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RO.union(Access::ACCESS))],
         since: "2.6.0",
         summary: "Returns the value of a key in the format of RESTORE, which Redis also reads.",
-        complexity: "O(N) where N is the size of the value.",
         syntax: "key",
         tips: &["nondeterministic_output"],
         ..Spec::new("dump", 2, Group::Generic, Flags::READONLY)
@@ -39,7 +38,6 @@ pub(super) const RESTORE: DataCommand = Command::new(
         categories: Categories::DANGEROUS,
         since: "2.6.0",
         summary: "Creates a key from the result of DUMP of this server or Redis.",
-        complexity: "O(N) where N is the size of the value, O(N*log(N)) for sorted sets.",
         syntax: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         history: &[("3.0.0", "Accepts `REPLACE`."), ("5.0.0", "Accepts `ABSTTL`, `IDLETIME` and `FREQ`.")],
         ..Spec::new("restore", -4, Group::Generic, Flags::WRITE.union(Flags::DENYOOM))

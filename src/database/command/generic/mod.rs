@@ -43,7 +43,6 @@ const DEL: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::range(1, -1, 1, Access::RM.union(Access::DELETE))],
         summary: "Deletes keys and returns how many existed.",
-        complexity: "O(N) where N is the number of keys; large values are freed by another thread.",
         syntax: "key [key ...]",
         tips: SUMMED,
         cost: Some(|_| Cost::DELETION),
@@ -57,7 +56,6 @@ const UNLINK: DataCommand = Command::new(
         keys: &[KeySpec::range(1, -1, 1, Access::RM.union(Access::DELETE))],
         since: "4.0.0",
         summary: "Deletes keys, like DEL.",
-        complexity: "O(N) where N is the number of keys; large values are freed by another thread.",
         syntax: "key [key ...]",
         tips: SUMMED,
         cost: Some(|_| Cost::DELETION),
@@ -76,7 +74,6 @@ const EXISTS: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::range(1, -1, 1, Access::RO)],
         summary: "Returns how many of the keys exist. A key that is given twice counts twice.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key [key ...]",
         tips: SUMMED,
         history: &[("3.0.3", "Accepts several keys.")],
@@ -95,7 +92,6 @@ const TOUCH: DataCommand = Command::new(
         keys: &[KeySpec::range(1, -1, 1, Access::RO)],
         since: "3.2.1",
         summary: "Updates the last access time of keys and returns how many exist.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key [key ...]",
         tips: SUMMED,
         ..Spec::new("touch", -2, Group::Generic, READ_FAST)

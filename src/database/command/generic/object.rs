@@ -10,7 +10,6 @@ pub(super) const OBJECT: DataCommand = Command {
     spec: Spec {
         since: "2.2.3",
         summary: "Commands that return information about stored values.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("object", -2, Group::Generic, Flags::empty())
     },
     run: |cx, _| Err(CommandError::unknown_subcommand(cx.args[1], b"object")),

@@ -87,7 +87,6 @@ pub(super) const COPY: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RO.union(Access::ACCESS)), KeySpec::one(2, Access::OW.union(Access::UPDATE))],
         since: "6.2.0",
         summary: "Copies a key with its expiration time, and returns whether it did.",
-        complexity: "O(N) where N is the size of the value.",
         syntax: "source destination [DB destination-db] [REPLACE]",
         cost: Some(growth_if_key_exists),
         ..Spec::new("copy", -3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM))

@@ -8,7 +8,6 @@ pub(super) const KEYS: DataCommand = Command::new(
     Spec {
         categories: Categories::DANGEROUS,
         summary: "Returns all keys that match a pattern.",
-        complexity: "O(N) where N is the number of keys in the database.",
         syntax: "pattern",
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],
         ..Spec::new("keys", 2, Group::Generic, Flags::READONLY)
@@ -33,7 +32,6 @@ pub(super) const SCAN: DataCommand = Command::new(
     Spec {
         since: "2.8.0",
         summary: "Returns some keys and the cursor for the next call, which is 0 at the end.",
-        complexity: "O(1) for each call, O(N) for a complete scan.",
         syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         tips: &["nondeterministic_output", "request_policy:special"],
         history: &[("6.0.0", "Accepts `TYPE`.")],

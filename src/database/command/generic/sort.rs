@@ -28,7 +28,6 @@ const DESTINATION: KeySpec =
 const BASE: Spec = Spec {
     keys: &[SOURCE, OTHERS],
     categories: Categories::SET.union(Categories::SORTED_SET).union(Categories::LIST).union(Categories::DANGEROUS),
-    complexity: "O(N+M*log(M)) where N is the number of elements and M how many of them are sorted.",
     ..Spec::new("", -2, Group::Generic, Flags::MOVABLEKEYS)
 };
 

@@ -70,7 +70,6 @@ const GEOADD: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RW.union(Access::UPDATE))],
         since: "3.2.0",
         summary: "Adds members with their coordinates to a sorted set, or moves them.",
-        complexity: "O(log(N)) for each member, where N is the number of members in the sorted set.",
         syntax: "key condition=[NX | XX] change=[CH] longitude latitude member [longitude latitude member ...]",
         history: &[("6.2.0", "Accepts a `condition` and `CH`.")],
         cost: Some(geoadd_cost),
@@ -109,7 +108,6 @@ const GEOPOS: DataCommand = Command::new(
         keys: READ_KEY,
         since: "3.2.0",
         summary: "Returns the longitude and the latitude of members.",
-        complexity: "O(N) where N is the number of members in the request.",
         syntax: "key member [member ...]",
         ..Spec::new("geopos", -2, Group::Geo, Flags::READONLY)
     },

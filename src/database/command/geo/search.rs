@@ -17,7 +17,6 @@ use crate::lock::StringOrigin;
 use crate::protocol::reply::Sink;
 use std::ops::Bound;
 
-const COMPLEXITY: &str = "O(N+log(M)) where N is the number of members near the area, and M that of all members.";
 const STORE: Access = Access::OW.union(Access::UPDATE);
 const ANY_CASE: (&str, &str) = ("7.0.0", "Accepts units in upper case.");
 const ANY: (&str, &str) = ("6.2.0", "Accepts `ANY`.");
@@ -63,7 +62,6 @@ pub(super) const GEOSEARCH: DataCommand = Command::new(
         keys: READ_KEY,
         since: "6.2.0",
         summary: "Returns the members within a circle or a box.",
-        complexity: COMPLEXITY,
         syntax: search_syntax!("key", "[WITHCOORD] [WITHDIST] [WITHHASH]"),
         history: &[ANY_CASE, POLYGON],
         ..Spec::new("geosearch", -7, Group::Geo, Flags::READONLY)
@@ -77,7 +75,6 @@ pub(super) const GEOSEARCHSTORE: DataCommand = Command::new(
         logs_data: true,
         since: "6.2.0",
         summary: "Stores the members within a circle or a box in a sorted set, and returns their number.",
-        complexity: COMPLEXITY,
         syntax: search_syntax!("destination source", "[STOREDIST]"),
         history: &[ANY_CASE, POLYGON],
         cost: Some(|cx| cost(cx, Form::SearchAndStore)),
@@ -92,7 +89,6 @@ pub(super) const GEORADIUS: DataCommand = Command::new(
         logs_data: true,
         since: "3.2.0",
         summary: "Returns or stores the members within a distance from a point.",
-        complexity: COMPLEXITY,
         syntax: radius_syntax!("longitude latitude", " [STORE key] [STOREDIST key]"),
         history: &[ANY, ANY_CASE],
         replaced_by: Some(("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE`")),
@@ -121,7 +117,6 @@ pub(super) const GEORADIUS_RO: DataCommand = Command::new(
         keys: READ_KEY,
         since: "3.2.10",
         summary: "Returns the members within a distance from a point.",
-        complexity: COMPLEXITY,
         syntax: radius_syntax!("longitude latitude", ""),
         history: &[ANY],
         replaced_by: Some(("6.2.0", "`GEOSEARCH`")),

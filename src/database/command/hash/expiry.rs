@@ -21,7 +21,6 @@ pub(super) const fn for_fields(name: &'static str, arity: i32, flags: Flags, key
     Spec {
         keys,
         since: "7.4.0",
-        complexity: "O(N) where N is the number of fields in the request.",
         syntax: "key FIELDS <numfields field [field ...]>",
         ..Spec::new(name, arity, Group::Hash, flags.union(Flags::FAST))
     }

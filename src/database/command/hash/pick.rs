@@ -13,8 +13,6 @@ pub(super) const HSCAN: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.8.0",
         summary: "Returns some fields with their values and the cursor for the next call, which is 0 at the end.",
-        complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor \
-                     to return back to 0. N is the number of elements inside the collection..",
         syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         history: &[("7.4.0", "Accepts `NOVALUES`.")],
         tips: &["nondeterministic_output"],
@@ -47,7 +45,6 @@ pub(super) const HRANDFIELD: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "6.2.0",
         summary: "Returns random fields, which are distinct unless the count is negative.",
-        complexity: "O(N) where N is the number of fields returned",
         syntax: "key options=[count [WITHVALUES]]",
         tips: &["nondeterministic_output"],
         ..Spec::new("hrandfield", -2, Group::Hash, Flags::READONLY)

@@ -28,7 +28,6 @@ pub(super) const HMGET: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.0.0",
         summary: "Returns the values of several fields in the order of the arguments.",
-        complexity: "O(N) where N is the number of fields being requested.",
         syntax: "key field [field ...]",
         ..Spec::new("hmget", -3, Group::Hash, QUICK)
     },
@@ -53,7 +52,6 @@ pub(super) const HGETALL: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.0.0",
         summary: "Returns all fields with their values.",
-        complexity: "O(N) where N is the size of the hash.",
         syntax: "key",
         tips: ORDER,
         ..Spec::new("hgetall", 2, Group::Hash, Flags::READONLY)
@@ -66,7 +64,6 @@ pub(super) const HKEYS: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.0.0",
         summary: "Returns the names of all fields.",
-        complexity: "O(N) where N is the size of the hash.",
         syntax: "key",
         tips: ORDER,
         ..Spec::new("hkeys", 2, Group::Hash, Flags::READONLY)
@@ -79,7 +76,6 @@ pub(super) const HVALS: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.0.0",
         summary: "Returns the values of all fields.",
-        complexity: "O(N) where N is the size of the hash.",
         syntax: "key",
         tips: ORDER,
         ..Spec::new("hvals", 2, Group::Hash, Flags::READONLY)

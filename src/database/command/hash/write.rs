@@ -19,8 +19,6 @@ pub(super) const HSET: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::UPDATE)),
         since: "2.0.0",
         summary: "Sets fields and returns how many of them are new.",
-        complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is \
-                     called with multiple field/value pairs.",
         syntax: "key field value [field value ...]",
         history: &[("4.0.0", "Accepts several fields.")],
         cost: Some(set_fields_cost),
@@ -38,7 +36,6 @@ pub(super) const HMSET: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::UPDATE)),
         since: "2.0.0",
         summary: "Sets fields and returns OK.",
-        complexity: "O(N) where N is the number of fields being set.",
         syntax: "key field value [field value ...]",
         replaced_by: Some(("4.0.0", "`HSET`")),
         cost: Some(set_fields_cost),
@@ -114,7 +111,6 @@ pub(super) const HDEL: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         since: "2.0.0",
         summary: "Removes fields and returns how many existed. A hash without fields is deleted.",
-        complexity: "O(N) where N is the number of fields to be removed.",
         syntax: "key field [field ...]",
         history: &[("2.4.0", "Accepts several fields.")],
         ..Spec::new("hdel", -3, Group::Hash, Flags::WRITE.union(Flags::FAST))

@@ -105,7 +105,6 @@ const PFADD: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RW.union(Access::INSERT))],
         since: "2.8.9",
         summary: "Adds elements to a HyperLogLog, which is created if necessary, and returns whether it has changed.",
-        complexity: "O(N) where N is the number of elements.",
         syntax: "key [element [element ...]]",
         ..Spec::new("pfadd", -2, Group::HyperLogLog, WRITE.union(Flags::FAST))
     },
@@ -124,7 +123,6 @@ const PFCOUNT: DataCommand = Command::new(
         keys: &[KeySpec::range(1, -1, 1, Access::RW.union(Access::ACCESS))],
         since: "2.8.9",
         summary: "Returns the estimated number of distinct elements in HyperLogLogs, with a standard error of 0.81%.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key [key ...]",
         ..Spec::new("pfcount", -2, Group::HyperLogLog, Flags::READONLY.union(Flags::MAY_REPLICATE))
     },
@@ -162,7 +160,6 @@ const PFMERGE: DataCommand = Command::new(
         ],
         since: "2.8.9",
         summary: "Adds the elements of HyperLogLogs to another one, which is created if necessary.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "destkey=key sourcekey=key [sourcekey=key ...]",
         ..Spec::new("pfmerge", -2, Group::HyperLogLog, WRITE)
     },

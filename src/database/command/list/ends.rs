@@ -11,14 +11,11 @@ use crate::database::keyspace::{DbHandle, WrongType};
 use crate::protocol::reply::Sink;
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
-const PUSH_COST: &str = "O(1) for each element added, so O(N) to add N elements when the command is called with \
-                         multiple arguments.";
 
 pub(super) const LPUSH: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::INSERT)),
         summary: "Adds elements at the head, one after the other, and returns the new length.",
-        complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("2.4.0", "Accepts several elements.")],
         ..Spec::new("lpush", -3, Group::List, ADDS)
@@ -30,7 +27,6 @@ pub(super) const RPUSH: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::INSERT)),
         summary: "Adds elements at the tail, one after the other, and returns the new length.",
-        complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("2.4.0", "Accepts several elements.")],
         ..Spec::new("rpush", -3, Group::List, ADDS)
@@ -43,7 +39,6 @@ pub(super) const LPUSHX: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::INSERT)),
         since: "2.2.0",
         summary: "Adds elements at the head of a list if the list exists.",
-        complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("4.0.0", "Accepts several elements.")],
         cost: Some(growth_if_key_exists),
@@ -57,7 +52,6 @@ pub(super) const RPUSHX: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::INSERT)),
         since: "2.2.0",
         summary: "Adds elements at the tail of a list if the list exists.",
-        complexity: PUSH_COST,
         syntax: "key element [element ...]",
         history: &[("4.0.0", "Accepts several elements.")],
         cost: Some(growth_if_key_exists),
@@ -88,7 +82,6 @@ pub(super) const LPOP: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::ACCESS).union(Access::DELETE)),
         summary: "Removes and returns elements from the head.",
-        complexity: "O(N) where N is the number of elements returned",
         syntax: "key [count]",
         history: &[("6.2.0", "Accepts a `count`.")],
         ..Spec::new("lpop", -2, Group::List, Flags::WRITE.union(Flags::FAST))
@@ -100,7 +93,6 @@ pub(super) const RPOP: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::ACCESS).union(Access::DELETE)),
         summary: "Removes and returns elements from the tail, the last one first.",
-        complexity: "O(N) where N is the number of elements returned",
         syntax: "key [count]",
         history: &[("6.2.0", "Accepts a `count`.")],
         ..Spec::new("rpop", -2, Group::List, Flags::WRITE.union(Flags::FAST))
@@ -178,7 +170,6 @@ pub(super) const LMPOP: DataCommand = Command::new(
         keys: &[KeySpec::counted(1, Access::RW.union(Access::ACCESS).union(Access::DELETE))],
         since: "7.0.0",
         summary: "Removes and returns elements from one end of the first list that exists.",
-        complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
         syntax: "numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]",
         ..Spec::new("lmpop", -4, Group::List, Flags::WRITE.union(Flags::MOVABLEKEYS))
     },

@@ -11,8 +11,6 @@ pub(super) const LSET: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::UPDATE)),
         summary: "Replaces the element at an index.",
-        complexity: "O(N) where N is the length of the list. Setting either the first or the last element of the list \
-                     is O(1).",
         syntax: "key index element",
         ..Spec::new("lset", 4, Group::List, Flags::WRITE.union(Flags::DENYOOM))
     },
@@ -37,9 +35,6 @@ pub(super) const LINSERT: DataCommand = Command::new(
         since: "2.2.0",
         summary: "Inserts an element before or after the first one that equals the pivot. Returns the new length, or \
                   -1 if there is no such element.",
-        complexity: "O(N) where N is the number of elements to traverse before seeing the value pivot. This means that \
-                     inserting somewhere on the left end on the list (head) can be considered O(1) and inserting \
-                     somewhere on the right end (tail) is O(N).",
         syntax: "key where=<BEFORE | AFTER> pivot element",
         ..Spec::new("linsert", 5, Group::List, Flags::WRITE.union(Flags::DENYOOM))
     },
@@ -70,7 +65,6 @@ pub(super) const LREM: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         summary: "Removes up to `count` elements with this value, from the tail if the count is negative, or all if it \
                   is 0.",
-        complexity: "O(N+M) where N is the length of the list and M is the number of elements removed.",
         syntax: "key count element",
         ..Spec::new("lrem", 4, Group::List, Flags::WRITE)
     },
@@ -100,7 +94,6 @@ pub(super) const LTRIM: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::DELETE)),
         summary: "Removes all elements outside a range of indexes.",
-        complexity: "O(N) where N is the number of elements to be removed by the operation.",
         syntax: "key start stop",
         ..Spec::new("ltrim", 4, Group::List, Flags::WRITE)
     },

@@ -11,9 +11,6 @@ use crate::protocol::reply::Sink;
 use ahash::AHashSet;
 use std::ptr;
 
-const INTERSECTION_COST: &str =
-    "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.";
-const TOTAL_COST: &str = "O(N) where N is the total number of elements in all given sets.";
 const ALL_KEYS: &[KeySpec] = &[KeySpec::range(1, -1, 1, Access::RO.union(Access::ACCESS))];
 const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const UNORDERED: &[&str] = &["nondeterministic_output_order"];
@@ -35,7 +32,6 @@ pub(super) const SINTER: DataCommand = Command::new(
     Spec {
         keys: ALL_KEYS,
         summary: "Returns the intersection of sets.",
-        complexity: INTERSECTION_COST,
         syntax: "key [key ...]",
         tips: UNORDERED,
         ..Spec::new("sinter", -2, Group::Set, Flags::READONLY)
@@ -54,7 +50,6 @@ pub(super) const SINTERSTORE: DataCommand = Command::new(
     Spec {
         keys: &store_keys(Access::RW),
         summary: "Stores the intersection of sets and returns its size.",
-        complexity: INTERSECTION_COST,
         syntax: "destination key [key ...]",
         ..Spec::new("sinterstore", -3, Group::Set, STORE_FLAGS)
     },
@@ -72,7 +67,6 @@ pub(super) const SINTERCARD: DataCommand = Command::new(
         keys: &[KeySpec::counted(1, Access::RO.union(Access::ACCESS))],
         since: "7.0.0",
         summary: "Returns the size of the intersection of sets, counted up to a limit.",
-        complexity: INTERSECTION_COST,
         syntax: "numkeys key [key ...] [LIMIT limit]",
         ..Spec::new("sintercard", -3, Group::Set, Flags::READONLY.union(Flags::MOVABLEKEYS))
     },
@@ -131,7 +125,6 @@ pub(super) const SUNION: DataCommand = Command::new(
     Spec {
         keys: ALL_KEYS,
         summary: "Returns the union of sets.",
-        complexity: TOTAL_COST,
         syntax: "key [key ...]",
         tips: UNORDERED,
         ..Spec::new("sunion", -2, Group::Set, Flags::READONLY)
@@ -146,7 +139,6 @@ pub(super) const SUNIONSTORE: DataCommand = Command::new(
     Spec {
         keys: &store_keys(Access::OW),
         summary: "Stores the union of sets and returns its size.",
-        complexity: TOTAL_COST,
         syntax: "destination key [key ...]",
         ..Spec::new("sunionstore", -3, Group::Set, STORE_FLAGS)
     },
@@ -175,7 +167,6 @@ pub(super) const SDIFF: DataCommand = Command::new(
     Spec {
         keys: ALL_KEYS,
         summary: "Returns the difference between the first set and the others.",
-        complexity: TOTAL_COST,
         syntax: "key [key ...]",
         tips: UNORDERED,
         ..Spec::new("sdiff", -2, Group::Set, Flags::READONLY)
@@ -190,7 +181,6 @@ pub(super) const SDIFFSTORE: DataCommand = Command::new(
     Spec {
         keys: &store_keys(Access::OW),
         summary: "Stores the difference between the first set and the others, and returns its size.",
-        complexity: TOTAL_COST,
         syntax: "destination key [key ...]",
         ..Spec::new("sdiffstore", -3, Group::Set, STORE_FLAGS)
     },

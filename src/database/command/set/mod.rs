@@ -93,8 +93,6 @@ const SADD: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::INSERT)),
         summary: "Adds members to a set and returns how many are new.",
-        complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-                     arguments.",
         syntax: "key member [member ...]",
         history: &[("2.4.0", "Accepts several members.")],
         cost: Some(sadd_cost),
@@ -124,7 +122,6 @@ const SREM: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::DELETE)),
         summary: "Removes members from a set and returns how many existed.",
-        complexity: "O(N) where N is the number of members to be removed.",
         syntax: "key member [member ...]",
         history: &[("2.4.0", "Accepts several members.")],
         ..Spec::new("srem", -3, Group::Set, FAST_WRITE)
@@ -176,7 +173,6 @@ const SMISMEMBER: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "6.2.0",
         summary: "Returns for each of several members whether a set contains it.",
-        complexity: "O(N) where N is the number of elements being checked for membership",
         syntax: "key member [member ...]",
         ..Spec::new("smismember", -3, Group::Set, FAST_READ)
     },
@@ -193,7 +189,6 @@ const SMEMBERS: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RO.union(Access::ACCESS)),
         summary: "Returns all members of a set.",
-        complexity: "O(N) where N is the set cardinality.",
         syntax: "key",
         tips: &["nondeterministic_output_order"],
         ..Spec::new("smembers", 2, Group::Set, Flags::READONLY)

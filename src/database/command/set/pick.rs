@@ -16,7 +16,6 @@ pub(super) const SPOP: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::ACCESS).union(Access::DELETE)),
         summary: "Removes random members from a set and returns them.",
-        complexity: "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
         syntax: "key [count]",
         tips: &["nondeterministic_output"],
         history: &[("3.2.0", "Accepts a `count`.")],
@@ -96,8 +95,6 @@ pub(super) const SRANDMEMBER: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RO.union(Access::ACCESS)),
         summary: "Returns random members, which are distinct unless the count is negative.",
-        complexity: "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed \
-                     count.",
         syntax: "key [count]",
         tips: &["nondeterministic_output"],
         history: &[("2.6.0", "Accepts a `count`.")],
@@ -151,8 +148,6 @@ pub(super) const SSCAN: DataCommand = Command::new(
         keys: &key(Access::RO.union(Access::ACCESS)),
         since: "2.8.0",
         summary: "Returns some members of a set and the cursor for the next call, which is 0 at the end.",
-        complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor \
-                     to return back to 0. N is the number of elements inside the collection..",
         syntax: "key cursor [MATCH pattern] [COUNT count]",
         tips: &["nondeterministic_output"],
         ..Spec::new("sscan", -3, Group::Set, Flags::READONLY)

@@ -15,13 +15,6 @@ use std::cmp::Ordering;
 use std::collections::hash_map::Entry;
 use std::ptr;
 
-const UNION_COST: &str = "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M being \
-                          the number of elements in the resulting sorted set.";
-const INTERSECTION_COST: &str = "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the \
-                                 number of input sorted sets and M being the number of elements in the resulting \
-                                 sorted set.";
-const DIFFERENCE_COST: &str = "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, \
-                               N is the size of the first set, and K is the size of the result set.";
 const READ_FLAGS: Flags = Flags::READONLY.union(Flags::MOVABLEKEYS);
 const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS);
 const INPUTS: &[KeySpec] = &[KeySpec::counted(1, READ)];
@@ -339,7 +332,6 @@ pub(super) const ZUNION: DataCommand = Command::new(
         keys: INPUTS,
         since: "6.2.0",
         summary: "Returns the union of sorted sets with combined scores.",
-        complexity: UNION_COST,
         syntax: "numkeys key [key ...] [WEIGHTS weight [weight ...]] aggregate=[AGGREGATE SUM | MIN | MAX] \
                  [WITHSCORES]",
         ..Spec::new("zunion", -3, Group::SortedSet, READ_FLAGS)
@@ -352,7 +344,6 @@ pub(super) const ZINTER: DataCommand = Command::new(
         keys: INPUTS,
         since: "6.2.0",
         summary: "Returns the intersection of sorted sets with combined scores.",
-        complexity: INTERSECTION_COST,
         syntax: "numkeys key [key ...] [WEIGHTS weight [weight ...]] aggregate=[AGGREGATE SUM | MIN | MAX] \
                  [WITHSCORES]",
         ..Spec::new("zinter", -3, Group::SortedSet, READ_FLAGS)
@@ -365,7 +356,6 @@ pub(super) const ZDIFF: DataCommand = Command::new(
         keys: INPUTS,
         since: "6.2.0",
         summary: "Returns the difference between the first sorted set and the others.",
-        complexity: DIFFERENCE_COST,
         syntax: "numkeys key [key ...] [WITHSCORES]",
         ..Spec::new("zdiff", -3, Group::SortedSet, READ_FLAGS)
     },
@@ -377,8 +367,6 @@ pub(super) const ZUNIONSTORE: DataCommand = Command::new(
         keys: DESTINATION_AND_INPUTS,
         since: "2.0.0",
         summary: "Stores the union of sorted sets with combined scores, and returns its size.",
-        complexity: "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M being the \
-                     number of elements in the resulting sorted set.",
         syntax: "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] aggregate=[AGGREGATE SUM | MIN | MAX]",
         ..Spec::new("zunionstore", -4, Group::SortedSet, STORE_FLAGS)
     },
@@ -390,7 +378,6 @@ pub(super) const ZINTERSTORE: DataCommand = Command::new(
         keys: DESTINATION_AND_INPUTS,
         since: "2.0.0",
         summary: "Stores the intersection of sorted sets with combined scores, and returns its size.",
-        complexity: INTERSECTION_COST,
         syntax: "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] aggregate=[AGGREGATE SUM | MIN | MAX]",
         ..Spec::new("zinterstore", -4, Group::SortedSet, STORE_FLAGS)
     },
@@ -402,7 +389,6 @@ pub(super) const ZDIFFSTORE: DataCommand = Command::new(
         keys: DESTINATION_AND_INPUTS,
         since: "6.2.0",
         summary: "Stores the difference between the first sorted set and the others, and returns its size.",
-        complexity: DIFFERENCE_COST,
         syntax: "destination numkeys key [key ...]",
         ..Spec::new("zdiffstore", -4, Group::SortedSet, STORE_FLAGS)
     },
@@ -414,8 +400,6 @@ pub(super) const ZINTERCARD: DataCommand = Command::new(
         keys: INPUTS,
         since: "7.0.0",
         summary: "Returns the size of the intersection of sorted sets, counted up to a limit.",
-        complexity: "O(N*K) worst case with N being the smallest input sorted set, K being the number of input sorted \
-                     sets.",
         syntax: "numkeys key [key ...] [LIMIT limit]",
         ..Spec::new("zintercard", -3, Group::SortedSet, READ_FLAGS)
     },

@@ -14,7 +14,6 @@ pub(super) const ZRANDMEMBER: DataCommand = Command::new(
         keys: &key(READ),
         since: "6.2.0",
         summary: "Returns random members, which are distinct unless the count is negative.",
-        complexity: "O(N) where N is the number of elements returned",
         syntax: "key options=[count [WITHSCORES]]",
         tips: &["nondeterministic_output"],
         ..Spec::new("zrandmember", -2, Group::SortedSet, Flags::READONLY)
@@ -61,8 +60,6 @@ pub(super) const ZSCAN: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.8.0",
         summary: "Returns some members with their scores and the cursor for the next call, which is 0 at the end.",
-        complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor \
-                     to return back to 0. N is the number of elements inside the collection..",
         syntax: "key cursor [MATCH pattern] [COUNT count]",
         tips: &["nondeterministic_output"],
         ..Spec::new("zscan", -3, Group::SortedSet, Flags::READONLY)

@@ -10,9 +10,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
-const COST: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of \
-                    elements popped.";
-
 /// What a pop does to its key.
 pub(crate) const POP_ACCESS: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 
@@ -79,7 +76,6 @@ pub(super) const ZPOPMIN: DataCommand = Command::new(
         keys: &key(POP_ACCESS),
         since: "5.0.0",
         summary: "Removes and returns the members with the lowest scores.",
-        complexity: COST,
         syntax: "key [count]",
         ..Spec::new("zpopmin", -2, Group::SortedSet, Flags::WRITE.union(Flags::FAST))
     },
@@ -91,7 +87,6 @@ pub(super) const ZPOPMAX: DataCommand = Command::new(
         keys: &key(POP_ACCESS),
         since: "5.0.0",
         summary: "Removes and returns the members with the highest scores.",
-        complexity: COST,
         syntax: "key [count]",
         ..Spec::new("zpopmax", -2, Group::SortedSet, Flags::WRITE.union(Flags::FAST))
     },
@@ -173,8 +168,6 @@ pub(super) const ZMPOP: DataCommand = Command::new(
         keys: &[KeySpec::counted(1, POP_ACCESS)],
         since: "7.0.0",
         summary: "Removes and returns members of the first sorted set that exists.",
-        complexity: "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the \
-                     sorted set, and M being the number of elements popped.",
         syntax: "numkeys key [key ...] where=<MIN | MAX> [COUNT count]",
         ..Spec::new("zmpop", -4, Group::SortedSet, Flags::WRITE.union(Flags::MOVABLEKEYS))
     },

@@ -11,13 +11,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use std::ops::Range;
 
-const RANK_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
-                         elements returned.";
-const LIMITED_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
-                            elements \
-                            being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), \
-                            you can consider it O(log(N)).";
-
 /// The options that a command sets. Its arguments determine the others.
 #[derive(Clone, Copy)]
 struct Fixed {
@@ -104,7 +97,6 @@ pub(super) const ZRANGE: DataCommand = Command::new(
         keys: &key(READ),
         since: "1.2.0",
         summary: "Returns the members in a range of ranks, scores or strings, in either order.",
-        complexity: RANK_COST,
         syntax: "key start=string stop=string sortby=[BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
         history: &[("6.2.0", "Accepts `sortby`, `REV` and `LIMIT`.")],
         ..Spec::new("zrange", -4, Group::SortedSet, Flags::READONLY)
@@ -117,7 +109,6 @@ pub(super) const ZREVRANGE: DataCommand = Command::new(
         keys: &key(READ),
         since: "1.2.0",
         summary: "Returns the members in a range of ranks, which are counted from the highest score.",
-        complexity: RANK_COST,
         syntax: "key start stop [WITHSCORES]",
         replaced_by: Some(("6.2.0", "`ZRANGE key start stop REV`")),
         ..Spec::new("zrevrange", -4, Group::SortedSet, Flags::READONLY)
@@ -130,7 +121,6 @@ pub(super) const ZRANGEBYSCORE: DataCommand = Command::new(
         keys: &key(READ),
         since: "1.0.5",
         summary: "Returns the members in a range of scores.",
-        complexity: LIMITED_COST,
         syntax: "key min=double max=double [WITHSCORES] [LIMIT offset count]",
         history: &[("2.0.0", "Accepts `WITHSCORES`.")],
         replaced_by: Some(("6.2.0", "`ZRANGE key min max BYSCORE`")),
@@ -144,7 +134,6 @@ pub(super) const ZREVRANGEBYSCORE: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.2.0",
         summary: "Returns the members in a range of scores, the highest score first.",
-        complexity: LIMITED_COST,
         syntax: "key max=double min=double [WITHSCORES] [LIMIT offset count]",
         history: &[("2.1.6", "Accepts bounds outside the scores.")],
         replaced_by: Some(("6.2.0", "`ZRANGE key max min BYSCORE REV`")),
@@ -158,7 +147,6 @@ pub(super) const ZRANGEBYLEX: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.8.9",
         summary: "Returns the members in a lexicographic range. All scores must be equal.",
-        complexity: LIMITED_COST,
         syntax: "key min max [LIMIT offset count]",
         replaced_by: Some(("6.2.0", "`ZRANGE key min max BYLEX`")),
         ..Spec::new("zrangebylex", -4, Group::SortedSet, Flags::READONLY)
@@ -171,7 +159,6 @@ pub(super) const ZREVRANGEBYLEX: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.8.9",
         summary: "Returns the members in a lexicographic range, in reverse order. All scores must be equal.",
-        complexity: LIMITED_COST,
         syntax: "key max min [LIMIT offset count]",
         replaced_by: Some(("6.2.0", "`ZRANGE key max min BYLEX REV`")),
         ..Spec::new("zrevrangebylex", -4, Group::SortedSet, Flags::READONLY)
@@ -184,8 +171,6 @@ pub(super) const ZRANGESTORE: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::OW.union(Access::UPDATE)), KeySpec::one(2, READ)],
         since: "6.2.0",
         summary: "Stores the members in a range with their scores, and returns how many there are.",
-        complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-                     stored into the destination key.",
         syntax: "dst src min max sortby=[BYSCORE | BYLEX] [REV] [LIMIT offset count]",
         ..Spec::new("zrangestore", -5, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM))
     },

@@ -8,8 +8,6 @@ use crate::database::command::{
 };
 use crate::protocol::reply::Sink;
 
-const COUNT_COST: &str = "O(log(N)) with N being the number of elements in the sorted set.";
-
 pub(super) const ZCARD: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RO),
@@ -44,7 +42,6 @@ pub(super) const ZMSCORE: DataCommand = Command::new(
         keys: &key(READ),
         since: "6.2.0",
         summary: "Returns the scores of several members.",
-        complexity: "O(N) where N is the number of members being requested.",
         syntax: "key member [member ...]",
         ..Spec::new("zmscore", -3, Group::SortedSet, FAST_READ)
     },
@@ -69,7 +66,6 @@ pub(super) const ZRANK: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.0.0",
         summary: "Returns the rank of a member, counted from the lowest score.",
-        complexity: "O(log(N))",
         syntax: "key member [WITHSCORE]",
         history: &[("7.2.0", "Accepts `WITHSCORE`.")],
         ..Spec::new("zrank", -3, Group::SortedSet, FAST_READ)
@@ -82,7 +78,6 @@ pub(super) const ZREVRANK: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.0.0",
         summary: "Returns the rank of a member, counted from the highest score.",
-        complexity: "O(log(N))",
         syntax: "key member [WITHSCORE]",
         history: &[("7.2.0", "Accepts `WITHSCORE`.")],
         ..Spec::new("zrevrank", -3, Group::SortedSet, FAST_READ)
@@ -124,7 +119,6 @@ pub(super) const ZCOUNT: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.0.0",
         summary: "Returns the number of members in a range of scores.",
-        complexity: COUNT_COST,
         syntax: "key min=double max=double",
         ..Spec::new("zcount", 4, Group::SortedSet, FAST_READ)
     },
@@ -136,7 +130,6 @@ pub(super) const ZLEXCOUNT: DataCommand = Command::new(
         keys: &key(READ),
         since: "2.8.9",
         summary: "Returns the number of members in a lexicographic range. All scores must be equal.",
-        complexity: COUNT_COST,
         syntax: "key min max",
         ..Spec::new("zlexcount", 4, Group::SortedSet, FAST_READ)
     },

@@ -12,15 +12,11 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
-const REMOVE_RANGE_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
-                                 elements removed by the operation.";
-
 pub(super) const ZADD: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::UPDATE)),
         since: "1.2.0",
         summary: "Adds members with their scores to a sorted set, or changes their scores.",
-        complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
         syntax: "key condition=[NX | XX] comparison=[GT | LT] change=[CH] increment=[INCR] \
                  score member [score member ...]",
         history: &[
@@ -39,7 +35,6 @@ pub(super) const ZINCRBY: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::ACCESS).union(Access::UPDATE)),
         since: "1.2.0",
         summary: "Adds to the score of a member and returns the sum. A missing member has the score 0.",
-        complexity: "O(log(N)) where N is the number of elements in the sorted set.",
         syntax: "key increment member",
         cost: Some(add_cost),
         ..Spec::new("zincrby", 4, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
@@ -181,8 +176,6 @@ pub(super) const ZREM: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         since: "1.2.0",
         summary: "Removes members from a sorted set and returns how many existed.",
-        complexity: "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements \
-                     to be removed.",
         syntax: "key member [member ...]",
         history: &[("2.4.0", "Accepts several members.")],
         ..Spec::new("zrem", -3, Group::SortedSet, Flags::WRITE.union(Flags::FAST))
@@ -198,7 +191,6 @@ pub(super) const ZREMRANGEBYRANK: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         since: "2.0.0",
         summary: "Removes the members in a range of ranks and returns how many there were.",
-        complexity: REMOVE_RANGE_COST,
         syntax: "key start stop",
         ..Spec::new("zremrangebyrank", 4, Group::SortedSet, Flags::WRITE)
     },
@@ -210,7 +202,6 @@ pub(super) const ZREMRANGEBYSCORE: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         since: "1.2.0",
         summary: "Removes the members in a range of scores and returns how many there were.",
-        complexity: REMOVE_RANGE_COST,
         syntax: "key min=double max=double",
         ..Spec::new("zremrangebyscore", 4, Group::SortedSet, Flags::WRITE)
     },
@@ -222,7 +213,6 @@ pub(super) const ZREMRANGEBYLEX: DataCommand = Command::new(
         keys: &key(Access::RW.union(Access::DELETE)),
         since: "2.8.9",
         summary: "Removes the members in a lexicographic range and returns how many there were.",
-        complexity: REMOVE_RANGE_COST,
         syntax: "key min max",
         ..Spec::new("zremrangebylex", 4, Group::SortedSet, Flags::WRITE)
     },

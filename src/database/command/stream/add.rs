@@ -16,7 +16,6 @@ pub(super) const XADD: DataCommand = Command::new(
     Spec {
         keys: &key(1, UPDATE),
         summary: "Appends an entry to a stream and returns its id. Can also remove the oldest entries.",
-        complexity: "O(1), and O(N) to remove N entries.",
         syntax: "key [NOMKSTREAM] trim=[strategy=<MAXLEN | MINID> operator=[= | ~] threshold [LIMIT count]] \
                  id_or_auto=<* | id> field value [field value ...]",
         history: &[("6.2.0", "Accepts `NOMKSTREAM`, `MINID` and `LIMIT`."), ("7.0.0", "Accepts the id ms-*.")],
@@ -66,7 +65,6 @@ pub(super) const XTRIM: DataCommand = Command::new(
     Spec {
         keys: &key(1, DELETE),
         summary: "Removes the oldest entries of a stream, and returns their number.",
-        complexity: "O(N) where N is the number of removed entries.",
         syntax: "key trim=<strategy=<MAXLEN | MINID> operator=[= | ~] threshold [LIMIT count]>",
         history: &[("6.2.0", "Accepts `MINID` and `LIMIT`.")],
         tips: &["nondeterministic_output"],

@@ -16,7 +16,6 @@ pub(super) const XCLAIM: DataCommand = Command::new(
     Spec {
         keys: &key(1, UPDATE),
         summary: "Gives pending entries to a consumer if they have been idle long enough, and returns them.",
-        complexity: "O(log(N)) for each id, where N is the number of pending entries.",
         syntax: "key group consumer min-idle-time id [id ...] [IDLE ms=integer] [TIME unix-time-milliseconds] \
                  [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
         tips: &["nondeterministic_output"],
@@ -122,7 +121,6 @@ pub(super) const XAUTOCLAIM: DataCommand = Command::new(
         keys: &key(1, DELETE),
         since: "6.2.0",
         summary: "Scans the pending entries of a group, and gives those that have been idle long enough to a consumer.",
-        complexity: "O(1) if COUNT is small.",
         syntax: "key group consumer min-idle-time start=string [COUNT count] [JUSTID]",
         history: &[("7.0.0", "The reply ends with the pending entries that the stream no longer has.")],
         tips: &["nondeterministic_output"],

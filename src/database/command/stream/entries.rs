@@ -22,7 +22,6 @@ pub(super) const XLEN: DataCommand = Command::new(
 
 const RANGE: Spec = Spec {
     keys: &key(1, READ),
-    complexity: "O(log(N)+M) where N is the number of entries, and M is the number of returned entries.",
     history: &[("6.2.0", "An opening parenthesis excludes an id from the range.")],
     ..spec("xrange", -4, Flags::READONLY)
 };
@@ -73,7 +72,6 @@ pub(super) const XDEL: DataCommand = Command::new(
     Spec {
         keys: &key(1, DELETE),
         summary: "Removes entries from a stream, and returns their number.",
-        complexity: "O(log(N)) for each id, where N is the number of entries.",
         syntax: "key id [id ...]",
         ..spec("xdel", -3, Flags::WRITE.union(Flags::FAST))
     },

@@ -14,7 +14,6 @@ use crate::protocol::request::Argv;
 pub(super) const XGROUP: DataCommand = Command {
     spec: Spec {
         summary: "Commands that manage the consumer groups of a stream.",
-        complexity: "Depends on subcommand.",
         ..spec("xgroup", -2, Flags::empty())
     },
     run: |cx, _| Err(CommandError::unknown_subcommand(cx.args[1], b"xgroup")),
@@ -113,7 +112,6 @@ const DESTROY: DataCommand = Command::new(
     Spec {
         keys: &key(2, DELETE),
         summary: "Removes a consumer group with its consumers and pending entries.",
-        complexity: "O(N) where N is the number of pending entries.",
         syntax: "key groupname",
         ..spec("destroy", 4, Flags::WRITE)
     },
@@ -151,7 +149,6 @@ const DELCONSUMER: DataCommand = Command::new(
     Spec {
         keys: &key(2, DELETE),
         summary: "Removes a consumer with its pending entries, and returns their number.",
-        complexity: "O(N) where N is the number of its pending entries.",
         syntax: "key groupname consumername",
         ..spec("delconsumer", 5, Flags::WRITE)
     },

@@ -10,7 +10,6 @@ use crate::protocol::reply::Sink;
 pub(super) const XINFO: DataCommand = Command {
     spec: Spec {
         summary: "Commands that describe a stream and its consumer groups.",
-        complexity: "Depends on subcommand.",
         ..spec("xinfo", -2, Flags::empty())
     },
     run: |cx, _| Err(CommandError::unknown_subcommand(cx.args[1], b"xinfo")),

@@ -12,7 +12,6 @@ pub(super) const XACK: DataCommand = Command::new(
     Spec {
         keys: &key(1, UPDATE),
         summary: "Removes entries from the pending entries of a group, and returns their number.",
-        complexity: "O(log(N)) for each id, where N is the number of pending entries.",
         syntax: "key group id [id ...]",
         ..spec("xack", -4, Flags::WRITE.union(Flags::FAST))
     },
@@ -33,7 +32,6 @@ pub(super) const XPENDING: DataCommand = Command::new(
     Spec {
         keys: &key(1, READ),
         summary: "Returns the pending entries of a group, or a summary of them.",
-        complexity: "O(N) where N is the number of examined entries, or of consumers for the summary.",
         syntax: "key group filters=[[IDLE min-idle-time=integer] start=string end=string count [consumer]]",
         history: &[("6.2.0", "Accepts `IDLE`, and ranges that exclude an id.")],
         tips: &["nondeterministic_output"],

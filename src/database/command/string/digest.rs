@@ -10,7 +10,6 @@ pub(super) const DIGEST: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RO.union(Access::ACCESS))],
         since: "8.4.0",
         summary: "Returns the XXH3 hash of a string as 16 hexadecimal digits, for the options IFDEQ and IFDNE.",
-        complexity: "O(N) where N is the length of the string.",
         syntax: "key",
         ..Spec::new("digest", 2, Group::String, READ_FAST)
     },

@@ -15,7 +15,6 @@ pub(super) const LCS: DataCommand = Command::new(
         keys: &[KeySpec::range(1, 1, 1, Access::RO.union(Access::ACCESS))],
         since: "7.0.0",
         summary: "Returns the longest common subsequence of two strings, its length, or the matching ranges.",
-        complexity: "O(N*M) where N and M are the lengths of the strings, in time and in memory.",
         syntax: "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
         ..Spec::new("lcs", -3, Group::String, READ)
     },

@@ -84,7 +84,6 @@ const MGET: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::range(1, -1, 1, Access::RO.union(Access::ACCESS))],
         summary: "Returns the string values of several keys, nil for keys that are missing or have another type.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key [key ...]",
         tips: &["request_policy:multi_shard"],
         ..Spec::new("mget", -2, Group::String, READ_FAST)
@@ -121,7 +120,6 @@ const RANGE: Spec = Spec {
     keys: &[KeySpec::one(1, Access::RO.union(Access::ACCESS))],
     since: "2.4.0",
     summary: "Returns the bytes between two indexes, both inclusive. Negative indexes count from the end.",
-    complexity: "O(N) where N is the number of bytes returned.",
     syntax: "key start end",
     ..Spec::new("getrange", 4, Group::String, READ)
 };
@@ -146,7 +144,6 @@ const SETRANGE: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RW.union(Access::UPDATE))],
         since: "2.2.0",
         summary: "Overwrites bytes from an offset on, fills a gap with zero bytes, and returns the new length.",
-        complexity: "O(N) where N is the number of bytes written.",
         syntax: "key offset value",
         ..Spec::new("setrange", 4, Group::String, WRITE)
     },
@@ -187,7 +184,6 @@ const APPEND: DataCommand = Command::new(
         keys: &[KeySpec::one(1, Access::RW.union(Access::INSERT))],
         since: "2.0.0",
         summary: "Appends to a string, which is created if necessary, and returns its length.",
-        complexity: "O(N) where N is the number of bytes added, amortised.",
         syntax: "key value",
         ..Spec::new("append", 3, Group::String, WRITE_FAST)
     },

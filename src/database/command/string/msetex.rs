@@ -22,7 +22,6 @@ pub(super) const MSETEX: DataCommand = Command::new(
         since: "8.4.0",
         summary: "Sets the string values of several keys with one expiration time, and returns whether it did. With \
                   NX, none of the keys may exist; with XX, all must exist.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "numkeys key value [key value ...] condition=[NX | XX] expiration=[EX seconds | PX milliseconds | \
                  EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],

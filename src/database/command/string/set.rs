@@ -504,7 +504,6 @@ pub(super) const MSET: DataCommand = Command::new(
         keys: &[KeySpec::range(1, -1, 2, Access::OW.union(Access::UPDATE))],
         since: "1.0.1",
         summary: "Sets the string values of several keys.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key value [key value ...]",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         ..Spec::new("mset", -3, Group::String, WRITE)
@@ -523,7 +522,6 @@ pub(super) const MSETNX: DataCommand = Command::new(
         keys: &[KeySpec::range(1, -1, 2, Access::OW.union(Access::INSERT))],
         since: "1.0.1",
         summary: "Sets the string values of several keys if none of them exists, and returns whether it did.",
-        complexity: "O(N) where N is the number of keys.",
         syntax: "key value [key value ...]",
         tips: &["request_policy:multi_shard", "response_policy:agg_min"],
         ..Spec::new("msetnx", -3, Group::String, WRITE)

@@ -45,7 +45,6 @@ const BLPOP: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::range(1, -2, 1, POP_ACCESS)],
         since: "2.0.0",
         summary: "Pops the head of the first list that exists, or waits for one.",
-        complexity: "O(N) where N is the number of provided keys.",
         syntax: "key [key ...] timeout",
         history: &[("6.0.0", "The timeout may be a fraction.")],
         ..Spec::new("blpop", -3, Group::List, FLAGS)
@@ -58,7 +57,6 @@ const BRPOP: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::range(1, -2, 1, POP_ACCESS)],
         since: "2.0.0",
         summary: "Pops the tail of the first list that exists, or waits for one.",
-        complexity: "O(N) where N is the number of provided keys.",
         syntax: "key [key ...] timeout",
         history: &[("6.0.0", "The timeout may be a fraction.")],
         ..Spec::new("brpop", -3, Group::List, FLAGS)
@@ -148,7 +146,6 @@ const BLMPOP: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::counted(2, POP_ACCESS)],
         since: "7.0.0",
         summary: "Pops elements from one end of the first list that exists, or waits for one.",
-        complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
         syntax: "timeout numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]",
         ..Spec::new("blmpop", -5, Group::List, FLAGS.union(Flags::MOVABLEKEYS))
     },

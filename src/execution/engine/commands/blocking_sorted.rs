@@ -10,7 +10,6 @@ use crate::protocol::reply::{Reply, Sink};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BZPOPMIN, BZPOPMAX, BZMPOP];
 
-const COST: &str = "O(log(N)) with N being the number of elements in the sorted set.";
 const KEYS: &[KeySpec] = &[KeySpec::range(1, -2, 1, POP_ACCESS)];
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING).union(Flags::FAST);
 
@@ -19,7 +18,6 @@ const BZPOPMIN: ServerCommand = ServerCommand::engine(
         keys: KEYS,
         since: "5.0.0",
         summary: "Pops the member with the lowest score from the first sorted set that exists, or waits for one.",
-        complexity: COST,
         syntax: "key [key ...] timeout",
         history: &[("6.0.0", "The timeout may be a fraction.")],
         ..Spec::new("bzpopmin", -3, Group::SortedSet, FLAGS)
@@ -32,7 +30,6 @@ const BZPOPMAX: ServerCommand = ServerCommand::engine(
         keys: KEYS,
         since: "5.0.0",
         summary: "Pops the member with the highest score from the first sorted set that exists, or waits for one.",
-        complexity: COST,
         syntax: "key [key ...] timeout",
         history: &[("6.0.0", "The timeout may be a fraction.")],
         ..Spec::new("bzpopmax", -3, Group::SortedSet, FLAGS)
@@ -65,8 +62,6 @@ const BZMPOP: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::counted(2, POP_ACCESS)],
         since: "7.0.0",
         summary: "Pops members from the first sorted set that exists, or waits for one.",
-        complexity: "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the \
-                     sorted set, and M being the number of elements popped.",
         syntax: "timeout numkeys key [key ...] where=<MIN | MAX> [COUNT count]",
         ..Spec::new("bzmpop", -5, Group::SortedSet, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
     },

@@ -27,7 +27,6 @@ const XREAD: ServerCommand = ServerCommand::engine(
     Spec {
         keys: &keys(1),
         summary: "Returns the entries after an id from each stream, or waits for one.",
-        complexity: "O(log(N)+M) for each stream, where N is its length and M is the number of returned entries.",
         syntax: "[COUNT count] [BLOCK milliseconds] streams=<STREAMS <key [key ...] id [id ...]>>",
         history: &[("7.4.0", "Accepts the id `+`, for the last entry.")],
         ..spec("xread", -4, FLAGS.union(Flags::READONLY))
@@ -39,7 +38,6 @@ const XREADGROUP: ServerCommand = ServerCommand::engine(
     Spec {
         keys: &keys(4),
         summary: "Delivers new or pending entries to a consumer of a group, or waits for a new one.",
-        complexity: "O(log(N)+M) for each stream, where N is its length and M is the number of returned entries.",
         syntax: "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] \
                  streams=<STREAMS <key [key ...] id [id ...]>>",
         cost: Some(|_| read::COST),

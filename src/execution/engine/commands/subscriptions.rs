@@ -22,7 +22,6 @@ const SUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.0.0",
         summary: "Subscribes to channels.",
-        complexity: "O(N) where N is the number of channels to subscribe to.",
         syntax: "channel [channel ...]",
         keeps_arguments: true,
         ..Spec::new("subscribe", -2, Group::PubSub, LISTENING)
@@ -34,7 +33,6 @@ const UNSUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.0.0",
         summary: "Unsubscribes from channels, or from all channels.",
-        complexity: "O(N) where N is the number of clients already subscribed to a channel.",
         syntax: "[channel [channel ...]]",
         ..Spec::new("unsubscribe", -1, Group::PubSub, LISTENING)
     },
@@ -45,7 +43,6 @@ const PSUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.0.0",
         summary: "Subscribes to all channels whose names match patterns.",
-        complexity: "O(N) where N is the number of patterns the client is already subscribed to.",
         syntax: "pattern=<pattern> [pattern=<pattern> ...]",
         keeps_arguments: true,
         ..Spec::new("psubscribe", -2, Group::PubSub, LISTENING)
@@ -57,8 +54,6 @@ const PUNSUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.0.0",
         summary: "Unsubscribes from patterns, or from all patterns.",
-        complexity: "O(N+M) where N is the number of patterns the client is already subscribed and M is the number of \
-                     total patterns subscribed in the system (by any client).",
         syntax: "[pattern [pattern ...]]",
         ..Spec::new("punsubscribe", -1, Group::PubSub, LISTENING)
     },
@@ -69,7 +64,6 @@ const SSUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Subscribes to shard channels.",
-        complexity: "O(N) where N is the number of shard channels to subscribe to.",
         syntax: "shardchannel [shardchannel ...]",
         keys: SHARD_CHANNELS,
         keeps_arguments: true,
@@ -82,7 +76,6 @@ const SUNSUBSCRIBE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Unsubscribes from shard channels, or from all shard channels.",
-        complexity: "O(N) where N is the number of clients already subscribed to a shard channel.",
         syntax: "[shardchannel [shardchannel ...]]",
         keys: SHARD_CHANNELS,
         ..Spec::new("sunsubscribe", -1, Group::PubSub, LISTENING)
@@ -94,8 +87,6 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.0.0",
         summary: "Sends a message to all subscribers of a channel, and returns their number.",
-        complexity: "O(N+M) where N is the number of clients subscribed to the receiving channel and M is the total \
-                     number of subscribed patterns (by any client).",
         syntax: "channel message",
         ..Spec::new("publish", 3, Group::PubSub, PUBLISHING)
     },
@@ -115,7 +106,6 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Sends a message to all subscribers of a shard channel, and returns their number.",
-        complexity: "O(N) where N is the number of clients subscribed to the receiving shard channel.",
         syntax: "shardchannel message",
         keys: &[KeySpec::one(1, Access::NOT_KEY)],
         ..Spec::new("spublish", 3, Group::PubSub, PUBLISHING)
@@ -154,7 +144,6 @@ const PUBSUB: ServerCommand = Command {
     spec: Spec {
         since: "2.8.0",
         summary: "A container for commands about subscriptions.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("pubsub", -2, Group::PubSub, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -163,7 +152,6 @@ const PUBSUB: ServerCommand = Command {
             Spec {
                 since: "2.8.0",
                 summary: "Lists the channels that have subscribers.",
-                complexity: "O(N) where N is the number of active channels.",
                 syntax: "[pattern]",
                 ..Spec::new("channels", -2, Group::PubSub, ASKING)
             },
@@ -184,7 +172,6 @@ const PUBSUB: ServerCommand = Command {
             Spec {
                 since: "2.8.0",
                 summary: "Returns the number of subscribers of each given channel.",
-                complexity: "O(N) for the NUMSUB subcommand, where N is the number of requested channels",
                 syntax: "[channel [channel ...]]",
                 ..Spec::new("numsub", -2, Group::PubSub, ASKING)
             },
@@ -194,7 +181,6 @@ const PUBSUB: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Lists the shard channels that have subscribers.",
-                complexity: "O(N) where N is the number of active shard channels.",
                 syntax: "[pattern]",
                 ..Spec::new("shardchannels", -2, Group::PubSub, ASKING)
             },
@@ -204,7 +190,6 @@ const PUBSUB: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Returns the number of subscribers of each given shard channel.",
-                complexity: "O(N) where N is the number of requested shard channels",
                 syntax: "[shardchannel [shardchannel ...]]",
                 ..Spec::new("shardnumsub", -2, Group::PubSub, ASKING)
             },

@@ -45,7 +45,6 @@ const EXEC: ServerCommand = ServerCommand::engine(
     Spec {
         since: "1.2.0",
         summary: "Runs all queued commands, unless a watched key has changed.",
-        complexity: "Depends on commands in the transaction",
         ..Spec::new(
             "exec",
             1,
@@ -120,7 +119,6 @@ const DISCARD: ServerCommand = ServerCommand::connection(
     Spec {
         since: "2.0.0",
         summary: "Drops all queued commands and all watches.",
-        complexity: "O(N), when N is the number of queued commands",
         ..Spec::new("discard", 1, Group::Transactions, FLAGS.union(Flags::FAST).union(Flags::ENDS_TRANSACTION))
     },
     discard,
@@ -140,7 +138,6 @@ const WATCH: ServerCommand = ServerCommand::connection(
         keys: &[KeySpec::range(1, -1, 1, Access::RO)],
         since: "2.2.0",
         summary: "Makes the next EXEC fail if one of these keys changes before it.",
-        complexity: "O(1) for every key.",
         syntax: "key [key ...]",
         categories: Categories::empty(),
         keeps_arguments: true,

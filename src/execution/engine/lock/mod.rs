@@ -46,7 +46,6 @@ const LOCK: ServerCommand = ServerCommand::engine(
         since: "7.2.4",
         summary: "Takes or renews a lock, and returns its fencing token. With BLOCK, waits until the lock is free. \
                   With QUEUE, a message announces the turn of the owner.",
-        complexity: "O(log(N)) where N is the number of clients that wait for the lock.",
         syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
@@ -61,7 +60,6 @@ const MLOCK: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::counted(1, TAKES)],
         since: "7.2.4",
         summary: "Takes or renews several locks, all or none, and returns their fencing tokens.",
-        complexity: "O(K*log(N)) where K is the number of keys and N the number of clients that wait.",
         syntax: "numkeys key [key ...] owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
@@ -165,7 +163,6 @@ const MUNLOCK: ServerCommand = ServerCommand::engine(
         keys: &[KeySpec::counted(1, RELEASES)],
         since: "7.2.4",
         summary: "Releases several locks, or removes an owner from their queues. Returns how many the owner held.",
-        complexity: "O(K) where K is the number of keys.",
         syntax: "numkeys key [key ...] owner",
         ..Spec::new("munlock", -4, Group::Generic, Flags::WRITE.union(Flags::MOVABLEKEYS))
     },

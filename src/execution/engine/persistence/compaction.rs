@@ -28,7 +28,6 @@ const CHECK_INTERVAL_BYTES: usize = 256 << 10;
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Starts to compact the journal: replaces its entries by a snapshot of the current data.",
-        complexity: "O(1); the compaction runs in the background.",
         ..Spec::new(
             "bgrewriteaof",
             1,

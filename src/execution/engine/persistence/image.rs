@@ -35,7 +35,6 @@ const MISCONF: CommandError = CommandError::Text(
 const SAVE: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Saves all data to disk. No other command runs during that time.",
-        complexity: "O(N) where N is the total number of keys in all databases",
         ..Spec::new("save", 1, Group::Server, SAVING.union(Flags::NO_MULTI))
     },
     |cx, out| {
@@ -54,7 +53,6 @@ const SAVE: ServerCommand = ServerCommand::engine(
 const BGSAVE: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Starts to save the current data to disk, while other commands run.",
-        complexity: "O(1); the data are saved in the background.",
         syntax: "[SCHEDULE]",
         history: &[("3.2.2", "Accepts `SCHEDULE`.")],
         ..Spec::new("bgsave", -1, Group::Server, SAVING)

@@ -36,14 +36,12 @@ pub(crate) const RUNNING: Flags = Flags::NOSCRIPT
 
 pub(crate) const KEYS: &[KeySpec] = &[KeySpec::counted(2, Access::RW.union(Access::ACCESS).union(Access::UPDATE))];
 pub(crate) const KEYS_RO: &[KeySpec] = &[KeySpec::counted(2, Access::RO.union(Access::ACCESS))];
-const COST: &str = "Depends on the script that is executed.";
 
 const EVAL: ServerCommand = ServerCommand::engine(
     Spec {
         keys: KEYS,
         since: "2.6.0",
         summary: "Runs a Lua script.",
-        complexity: COST,
         syntax: "script numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("eval", -3, Group::Scripting, RUNNING.union(Flags::MAY_REPLICATE))
     },
@@ -55,7 +53,6 @@ const EVALSHA: ServerCommand = ServerCommand::engine(
         keys: KEYS,
         since: "2.6.0",
         summary: "Runs a cached Lua script, given its SHA1.",
-        complexity: COST,
         syntax: "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("evalsha", -3, Group::Scripting, RUNNING.union(Flags::MAY_REPLICATE))
     },
@@ -67,7 +64,6 @@ const EVAL_RO: ServerCommand = ServerCommand::engine(
         keys: KEYS_RO,
         since: "7.0.0",
         summary: "Runs a Lua script that must not write.",
-        complexity: COST,
         syntax: "script numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("eval_ro", -3, Group::Scripting, RUNNING.union(Flags::READONLY))
     },
@@ -79,7 +75,6 @@ const EVALSHA_RO: ServerCommand = ServerCommand::engine(
         keys: KEYS_RO,
         since: "7.0.0",
         summary: "Runs a cached Lua script that must not write, given its SHA1.",
-        complexity: COST,
         syntax: "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("evalsha_ro", -3, Group::Scripting, RUNNING.union(Flags::READONLY))
     },
@@ -92,7 +87,6 @@ const SCRIPT: ServerCommand = Command {
     spec: Spec {
         since: "2.6.0",
         summary: "A container for commands about scripts.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("script", -2, Group::Scripting, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -101,7 +95,6 @@ const SCRIPT: ServerCommand = Command {
             Spec {
                 since: "2.6.0",
                 summary: "Adds a script to the cache, and returns its SHA1.",
-                complexity: "O(N) with N being the length in bytes of the script body.",
                 syntax: "script",
                 tips: ON_ALL_NODES,
                 ..Spec::new("load", 3, Group::Scripting, Flags::NOSCRIPT.union(Flags::STALE))
@@ -112,8 +105,6 @@ const SCRIPT: ServerCommand = Command {
             Spec {
                 since: "2.6.0",
                 summary: "Returns for each SHA1 whether the cache contains the script.",
-                complexity: "O(N) with N being the number of scripts to check (so checking a single script is an O(1) \
-                             operation).",
                 syntax: "sha1 [sha1 ...]",
                 tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
                 ..Spec::new("exists", -3, Group::Scripting, Flags::NOSCRIPT)
@@ -124,7 +115,6 @@ const SCRIPT: ServerCommand = Command {
             Spec {
                 since: "2.6.0",
                 summary: "Removes all scripts from the cache.",
-                complexity: "O(N) with N being the number of scripts in cache",
                 syntax: "async=[ASYNC | SYNC]",
                 tips: ON_ALL_NODES,
                 history: &[("6.2.0", "Accepts `async`: ASYNC or SYNC.")],

@@ -31,7 +31,6 @@ const FCALL: ServerCommand = ServerCommand::engine(
         keys: KEYS,
         since: "7.0.0",
         summary: "Calls a function.",
-        complexity: "Depends on the function that is executed.",
         syntax: "function numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("fcall", -3, Group::Scripting, RUNNING.union(Flags::MAY_REPLICATE))
     },
@@ -43,7 +42,6 @@ const FCALL_RO: ServerCommand = ServerCommand::engine(
         keys: KEYS_RO,
         since: "7.0.0",
         summary: "Calls a function that must not write.",
-        complexity: "Depends on the function that is executed.",
         syntax: "function numkeys [key [key ...]] [arg [arg ...]]",
         ..Spec::new("fcall_ro", -3, Group::Scripting, RUNNING.union(Flags::READONLY))
     },
@@ -57,7 +55,6 @@ const FUNCTION: ServerCommand = Command {
     spec: Spec {
         since: "7.0.0",
         summary: "A container for commands about functions.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("function", -2, Group::Scripting, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -68,7 +65,6 @@ const LOAD: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Loads a library, whose code registers functions, and returns its name.",
-        complexity: "O(1) (considering compilation time is redundant)",
         syntax: "[REPLACE] function-code",
         tips: ON_ALL_SHARDS,
         ..Spec::new("load", -3, Group::Scripting, CHANGES.union(Flags::DENYOOM))
@@ -91,7 +87,6 @@ const FLUSH: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Deletes all libraries.",
-        complexity: "O(N) where N is the number of functions deleted",
         syntax: "async=[ASYNC | SYNC]",
         tips: ON_ALL_SHARDS,
         ..Spec::new("flush", -2, Group::Scripting, CHANGES)
@@ -103,7 +98,6 @@ const LIST: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Lists libraries and their functions.",
-        complexity: "O(N) where N is the number of functions",
         syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         tips: &["nondeterministic_output_order"],
         ..Spec::new("list", -2, Group::Scripting, Flags::NOSCRIPT)
@@ -147,7 +141,6 @@ const DUMP: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Returns all libraries in one payload.",
-        complexity: "O(N) where N is the number of functions",
         ..Spec::new("dump", 2, Group::Scripting, Flags::NOSCRIPT)
     },
     dump,
@@ -157,7 +150,6 @@ const RESTORE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "7.0.0",
         summary: "Loads all libraries of a payload.",
-        complexity: "O(N) where N is the number of functions on the payload",
         syntax: "serialized-value policy=[FLUSH | APPEND | REPLACE]",
         tips: ON_ALL_SHARDS,
         ..Spec::new("restore", -3, Group::Scripting, CHANGES.union(Flags::DENYOOM))

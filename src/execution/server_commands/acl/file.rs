@@ -15,7 +15,6 @@ pub(super) const LOAD: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Replaces all users by those in the ACL file. Closes clients of named users without session locks.",
-        complexity: PER_USER,
         ..Spec::new("load", 2, Group::Server, ADMIN)
     },
     load,
@@ -45,12 +44,7 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 pub(super) const SAVE: ServerCommand = ServerCommand::engine(
-    Spec {
-        since: "6.0.0",
-        summary: "Writes all users to the ACL file.",
-        complexity: PER_USER,
-        ..Spec::new("save", 2, Group::Server, ADMIN)
-    },
+    Spec { since: "6.0.0", summary: "Writes all users to the ACL file.", ..Spec::new("save", 2, Group::Server, ADMIN) },
     save,
 );
 

@@ -12,7 +12,6 @@ pub(super) const LOG: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Lists refused logins and commands, newest first; RESET empties the log.",
-        complexity: "O(N) with N being the number of entries shown.",
         syntax: "operation=[count | RESET]",
         ..Spec::new("log", -2, Group::Server, ADMIN)
     },

@@ -15,13 +15,11 @@ pub(super) const COMMANDS: &[ServerCommand] = &[ACL];
 
 const OPEN: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
 const ADMIN: Flags = OPEN.union(Flags::ADMIN);
-const PER_USER: &str = "O(N). Where N is the number of configured users.";
 
 const ACL: ServerCommand = Command {
     spec: Spec {
         since: "6.0.0",
         summary: "A container for commands on users and their permissions.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("acl", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,

@@ -15,7 +15,6 @@ pub(super) const CAT: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Lists the categories, or the commands in one of them.",
-        complexity: "O(1) since the categories and commands are a fixed set.",
         syntax: "[categoryname]",
         ..Spec::new("cat", -2, Group::Server, OPEN)
     },
@@ -42,7 +41,6 @@ pub(super) const DRYRUN: ServerCommand = ServerCommand::engine(
         since: "7.0.0",
         summary: "Checks whether a user may run a command, without running it.",
         syntax: "username command [arg [arg ...]]",
-        complexity: "O(1).",
         ..Spec::new("dryrun", -4, Group::Server, ADMIN)
     },
     dryrun,
@@ -97,7 +95,6 @@ pub(super) const GETUSER: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Returns the flags, passwords and permissions of a user.",
-        complexity: "O(N). Where N is the number of password, command and pattern rules that the user has.",
         syntax: "username",
         history: &[
             ("6.2.0", "Returns channel patterns."),
@@ -146,7 +143,6 @@ pub(super) const LIST: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Lists all users as lines of an ACL file.",
-        complexity: PER_USER,
         ..Spec::new("list", 2, Group::Server, ADMIN)
     },
     |cx, out| {
@@ -158,12 +154,7 @@ pub(super) const LIST: ServerCommand = ServerCommand::engine(
 );
 
 pub(super) const USERS: ServerCommand = ServerCommand::engine(
-    Spec {
-        since: "6.0.0",
-        summary: "Lists the names of all users.",
-        complexity: PER_USER,
-        ..Spec::new("users", 2, Group::Server, ADMIN)
-    },
+    Spec { since: "6.0.0", summary: "Lists the names of all users.", ..Spec::new("users", 2, Group::Server, ADMIN) },
     |cx, out| {
         let names = cx.engine.users().names();
         out.array(names.len());

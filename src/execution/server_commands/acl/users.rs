@@ -10,7 +10,6 @@ pub(super) const SETUSER: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Creates a user, or changes one; applies all rules or none.",
-        complexity: "O(N) where N is the number of rules, users and clients.",
         syntax: "username [rule [rule ...]]",
         history: &[
             ("6.2.0", "Accepts channel patterns."),
@@ -35,7 +34,6 @@ pub(super) const DELUSER: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Removes users and closes their connections; returns the number of removed users.",
-        complexity: "O(N) where N is the number of users and clients.",
         syntax: "username [username ...]",
         ..Spec::new("deluser", -3, Group::Server, ADMIN)
     },

@@ -14,7 +14,6 @@ pub(super) const KILL: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.4.0",
         summary: "Closes the connection with an address, or all that match the filters; returns their number.",
-        complexity: "O(N) where N is the number of client connections",
         syntax: "filter=<ip:port | \
                  new-format=<[ID client-id] | [TYPE normal_master_slave_pubsub=<NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | \
                  [ADDR ip:port] | [LADDR ip:port] | [SKIPME yes/no] | [MAXAGE maxage=integer]> \

@@ -28,7 +28,6 @@ pub(super) const LIST: ServerCommand = ServerCommand::engine(
     Spec {
         since: "2.4.0",
         summary: "Lists all connections, those of one type, or those with the given ids.",
-        complexity: "O(N) where N is the number of client connections",
         syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID id=<client-id [client-id ...]>]",
         tips: &["nondeterministic_output"],
         history: &[

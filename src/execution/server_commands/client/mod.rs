@@ -22,7 +22,6 @@ const CLIENT: ServerCommand = Command {
     spec: Spec {
         since: "2.4.0",
         summary: "A container for commands on connections.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("client", -2, Group::Connection, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -159,7 +158,6 @@ const UNBLOCK: ServerCommand = ServerCommand::engine(
     Spec {
         since: "5.0.0",
         summary: "Ends the blocking command of another connection.",
-        complexity: "O(log N) where N is the number of client connections",
         syntax: "client-id [TIMEOUT | ERROR]",
         ..Spec::new("unblock", -3, Group::Connection, OTHERS)
     },

@@ -44,7 +44,6 @@ pub(super) const UNPAUSE: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.2.0",
         summary: "Ends CLIENT PAUSE: the delayed commands run.",
-        complexity: "O(N) Where N is the number of paused clients",
         ..Spec::new("unpause", 2, Group::Connection, OTHERS)
     },
     |cx, out| {

@@ -12,7 +12,6 @@ pub(super) const TRACKING: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
         summary: "Turns invalidation messages for the keys that this client caches on or off.",
-        complexity: "O(1). Some options may introduce additional complexity.",
         syntax: "status=<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] \
                  [OPTOUT] [NOLOOP]",
         keeps_arguments: true,

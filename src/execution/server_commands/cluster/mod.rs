@@ -74,7 +74,6 @@ const CLUSTER: ServerCommand = Command {
     spec: Spec {
         since: "3.0.0",
         summary: "A container for the commands of Redis Cluster. They need `cluster-enabled yes`.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("cluster", -2, Group::Cluster, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -122,12 +121,9 @@ const CLUSTER: ServerCommand = Command {
     ],
 };
 
-const SCANS: &str = "O(N) where N is the number of keys in the database";
-
 const COUNTKEYSINSLOT: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Returns the number of keys in a slot.",
-        complexity: SCANS,
         syntax: "slot",
         ..subcommand("countkeysinslot", 3, READING)
     },
@@ -135,12 +131,7 @@ const COUNTKEYSINSLOT: ServerCommand = ServerCommand::engine(
 );
 
 const GETKEYSINSLOT: ServerCommand = ServerCommand::engine(
-    Spec {
-        summary: "Returns keys of a slot.",
-        complexity: SCANS,
-        syntax: "slot count",
-        ..subcommand("getkeysinslot", 4, READING)
-    },
+    Spec { summary: "Returns keys of a slot.", syntax: "slot count", ..subcommand("getkeysinslot", 4, READING) },
     if_enabled!(slot_scan::getkeysinslot),
 );
 

@@ -34,12 +34,7 @@ fn reply_row(row: &RegisteredCommand, out: &mut dyn Sink) {
     let (replaced_since, replacement) = spec.replaced_by.unwrap_or_default();
     let flags = [(spec.replaced_by.is_some(), "deprecated"), (row.is(Flags::INTERNAL), "syscmd")];
     let has_flags = flags.iter().any(|(on, _)| *on);
-    let description = [
-        ("summary", spec.summary),
-        ("since", spec.since),
-        ("group", spec.group.name()),
-        ("complexity", spec.complexity),
-    ];
+    let description = [("summary", spec.summary), ("since", spec.since), ("group", spec.group.name())];
     let deprecation = [("deprecated_since", replaced_since), ("replaced_by", replacement)];
     let texts = description.iter().chain(&deprecation).filter(|(_, text)| !text.is_empty()).count();
     let lists = [has_flags, !spec.history.is_empty(), !arguments.is_empty(), !row.subcommands.is_empty()];

@@ -18,7 +18,6 @@ const COMMAND: ServerCommand = Command {
     spec: Spec {
         since: "2.8.13",
         summary: "Returns arity, flags and key positions of all commands.",
-        complexity: "O(N) where N is the total number of Redis commands",
         tips: UNORDERED,
         categories: Categories::CONNECTION,
         ..Spec::new("command", -1, Group::Server, FLAGS)
@@ -41,7 +40,6 @@ const COMMAND: ServerCommand = Command {
             Spec {
                 since: "2.8.13",
                 summary: "Returns arity, flags and key positions of some commands, or of all.",
-                complexity: "O(N) where N is the number of commands to look up",
                 syntax: "[command-name [command-name ...]]",
                 tips: UNORDERED,
                 categories: Categories::CONNECTION,
@@ -54,7 +52,6 @@ const COMMAND: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Returns the documentation of some commands, or of all.",
-                complexity: "O(N) where N is the number of commands to look up",
                 syntax: "[command-name [command-name ...]]",
                 tips: UNORDERED,
                 categories: Categories::CONNECTION,
@@ -66,7 +63,6 @@ const COMMAND: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Lists the names of all commands, of those in a category, or of those that match a pattern.",
-                complexity: "O(N) where N is the total number of Redis commands",
                 syntax: "[FILTERBY filterby=<MODULE module-name | ACLCAT category | PATTERN pattern>]",
                 tips: UNORDERED,
                 categories: Categories::CONNECTION,
@@ -78,7 +74,6 @@ const COMMAND: ServerCommand = Command {
             Spec {
                 since: "2.8.13",
                 summary: "Returns the keys in a request.",
-                complexity: "O(N) where N is the number of arguments to the command",
                 syntax: "command [arg [arg ...]]",
                 categories: Categories::CONNECTION,
                 ..Spec::new("getkeys", -4, Group::Server, FLAGS)
@@ -89,7 +84,6 @@ const COMMAND: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Returns the keys in a request, and how the command uses each.",
-                complexity: "O(N) where N is the number of arguments to the command",
                 syntax: "command [arg [arg ...]]",
                 categories: Categories::CONNECTION,
                 ..Spec::new("getkeysandflags", -4, Group::Server, FLAGS)

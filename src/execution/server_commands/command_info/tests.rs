@@ -19,8 +19,6 @@ fn every_command_is_documented() {
         let (spec, name) = (row.spec, row.full_name);
         assert!(spec.summary.ends_with('.') && spec.summary.len() > 10, "{name}: {}", spec.summary);
         assert_eq!(spec.since.split('.').filter(|part| part.parse::<u32>().is_ok()).count(), 3, "{name}");
-        // Redis gives no complexity for these.
-        assert!(!spec.complexity.is_empty() || ["lolwut", "monitor", "sync"].contains(&name), "{name}");
         let arguments = syntax::parse(spec.syntax).unwrap_or_else(|error| panic!("{name}: {error}"));
         let own_words = if name.contains('|') { 2 } else { 1 };
         let takes_some = spec.arity != own_words && row.subcommands.is_empty();
@@ -89,11 +87,11 @@ fn info_and_docs_have_the_format_of_redis() {
         A: COMMAND INFO watch
         A= [["watch", :-2, ~[+noscript, +loading, +stale, +fast, +allow_busy], :1, :-1, :1, ~[+@fast, +@transaction], ~[], ~[{"flags": ~[+RO], "begin_search": {"type": "index", "spec": {"index": :1}}, "find_keys": {"type": "range", "spec": {"lastkey": :-1, "keystep": :1, "limit": :0}}}], ~[]]]
         A: COMMAND DOCS nosuch client|unblock
-        A= {"client|unblock": {"summary": "Ends the blocking command of another connection.", "since": "5.0.0", "group": "connection", "complexity": "O(log N) where N is the number of client connections", "arguments": [{"name": "client-id", "type": "integer"}, {"name": "timeout_error", "type": "oneof", "flags": ~[+optional], "arguments": [{"name": "timeout", "type": "pure-token", "token": "TIMEOUT"}, {"name": "error", "type": "pure-token", "token": "ERROR"}]}]}}
+        A= {"client|unblock": {"summary": "Ends the blocking command of another connection.", "since": "5.0.0", "group": "connection", "arguments": [{"name": "client-id", "type": "integer"}, {"name": "timeout_error", "type": "oneof", "flags": ~[+optional], "arguments": [{"name": "timeout", "type": "pure-token", "token": "TIMEOUT"}, {"name": "error", "type": "pure-token", "token": "ERROR"}]}]}}
         A: COMMAND DOCS watch
         A~ {"watch": {.* "arguments": [{"name": "key", "type": "key", "key_spec_index": :0, "flags": ~[+multiple]}]}}
         A: COMMAND DOCS slaveof
-        A~ {"slaveof": {"summary": .* "complexity": "O(1)", "doc_flags": ~[+deprecated], "deprecated_since": "5.0.0", "replaced_by": "`REPLICAOF`", "arguments": .*
+        A~ {"slaveof": {"summary": .* "doc_flags": ~[+deprecated], "deprecated_since": "5.0.0", "replaced_by": "`REPLICAOF`", "arguments": .*
         A: COMMAND DOCS lpop
         A~ {"lpop": {.* "history": ~[["6.2.0", "Accepts a `count`."]], "arguments": [{"name": "key", "type": "key", "key_spec_index": :0}, {"name": "count", "type": "integer", "since": "6.2.0", "flags": ~[+optional]}]}}
         A: COMMAND DOCS sort_ro

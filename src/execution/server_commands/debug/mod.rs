@@ -17,7 +17,6 @@ pub(super) const COMMANDS: &[ServerCommand] = &[DEBUG];
 const DEBUG: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "A container for debugging commands.",
-        complexity: "Depends on subcommand.",
         ..Spec::new(
             "debug",
             -2,

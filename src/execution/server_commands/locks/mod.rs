@@ -51,7 +51,6 @@ const GET_SPEC: Spec = Spec {
     since: "7.0.0",
     summary: "Shows who holds a lock and who waits for it. Gives each hold an identity for UNLOCK and LOCKREVOKE. \
               FROM skips so many owners of a lock that has more than 1,000.",
-    complexity: "O(N) where N is the number of holders and waiters returned",
     syntax: "key [FROM count]",
     keys: &[KeySpec::one(2, Access::RO.union(Access::ACCESS))],
     tips: &["nondeterministic_output"],
@@ -62,7 +61,6 @@ const LOCKS: ServerCommand = Command {
     spec: Spec {
         since: "7.0.0",
         summary: "A container for commands that show locks.",
-        complexity: "Depends on subcommand.",
         ..Spec::new("locks", -2, Group::Server, Flags::empty())
     },
     run: ServerCommand::CONTAINER,
@@ -73,7 +71,6 @@ const LOCKS: ServerCommand = Command {
                 summary: "Lists the locks that are held longest, or that have the most waiters, or with CURSOR all \
                           in pages. OWNER and CLIENT select them by a holder. WITHNX adds all strings that SET NX \
                           created, and WITHTOTALS the numbers of all locks and waiters.",
-                complexity: "O(N) where N is the number of keys. The server serves other clients meanwhile.",
                 syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] [CURSOR cursor] \
                          [COUNT count] [WITHNX] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
@@ -87,7 +84,6 @@ const LOCKS: ServerCommand = Command {
                 since: "7.2.4",
                 summary: "Lists the holds that have ended, newest first, of the keys that the user may read. \
                           OVERLAPS selects those that had not been released when the next holder entered.",
-                complexity: "O(N) where N is the number of holds that the server remembers",
                 syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count] [OVERLAPS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("history", -2, Group::Server, ADMIN)
@@ -99,7 +95,6 @@ const LOCKS: ServerCommand = Command {
                 since: "7.0.0",
                 summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
                           others wait. REDACT hides the keys and values that may be secret, as the log does.",
-                complexity: "O(N) where N is the number of entries returned",
                 syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count] [REDACT] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("slow", -2, Group::Server, ADMIN)
@@ -110,7 +105,6 @@ const LOCKS: ServerCommand = Command {
             Spec {
                 since: "7.2.4",
                 summary: "Lists the cycles of owners that wait for each other, also those that NODEADLOCK has ended.",
-                complexity: "O(N) where N is the number of waits returned",
                 syntax: "[COUNT count]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("deadlocks", -2, Group::Server, ADMIN)
@@ -122,7 +116,6 @@ const LOCKS: ServerCommand = Command {
                 since: "7.2.4",
                 summary: "Shows the grants, waits and holds of the last hour for each name, such as orders:*, whose \
                           keys the user may read. The name with the longest total wait comes first.",
-                complexity: "O(N) where N is the number of owners that wait",
                 syntax: "[MATCH pattern] [MINUTES minutes] [COUNT count] [WITHMINUTES]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("stats", -2, Group::Server, ADMIN)

@@ -34,7 +34,6 @@ pub(super) const COMMANDS: &[ServerCommand] = &[SYNC];
 const SYNC: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Sends all data as an RDB image, and then every change.",
-        complexity: "",
         ..Spec::new(
             "sync",
             1,
