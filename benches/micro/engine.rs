@@ -33,7 +33,7 @@ impl Fixture {
     fn execute(&mut self, argv: &[&[u8]]) -> u8 {
         self.engine.execute(&mut self.client, argv);
         let first = self.client.reply[0];
-        self.engine.finish_turn(&mut self.client);
+        self.engine.finish_batch(&mut self.client);
         let mut outbox = self.client.session.outbox.lock();
         let len = outbox.len();
         outbox.advance(len);

@@ -216,7 +216,7 @@ impl Stage {
             let slices: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
             self.engine.execute(client, &slices);
         }
-        self.engine.finish_turn(client);
+        self.engine.finish_batch(client);
     }
 
     fn open(&mut self, name: &str) -> &mut Connection {
@@ -240,7 +240,7 @@ impl Stage {
                 {
                     let slices: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
                     let flow = self.engine.execute(&mut line.client, &slices);
-                    self.engine.finish_turn(&mut line.client);
+                    self.engine.finish_batch(&mut line.client);
                     if flow == Flow::Paused {
                         line.pending.push_front(argv);
                         break;

@@ -1,7 +1,7 @@
 //! The engine: runs all commands, one at a time.
 //!
 //! An I/O thread locks the engine, passes the requests of one connection to [`Engine::execute`], calls
-//! [`Engine::finish_turn`] and unlocks the engine. These requests together are a *turn*. A timer calls
+//! [`Engine::finish_batch`] and unlocks the engine. These requests together are a *batch*. A timer calls
 //! [`Engine::run_timers`] when a key or a timeout is due, and [`Engine::tick`] once a second.
 //!
 //! The engine opens no socket and starts no thread, and it waits for the disk only where Redis does too (SAVE, CONFIG
@@ -83,11 +83,11 @@ pub(crate) use local::stats::Durations;
 pub(crate) use persistence::SnapshotKind;
 pub(crate) use quota::{RefusedWrites, request_bytes};
 pub(crate) use request::admission::refuse_http;
+pub(crate) use request::batch::Batch;
 pub(crate) use request::pause::PauseMode;
 #[cfg(test)]
 pub(crate) use request::permissions::catalog;
 pub(crate) use request::permissions::read_acl_file;
-pub(crate) use request::turn::Turn;
 pub(crate) use scripts::ScriptMemory;
 pub(crate) use waiters::WaitId;
 
@@ -98,7 +98,7 @@ use crate::execution::session::{Registry, Session};
 use crate::storage::journal::{Journal, Position};
 use local::Local;
 use persistence::Storage;
-use request::turn::TurnClock;
+use request::batch::BatchClock;
 use std::sync::Arc;
 
 /// The data set and the state of the server. The server keeps it in a mutex.
@@ -108,7 +108,7 @@ pub(crate) struct Engine {
     /// The state of this process.
     local: Local,
     journal: Box<dyn Journal>,
-    turn: TurnClock,
+    batch: BatchClock,
     /// The value of `Recorder::dirty` at the start of the running request.
     dirty_before_request: u64,
     /// No command has run since the newest entry was appended.
@@ -151,7 +151,7 @@ impl Engine {
             replica,
             local,
             journal,
-            turn: TurnClock::default(),
+            batch: BatchClock::default(),
             dirty_before_request: 0,
             has_just_appended: false,
             halted: false,

@@ -120,7 +120,7 @@ impl Drains {
     }
 }
 
-/// Delays the next turn of a drained connection if it must not get an error, and returns true then. `name` is its first
+/// Delays the next batch of a drained connection if it must not get an error, and returns true then. `name` is its first
 /// command. The delay keeps the other connections of the client silent while they close. The caller must hold the
 /// engine's lock.
 pub(crate) fn delay_drained_batch(session: &Session, name: &[u8], is_pipeline: bool) -> bool {

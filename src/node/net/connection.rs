@@ -61,8 +61,8 @@ pub(super) struct Connection {
     was_backlogged: bool,
     /// The connection has read ahead up to the end of its input.
     has_read_all: bool,
-    /// The last turn has run LOCK with SESSION or BLOCK.
-    last_turn_ran_lock: bool,
+    /// The last batch has run LOCK with SESSION or BLOCK.
+    last_batch_ran_lock: bool,
     /// The number of requests that the running turn has tried to parse.
     turn_requests: usize,
     /// The connection closes when its output is sent. It reads nothing more.
@@ -96,7 +96,7 @@ impl Connection {
             unauthenticated_bytes: 0,
             was_backlogged: false,
             has_read_all: false,
-            last_turn_ran_lock: false,
+            last_batch_ran_lock: false,
             turn_requests: 0,
             closes_at_rest: false,
             becomes_shared: false,
@@ -394,7 +394,7 @@ impl Connection {
         }
         // No library gives up within the turn of another client.
         let is_paused = self.session().has(SessionFlags::PAUSED) && !self.client.has_waited_for_turn;
-        if self.last_turn_ran_lock && self.link.has_output() || is_paused {
+        if self.last_batch_ran_lock && self.link.has_output() || is_paused {
             self.session().set_flags(SessionFlags::INTERRUPTED);
         }
     }

@@ -1,4 +1,4 @@
-//! The lock of the engine. The thread that unlocks it also sends the messages of its turn, sets the timer, and has the
+//! The lock of the engine. The thread that unlocks it also sends the messages of its batch, sets the timer, and has the
 //! journal write the new entries.
 
 use super::SharedServer;
@@ -43,7 +43,7 @@ impl SharedServer {
         }
     }
 
-    /// Unlocks the engine after a turn of `own`, and sends the messages of that turn to other clients. With `fairly` a
+    /// Unlocks the engine after a batch of `own`, and sends the messages of that batch to other clients. With `fairly` a
     /// waiting thread gets the lock next.
     pub(crate) fn unlock(&self, mut engine: MutexGuard<'_, Engine>, own: &Session, fairly: bool) {
         let work = self.take_pending_work(&mut engine);

@@ -63,21 +63,21 @@ impl AgentLink {
         let (Some(client), engine) = (&mut self.client, &mut stage.engine) else { return };
         let session = Arc::clone(&client.session);
         let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED | SessionFlags::CLOSE_AFTER_REPLY;
-        let (mut parser, mut has_turn) = (Parser::new(), false);
+        let (mut parser, mut has_batch) = (Parser::new(), false);
         while self.last_output.is_none()
             && !session.has(waits | SessionFlags::KILLED)
             && let Ok(Parsed::Request { consumed }) = parser.parse(&self.to_server, &Limits::default())
         {
             let argv: Vec<_> = parser.args().iter().map(|at| &parser.source(&self.to_server)[at.clone()]).collect();
-            has_turn = true;
+            has_batch = true;
             match engine.execute(client, &argv) {
                 Flow::Paused => {}
                 Flow::Close => session.set_flags(SessionFlags::CLOSE_AFTER_REPLY),
                 Flow::Next | Flow::Blocked => drop(self.to_server.drain(..consumed)),
             }
         }
-        if has_turn {
-            engine.finish_turn(client);
+        if has_batch {
+            engine.finish_batch(client);
         }
         self.last_output = self.last_output.take().or_else(|| session.take_last_output());
         let ends = self.last_output.is_some() || session.has(SessionFlags::CLOSE_AFTER_REPLY);

@@ -74,7 +74,7 @@ impl Stage {
         let argv = split(request);
         let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
         self.engine.execute(&mut runner.client, &argv);
-        self.engine.finish_turn(&mut runner.client);
+        self.engine.finish_batch(&mut runner.client);
         self.engine.set_debug_switch(DebugSwitch::ScriptsCallAll, calls_all);
         let scene = SCENE.take().expect("put there above");
         assert!(scene.lines.is_empty(), "line {number}: this runs no slow script: {line}");

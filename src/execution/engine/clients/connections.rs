@@ -88,7 +88,7 @@ impl Engine {
     }
 
     /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
-    /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
+    /// stay open. They do not count against holders of session locks. `own` is the client whose batch ends.
     pub(crate) fn evict_clients(&mut self, own: Option<ClientId>) {
         if self.local.atomics.clients_overrun() {
             let has_password = self.local.permissions.users.asks_for_password();

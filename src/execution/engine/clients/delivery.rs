@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The message buffers are reused up to these capacities, and freed above them.
 const REUSED_BYTES_MAX: usize = 16 * 1024;
 const REUSED_RECEIVERS_MAX: usize = 16 * 1024;
-/// Between its turns, a client keeps a buffer for replies up to this size.
+/// Between its batches, a client keeps a buffer for replies up to this size.
 const IDLE_REPLY_BYTES_MAX: usize = 16 * 1024;
 
 /// The messages of one client that gets a reply at the end of the running command.
@@ -71,10 +71,10 @@ impl Clients {
         reply.append(&mut self.running.after_reply);
     }
 
-    /// Moves the replies of a turn into the outbox of the client, and closes it if that exceeds its limit. Returns the
+    /// Moves the replies of a batch into the outbox of the client, and closes it if that exceeds its limit. Returns the
     /// length of the outbox.
     #[inline]
-    pub(in crate::execution::engine) fn end_turn(
+    pub(in crate::execution::engine) fn end_batch(
         &mut self,
         client: &mut Client,
         ticket: Option<Ticket>,
@@ -112,8 +112,8 @@ impl Clients {
         std::mem::replace(&mut self.served, next).unwrap_or_default()
     }
 
-    /// Sends output to a blocked client. A wait can end before the turn in which it began: the replies to the earlier
-    /// requests of that turn are not in the outbox yet, and must come first. They wait for the ticket, too. For the
+    /// Sends output to a blocked client. A wait can end before the batch in which it began: the replies to the earlier
+    /// requests of that batch are not in the outbox yet, and must come first. They wait for the ticket, too. For the
     /// link of an agent, the output must have frames.
     pub(in crate::execution::engine) fn send_to_blocked(
         &mut self,

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Replies up to this size do not count for the client whose turn ends, because they are sent next.
+/// Replies up to this size do not count for the client whose batch ends, because they are sent next.
 const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 /// For each connection, the sum must grow by this much before the next measurement. Otherwise each request would cause
 /// one while the sum is near the limit.
@@ -22,7 +22,7 @@ const GROWTH_BYTES_PER_CONNECTION: i64 = 64;
 impl Clients {
     /// Measures all connections. Returns those that the caller must close, so that all together are below
     /// `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but stay open. They do not count against holders of
-    /// session locks. `own` is the client whose turn ends.
+    /// session locks. `own` is the client whose batch ends.
     pub(in crate::execution::engine) fn choose_evicted(
         &mut self,
         own: Option<ClientId>,

@@ -2,7 +2,7 @@
 //! such a key changes.
 //!
 //! The order of messages is that of Redis 7.0.15. A client gets the message about its own change after the reply. Other
-//! clients get it when the change happens. Clients in BCAST mode get one message at the end of a turn. Redis can write
+//! clients get it when the change happens. Clients in BCAST mode get one message at the end of a batch. Redis can write
 //! a message into the middle of the reply of EXEC; this server writes it before that reply. Like all messages, these
 //! are sent after the journal has committed the change.
 

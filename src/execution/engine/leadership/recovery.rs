@@ -1,7 +1,7 @@
 //! Recovers when the journal has lost entries that were not committed. State then contains changes that are lost, and
 //! clients wait for replies that the server must not send.
 //!
-//! After the journal reports the loss, no command runs. At the end of the turn, or before the next timer, the engine
+//! After the journal reports the loss, no command runs. At the end of the batch, or before the next timer, the engine
 //! closes all connections and rebuilds State from the committed entries. It keeps what is not in the journal: settings,
 //! users, cached scripts, CLIENT PAUSE, and scheduled saves and compactions.
 //!

@@ -22,8 +22,8 @@ const SHORT_BACKLOG_MARKS: usize = 4;
 #[derive(Default)]
 pub(super) struct Backpressure {
     backlog: Backlog,
-    /// The bytes that were appended since the last turn of a client.
-    turn_bytes: usize,
+    /// The bytes that were appended since the last batch of a client.
+    batch_bytes: usize,
     /// The sessions with [`SessionFlags::THROTTLED`], each with the entry that it waits for. Oldest first.
     sessions: VecDeque<(Position, Arc<Session>)>,
     cleanup: Cleanup,
@@ -39,8 +39,8 @@ struct Backlog {
 
 #[derive(Default)]
 struct Cleanup {
-    /// The cleanup's part of [`Backpressure::turn_bytes`].
-    turn_bytes: usize,
+    /// The cleanup's part of [`Backpressure::batch_bytes`].
+    batch_bytes: usize,
     /// Like [`Client::backlog_bytes`].
     backlog_bytes: usize,
     /// The bytes that clients have appended, minus those that the cleanup has appended since. The cleanup can use at
@@ -66,7 +66,7 @@ impl Backlog {
 impl Backpressure {
     /// Counts an entry that was appended.
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
-        self.turn_bytes += bytes;
+        self.batch_bytes += bytes;
         let Backlog { marks, bytes_since_mark } = &mut self.backlog;
         *bytes_since_mark += bytes;
         // A long entry gets several marks, so that the number of marks measures the backlog.
@@ -83,11 +83,11 @@ impl Backpressure {
 }
 
 impl Storage<'_> {
-    /// Charges `client`, whose turn ends, with the entries since the last turn.
+    /// Charges `client`, whose batch ends, with the entries since the last batch.
     #[inline]
     pub(in crate::execution::engine) fn throttle_client(&mut self, client: &mut Client) {
-        let Backpressure { turn_bytes, cleanup, .. } = &mut self.own.backpressure;
-        let bytes = std::mem::take(turn_bytes).saturating_sub(std::mem::take(&mut cleanup.turn_bytes));
+        let Backpressure { batch_bytes, cleanup, .. } = &mut self.own.backpressure;
+        let bytes = std::mem::take(batch_bytes).saturating_sub(std::mem::take(&mut cleanup.batch_bytes));
         if bytes == 0 {
             return;
         }
@@ -104,7 +104,7 @@ impl Storage<'_> {
     pub(in crate::execution::engine) fn throttle_cleanup(&mut self, bytes: usize) {
         self.forget_written_marks();
         let Backpressure { backlog, cleanup, .. } = &mut self.own.backpressure;
-        cleanup.turn_bytes += bytes;
+        cleanup.batch_bytes += bytes;
         let credit_bytes = cleanup.credit_bytes.min(2 * backlog.marks.len() * MARK_INTERVAL_BYTES);
         cleanup.credit_bytes = credit_bytes.saturating_sub(bytes);
         if let Some(entry) = backlog.charge(&mut cleanup.backlog_bytes, bytes.saturating_sub(credit_bytes)) {

@@ -130,7 +130,7 @@ impl Engine {
             self.storage().replace_state(copy);
             Libraries::of(self).reload();
         } else if !self.journal.is_lost() {
-            // After a loss the end of the turn rebuilds State, when it has closed all connections.
+            // After a loss the end of the batch rebuilds State, when it has closed all connections.
             self.storage().finish_snapshot_scan();
             self.rebuild().inspect_err(|error| self.end_without_data(error))?;
         }

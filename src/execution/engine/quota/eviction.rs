@@ -192,7 +192,7 @@ impl Engine {
     }
 
     /// Evicts for the writes before a [large](LARGE_BYTES) request, which would otherwise outrun eviction. Returns
-    /// false if `budget_us` were not enough. The request then waits for its next turn, so that others run in between.
+    /// false if `budget_us` were not enough. The request then waits for its next batch, so that others run in between.
     pub(in crate::execution::engine) fn evict_before_large_request(&mut self, budget_us: i64) -> bool {
         let start_us = self.replica.clock.now_us();
         while self.local.quota.eviction.due_batches > 0 && self.evict_batch() {

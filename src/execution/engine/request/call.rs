@@ -37,7 +37,7 @@ impl Engine {
             return Flow::Close;
         }
         // The clock was read for the request, or at the end of the previous command.
-        let start_us = self.turn.now_us();
+        let start_us = self.batch.now_us();
         if row.is(Flags::SKIP_MONITOR) && self.local.observers.want_call(0, &self.local.config) {
             let call = Call { client, row, argv, context };
             self.notify(|observer, engine| observer.script_starts(engine, call));
@@ -63,7 +63,7 @@ impl Engine {
             self.local.clients.track_reads(client, row, argv);
         }
 
-        let elapsed_us = self.turn.read_clock(&self.replica.clock) - start_us;
+        let elapsed_us = self.batch.read_clock(&self.replica.clock) - start_us;
         self.local.stats.called(row.id, elapsed_us, result.is_err());
         self.local.stats.command_us += if context == Context::Direct { elapsed_us } else { 0 };
         if self.local.observers.want_call(elapsed_us, &self.local.config) {
@@ -119,8 +119,8 @@ impl Engine {
 
     /// How long the running script or transaction has taken so far; 0 unless it is slow.
     fn elapsed_ms(&self, context: Context) -> i64 {
-        let is_slow = context != Context::Direct && self.turn.now_us() >= (self.replica.now.0 + SLOW_MS) * 1000;
-        if is_slow { self.turn.now_us() / 1000 - self.replica.now.0 } else { 0 }
+        let is_slow = context != Context::Direct && self.batch.now_us() >= (self.replica.now.0 + SLOW_MS) * 1000;
+        if is_slow { self.batch.now_us() / 1000 - self.replica.now.0 } else { 0 }
     }
 
     /// Runs a data command.

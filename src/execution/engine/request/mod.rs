@@ -1,19 +1,19 @@
 //! The way of a request through the engine.
 //!
-//! 1. `turn.rs` groups the requests of one connection that run while the engine is locked once.
+//! 1. `batch.rs` groups the requests of one connection that run while the engine is locked once.
 //! 2. `admission.rs` checks whether the request may run, with `pause.rs`, `permissions.rs` and `slots.rs`.
 //! 3. `call.rs` runs the command, and each command of a script or transaction.
 //! 4. `change.rs` tells the other parts of the engine about the changes of each of these commands.
 //! 5. `finish.rs` appends one entry to the journal, puts messages into outboxes, and serves the waiting clients.
 
 pub(super) mod admission;
+pub(super) mod batch;
 pub(super) mod call;
 mod change;
 pub(super) mod finish;
 pub(super) mod pause;
 pub(super) mod permissions;
 pub(super) mod slots;
-pub(super) mod turn;
 
 use super::{Engine, Flow, RegisteredCommand, agent};
 use crate::execution::session::Client;
@@ -22,8 +22,8 @@ use crate::protocol::request::Argv;
 use crate::protocol::resp::{Encoder, ProtocolError};
 
 impl Engine {
-    /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_turn`]
-    /// after the last request of the turn.
+    /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_batch`]
+    /// after the last request of the batch.
     pub(crate) fn execute(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
         if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
@@ -42,9 +42,9 @@ impl Engine {
     /// Prepares the engine for a request. Returns the maximum length of its reply.
     #[inline(always)]
     pub(super) fn begin_request(&mut self, client: &Client, argv: Argv<'_>) -> usize {
-        let begins_turn = !self.turn.is_running();
+        let begins_batch = !self.batch.is_running();
         self.set_request_time();
-        self.catch_up(argv, begins_turn);
+        self.catch_up(argv, begins_batch);
 
         // The watchdog must know the connection before it takes a lock.
         self.identify_holder(&client.session);
@@ -61,7 +61,7 @@ impl Engine {
 
     /// Does the work of the timers that a request must not overtake, because the timers may be late.
     #[inline(always)]
-    fn catch_up(&mut self, argv: Argv<'_>, begins_turn: bool) {
+    fn catch_up(&mut self, argv: Argv<'_>, begins_batch: bool) {
         // A lock that has expired belongs to its oldest waiter.
         if self.local.waiters.locks().has_calls() && self.leads() {
             self.serve_expired_locks();
@@ -72,8 +72,8 @@ impl Engine {
             self.evict_before_request(argv);
         }
 
-        // The request may contain a Unix time. Reading the wall clock once in each turn is enough.
-        if begins_turn && self.replica.measure_wall_step(self.turn.now_us()).is_some() && self.leads() {
+        // The request may contain a Unix time. Reading the wall clock once in each batch is enough.
+        if begins_batch && self.replica.measure_wall_step(self.batch.now_us()).is_some() && self.leads() {
             self.apply_wall_clock_step();
         }
     }

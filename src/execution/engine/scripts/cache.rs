@@ -43,7 +43,7 @@ pub(in crate::execution::engine) struct ScriptCache<'a> {
 impl<'a> ScriptCache<'a> {
     #[inline(always)]
     pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
-        Self { local: &mut engine.local, replica: &mut engine.replica, now_us: engine.turn.now_us() }
+        Self { local: &mut engine.local, replica: &mut engine.replica, now_us: engine.batch.now_us() }
     }
 
     fn are_replicated(&self) -> bool {

@@ -289,7 +289,7 @@ impl ServerContext<'_> {
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
         let input = ScriptInput { keys, args };
         let mut host = ScriptHost {
-            started_us: self.engine.turn.now_us(),
+            started_us: self.engine.batch.now_us(),
             read_only: read_only || no_writes,
             quota: ScriptQuota { name: name.as_bytes(), input, began_above_maxmemory, allows_oom, read_bytes: 0 },
             wrote: false,
@@ -428,7 +428,7 @@ impl ScriptHost<'_> {
     /// Lets the busy handler reply to other clients once the script has run longer than `busy-reply-threshold`.
     fn detect_slow_script(&mut self) {
         let threshold_ms = self.engine.local.config.busy_reply_threshold_ms as i64;
-        let elapsed_us = self.engine.turn.now_us() - self.started_us;
+        let elapsed_us = self.engine.batch.now_us() - self.started_us;
         if self.slow || threshold_ms == 0 || elapsed_us <= threshold_ms.saturating_mul(1000) {
             return;
         }
@@ -504,7 +504,7 @@ impl Host for ScriptHost<'_> {
         }
         // The time that Lua has used so far does not count for the next command. What it uses until then does: it is
         // short, and reading the clock once more for each command would take as long.
-        self.engine.turn.read_clock(&self.engine.replica.clock);
+        self.engine.batch.read_clock(&self.engine.replica.clock);
         if self.slow {
             self.engine.apply_deferred_changes();
         }

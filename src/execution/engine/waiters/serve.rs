@@ -236,7 +236,7 @@ impl Engine {
     fn send_to_blocked_client(&mut self, session: &Session, output: &[u8], ticket: Position) {
         if !output.is_empty() {
             let is_running = session.id == self.local.clients.running();
-            debug_assert!(!is_running || ticket <= self.replica.recorder.ticket(), "its turn waits for this ticket");
+            debug_assert!(!is_running || ticket <= self.replica.recorder.ticket(), "its batch waits for this ticket");
             let ticket = if is_running { None } else { self.pending_ticket(ticket) };
             self.local.clients.send_to_blocked(session, output, ticket);
         }

@@ -1,19 +1,19 @@
-//! Parses the requests of one turn, and runs them on the engine or on the busy handler.
+//! Parses the requests of one batch, and runs them on the engine or on the busy handler.
 
 use super::Connection;
 use crate::agent_protocol::control::CHANNELS;
 use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::execution::engine::agent::write_protocol_error;
-use crate::execution::engine::{Flow, Turn};
+use crate::execution::engine::{Batch, Flow};
 use crate::execution::planned_failover::drain::delay_drained_batch;
 use crate::execution::session::SessionFlags;
 use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A turn ends after this much time, or this many bytes of requests, so that one client cannot block the others.
-const TURN_US: i64 = 1000;
-const TURN_BYTES: usize = 1024 * 1024;
+/// A batch ends after this much time, or this many bytes of requests, so that one client cannot block the others.
+const BATCH_US: i64 = 1000;
+const BATCH_BYTES: usize = 1024 * 1024;
 /// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
 /// could otherwise delay other logins for seconds.
 const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
@@ -23,8 +23,8 @@ const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
 pub(super) enum Stopped {
     /// No complete request is left.
     NoRequest,
-    /// The turn has reached a limit. More requests may be there.
-    TurnLimit,
+    /// The batch has reached a limit. More requests may be there.
+    BatchLimit,
     /// The client is blocked or paused, or the connection closes.
     Suspended,
 }
@@ -38,7 +38,7 @@ impl Connection {
         // The first request is parsed before the engine is locked: there may be no complete one.
         let mut skipped = 0;
         let parsed = loop {
-            let Some(parsed) = self.parse(&bytes[skipped..]) else { return (Stopped::TurnLimit, skipped) };
+            let Some(parsed) = self.parse(&bytes[skipped..]) else { return (Stopped::BatchLimit, skipped) };
             match parsed {
                 Ok(Parsed::Incomplete) => return (Stopped::NoRequest, skipped),
                 Ok(Parsed::Empty { consumed }) => skipped += consumed,
@@ -54,20 +54,20 @@ impl Connection {
             Some(mut engine) => {
                 if self.session().has(SessionFlags::DRAINING)
                     && let Ok(Parsed::Request { consumed }) = parsed
-                    && self.delay_drained_turn(&bytes[skipped..], consumed)
+                    && self.must_delay_drained_batch(&bytes[skipped..], consumed)
                 {
                     self.parser = Parser::new();
                     return (Stopped::Suspended, skipped);
                 }
-                let mut turn = Turn::begin(&mut engine);
-                let done = self.run_batch(&mut turn, &bytes[skipped..], parsed);
-                let unsent = turn.finish(&mut self.client);
-                shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
+                let mut batch = Batch::begin(&mut engine);
+                let done = self.run_batch(&mut batch, &bytes[skipped..], parsed);
+                let unsent = batch.finish(&mut self.client);
+                shared.unlock(engine, self.session(), done.0 == Stopped::BatchLimit);
                 self.queue_replies(unsent);
                 // `AGENT BYE` is no request of the client.
-                self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE)
-                    || self.last_turn_ran_lock && self.session().has(SessionFlags::CLIENT_LEFT);
-                if self.last_turn_ran_lock {
+                self.last_batch_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE)
+                    || self.last_batch_ran_lock && self.session().has(SessionFlags::CLIENT_LEFT);
+                if self.last_batch_ran_lock {
                     self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
                     shared.watch_silence(&self.link);
                 }
@@ -78,9 +78,9 @@ impl Connection {
         (stopped, skipped + used)
     }
 
-    /// Called before each turn of a drained connection. Returns whether the turn must wait.
+    /// Called before each batch of a drained connection. Returns whether the batch must wait.
     #[cold]
-    fn delay_drained_turn(&mut self, bytes: &[u8], first_bytes: usize) -> bool {
+    fn must_delay_drained_batch(&mut self, bytes: &[u8], first_bytes: usize) -> bool {
         let name = &self.parser.source(bytes)[self.parser.args()[0].clone()];
         let is_delayed = delay_drained_batch(self.session(), name, first_bytes < bytes.len());
         // An agent does that itself, because it knows whether its client has sent more.
@@ -94,7 +94,7 @@ impl Connection {
         self.closing = true;
     }
 
-    /// Parses the request at the start of `bytes`. `None` if the turn must end, because the client has not logged in.
+    /// Parses the request at the start of `bytes`. `None` if the batch must end, because the client has not logged in.
     #[inline]
     fn parse(&mut self, bytes: &[u8]) -> Option<Result<Parsed, ProtocolError>> {
         self.turn_requests += 1;
@@ -117,7 +117,7 @@ impl Connection {
     /// Runs requests on the locked engine. `parsed` is the first one.
     fn run_batch(
         &mut self,
-        turn: &mut Turn<'_>,
+        batch: &mut Batch<'_>,
         bytes: &[u8],
         mut parsed: Result<Parsed, ProtocolError>,
     ) -> (Stopped, usize) {
@@ -126,14 +126,14 @@ impl Connection {
             let consumed = match parsed {
                 Ok(Parsed::Incomplete) => return (Stopped::NoRequest, used),
                 Ok(Parsed::Empty { consumed }) => consumed,
-                Ok(Parsed::Request { consumed }) if !turn.make_room(consumed, TURN_US) => {
-                    // The same request is parsed again in the next turn.
+                Ok(Parsed::Request { consumed }) if !batch.make_room(consumed, BATCH_US) => {
+                    // The same request is parsed again in the next batch.
                     self.parser = Parser::new();
-                    return (Stopped::TurnLimit, used);
+                    return (Stopped::BatchLimit, used);
                 }
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
-                    match with_words(source, self.parser.args(), |argv| turn.execute(&mut self.client, argv)) {
+                    match with_words(source, self.parser.args(), |argv| batch.execute(&mut self.client, argv)) {
                         Flow::Next => consumed,
                         Flow::Blocked => return (Stopped::Suspended, used + consumed),
                         Flow::Paused => break,
@@ -144,7 +144,7 @@ impl Connection {
                     }
                 }
                 Err(error) => {
-                    if turn.protocol_error(&mut self.client, &error) == Flow::Paused {
+                    if batch.protocol_error(&mut self.client, &error) == Flow::Paused {
                         break;
                     }
                     self.close_after_protocol_error();
@@ -157,10 +157,10 @@ impl Connection {
                 return (Stopped::Suspended, used);
             }
             let backlogged = self.client.reply.len() > UNREAD_REPLY_BYTES_MAX;
-            if backlogged || used > TURN_BYTES || turn.elapsed_us() > TURN_US {
-                return (Stopped::TurnLimit, used);
+            if backlogged || used > BATCH_BYTES || batch.elapsed_us() > BATCH_US {
+                return (Stopped::BatchLimit, used);
             }
-            let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::TurnLimit, used) };
+            let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::BatchLimit, used) };
             parsed = next;
         }
         // The same request is parsed again after the pause.
@@ -184,15 +184,15 @@ impl Connection {
                     let Some(flow) = flow else {
                         // The script has ended. The same request is parsed again and runs on the engine.
                         self.parser = Parser::new();
-                        break Stopped::TurnLimit;
+                        break Stopped::BatchLimit;
                     };
                     used += consumed;
                     if flow == Flow::Close {
                         self.closing = true;
                         break Stopped::Suspended;
                     }
-                    if used + reply.len() > TURN_BYTES {
-                        break Stopped::TurnLimit;
+                    if used + reply.len() > BATCH_BYTES {
+                        break Stopped::BatchLimit;
                     }
                 }
                 Err(error) => {
@@ -201,7 +201,7 @@ impl Connection {
                     break Stopped::Suspended;
                 }
             }
-            let Some(next) = self.parse(&bytes[used..]) else { break Stopped::TurnLimit };
+            let Some(next) = self.parse(&bytes[used..]) else { break Stopped::BatchLimit };
             parsed = next;
         };
         let mut outbox = self.session().outbox.lock();

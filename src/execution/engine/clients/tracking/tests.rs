@@ -205,7 +205,7 @@ fn expired_key_is_invalidated() {
 }
 
 #[test]
-fn bcast_sends_one_message_per_prefix_and_turn() {
+fn bcast_sends_one_message_per_prefix_and_batch() {
     check(
         r#"
         A: HELLO 3

@@ -141,6 +141,6 @@ impl Engine {
     fn run_again(&mut self, mut client: Client, is_silent: bool, argv: Argv<'_>) {
         client.muted.set(Muted::THIS, is_silent);
         self.execute(&mut client, argv);
-        self.finish_turn(&mut client);
+        self.finish_batch(&mut client);
     }
 }

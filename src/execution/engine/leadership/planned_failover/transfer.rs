@@ -135,10 +135,10 @@ mod tests {
         let mut client = Client::new(Session::new(1, 0, Millis(0), ClientInfo::default()), true);
         engine.hold_requests();
         assert_eq!(engine.protocol_error(&mut client, &ProtocolError::InvalidBulkLength), Flow::Paused);
-        assert_eq!(engine.finish_turn(&mut client), 0);
+        assert_eq!(engine.finish_batch(&mut client), 0);
         engine.end_transfer();
         assert_eq!(engine.take_ready().len(), 1, "the engine wakes the connection");
         assert_eq!(engine.protocol_error(&mut client, &ProtocolError::InvalidBulkLength), Flow::Close);
-        assert_eq!(engine.finish_turn(&mut client), "-ERR Protocol error: invalid bulk length\r\n".len());
+        assert_eq!(engine.finish_batch(&mut client), "-ERR Protocol error: invalid bulk length\r\n".len());
     }
 }

@@ -342,7 +342,7 @@ fn lock_with_a_long_key_is_refused() {
 }
 
 /// The engine releases a thousand locks at once, and the timer allows the next ones after the next command. So LOCK
-/// blocks, and is served in the same turn.
+/// blocks, and is served in the same batch.
 #[test]
 fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();

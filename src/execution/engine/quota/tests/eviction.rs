@@ -329,7 +329,7 @@ fn small_requests_run_while_a_large_write_evicts_tiny_keys_and_the_next_large_on
     }
     assert!(stage.engine.local.quota.eviction.evicted_keys < 500);
 
-    // No time passes here, so only a negative budget ends the turn.
+    // No time passes here, so only a negative budget ends the batch.
     assert!(!stage.engine.evict_before_large_request(-1));
     assert!(stage.engine.evict_before_large_request(0));
     assert!(stage.engine.used_memory() <= 512 << 10);

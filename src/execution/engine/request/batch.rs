@@ -1,4 +1,4 @@
-//! [`Turn`]: the requests of one connection that run while the engine is locked once.
+//! [`Batch`]: the requests of one connection that run while the engine is locked once.
 
 use crate::base::time::Clock;
 use crate::execution::engine::quota::LARGE_BYTES;
@@ -7,17 +7,17 @@ use crate::execution::session::{Client, SessionFlags};
 use crate::protocol::request::Argv;
 use crate::protocol::resp::ProtocolError;
 
-/// Borrows the engine until [`Turn::finish`] has moved the replies into the outbox. So the engine cannot be unlocked
-/// before, and no message of a later turn precedes them.
+/// Borrows the engine until [`Batch::finish`] has moved the replies into the outbox. So the engine cannot be unlocked
+/// before, and no message of a later batch precedes them.
 #[must_use = "the replies reach the outbox in `finish`"]
-pub(crate) struct Turn<'a>(&'a mut Engine);
+pub(crate) struct Batch<'a>(&'a mut Engine);
 
-impl<'a> Turn<'a> {
+impl<'a> Batch<'a> {
     pub(crate) fn begin(engine: &'a mut Engine) -> Self {
         Self(engine)
     }
 
-    /// Whether a request of `bytes` may run in this turn. See [`Engine::evict_before_large_request`].
+    /// Whether a request of `bytes` may run in this batch. See [`Engine::evict_before_large_request`].
     #[inline]
     pub(crate) fn make_room(&mut self, bytes: usize, budget_us: i64) -> bool {
         bytes <= LARGE_BYTES || self.0.evict_before_large_request(budget_us)
@@ -34,39 +34,39 @@ impl<'a> Turn<'a> {
         self.0.protocol_error(client, error)
     }
 
-    /// The duration of the turn up to the end of its last command.
+    /// The duration of the batch up to the end of its last command.
     #[inline]
     pub(crate) fn elapsed_us(&self) -> i64 {
-        self.0.turn.start_us.map_or(0, |start_us| self.0.turn.read_us - start_us)
+        self.0.batch.start_us.map_or(0, |start_us| self.0.batch.read_us - start_us)
     }
 
-    /// See [`Engine::finish_turn`].
+    /// See [`Engine::finish_batch`].
     #[inline]
     pub(crate) fn finish(self, client: &mut Client) -> usize {
-        self.0.finish_turn(client)
+        self.0.finish_batch(client)
     }
 }
 
-/// With a destructor, the borrow lasts until the turn is finished, and not only until its last use.
-impl Drop for Turn<'_> {
+/// With a destructor, the borrow lasts until the batch is finished, and not only until its last use.
+impl Drop for Batch<'_> {
     fn drop(&mut self) {
-        debug_assert!(!self.0.turn.is_running() || std::thread::panicking(), "a turn ends with `finish`");
+        debug_assert!(!self.0.batch.is_running() || std::thread::panicking(), "a batch ends with `finish`");
     }
 }
 
-/// The server time during a turn. One reading of the clock ends a command and begins the next one, which saves a system
+/// The server time during a batch. One reading of the clock ends a command and begins the next one, which saves a system
 /// call for each request of a pipeline.
 #[derive(Default)]
-pub(in crate::execution::engine) struct TurnClock {
-    /// When the running turn began; `None` between two turns.
+pub(in crate::execution::engine) struct BatchClock {
+    /// When the running batch began; `None` between two batches.
     start_us: Option<i64>,
     /// The last reading.
     read_us: i64,
-    /// Whether that reading has ended a command of this turn, and no request has begun since then.
+    /// Whether that reading has ended a command of this batch, and no request has begun since then.
     is_fresh: bool,
 }
 
-impl TurnClock {
+impl BatchClock {
     #[inline]
     pub(super) fn is_running(&self) -> bool {
         self.start_us.is_some()
@@ -87,46 +87,46 @@ impl TurnClock {
 }
 
 impl Engine {
-    /// Sets the time at which the next request runs. The first request begins a turn.
+    /// Sets the time at which the next request runs. The first request begins a batch.
     #[inline(always)]
     pub(in crate::execution::engine) fn set_request_time(&mut self) {
-        let turn = &mut self.turn;
-        if !std::mem::take(&mut turn.is_fresh) {
-            turn.read_us = self.replica.clock.now_us();
+        let batch = &mut self.batch;
+        if !std::mem::take(&mut batch.is_fresh) {
+            batch.read_us = self.replica.clock.now_us();
         }
-        turn.start_us.get_or_insert(turn.read_us);
-        self.replica.advance_to(turn.read_us);
+        batch.start_us.get_or_insert(batch.read_us);
+        self.replica.advance_to(batch.read_us);
     }
 
-    /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first
-    /// request, so that no message of a later turn precedes them. Returns the length of the outbox, which the caller
+    /// Moves the replies of a batch into the outbox of the client. The engine must have stayed locked since the first
+    /// request, so that no message of a later batch precedes them. Returns the length of the outbox, which the caller
     /// must flush.
-    pub(crate) fn finish_turn(&mut self, client: &mut Client) -> usize {
-        (self.turn.start_us, self.turn.is_fresh) = (None, false);
+    pub(crate) fn finish_batch(&mut self, client: &mut Client) -> usize {
+        (self.batch.start_us, self.batch.is_fresh) = (None, false);
         if self.local.pause.is_transferring() && !self.journal.is_lost() {
             // No request has run.
-            debug_assert!(client.reply.is_empty(), "the engine was locked between the turns");
+            debug_assert!(client.reply.is_empty(), "the engine was locked between the batches");
             return client.session.outbox.lock().len();
         }
         let now = self.replica.now;
         if self.recover_if_lost() {
             client.reply.clear();
             client.session.set_flags(SessionFlags::KILLED);
-            return self.local.clients.end_turn(client, None, false, now);
+            return self.local.clients.end_batch(client, None, false, now);
         }
         if self.local.clients.tracking().has_broadcasts() {
             client.ticket = client.ticket.max(self.broadcast());
             let end = client.reply.len();
             self.local.clients.end_request(&mut client.reply, end);
         }
-        // The turn may have changed the name, and may be the last one.
+        // The batch may have changed the name, and may be the last one.
         self.identify_holder(&client.session);
         client.session.activity.set(client.activity(now));
         self.storage().throttle_client(client);
         let ticket =
             if client.reply.is_empty() { None } else { self.pending_ticket(std::mem::take(&mut client.ticket)) };
         let must_log_in = self.must_log_in(client);
-        let outbox_bytes = self.local.clients.end_turn(client, ticket, must_log_in, now);
+        let outbox_bytes = self.local.clients.end_batch(client, ticket, must_log_in, now);
         if self.local.atomics.limits_clients() {
             client.session.account(&self.local.atomics.client_bytes);
             self.evict_clients(Some(client.session.id));
