@@ -89,18 +89,14 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
 }
 
 #[test]
-fn a_backup_with_changed_users_needs_their_feature_level() {
+fn a_backup_with_changed_users_needs_only_the_minimum_level() {
     let old = Cluster::start("backup-level", Vec::new());
     let mut client = old.connect_to_leader();
-    wait_for("the level has risen", || info(&mut client, "cluster_feature_level") == "10");
+    wait_for("the level has risen", || info(&mut client, "cluster_feature_level") == "11");
     assert_eq!(client.ask("ACL SETUSER app on >secret +ping"), "+OK");
 
-    let mut new = Cluster::new("backup-level-new", ["--cluster-feature-level-max", "9"].map(str::to_owned).to_vec());
+    let mut new = Cluster::new("backup-level-new", ["--cluster-feature-level-max", "10"].map(str::to_owned).to_vec());
     fs::write(node_dir(&new, 0).join("dump.rdb"), download(client)).expect("written");
-    new.start_node(0);
-    new.wait_for_exit(0);
-
-    new.options.clear();
     (0..3).for_each(|node| new.start_node(node));
     assert_eq!(new.connect_to_leader().ask("AUTH app secret"), "+OK");
 }

@@ -28,15 +28,14 @@ fn is_refused(cluster: &Cluster, login: &str) -> bool {
     ask(&mut Connection::to(cluster.ports[0].0), &format!("AUTH {login}")).starts_with("-WRONGPASS")
 }
 
-/// Starts all nodes with these options, and the cluster at its highest level.
+/// Starts all nodes with these options, and waits for their leader.
 fn start(name: &str, options: &str) -> Cluster {
     let mut cluster = Cluster::new(name, Vec::new());
     restart(&mut cluster, options);
-    let level = if options.contains("level-max 9") { 9 } else { 10 };
-    wait_for("the level has risen", || {
+    wait_for("the cluster has a leader", || {
         let mut client = Connection::to(cluster.ports[0].0);
         ask(&mut client, "AUTH old");
-        ask(&mut client, "INFO").contains(&format!("cluster_feature_level:{level}"))
+        ask(&mut client, "INFO").contains("cluster_feature_level:")
     });
     cluster
 }
@@ -90,12 +89,16 @@ fn node_refuses_a_new_password_that_a_stored_user_would_undo() {
 }
 
 #[test]
-fn complete_set_of_level_9_stays_until_the_users_are_restored() {
-    let mut cluster = start("passwords-complete", "--requirepass old --cluster-feature-level-max 9");
-    administer(&cluster, "old", "ACL SETUSER orders on >pw +ping");
+fn complete_set_can_be_changed_and_stays_until_the_users_are_restored_again() {
+    let mut cluster = start("passwords-complete", "--requirepass old");
+    restart(&mut cluster, "--requirepass old --user orders on >pw +ping --restore-users");
+    wait_for_login(&cluster, "orders pw");
+    administer(&cluster, "old", "SET key value");
+    administer(&cluster, "old", "WAIT 2 0");
     restart(&mut cluster, "--requirepass old");
     administer(&cluster, "old", "ACL SETUSER later on >pw +ping");
     wait_for_login(&cluster, "later pw");
+    wait_for_login(&cluster, "orders pw");
     assert_refuses_to_start(&mut cluster, "--requirepass new");
 
     restart(&mut cluster, "--requirepass new --restore-users");

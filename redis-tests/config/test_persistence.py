@@ -70,7 +70,7 @@ def test_default_server_rolls_back_as_the_manual_says(empty_file):
         wait_until("the journal is compacted", server.has_snapshot)
         server.terminate()
 
-        server.binary, server.options = releases.program(), ["--appendonly", "yes"]
+        server.binary, server.options = releases.program(), []
         assert take(server.start(), "b") == 0
         assert server.ask("LOCK", "job", "a", "PX", 600_000, "XX") == token
         assert server.ask("LOCK", "later", "a", "PX", 600_000) > token

@@ -9,11 +9,11 @@ from pathlib import Path
 from lib import ROOT
 
 # Only the last release can run beside this version. The tests of Kubernetes take deployment files from the others.
-COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.9.0": "a976c90c"}
-LAST = "0.9.0"
+COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.10.0": "4606a52f"}
+LAST = "0.10.0"
 # The feature level of the last release, and that of this version.
-LAST_LEVEL = 9
-LEVEL = 10
+LAST_LEVEL = 10
+LEVEL = 11
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 

@@ -102,8 +102,8 @@ pub(crate) struct LeaderInfo {
     /// Identifies the process.
     pub(crate) run: u64,
     pub(crate) is_forwarded: bool,
-    /// An agent of 0.9.0 warns if this is false. Later ones ignore it.
-    pub(crate) has_receipts: bool,
+    /// Means nothing, but version 0.10.0 sends and expects this byte.
+    pub(crate) reserved: bool,
     pub(crate) must_log_in: bool,
     /// See [`ReplyFlags::AWAITS_LINKS`].
     #[borsh(skip)]

@@ -84,6 +84,7 @@ impl SettingSpec {
         self
     }
 
+    #[allow(dead_code, reason = "not each release adds a replicated setting")]
     pub(super) const fn needs_level(mut self, level: u16) -> Self {
         self.level = level;
         self

@@ -26,7 +26,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
          second.",
     ),
-    yes_no("lock-turns", "yes").replicated().needs_level(10).effect(|s, v| s.lock_turns = v.bool()).about(
+    yes_no("lock-turns", "yes").replicated().effect(|s, v| s.lock_turns = v.bool()).about(
         "On a hot lock of Redisson, a release wakes only the process that has waited longest. With `no`, it wakes all, \
          as on Redis.",
     ),

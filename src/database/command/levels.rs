@@ -12,7 +12,7 @@ use crate::storage::replication::FeatureLevel;
 /// The effect that raises the level.
 pub(crate) const LEVEL_EFFECT: &[u8] = b"REQUIRE-FEATURE-LEVEL";
 
-/// The effects that are no data commands, with their levels.
+/// The effects that are no data commands, with their levels. Those that the previous release knows need none.
 const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (b"CLOCK", FeatureLevel::ZERO),
     (b"TOKEN", FeatureLevel::ZERO),
@@ -30,7 +30,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (super::packed_keys::RESERVE_EFFECT, FeatureLevel::ZERO),
     (SCRIPTED_EFFECT, FeatureLevel::ZERO),
     (CACHED_EFFECT, FeatureLevel::ZERO),
-    (OVERRIDE_USER_EFFECT, FeatureLevel::TEN),
+    (OVERRIDE_USER_EFFECT, FeatureLevel::ZERO),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.
@@ -44,7 +44,7 @@ impl Flags {
 }
 
 impl Spec {
-    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(10)`. A cluster with a lower
+    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(11)`. A cluster with a lower
     /// level refuses the command, also in scripts and transactions, and ACL rules that name it.
     #[must_use]
     #[allow(dead_code, reason = "not each release adds a command")]

@@ -23,6 +23,7 @@ pub(crate) use settings::SettingNotes;
 pub(crate) use source_batch::{SourceBatch, SourceChanges, SourceMessage};
 pub(crate) use source_image::{SourceImageError, read_source_image};
 pub(crate) use source_stream::StreamDecoder;
+pub(crate) use translate::remove_comparison;
 pub(crate) use unsupported::Unsupported;
 
 use crate::base::limits::RESTORED_TOKEN_MAX;

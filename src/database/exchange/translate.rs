@@ -109,7 +109,7 @@ fn as_sets(argv: &[Vec<u8>]) -> Option<impl Iterator<Item = Words>> {
 }
 
 /// Removes IFEQ and its relatives from SET.
-fn remove_comparison(argv: &mut Words) {
+pub(crate) fn remove_comparison(argv: &mut Words) {
     let compares = |word: &Vec<u8>| ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().any(|name| is(word, name));
     while let Some(at) = argv.iter().skip(3).position(compares).map(|at| at + 3).filter(|at| at + 1 < argv.len()) {
         argv.drain(at..at + 2);

@@ -120,8 +120,8 @@ impl Drains {
     }
 }
 
-/// Delays the next batch of a drained connection if it must not get an error, and returns true then. `name` is its first
-/// command. The delay keeps the other connections of the client silent while they close. The caller must hold the
+/// Delays the next batch of a drained connection if it must not get an error, and returns true then. `name` is its
+/// first command. The delay keeps the other connections of the client silent while they close. The caller must hold the
 /// engine's lock.
 pub(crate) fn delay_drained_batch(session: &Session, name: &[u8], is_pipeline: bool) -> bool {
     let is_delayed = session.has(SessionFlags::REFUSED) && repeats_refused_batch(session, name, is_pipeline);

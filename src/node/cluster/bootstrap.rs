@@ -37,13 +37,13 @@ pub(super) struct Statement {
     pub(super) node: NodeId,
     pub(super) databases: usize,
     pub(super) data: EarlierData,
-    /// The ports on which the node listens: for clients, and for other nodes. 0 if an earlier version does not say so.
+    /// The ports on which the node listens: for clients, and for other nodes.
     pub(super) ports: [u16; 2],
     pub(super) announced: Announced,
     /// The nodes at the addresses of its list; empty until all have answered, and while it may not bootstrap.
     pub(super) found: BTreeSet<NodeId>,
     pub(super) membership: Option<Membership>,
-    /// A committed entry of its log, and the members as of that entry. Earlier versions do not say so.
+    /// A committed entry of its log, and the members as of that entry.
     pub(super) committed_members: Option<(u64, BTreeSet<NodeId>)>,
     /// Whether it offers to replace the member at its address (`rejoining.rs`).
     pub(super) rejoins: bool,
@@ -329,7 +329,7 @@ impl Statement {
 
     pub(super) fn decode(text: &str) -> Option<Self> {
         let mut announced = value(text, "announced")?.splitn(3, ' ');
-        let ports = value(text, "listens").and_then(|ports| ports.split_once(' ')).unwrap_or(("0", "0"));
+        let ports = value(text, "listens")?.split_once(' ')?;
         let membership = if value(text, "seed").is_some() { Some(Membership::read(text)?) } else { None };
         let committed = value(text, "committed").map(str::parse).transpose().ok()?;
         Some(Self {

@@ -54,23 +54,17 @@ struct Report {
     is_loading: bool,
     /// Empty unless it leads.
     followers: BTreeMap<NodeId, Follower>,
-    /// This field and the next are always `Some`.
-    own: Option<OwnStatus>,
-    fitness: Option<Fitness>,
+    /// The three reserved fields are always true, because version 0.10.0 reads each as the tag of an `Option`.
+    reserved_1: bool,
+    own: OwnStatus,
+    reserved_2: bool,
+    fitness: Fitness,
     /// The term in which it leads and has committed an entry.
     leads_in: Option<u64>,
     /// Sentences for `holdfast status`.
     warnings: Vec<String>,
-    /// The handshake also admits version 0.8.0, whose reports end before this field.
-    #[borsh(skip)]
-    save: Option<SaveStatus>,
-}
-
-impl Report {
-    fn decode(mut bytes: &[u8]) -> io::Result<Self> {
-        let report = Self::deserialize(&mut bytes)?;
-        Ok(Self { save: if bytes.is_empty() { None } else { Option::deserialize(&mut bytes)? }, ..report })
-    }
+    reserved_3: bool,
+    save: SaveStatus,
 }
 
 /// What the leader knows about another node.
@@ -114,7 +108,7 @@ impl Reports {
 
     /// From the last report of `node`, if it answers.
     pub(super) fn fitness(&self, node: NodeId) -> Option<Fitness> {
-        self.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.fitness.clone()
+        Some(self.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.fitness.clone())
     }
 
     /// The term in which `node` leads and has committed an entry, according to its last report.
@@ -124,7 +118,7 @@ impl Reports {
 
     /// From the last report of `node`.
     pub(super) fn save_status(&self, node: NodeId) -> Option<SaveStatus> {
-        self.contacts.lock().get(&node)?.report.as_ref()?.save
+        Some(self.contacts.lock().get(&node)?.report.as_ref()?.save)
     }
 
     pub(super) fn set_save_status(&self, status: SaveStatus) {
@@ -174,14 +168,14 @@ impl Cluster {
             let contact = contacts.get(&node).cloned().unwrap_or_default();
             let follower = leader.and_then(report_of).and_then(|report| report.followers.get(&node));
             let role = if members.voters.contains_key(&node) { Role::Follower } else { Role::Learner };
-            let fitness = report_of(node).and_then(|report| report.fitness.as_ref());
+            let fitness = report_of(node).map(|report| &report.fitness);
             NodeStatus {
                 id: Some(format!("{node:016x}")),
                 address: address.to_string().rsplit_once('@').map(|(address, _)| address.to_owned()),
                 role: if leader == Some(node) { Role::Leader } else { role },
                 is_reachable: node == self.node || contact.answers && follower.is_none_or(|it| it.is_online),
                 is_loading: report_of(node).is_some_and(|report| report.is_loading),
-                certificate: contact.report.as_ref().and_then(|report| report.own.as_ref()?.certificate),
+                certificate: contact.report.as_ref().and_then(|report| report.own.certificate),
                 version: contact.report.map(|report| report.version),
                 feature_level: contact.level.map(|level| level.0),
                 priority: fitness.map(|fitness| fitness.priority),
@@ -197,14 +191,14 @@ impl Cluster {
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_by(|one, other| one.address.cmp(&other.address));
         // Each node knows the source, but only the leader knows the lag.
-        let informed = leader.into_iter().chain([self.node]).find_map(|node| report_of(node)?.own.as_ref());
+        let informed = leader.into_iter().chain([self.node]).find_map(report_of);
         ClusterStatus {
             cluster_id: Some(format!("{:032x}", u128::from_be_bytes(self.identity().cluster))),
             seen_by,
             node_warnings: addresses.keys().copied().filter_map(report_of).flat_map(|it| it.warnings.clone()).collect(),
             term: log.leader().term,
             nodes,
-            source: informed.and_then(|own| own.source.clone()),
+            source: informed.and_then(|report| report.own.source.clone()),
         }
     }
 
@@ -222,7 +216,7 @@ impl Cluster {
         warnings.extend(self.reports.own.lock().warnings.clone());
         Report {
             warnings,
-            save: Some(*self.reports.own_save.lock()),
+            save: *self.reports.own_save.lock(),
             version: VERSION.to_owned(),
             committed: log.map_or(0, NodeHandle::committed),
             is_loading: log.is_none_or(NodeHandle::is_loading),
@@ -231,8 +225,11 @@ impl Cluster {
                 .map(NodeHandle::leader)
                 .filter(|it| it.node == self.node && it.has_committed)
                 .map(|it| it.term),
-            fitness: Some(self.fitness()),
-            own: Some(self.reports.own.lock().clone()),
+            fitness: self.fitness(),
+            own: self.reports.own.lock().clone(),
+            reserved_1: true,
+            reserved_2: true,
+            reserved_3: true,
         }
     }
 
@@ -242,8 +239,7 @@ impl Cluster {
             let Question { cooldown_ms } =
                 Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
             self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
-            let report = self.report();
-            send(&mut stream, &(&report, report.save)).await?;
+            send(&mut stream, &self.report()).await?;
         }
     }
 
@@ -289,7 +285,7 @@ impl Cluster {
             let contact = Contact {
                 answers: true,
                 level: Some(level),
-                report: Some(Report::decode(&frame)?),
+                report: Some(Report::deserialize(&mut &frame[..])?),
                 round_trip_us: round_trips_us.iter().copied().min(),
                 askers: Some(askers.clone()),
             };

@@ -43,8 +43,8 @@ impl SharedServer {
         }
     }
 
-    /// Unlocks the engine after a batch of `own`, and sends the messages of that batch to other clients. With `fairly` a
-    /// waiting thread gets the lock next.
+    /// Unlocks the engine after a batch of `own`, and sends the messages of that batch to other clients. With `fairly`
+    /// a waiting thread gets the lock next.
     pub(crate) fn unlock(&self, mut engine: MutexGuard<'_, Engine>, own: &Session, fairly: bool) {
         let work = self.take_pending_work(&mut engine);
         if fairly {

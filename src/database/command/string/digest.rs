@@ -40,9 +40,7 @@ pub(in crate::database::command) fn has_digest(value: &StringValue, text: &[u8])
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
-    use crate::storage::journal::Memory;
-    use crate::testing::transcript::{Stage, replay};
+    use crate::testing::transcript::replay;
 
     #[test]
     fn digest_is_a_condition_of_set_and_delex() {
@@ -78,17 +76,5 @@ mod tests {
             A~ -NOPERM
             "#,
         );
-    }
-
-    /// A node of an older version does not know the options.
-    #[test]
-    fn effect_of_set_has_no_digest() {
-        let mut stage = Stage::with_journal(Config::default(), Box::new(Memory::keeping()));
-        stage
-            .play("A: SET k hello IFDNE 0000000000000000\nA= +OK\nA: SET k new IFDEQ 9555e8555c62dcfd KEEPTTL\nA= +OK");
-        let entries = stage.engine.recovered();
-        let effects = entries.iter().flat_map(|entry| entry.effects.borrowed()).map(|(_, argv)| argv.join(&b' '));
-        let sets: Vec<_> = effects.filter(|effect| effect.starts_with(b"SET")).collect();
-        assert_eq!(sets, [&b"SET k hello"[..], b"SET k new KEEPTTL"]);
     }
 }

@@ -226,14 +226,6 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         _ => StringOrigin::Unknown,
     };
     store_by(cx, key, value, keep, by);
-    if matches!(options.condition, Condition::EqualDigest(_) | Condition::DifferentDigest(_)) {
-        // Without the condition, which a node of an older version does not know.
-        match keep {
-            NewDeadline::None => cx.keys.log(&[b"SET", key, value]),
-            NewDeadline::Unchanged => cx.keys.log(&[b"SET", key, value, b"KEEPTTL"]),
-            NewDeadline::At(_) => {}
-        }
-    }
     if !options.answers_old {
         out.status("OK");
     }
@@ -563,7 +555,7 @@ fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: StringOrigin) -> Comma
     if origins.iter().all(|origin| *origin == StringOrigin::Cache) {
         cx.keys.log(&[&[&b"MPUT"[..]], &cx.args[1..]].concat());
     } else if origins.iter().any(|origin| *origin != StringOrigin::Unknown) {
-        // Each effect names its origin, because nodes before 0.9.0 take MSETNX for no lock.
+        // The keys can have different origins, and the command cannot name any, so each key gets its own effect.
         for ([key, value], origin) in pairs.iter().zip(origins) {
             match origin.effect() {
                 (name, Some(word)) => cx.keys.log(&[name, key, value, word]),

@@ -138,7 +138,7 @@ impl Engine {
             term: self.replica.term(),
             run: self.local.links.run,
             is_forwarded: client.session.info.lock().forwarded_by.is_some(),
-            has_receipts: true,
+            reserved: true,
             must_log_in: self.must_log_in(client),
             awaits_links: self.local.clients.awaits_connections(),
         };

@@ -5,8 +5,8 @@
 //! was away. So the values of the cluster replace those of the files, even after a restart of all nodes.
 //!
 //! The cluster stores only the users that a command has changed, so the files still decide on the others, and a new
-//! password there takes effect. Below feature level 10, and for `--restore-users`, it stores a complete set instead.
-//! Such a set stays complete, because no node can tell which of its users a command has changed.
+//! password there takes effect. For `--restore-users` it stores a complete set instead, as versions before 0.10.0 did
+//! for each change. Such a set stays complete, because no node can tell which of its users a command has changed.
 //!
 //! A single server does none of this: its files decide.
 
@@ -78,8 +78,7 @@ impl Engine {
 
     /// Whether a change of a user belongs to a complete set.
     fn stores_all_users(&self) -> bool {
-        let state = &self.replica.state;
-        state.feature_level < FeatureLevel::TEN || !state.cluster_settings.users.is_empty()
+        !self.replica.state.cluster_settings.users.is_empty()
     }
 
     /// What the journal must store if `users` replace the present ones.
@@ -226,10 +225,6 @@ impl Engine {
 
     /// Checks that all members can apply CONFIG SET of this setting.
     pub(crate) fn check_setting_level(&self, name: &[u8]) -> Result<(), CommandError> {
-        if name.eq_ignore_ascii_case(b"requirepass") {
-            // The first change of a complete set stores all users of the files.
-            self.check_users(&self.local.permissions.users)?;
-        }
         self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_of(name)))
     }
 

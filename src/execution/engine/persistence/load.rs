@@ -12,7 +12,6 @@ use crate::execution::engine::Engine;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::protocol::request::Argv;
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::FeatureLevel;
 use std::io;
 use std::path::Path;
 
@@ -292,21 +291,8 @@ impl Engine {
         }
     }
 
-    /// Gives a cluster that starts from a backup the feature level that its users need, so that no older node joins it.
-    fn raise_level_for_users(&mut self) -> Result<(), String> {
-        if self.replica.state.cluster_settings.overrides.is_empty() {
-            return Ok(());
-        }
-        if self.local.config.feature_level_max().is_some_and(|max| FeatureLevel(max) < FeatureLevel::TEN) {
-            return Err("the users in the backup need feature level 10. Remove `cluster-feature-level-max`".to_owned());
-        }
-        self.replica.state.feature_level = FeatureLevel::TEN;
-        Ok(())
-    }
-
     /// Writes State into the journal as a snapshot, or as one entry if the journal supports no snapshots.
     fn journal_state(&mut self) -> Result<(), String> {
-        self.raise_level_for_users()?;
         let Some(mut journal_snapshot) = self.journal.begin_snapshot() else {
             self.log_state();
             self.finish_command();

@@ -54,8 +54,8 @@ impl Drop for Batch<'_> {
     }
 }
 
-/// The server time during a batch. One reading of the clock ends a command and begins the next one, which saves a system
-/// call for each request of a pipeline.
+/// The server time during a batch. One reading of the clock ends a command and begins the next one, which saves a
+/// system call for each request of a pipeline.
 #[derive(Default)]
 pub(in crate::execution::engine) struct BatchClock {
     /// When the running batch began; `None` between two batches.

@@ -1,6 +1,6 @@
 //! ACL LOAD and ACL SAVE.
 
-use super::{ADMIN, PER_USER};
+use super::ADMIN;
 use crate::database::command::{CommandError, Group, Spec};
 use crate::execution::engine::{Flow, ServerCommand, ServerContext, ServerResult, read_acl_file};
 use crate::protocol::reply::Sink;

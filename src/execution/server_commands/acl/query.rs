@@ -1,6 +1,6 @@
 //! ACL subcommands that change no user: CAT, DRYRUN, GENPASS, GETUSER, LIST, USERS, WHOAMI.
 
-use super::{ADMIN, OPEN, PER_USER};
+use super::{ADMIN, OPEN};
 use crate::base::number;
 use crate::database::command::{Categories, CommandError, Group, Spec, clip_word};
 use crate::execution::acl::{AclRequest, DEFAULT, Denied};

@@ -14,7 +14,7 @@ use crate::base::limits::{SYNC_COMMAND_BYTES_MAX, SYNC_UNREAD_BYTES_MAX};
 use crate::base::number;
 use crate::base::time::Millis;
 use crate::database::command::{CommandError, Flags, Group, Spec, own_effect_level};
-use crate::database::exchange::ImageFile;
+use crate::database::exchange::{ImageFile, remove_comparison};
 use crate::database::keyspace::LibraryChange;
 use crate::execution::engine::persistence::SnapshotStream;
 use crate::execution::engine::{
@@ -409,8 +409,10 @@ impl Observer for SyncStreams {
 /// what Redis 7.0 does not replicate (scripts, settings, users).
 fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
     let argv = &mut effect.argv;
-    // The writes of cache entries.
     match argv[0].as_slice() {
+        // The condition was true, and Redis 7 does not know it.
+        name if name.eq_ignore_ascii_case(b"SET") => remove_comparison(argv),
+        // The writes of cache entries.
         b"PUT" => argv[0] = b"SET".into(),
         b"MPUT" => argv[0] = b"MSET".into(),
         _ => {}

@@ -190,6 +190,16 @@ fn effects_are_sent_as_redis_propagates_them() {
 }
 
 #[test]
+fn set_is_sent_without_its_comparison() {
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    for request in ["SET k a IFDNE 0000000000000000", "SET k b IFEQ a KEEPTTL", "SET k c ifne a"] {
+        assert_eq!(stage.ask(request), "+OK");
+    }
+    assert_eq!(next_requests(&mut stage), "SELECT 0\nSET k a\nSET k b KEEPTTL\nSET k c\n");
+}
+
+#[test]
 fn replconf_chooses_the_parts_of_the_image() {
     let mut stage = Stage::new();
     stage.play(

@@ -15,10 +15,6 @@ use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
 use std::os::unix::ffi::OsStrExt;
 
-const NO_IDENTITY: &str = "the leader runs a version before 0.10.0, which cannot make sure that a release ends only \
-                           the hold that is shown. Upgrade it, or stop the holder and send UNLOCK KEY OWNER with \
-                           redis-cli";
-
 pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Outcome, Outcome> {
     let mut client = checked_client(&arguments.servers, Some(UNLOCK_CLIENT_NAME)).await?;
     let found = lookup::find(&mut client, arguments.lock.as_bytes()).await?;
@@ -33,7 +29,7 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
         return remove_absent_waiters(&mut client, lock, &arguments).await;
     }
     let holder = choose(key, &holders, arguments.owner.as_deref().map(OsStrExt::as_bytes))?;
-    let hold = Hold::of(key, holder, holders.len() - 1).ok_or_else(|| Exit::Unavailable.because(NO_IDENTITY))?;
+    let hold = Hold::of(key, holder, holders.len() - 1);
     if arguments.revoke && !hold.is_revocable {
         return Err(Exit::NOT_DONE.because(NOT_REVOCABLE.trim_start_matches("ERR ")));
     }
@@ -89,15 +85,14 @@ struct Hold<'a> {
 }
 
 impl<'a> Hold<'a> {
-    /// `None` if it has no identity.
-    fn of(key: &'a [u8], holder: Entry<'a>, other_holders: usize) -> Option<Self> {
+    fn of(key: &'a [u8], holder: Entry<'a>, other_holders: usize) -> Self {
         let name = match holder.text("owner") {
             Some(owner) => format!("the hold of {owner} on {}", shown(key)),
             None => format!("the lock {}", shown(key)),
         };
         let [is_revocable, is_revoked] = ["revocable", "revoked"].map(|flag| holder.number(flag) == Some(1));
-        let (owner, identity) = (holder.bytes("owner")?, holder.bytes("hold")?);
-        Some(Self { key, owner, identity, name, is_revocable, is_revoked, other_holders })
+        let [owner, identity] = ["owner", "hold"].map(|field| holder.bytes(field).unwrap_or_default());
+        Self { key, owner, identity, name, is_revocable, is_revoked, other_holders }
     }
 
     fn question(&self, revokes: bool) -> String {

@@ -52,19 +52,19 @@ pub(crate) struct Handover {
     pub(super) waits: Vec<HandedWait>,
 }
 
-/// Stands for an empty list in the encoding, which version 0.9.0 expects there.
-const UNUSED_LIST: u32 = 0;
+/// Four bytes of the encoding that mean nothing. Version 0.10.0 sends and expects them.
+const RESERVED: u32 = 0;
 
 impl BorshSerialize for Handover {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
-        (self.term, self.entry, &self.sessions, &self.session_locks, UNUSED_LIST, &self.waits).serialize(writer)?;
+        (self.term, self.entry, &self.sessions, &self.session_locks, RESERVED, &self.waits).serialize(writer)?;
         (&self.places, &self.holds, &self.links, &self.watches, &self.confirmations).serialize(writer)
     }
 }
 
 impl BorshDeserialize for Handover {
     fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
-        let (term, entry, sessions, session_locks, UNUSED_LIST) = BorshDeserialize::deserialize_reader(reader)? else {
+        let (term, entry, sessions, session_locks, RESERVED) = BorshDeserialize::deserialize_reader(reader)? else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         Ok(Self {
@@ -73,20 +73,14 @@ impl BorshDeserialize for Handover {
             sessions,
             session_locks,
             waits: Vec::deserialize_reader(reader)?,
-            places: read_unless_missing(reader)?,
-            holds: read_unless_missing(reader)?,
-            links: read_unless_missing(reader)?,
-            watches: read_unless_missing(reader)?,
-            confirmations: read_unless_missing(reader)?,
+            places: Vec::deserialize_reader(reader)?,
+            holds: Vec::deserialize_reader(reader)?,
+            links: Vec::deserialize_reader(reader)?,
+            watches: Vec::deserialize_reader(reader)?,
+            confirmations: Vec::deserialize_reader(reader)?,
             copies: Vec::new(),
         })
     }
-}
-
-/// A handover is the end of its message, and version 0.9.0 omits the empty lists at its end.
-fn read_unless_missing<T: BorshDeserialize>(reader: &mut impl Read) -> io::Result<Vec<T>> {
-    let mut first = [0];
-    if reader.read(&mut first)? == 0 { Ok(Vec::new()) } else { Vec::deserialize_reader(&mut first.chain(reader)) }
 }
 
 /// The entries after each of which State is the same as after the newest one. They have their numbers in the Raft log,

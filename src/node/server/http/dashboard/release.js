@@ -62,10 +62,6 @@ async function ask(place, listed) {
         const holder = lock?.holders.find(isListed);
         if (!lock || !holder) {
             question.message = failure(owner(listed.owner), ' no longer holds this lock.');
-        } else if (!holder.hold) {
-            question.message = failure(
-                'The leader has an older version, which cannot tell this hold from a later one. ',
-                'Stop the holder, and release the lock with the command UNLOCK.');
         } else {
             question.hold = { lock, holder, isNewer: holder['held-ms'] + AGE_TOLERANCE_MS < listed['held-ms'] };
             question.message = undefined;

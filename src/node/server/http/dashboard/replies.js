@@ -18,7 +18,7 @@
  */
 /**
  * @typedef {Party & {
- *     hold?: string, token: number | null, 'held-ms': number, 'left-ms': number, 'watchdog-left-ms'?: number,
+ *     hold: string, token: number | null, 'held-ms': number, 'left-ms': number, 'watchdog-left-ms'?: number,
  *     revocable: 0 | 1, revoked?: 1,
  * }} Holder
  */
