@@ -158,7 +158,7 @@ impl Config {
     }
 
     /// The directory of the log. It may not exist.
-    pub(crate) fn log_dir(&self) -> PathBuf {
+    pub(crate) fn journal_dir(&self) -> PathBuf {
         self.dir.join(&self.appenddirname)
     }
 

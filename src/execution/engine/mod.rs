@@ -68,7 +68,7 @@ pub(crate) use local::environment::{
 };
 pub(crate) use local::shared_atomics::SharedAtomics;
 pub(crate) use persistence::{
-    DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_log, unfinished_image,
+    DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_journal, unfinished_image,
 };
 
 pub(crate) use clients::redirection;

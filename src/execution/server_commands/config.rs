@@ -105,10 +105,10 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     cx.engine.release_unused_directories();
     prepared.map_err(command_error)?;
-    if cx.engine.persistence().is_starting_log()
+    if cx.engine.persistence().is_starting_journal()
         && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"appendonly"))
     {
-        return cx.await_log_start(out);
+        return cx.await_journal_start(out);
     }
     out.status("OK");
     Ok(Flow::Next)
@@ -165,7 +165,7 @@ fn prepare_changes(engine: &mut Engine, changed: &[&'static str], config: &Confi
 /// The steps that cannot be undone: applies the new settings of the engine to the log, the users and the process.
 fn complete_changes(engine: &mut Engine, changed: &[&'static str]) {
     if changed.contains(&"appendonly") {
-        if engine.config().appendonly { engine.start_log() } else { engine.stop_log() }
+        if engine.config().appendonly { engine.start_journal() } else { engine.stop_journal() }
     } else if changed.contains(&"appendfsync") {
         engine.apply_fsync();
     }

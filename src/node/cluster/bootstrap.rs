@@ -271,7 +271,7 @@ fn obstacle(
 
 /// Kinds of data by name.
 const DATA: [(&str, EarlierData); 3] =
-    [("none", EarlierData::Absent), ("log", EarlierData::Log), ("other", EarlierData::Other)];
+    [("none", EarlierData::Absent), ("log", EarlierData::Journal), ("other", EarlierData::Other)];
 
 // Both messages and the file of the membership consist of lines: a name, and values separated by spaces.
 
@@ -431,7 +431,7 @@ mod tests {
 
     #[test]
     fn cluster_begins_with_the_data_of_one_node() {
-        let with_data = |node| Statement { data: EarlierData::Log, ..statement(node) };
+        let with_data = |node| Statement { data: EarlierData::Journal, ..statement(node) };
         let Decision::Join(joined) = decision(&statement(3), &[statement(5), with_data(9)]) else {
             panic!("all agree");
         };
@@ -514,7 +514,7 @@ mod tests {
         let mut sent = statement(3);
         sent.announced = Announced { host: "::1".to_owned(), port: 1, cluster_port: 2 };
         sent.ports = [3, 4];
-        sent.data = EarlierData::Log;
+        sent.data = EarlierData::Journal;
         assert_eq!(Statement::decode(&sent.encode()).as_ref(), Some(&sent));
         sent.membership = Some(bootstrapped());
         (sent.committed_members, sent.rejoins, sent.allows_bootstrap) = (Some((7, NODES.into())), true, true);

@@ -78,7 +78,7 @@ pub(crate) fn check_directory(config: &Config) -> Result<(), String> {
 
 /// Whether a node of a cluster has written the log in `dir`.
 pub(crate) fn has_node_log(config: &Config) -> bool {
-    Wal::exists(&config.log_dir()) && WalReader::open(&config.log_dir()).is_ok_and(|log| log.belongs_to_node())
+    Wal::exists(&config.journal_dir()) && WalReader::open(&config.journal_dir()).is_ok_and(|log| log.belongs_to_node())
 }
 
 /// A random id for a node.

@@ -5,7 +5,7 @@ use super::{Cluster, backup, node_file};
 use crate::base::allocator::release_free_memory;
 use crate::base::time::LoggedTime;
 use crate::config::Config;
-use crate::execution::engine::{DirectoryGuard, EarlierData, open_member_log};
+use crate::execution::engine::{DirectoryGuard, EarlierData, open_member_journal};
 use crate::execution::planned_failover::timeline::duration;
 use crate::storage::journal::{Journal, Memory, Wal};
 use crate::storage::replication::{Membership, RaftOptions};
@@ -30,14 +30,14 @@ impl Cluster {
                 return Err(format!(
                     "The journal in {} belongs to a node, but {} is not the file of that node. Restore the file, or \
                      replace the node: {HOW_TO_REPLACE}",
-                    config.log_dir().display(),
+                    config.journal_dir().display(),
                     config.dir.join(&config.cluster.config_file).display()
                 ));
             }
             if EarlierData::is_backup(config) {
                 backup::import(config, guard)?;
-                self.member.statement.lock().data = EarlierData::Log;
-            } else if self.member.statement.lock().data == EarlierData::Log {
+                self.member.statement.lock().data = EarlierData::Journal;
+            } else if self.member.statement.lock().data == EarlierData::Journal {
                 // Load it first: after the bootstrap no single server can use it, and `databases` cannot change.
                 check_data(config)?;
             }
@@ -56,8 +56,8 @@ impl Cluster {
     /// Opens the log of this node. [`Cluster::connect_members`] must follow.
     pub(super) fn open_log(self: &Arc<Self>, config: &Config, guard: &DirectoryGuard) -> Result<Wal, String> {
         let mut file = self.member.file.lock();
-        if file.has_log && !Wal::exists(&config.log_dir()) {
-            let dir = config.log_dir();
+        if file.has_log && !Wal::exists(&config.journal_dir()) {
+            let dir = config.journal_dir();
             return Err(format!(
                 "The journal of this node is missing in {}. Without it, the node may have forgotten its Raft vote. \
                  Restore it, or replace the node: {HOW_TO_REPLACE}",
@@ -76,7 +76,7 @@ impl Cluster {
         let options = RaftOptions::new(self.node, self.initial_members(), seed)
             .with_election_timeout(duration(self.timeouts.election_ms));
         let options = RaftOptions { is_first_leader, former: file.former, ..options };
-        let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
+        let log = open_member_journal(config, guard, Membership { options, send: Arc::new(send) })?;
 
         let cluster = Arc::downgrade(self);
         log.node().expect("it is a member").send_long_entries_with(move |node, parts| {

@@ -53,7 +53,7 @@ fn move_data(config: &Config, target: &Path) -> io::Result<()> {
     for path in EarlierData::files(config)? {
         fs::rename(&path, target.join(path.file_name().unwrap_or_default()))?;
     }
-    let dirs = [target, &parent, &config.log_dir(), &config.dir];
+    let dirs = [target, &parent, &config.journal_dir(), &config.dir];
     dirs.into_iter().filter(|dir| dir.exists()).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 

@@ -45,17 +45,17 @@ pub(super) fn check_data(config: &Config) -> Result<(), String> {
 /// An engine with the data that a server with these settings would load.
 fn load_data(config: &Config) -> Result<Engine, StartError> {
     let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
-    let log_dir = config.log_dir();
-    let has_log = Wal::exists(&log_dir);
+    let journal_dir = config.journal_dir();
+    let has_log = Wal::exists(&journal_dir);
     // An image next to a log may be much older than the log.
     if has_log && !config.appendonly {
-        let text = format!("{} holds a journal, which is read with --appendonly yes only", log_dir.display());
+        let text = format!("{} holds a journal, which is read with --appendonly yes only", journal_dir.display());
         return Err(StartError::Other(text));
     }
 
     // The reader also notices that someone has deleted the files of a log.
-    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && log_dir.is_dir() {
-        let opened = WalReader::open(&log_dir).and_then(|log| Ok((log.logged_time()?, log)));
+    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && journal_dir.is_dir() {
+        let opened = WalReader::open(&journal_dir).and_then(|log| Ok((log.logged_time()?, log)));
         let (logged_time, log) = opened.map_err(|error| cannot_load(error.to_string()))?;
         (Box::new(log), logged_time)
     } else {

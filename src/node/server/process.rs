@@ -120,7 +120,7 @@ pub(super) fn claim_directories(config: &Config) -> Result<(DirectoryLocks, Dire
     let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard)).map_err(unusable)?;
 
     cluster::check_directory(config)
-        .and_then(|()| EarlierData::check_log_is_used(config))
+        .and_then(|()| EarlierData::check_journal_is_used(config))
         .map_err(StartError::Other)?;
     Ok((locks, guard))
 }
@@ -150,8 +150,8 @@ fn check_writable(config: &Config) -> io::Result<()> {
         return Ok(());
     }
     // The directory of the journal may be a link to a place outside of `dir`.
-    let log_dir = Some(config.log_dir()).filter(|dir| config.appendonly && dir.is_dir());
-    let dir = log_dir.as_ref().unwrap_or(&config.dir);
+    let journal_dir = Some(config.journal_dir()).filter(|dir| config.appendonly && dir.is_dir());
+    let dir = journal_dir.as_ref().unwrap_or(&config.dir);
     faccessat(AT_FDCWD, dir, AccessFlags::W_OK, AtFlags::AT_EACCESS)
         .map_err(|error| io::Error::other(format!("Cannot write to {}: {}", dir.display(), error.desc())))
 }

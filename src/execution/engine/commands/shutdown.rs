@@ -53,9 +53,9 @@ impl Engine {
         if self.local.scheduled_shutdown.is_none() {
             return ShutdownResult::Aborted;
         }
-        self.check_log_files();
+        self.check_journal_files();
         let forced = self.local.scheduled_shutdown.is_some_and(|options| options.contains(ShutdownOptions::FORCE));
-        if self.local.debug.tick_paused || (self.local.persistence.is_starting_log() && !forced) {
+        if self.local.debug.tick_paused || (self.local.persistence.is_starting_journal() && !forced) {
             // Redis checks for signals once a tick. A log that is being started does not contain all data yet.
             return ShutdownResult::Retry;
         }
@@ -80,8 +80,8 @@ impl Engine {
     /// Saves the data if the options or the save points demand it, and ends the server. Returns false, and keeps the
     /// server running, if saving fails or a log is being started; [`ShutdownOptions::FORCE`] ends the server anyway.
     pub(crate) fn save_and_shut_down(&mut self, options: ShutdownOptions) -> bool {
-        self.check_log_files();
-        if self.local.persistence.is_log_incomplete() {
+        self.check_journal_files();
+        if self.local.persistence.is_journal_incomplete() {
             if !options.contains(ShutdownOptions::FORCE) {
                 tracing::warn!("Writing initial AOF, can't exit.");
                 return false;

@@ -108,7 +108,7 @@ impl Engine {
 
     /// Whether a restart would find the data up to that offset.
     pub(crate) fn keeps_source_on_disk(&self) -> bool {
-        self.local.config.appendonly && !self.local.persistence.is_log_incomplete()
+        self.local.config.appendonly && !self.local.persistence.is_journal_incomplete()
     }
 
     /// Unless `appendfsync` is `always`, an entry is committed before it is on disk.

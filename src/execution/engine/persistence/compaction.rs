@@ -1,4 +1,4 @@
-//! Compaction, which replaces the entries of the log by a snapshot: BGREWRITEAOF, and when the server starts one
+//! Compaction, which replaces the entries of the journal by a snapshot: BGREWRITEAOF, and when the server starts one
 //! itself.
 
 use super::{SnapshotKind, Storage};
@@ -40,10 +40,10 @@ const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
 
 fn bgrewriteaof(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     match cx.engine.local.persistence.running_snapshot() {
-        running if running == Some(SnapshotKind::Journal) || cx.engine.local.persistence.is_starting_log() => {
+        running if running == Some(SnapshotKind::Journal) || cx.engine.local.persistence.is_starting_journal() => {
             return Err(CommandError::Text("ERR Background append only file rewriting already in progress"));
         }
-        // Not inside a transaction or a script: its changes are already in State, but not in the log.
+        // Not inside a transaction or a script: its changes are already in State, but not in the journal.
         running if running.is_some() || cx.context != Context::Direct => {
             cx.engine.local.persistence.schedule_compaction();
             out.status("Background append only file rewriting scheduled");
@@ -81,7 +81,7 @@ pub(crate) struct Compactions {
 
 /// What [`Compactions::is_due`] must know about the server.
 pub(super) struct Situation<'a> {
-    pub(super) log: Option<&'a WalStatus>,
+    pub(super) journal: Option<&'a WalStatus>,
     pub(super) config: &'a Config,
     pub(super) keys: usize,
     pub(super) leads: bool,
@@ -111,15 +111,16 @@ impl Compactions {
         }
     }
 
-    /// Whether a compaction is scheduled, the log has grown by `auto-aof-rewrite-percentage`, or the disk is full.
+    /// Whether a compaction is scheduled, the journal has grown by `auto-aof-rewrite-percentage`, or the disk is full.
     pub(super) fn is_due(&self, situation: &Situation<'_>) -> bool {
-        let Situation { log, config, keys, leads, omits_keys, now } = *situation;
+        let Situation { journal, config, keys, leads, omits_keys, now } = *situation;
         // After FLUSHALL, for example. A snapshot then takes less space than the last one, and the disk may have it.
         let has_shrunk = keys < self.most_keys / 2;
-        let is_full = log.is_some_and(|log| log.wants_snapshot || has_shrunk && log.write_error.is_some());
+        let is_full =
+            journal.is_some_and(|journal| journal.wants_snapshot || has_shrunk && journal.write_error.is_some());
         // Even a short entry can delete a large value or begin a new segment.
-        let may_free_space =
-            leads && log.is_some_and(|log| log.write_error.is_some() && (log.log_bytes > 0 || omits_keys));
+        let may_free_space = leads
+            && journal.is_some_and(|journal| journal.write_error.is_some() && (journal.log_bytes > 0 || omits_keys));
         let duration_s = self.duration_s.unwrap_or(0);
         let pause_s = match (self.failures, is_full) {
             (_, false) if may_free_space => (2 * duration_s).clamp(FULL_INTERVAL_S, RETRY_S),
@@ -133,13 +134,13 @@ impl Compactions {
         // The clock can go back when this node becomes the leader, because it takes the previous leader's time.
         let passed_ms = self.last_start.map(|start| now.since(start));
         let pause_ended = passed_ms.is_none_or(|passed_ms| passed_ms < 0 || passed_ms >= pause_s * 1000);
-        let has_grown = log.is_some_and(|log| {
+        let has_grown = journal.is_some_and(|journal| {
             let percentage = config.auto_aof_rewrite_percentage;
-            let base = log.snapshot_bytes.max(1);
+            let base = journal.snapshot_bytes.max(1);
             percentage > 0
-                && log.log_bytes >= config.auto_aof_rewrite_min_bytes
-                && log.log_bytes / base >= percentage / 100
-                && log.log_bytes * 100 / base >= percentage
+                && journal.log_bytes >= config.auto_aof_rewrite_min_bytes
+                && journal.log_bytes / base >= percentage / 100
+                && journal.log_bytes * 100 / base >= percentage
         });
         self.scheduled || ((has_grown || is_full || may_free_space) && pause_ended)
     }
@@ -161,7 +162,7 @@ impl Compactions {
 }
 
 impl Storage<'_> {
-    /// Starts to compact the log. Does nothing if there is no log; Redis would write one.
+    /// Starts to compact the journal. Does nothing if there is no journal; Redis would write one.
     pub(super) fn compact(&mut self, omits_expired_keys: bool) -> io::Result<()> {
         let compactions = &mut self.own.compactions;
         compactions.count += 1;

@@ -8,7 +8,7 @@
 //! Creating and removing the file waits for the disk, which may hang. So the engine locks only the directory itself,
 //! and waits up to half a second for the thread that locks the file: a reply can then name the server that uses the
 //! directory, and a hanging disk does not stop all clients. A thread must call [`DirectoryGuard::lock_files`] before it
-//! writes data. The engine does that only for SAVE, and before it replaces a deleted log.
+//! writes data. The engine does that only for SAVE, and before it replaces a deleted journal.
 
 use super::Storage;
 use crate::base::platform::process::host_name;
@@ -94,8 +94,8 @@ impl Drop for LockFile {
 #[derive(Clone, Default)]
 pub(crate) struct DirectoryGuard {
     locks: Vec<Arc<DirectoryLock>>,
-    /// Held by the thread of this process that uses the log.
-    pub(in crate::execution::engine) log: Arc<Mutex<()>>,
+    /// Held by the thread of this process that uses the journal.
+    pub(in crate::execution::engine) journal: Arc<Mutex<()>>,
 }
 
 impl DirectoryGuard {
@@ -126,12 +126,12 @@ impl DirectoryGuard {
 #[derive(Default)]
 pub(crate) struct DirectoryLocks {
     locks: Vec<Arc<DirectoryLock>>,
-    log: Arc<Mutex<()>>,
+    journal: Arc<Mutex<()>>,
 }
 
 impl DirectoryLocks {
-    /// Locks the directories that a server with these settings writes to without a command: `dir` if there is a log or
-    /// a save point, and the directory of the log, which may be a link to a place outside of `dir`.
+    /// Locks the directories that a server with these settings writes to without a command: `dir` if there is a journal
+    /// or a save point, and the directory of the journal, which may be a link to a place outside of `dir`.
     ///
     /// # Errors
     /// [`io::ErrorKind::ResourceBusy`], with a text that names the directory and the owner of the lock.
@@ -141,13 +141,13 @@ impl DirectoryLocks {
             guard = self.lock(&config.dir)?;
         }
         if config.appendonly {
-            let log = config.log_dir();
+            let journal = config.journal_dir();
             // On a frozen file system, creating a directory waits even if it exists.
-            if !log.is_dir() {
-                // If this fails, opening the log reports the error.
-                let _ = std::fs::create_dir_all(&log);
+            if !journal.is_dir() {
+                // If this fails, opening the journal reports the error.
+                let _ = std::fs::create_dir_all(&journal);
             }
-            guard.locks.append(&mut self.lock(&log)?.locks);
+            guard.locks.append(&mut self.lock(&journal)?.locks);
         }
         Ok(guard)
     }
@@ -174,7 +174,7 @@ impl DirectoryLocks {
     }
 
     fn guard(&self, locks: Vec<Arc<DirectoryLock>>) -> DirectoryGuard {
-        DirectoryGuard { locks, log: Arc::clone(&self.log) }
+        DirectoryGuard { locks, journal: Arc::clone(&self.journal) }
     }
 }
 
@@ -295,7 +295,7 @@ mod tests {
         stage.engine.local.env = Arc::new(SlowDisk);
         stage.play("A: SAVE\nA~ -ERR .* is in use .*\nA: BGSAVE\nA~ .*started\nA: CONFIG SET appendonly yes");
         while stage.engine.local.persistence.running_snapshot().is_some()
-            || stage.engine.local.persistence.is_starting_log()
+            || stage.engine.local.persistence.is_starting_journal()
         {
             stage.advance(1);
         }

@@ -107,8 +107,8 @@ fn bgsave(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
-/// The reply after a failed save: only `ERR`, as in Redis, because the log contains the reason. If another server uses
-/// the directory, the reply says so.
+/// The reply after a failed save: only `ERR`, as in Redis, because the server's log has the reason. If another server
+/// uses the directory, the reply says so.
 fn refusal(error: io::Error) -> CommandError {
     match error.kind() {
         io::ErrorKind::ResourceBusy => CommandError::Owned(format!("ERR {error}")),
@@ -117,7 +117,8 @@ fn refusal(error: io::Error) -> CommandError {
 }
 
 impl Engine {
-    /// Begins the background save that the leader has ordered. `None` while the log of this node is being compacted.
+    /// Begins the background save that the leader has ordered. `None` while the journal of this node is being
+    /// compacted.
     pub(crate) fn begin_ordered_save(&mut self) -> Option<SaveOutcome> {
         let began = match self.local.persistence.running_snapshot() {
             Some(SnapshotKind::Image) => Err(IN_PROGRESS),

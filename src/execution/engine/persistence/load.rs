@@ -28,10 +28,10 @@ impl Engine {
     /// The file that cannot be loaded, and the reason. The server must not start without these data.
     pub(crate) fn finish_startup(&mut self, replay_us: i64) -> Result<(), String> {
         if self.local.config.is_clustered() {
-            // The leader decides about the data, and it has no other source than the log.
+            // The leader decides about the data, and it has no other source than the journal.
             return Ok(());
         }
-        if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
+        if self.journal.last().index > 0 || self.journal.status().is_some_and(|journal| journal.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
             let image = image_path(&self.local.config);
@@ -113,17 +113,18 @@ impl Engine {
         self.rewind_clock(start);
     }
 
-    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys. In
-    /// a cluster, or if the log lacks changes, copies State instead.
+    /// DEBUG LOADAOF: rebuilds State from the journal, as a restart does. Sends no notifications about changed keys. In
+    /// a cluster, or if the journal lacks changes, copies State instead.
     ///
     /// # Errors
-    /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
-    pub(crate) fn reload_log(&mut self) -> Result<(), String> {
-        // The log lacks the changes of the running transaction.
-        let is_incomplete = self.local.persistence.is_starting_log() || !self.replica.recorder.entry.effects.is_empty();
-        // A leader could lose its leadership while it reads the log, and would not notice that.
-        let reads_log = self.journal.status().is_some() && self.replica.term() == 0;
-        if !reads_log || is_incomplete || !self.journal.wait_until_durable() {
+    /// The reason why the journal cannot be read. The server then ends, as in Redis, because State is incomplete.
+    pub(crate) fn reload_journal(&mut self) -> Result<(), String> {
+        // The journal lacks the changes of the running transaction.
+        let is_incomplete =
+            self.local.persistence.is_starting_journal() || !self.replica.recorder.entry.effects.is_empty();
+        // A leader could lose its leadership while it reads the journal, and would not notice that.
+        let reads_journal = self.journal.status().is_some() && self.replica.term() == 0;
+        if !reads_journal || is_incomplete || !self.journal.wait_until_durable() {
             let mut copy = self.replica.copy_state()?;
             copy.attach_sessions(self.replica.state.detach_sessions());
             self.storage().replace_state(copy);
@@ -223,7 +224,7 @@ impl Engine {
         // tries again.
         let logged_offset_ms = self.replica.state.wall_offset_ms();
         self.replica.state.set_wall_offset(self.replica.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
-        let dir = self.local.config.log_dir();
+        let dir = self.local.config.journal_dir();
         let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
         let name = setting(&self.local.config, b"appendfilename");
         let loaded = self.begin_import().aof(&dir, &name, may_be_torn).map_err(|error| error.to_string())?;

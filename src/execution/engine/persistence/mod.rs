@@ -2,7 +2,7 @@
 //! snapshots, and locks directories.
 //!
 //! Its work needs State and the journal, so it runs on a [`Storage`], which borrows those and cannot reach a client or
-//! a script. Three files use the whole engine: `load.rs` replaces the data, `log_control.rs` the journal, and
+//! a script. Three files use the whole engine: `load.rs` replaces the data, `journal_control.rs` the journal, and
 //! `follower_saves.rs` blocks clients.
 
 mod backpressure;
@@ -10,8 +10,8 @@ pub(crate) mod compaction;
 mod directory;
 pub(crate) mod follower_saves;
 pub(crate) mod image;
+mod journal_control;
 mod load;
-mod log_control;
 mod omitted_keys;
 mod opening;
 mod snapshot;
@@ -19,7 +19,7 @@ mod stream;
 
 pub(crate) use directory::{DirectoryGuard, DirectoryLocks};
 pub(crate) use image::unfinished_image;
-pub(crate) use opening::{EarlierData, open_journal, open_member_log};
+pub(crate) use opening::{EarlierData, open_journal, open_member_journal};
 pub(super) use snapshot::WriteSnapshot;
 
 pub(super) use snapshot::SLICE_US;
@@ -38,7 +38,7 @@ use backpressure::Backpressure;
 use compaction::Compactions;
 use follower_saves::FollowerSaves;
 use image::Saves;
-use log_control::LogStart;
+use journal_control::JournalStart;
 use omitted_keys::LastOmission;
 use snapshot::RunningSnapshot;
 use std::cell::Cell;
@@ -53,12 +53,12 @@ pub(crate) struct Persistence {
     last_omission: LastOmission,
     /// The number of started background saves and compactions. Redis counts the processes that it forks for them.
     background_jobs: u64,
-    /// The log that CONFIG SET appendonly yes is starting.
-    log_start: Option<LogStart>,
-    /// Locked by the thread that opens a log.
-    log_opener: Arc<parking_lot::Mutex<()>>,
-    /// Someone has deleted files of the log, and the server still tries to write a new log with all data.
-    log_is_deleted: bool,
+    /// The journal that CONFIG SET appendonly yes is starting.
+    journal_start: Option<JournalStart>,
+    /// Locked by the thread that opens a journal.
+    journal_opener: Arc<parking_lot::Mutex<()>>,
+    /// Someone has deleted files of the journal, and the server still tries to write a new journal with all data.
+    journal_is_deleted: bool,
     /// When the engine last extended all leases, and by how many milliseconds.
     lease_extension: Option<(Millis, i64)>,
     directory_locks: DirectoryLocks,
@@ -94,9 +94,9 @@ impl Persistence {
             compactions: Compactions::default(),
             last_omission: LastOmission::default(),
             background_jobs: 0,
-            log_start: None,
-            log_opener: Arc::default(),
-            log_is_deleted: false,
+            journal_start: None,
+            journal_opener: Arc::default(),
+            journal_is_deleted: false,
             lease_extension: None,
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
@@ -148,13 +148,13 @@ impl Persistence {
     }
 
     /// Whether CONFIG SET appendonly yes has not finished.
-    pub(crate) fn is_starting_log(&self) -> bool {
-        self.log_start.is_some()
+    pub(crate) fn is_starting_journal(&self) -> bool {
+        self.journal_start.is_some()
     }
 
-    /// Whether the server should have a log with all data, and has none yet.
-    pub(in crate::execution::engine) fn is_log_incomplete(&self) -> bool {
-        self.is_starting_log() || self.log_is_deleted
+    /// Whether the server should have a journal with all data, and has none yet.
+    pub(in crate::execution::engine) fn is_journal_incomplete(&self) -> bool {
+        self.is_starting_journal() || self.journal_is_deleted
     }
 
     /// Whether expired keys and the locks of ended sessions must wait until the journal has written more.
@@ -165,20 +165,20 @@ impl Persistence {
     /// Refuses writes that add data while the server cannot store them as its settings promise.
     #[inline]
     pub(super) fn check_growth(&self, config: &Config) -> Result<(), CommandError> {
-        if self.log_is_deleted {
+        if self.journal_is_deleted {
             return Err(CommandError::Text("MISCONF The journal was deleted, and the new one is not complete yet"));
         }
         self.saves.check_writes(config)
     }
 
-    /// When a snapshot or the start of a log must continue.
+    /// When a snapshot or the start of a journal must continue.
     pub(super) fn next_timer(&self) -> Option<Millis> {
-        self.next_slice().into_iter().chain(self.log_start.as_ref().map(LogStart::next)).min()
+        self.next_slice().into_iter().chain(self.journal_start.as_ref().map(JournalStart::next)).min()
     }
 }
 
 impl Storage<'_> {
-    /// Appends an entry to the journal, and counts it for all that depends on the size of the log.
+    /// Appends an entry to the journal, and counts it for all that depends on the size of the journal.
     #[inline]
     pub(super) fn append(&mut self, entry: &Entry) -> Position {
         let (bytes, unlogged_bytes) =

@@ -1,4 +1,4 @@
-//! Finds the files of a server, and opens its journal: the log on disk, or with `appendonly no` [`Memory`], which
+//! Finds the files of a server, and opens its journal: the journal on disk, or with `appendonly no` [`Memory`], which
 //! keeps nothing.
 
 use super::directory::{DirectoryGuard, DirectoryLocks, FILE as LOCK_FILE};
@@ -31,31 +31,35 @@ pub(super) fn warn_of_early_replies(config: &Config) {
 }
 
 /// Opens the journal of the settings, and returns it with the server time that the clock must
-/// [continue](crate::base::time::Clock::resume). `guard` holds the locks on the directories of the settings; a log
+/// [continue](crate::base::time::Clock::resume). `guard` holds the locks on the directories of the settings; a journal
 /// keeps it until it is closed.
 ///
 /// # Errors
-/// The path of the log, and what is wrong with it.
+/// The path of the journal, and what is wrong with it.
 pub(crate) fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn Journal>, LoggedTime), String> {
     if !config.appendonly {
         return Ok((Box::new(Memory::new()), LoggedTime::default()));
     }
-    let log = open_log(config, guard, 0, false)?;
-    let time = log.logged_time();
-    Ok((Box::new(log), time))
+    let journal = open_wal(config, guard, 0, false)?;
+    let time = journal.logged_time();
+    Ok((Box::new(journal), time))
 }
 
-/// Opens the log of a node of a cluster. `guard` is as for [`open_journal`].
+/// Opens the journal of a node of a cluster. `guard` is as for [`open_journal`].
 ///
 /// # Errors
-/// The path of the log, and what is wrong with it.
-pub(crate) fn open_member_log(config: &Config, guard: &DirectoryGuard, membership: Membership) -> Result<Wal, String> {
+/// The path of the journal, and what is wrong with it.
+pub(crate) fn open_member_journal(
+    config: &Config,
+    guard: &DirectoryGuard,
+    membership: Membership,
+) -> Result<Wal, String> {
     let options = WalOptions { repair: config.repair, ..WalOptions::default() };
-    let (dir, access) = (config.log_dir(), guard.log.lock_arc());
+    let (dir, access) = (config.journal_dir(), guard.journal.lock_arc());
     let opened = Wal::open_member(&dir, &options, membership);
-    let mut log = opened.map_err(|error| format!("{}: {}", dir.display(), error.describe_for_node()))?;
-    log.keep((access, guard.clone()));
-    Ok(log)
+    let mut journal = opened.map_err(|error| format!("{}: {}", dir.display(), error.describe_for_node()))?;
+    journal.keep((access, guard.clone()));
+    Ok(journal)
 }
 
 /// The data of an earlier server that a server finds in its directories.
@@ -63,19 +67,19 @@ pub(crate) fn open_member_log(config: &Config, guard: &DirectoryGuard, membershi
 pub(crate) enum EarlierData {
     /// There are none.
     Absent,
-    /// The log of holdfast.
-    Log,
-    /// An append-only file of redis-server, `dump.rdb`, or unknown files in the directory of the log.
+    /// The journal of holdfast.
+    Journal,
+    /// An append-only file of redis-server, `dump.rdb`, or unknown files in the directory of the journal.
     Other,
 }
 
 impl EarlierData {
     /// Looks for the data of a server with these settings.
     pub(crate) fn find(config: &Config) -> Self {
-        let (log_dir, has_backup) = (config.log_dir(), has_backup_file(config));
-        if Wal::exists(&log_dir) && !(has_backup && is_log_empty(&log_dir)) {
-            Self::Log
-        } else if has_backup || has_log_files(config) {
+        let (journal_dir, has_backup) = (config.journal_dir(), has_backup_file(config));
+        if Wal::exists(&journal_dir) && !(has_backup && is_journal_empty(&journal_dir)) {
+            Self::Journal
+        } else if has_backup || has_journal_files(config) {
             Self::Other
         } else {
             Self::Absent
@@ -85,13 +89,13 @@ impl EarlierData {
     /// All files that count as data.
     ///
     /// # Errors
-    /// The directory of the log cannot be read.
+    /// The directory of the journal cannot be read.
     pub(crate) fn files(config: &Config) -> io::Result<Vec<PathBuf>> {
         let [aof, _] = aof_files(config);
         let mut files: Vec<_> =
             [aof, config.dir.join(&config.dbfilename)].into_iter().filter(|it| it.exists()).collect();
-        if config.log_dir().exists() {
-            let entries: Vec<_> = std::fs::read_dir(config.log_dir())?.collect::<io::Result<_>>()?;
+        if config.journal_dir().exists() {
+            let entries: Vec<_> = std::fs::read_dir(config.journal_dir())?.collect::<io::Result<_>>()?;
             files.extend(entries.iter().filter(|file| file.file_name() != LOCK_FILE).map(DirEntry::path));
         }
         Ok(files)
@@ -99,18 +103,18 @@ impl EarlierData {
 
     /// Whether the only data are an append-only file or `dump.rdb`.
     pub(crate) fn is_backup(config: &Config) -> bool {
-        has_backup_file(config) && !has_logged_data(config)
+        has_backup_file(config) && !has_data_in_journal(config)
     }
 
-    /// Refuses to start a server without a journal beside a log. It would grant the locks in that log again.
+    /// Refuses to start a server without a journal beside a journal. It would grant the locks in that journal again.
     ///
     /// # Errors
     /// The text is complete.
-    pub(crate) fn check_log_is_used(config: &Config) -> Result<(), String> {
-        let dir = config.log_dir();
-        // The log of a running server is not lost, and a server in memory may run in the same directory.
+    pub(crate) fn check_journal_is_used(config: &Config) -> Result<(), String> {
+        let dir = config.journal_dir();
+        // The journal of a running server is not lost, and a server in memory may run in the same directory.
         let is_in_use = || DirectoryLocks::default().lock(&dir).is_err();
-        if config.appendonly || !has_logged_data(config) || is_in_use() {
+        if config.appendonly || !has_data_in_journal(config) || is_in_use() {
             return Ok(());
         }
         Err(format!(
@@ -131,13 +135,13 @@ fn has_backup_file(config: &Config) -> bool {
     may_exist(&image_path(config)) || aof_files(config).iter().any(|file| may_exist(file))
 }
 
-fn has_logged_data(config: &Config) -> bool {
-    Wal::exists(&config.log_dir()) && !is_log_empty(&config.log_dir())
+fn has_data_in_journal(config: &Config) -> bool {
+    Wal::exists(&config.journal_dir()) && !is_journal_empty(&config.journal_dir())
 }
 
-/// A failed import leaves an empty log.
-fn is_log_empty(dir: &Path) -> bool {
-    WalReader::open(dir).and_then(|log| log.logged_time()).is_ok_and(|time| time.is_none())
+/// A failed import leaves an empty journal.
+fn is_journal_empty(dir: &Path) -> bool {
+    WalReader::open(dir).and_then(|journal| journal.logged_time()).is_ok_and(|time| time.is_none())
 }
 
 /// The value of a setting as CONFIG GET returns it.
@@ -149,26 +153,26 @@ pub(super) fn setting(config: &Config, name: &[u8]) -> String {
 /// The append-only file of Redis 6, and the manifest of Redis 7.
 pub(super) fn aof_files(config: &Config) -> [PathBuf; 2] {
     let name = setting(config, b"appendfilename");
-    [config.dir.join(&name), config.log_dir().join(name + ".manifest")]
+    [config.dir.join(&name), config.journal_dir().join(name + ".manifest")]
 }
 
-/// Whether the directory of the log has files of holdfast or redis-server.
-fn has_log_files(config: &Config) -> bool {
-    let is_log = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() != LOCK_FILE);
-    std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
+/// Whether the directory of the journal has files of holdfast or redis-server.
+fn has_journal_files(config: &Config) -> bool {
+    let is_journal = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() != LOCK_FILE);
+    std::fs::read_dir(config.journal_dir()).is_ok_and(|mut files| files.any(is_journal))
 }
 
-/// A file in the directory of the log that has the name of a base or an increment of redis-server.
+/// A file in the directory of the journal that has the name of a base or an increment of redis-server.
 pub(super) fn stray_aof_file(config: &Config) -> Option<PathBuf> {
     let is_part = |name: &str| [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|suffix| name.ends_with(suffix));
-    let files = std::fs::read_dir(config.log_dir()).ok()?.flatten();
+    let files = std::fs::read_dir(config.journal_dir()).ok()?.flatten();
     files.filter(|file| is_part(&file.file_name().to_string_lossy())).map(|file| file.path()).min()
 }
 
-/// Opens the log. `epoch` is 0 at the start of the server. It is greater if the server has been running without a log:
-/// then the data in the log are not those of the server. For `replaces_deleted` see [`WalOptions`]. Waits until no
-/// thread of this process uses the log.
-pub(super) fn open_log(
+/// Opens the journal. `epoch` is 0 at the start of the server. It is greater if the server has been running without a
+/// journal: then the data in the journal are not those of the server. For `replaces_deleted` see [`WalOptions`]. Waits
+/// until no thread of this process uses the journal.
+pub(super) fn open_wal(
     config: &Config,
     guard: &DirectoryGuard,
     epoch: u32,
@@ -177,19 +181,19 @@ pub(super) fn open_log(
     warn_of_early_replies(config);
     let (fsync, repair, other_data) = (fsync_policy(config.appendfsync), config.repair, epoch > 0);
     let options = WalOptions { fsync, repair, other_data, replaces_deleted, ..Default::default() };
-    let (dir, access) = (config.log_dir(), guard.log.lock_arc());
+    let (dir, access) = (config.journal_dir(), guard.journal.lock_arc());
     guard.lock_files().map_err(|error| error.to_string())?;
     let opened = match Wal::open(&dir, &options, epoch) {
-        // The server needs no data of the old log, because its first snapshot replaces them.
+        // The server needs no data of the old journal, because its first snapshot replaces them.
         Err(WalError::Corrupt { .. } | WalError::Missing { .. }) if other_data => {
             tracing::warn!("The old journal in {} is damaged. The server replaces it", dir.display());
             Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, epoch)
         }
         opened => opened,
     };
-    let mut log = opened.map_err(|error| format!("{}: {error}", dir.display()))?;
-    log.keep((access, guard.clone()));
-    Ok(log)
+    let mut journal = opened.map_err(|error| format!("{}: {error}", dir.display()))?;
+    journal.keep((access, guard.clone()));
+    Ok(journal)
 }
 
 #[cfg(test)]
@@ -212,11 +216,11 @@ mod tests {
             file.set_modified(now + Duration::from_secs(3600)).expect("a file");
             assert_eq!(found(), (EarlierData::Other, true));
 
-            let mut log = Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory");
+            let mut journal = Wal::open(&config.journal_dir(), &WalOptions::default(), 0).expect("a directory");
             assert_eq!(found(), (EarlierData::Other, true));
-            log.append(&crate::storage::journal::Entry { at: Millis(1), effects: Default::default() });
-            log.close().expect("a sound disk");
-            assert_eq!(found(), (EarlierData::Log, false));
+            journal.append(&crate::storage::journal::Entry { at: Millis(1), effects: Default::default() });
+            journal.close().expect("a sound disk");
+            assert_eq!(found(), (EarlierData::Journal, false));
         }
     }
 }

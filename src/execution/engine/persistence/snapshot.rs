@@ -1,4 +1,4 @@
-//! Snapshots of State that are written while commands run: `dump.rdb`, and the beginning of a compacted log.
+//! Snapshots of State that are written while commands run: `dump.rdb`, and the beginning of a compacted journal.
 //!
 //! The timer scans the keys in slices of half a millisecond, and sends copies of them to a thread, which encodes and
 //! writes them. Commands that change a key before the scan has reached it make the copy

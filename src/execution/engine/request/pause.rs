@@ -60,16 +60,16 @@ impl Pause {
     }
 
     /// Delays the commands that may write while a new log replaces a deleted one.
-    pub(in crate::execution::engine) fn start_for_new_log(&mut self, now: Millis) {
+    pub(in crate::execution::engine) fn start_for_new_journal(&mut self, now: Millis) {
         self.replacing_log_since = Some(now);
     }
 
-    pub(in crate::execution::engine) fn new_log_since(&self) -> Option<Millis> {
+    pub(in crate::execution::engine) fn new_journal_since(&self) -> Option<Millis> {
         self.replacing_log_since
     }
 
     /// Ends that pause, and returns the clients whose commands must be tried again; `None` if there was no such pause.
-    pub(in crate::execution::engine) fn end_for_new_log(&mut self) -> Option<Vec<Arc<Session>>> {
+    pub(in crate::execution::engine) fn end_for_new_journal(&mut self) -> Option<Vec<Arc<Session>>> {
         self.replacing_log_since.take().map(|_| self.take_clients())
     }
 

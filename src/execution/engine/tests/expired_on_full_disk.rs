@@ -55,7 +55,7 @@ fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
         assert!(stage.engine.replica.state.key_count() > 200);
         stage.clock.step_wall_us(-3_600_000_000);
         assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
-        stage.engine.reload_log().expect("a sound log");
+        stage.engine.reload_journal().expect("a sound log");
         assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
         assert_eq!(request(&mut stage, "SET new A NX PX 1000"), "+OK");
     }
@@ -67,7 +67,7 @@ fn compaction_keeps_a_session_lock_whose_extension_is_late() {
     stage.clock.advance_us(3_600_000_000);
     stage.engine.replica.read_clock();
     compact(&mut stage);
-    stage.engine.reload_log().expect("a sound log");
+    stage.engine.reload_journal().expect("a sound log");
     assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
 }
 
@@ -77,7 +77,7 @@ fn locks_of_a_closed_connection_leave_space_for_renewals_and_for_a_compaction() 
     stage.play("A.close\nadvance 100000");
     assert_eq!(request(&mut stage, "PEXPIRE held 100000000"), ":1");
     compact(&mut stage);
-    stage.engine.reload_log().expect("a sound log");
+    stage.engine.reload_journal().expect("a sound log");
     assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
 }
 
@@ -123,7 +123,7 @@ fn compaction_keeps_a_lock_that_the_watchdog_extends() {
     let mut stage = fill_disk("CONFIG SET lock-watchdog 'held 5s'\nB: SET held A NX PX 500", "SET", "PX 1000");
     stage.advance(2000);
     compact(&mut stage);
-    stage.engine.reload_log().expect("a sound log");
+    stage.engine.reload_journal().expect("a sound log");
     stage.advance(3000);
     assert_eq!(request(&mut stage, "PTTL held"), ":500");
 }

@@ -48,7 +48,7 @@ impl Engine {
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.run_lock_timers();
-        self.continue_log_start();
+        self.continue_journal_start();
         self.snapshot_slice(SLICE_US);
         if self.local.persistence.compactions().is_check_due() && !self.local.debug.tick_paused {
             self.compact_if_due();
@@ -146,7 +146,7 @@ impl Engine {
         if self.recover_if_lost() {
             if !self.halted {
                 // The journal of a follower fails if this finds a deleted file.
-                self.replace_deleted_log();
+                self.replace_deleted_journal();
                 self.storage().save_if_scheduled();
                 self.compact_if_due();
             }
@@ -167,7 +167,7 @@ impl Engine {
             self.free_unused_memory();
             self.tend_quota();
             self.storage().save_if_due();
-            self.replace_deleted_log();
+            self.replace_deleted_journal();
             self.compact_if_due();
             self.serve_disk_waits();
             self.evict_clients(None);

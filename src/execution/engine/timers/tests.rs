@@ -154,7 +154,7 @@ fn without_a_log_leases_follow_the_wall_clock_after_a_reboot() {
     // A new log continues the time of this server, not that of an older log in the directory. Keys from `dump.rdb`
     // still follow the wall clock.
     host.stage.play("A: CONFIG SET appendonly yes");
-    host.stage.finish_log_start();
+    host.stage.finish_journal_start();
     host.stage.play("A= +OK");
     host.request("SET fresh owner PX 30000");
     host.restart(true, |host| host.machine.advance_us(5_000_000));

@@ -135,7 +135,7 @@ impl ServerContext<'_> {
             ("config-rewrite-force-all", []) => config::rewrite_file(self, true)?,
             ("reload", options) => self.engine.reload_image(options)?,
             ("loadaof", []) => {
-                self.engine.reload_log().map_err(|error| CommandError::Owned(format!("ERR {error}")))?;
+                self.engine.reload_journal().map_err(|error| CommandError::Owned(format!("ERR {error}")))?;
                 self.engine.invalidate_client_caches();
             }
             _ => return Ok(false),

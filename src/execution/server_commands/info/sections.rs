@@ -197,7 +197,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     let compaction = progress.filter(|(purpose, ..)| *purpose == SnapshotKind::Journal);
     let write_error = log.as_ref().is_some_and(|log| log.write_error.is_some());
     page.line("aof_enabled", u8::from(engine.config().appendonly));
-    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.persistence().is_starting_log()));
+    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.persistence().is_starting_journal()));
     page.line("aof_rewrite_scheduled", u8::from(compactions.scheduled));
     page.line("aof_last_rewrite_time_sec", compactions.duration_s.unwrap_or(-1));
     page.line("aof_current_rewrite_time_sec", compaction.map_or(-1, |(_, began, ..)| now.since(began) / 1000));

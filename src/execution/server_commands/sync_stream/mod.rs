@@ -154,7 +154,7 @@ impl SyncStreams {
     fn start_image(&mut self, engine: &mut Engine) {
         let Some(&(_, content)) = self.waiting.first() else { return };
         // Only one snapshot runs at a time. The first one of a log is more urgent.
-        if engine.persistence().is_starting_log() || engine.persistence().running_snapshot().is_some() {
+        if engine.persistence().is_starting_journal() || engine.persistence().running_snapshot().is_some() {
             return;
         }
         let (sender, image) = channel();

@@ -313,12 +313,12 @@ fn imported_append_only_file_is_written_to_the_journal() {
 }
 
 #[test]
-fn log_can_be_exported_while_the_server_writes_it() {
+fn journal_can_be_exported_while_the_server_writes_it() {
     let dir = Scratch::new();
-    let log = Wal::open(&dir.path().join("log"), &WalOptions::default(), 0).expect("a new log");
-    let mut stage = Stage::with_journal(Config::default(), Box::new(log));
+    let journal = Wal::open(&dir.path().join("journal"), &WalOptions::default(), 0).expect("a new journal");
+    let mut stage = Stage::with_journal(Config::default(), Box::new(journal));
     stage.play("A: SET k v PX 100000\nA: SELECT 3\nA: SADD s 1 2");
-    let flush = stage.engine.journal_flush().expect("a log");
+    let flush = stage.engine.journal_flush().expect("a journal");
     let last = stage.engine.journal.last();
     flush();
     while stage.engine.committed() < last {
@@ -331,7 +331,7 @@ fn log_can_be_exported_while_the_server_writes_it() {
     while stage.engine.committed() == last {
         std::thread::yield_now();
     }
-    let reader = WalReader::open(&dir.path().join("log")).expect("it is there");
+    let reader = WalReader::open(&dir.path().join("journal")).expect("it is there");
     let mut copy = Stage::with_journal(Config::default(), Box::new(reader));
     assert_eq!(copy.engine.replica.state, stage.engine.replica.state);
     assert_eq!(copy.engine.export_aof(&dir.path().join("aof")).ok(), Some(2));
@@ -351,7 +351,7 @@ fn debug_reload_is_written_to_the_journal() {
     stage.assert_replays();
 }
 
-/// Starts a server without a log, which loads the image in `dir`.
+/// Starts a server without a journal, which loads the image in `dir`.
 fn start_from_image(dir: &Scratch, machine: &Machine) -> Stage {
     let options = ["--dir", dir.text(), "--appendonly", "no"].map(Into::into);
     let Ok(Invocation::Serve(config)) = Invocation::parse(&options, &mut io::empty()) else { panic!("{options:?}") };

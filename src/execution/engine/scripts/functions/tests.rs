@@ -66,7 +66,7 @@ fn library_that_cannot_be_loaded_again_does_not_prevent_a_start() {
         super::LibraryChange::Load { name: b"bad", code: b"#!lua name=bad\nfail()" },
         super::LibraryChange::Load { name: b"good", code: good },
     ]);
-    stage.engine.reload_log().expect("the server starts");
+    stage.engine.reload_journal().expect("the server starts");
     stage.play("A: FCALL f 0\nA= :7\nA: FUNCTION DELETE bad\nA= +OK");
 }
 

@@ -1,4 +1,4 @@
-//! Checks the start of a log at runtime. To simulate a crash at any time, the tests load a copy of the directory.
+//! Checks the start of a journal at runtime. To simulate a crash at any time, the tests load a copy of the directory.
 
 use crate::base::time::Clock;
 use crate::config::Config;
@@ -36,20 +36,20 @@ fn config(dir: &Scratch, appendonly: &str) -> Config {
 
 /// The data that a restart would load if the server crashed now.
 fn recovered(dir: &Scratch) -> State {
-    let copy = copy_of_log(dir);
+    let copy = copy_of_journal(dir);
     let config = config(&copy, "yes");
-    let (journal, _) = open_journal(&config, &DirectoryGuard::default()).expect("a sound log");
+    let (journal, _) = open_journal(&config, &DirectoryGuard::default()).expect("a sound journal");
     Stage::with_journal(config, journal).engine.replica.state
 }
 
-fn copy_of_log(dir: &Scratch) -> Scratch {
+fn copy_of_journal(dir: &Scratch) -> Scratch {
     let copy = Scratch::new();
-    let log = copy.path().join("appendonlydir");
-    std::fs::create_dir(&log).expect("a directory");
-    for entry in std::fs::read_dir(dir.path().join("appendonlydir")).expect("a log") {
+    let journal = copy.path().join("appendonlydir");
+    std::fs::create_dir(&journal).expect("a directory");
+    for entry in std::fs::read_dir(dir.path().join("appendonlydir")).expect("a journal") {
         let path = entry.expect("a file").path();
-        // The log may remove a file while this copies the directory. After a crash it would be missing, too.
-        let _ = std::fs::copy(&path, log.join(path.file_name().expect("a name")));
+        // The journal may remove a file while this copies the directory. After a crash it would be missing, too.
+        let _ = std::fs::copy(&path, journal.join(path.file_name().expect("a name")));
     }
     copy
 }
@@ -63,22 +63,22 @@ impl Stage {
         }
     }
 
-    /// Waits until the log has written all entries.
-    fn write_log(&mut self) {
+    /// Waits until the journal has written all entries.
+    fn write_journal(&mut self) {
         self.engine.journal.sync_soon();
-        while self.engine.journal.status().is_some_and(|log| log.unsynced) {
+        while self.engine.journal.status().is_some_and(|journal| journal.unsynced) {
             std::thread::yield_now();
         }
     }
 
-    /// Runs timers until the log contains all data and is in use.
-    pub(crate) fn finish_log_start(&mut self) {
-        self.run_until(|stage| stage.engine.local.persistence.log_start.is_none());
+    /// Runs timers until the journal contains all data and is in use.
+    pub(crate) fn finish_journal_start(&mut self) {
+        self.run_until(|stage| stage.engine.local.persistence.journal_start.is_none());
     }
 }
 
 #[test]
-fn config_set_replies_when_the_log_contains_all_data() {
+fn config_set_replies_when_the_journal_contains_all_data() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play(
@@ -102,14 +102,14 @@ fn config_set_replies_when_the_log_contains_all_data() {
         D= -ERR Background append only file rewriting already in progress
         "#,
     );
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.engine.serve_disk_waits();
     stage.play("A= +OK\nB= [:1, :0]\nC= +OK");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
     let written = stage.engine.journal.last();
     stage.play("B: SET meanwhile 2\nA: GET meanwhile\nA! nothing\nB! nothing\nC: GET before\nC= \"1\"");
     assert_eq!(stage.engine.committed(), written);
-    stage.write_log();
+    stage.write_journal();
     stage.play("A= \"2\"\nB= +OK");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
@@ -130,7 +130,7 @@ fn entries_are_committed_before_they_are_written_during_the_start() {
 }
 
 #[test]
-fn crash_during_the_start_keeps_the_old_log() {
+fn crash_during_the_start_keeps_the_old_journal() {
     let (dir, jobs) = (Scratch::new(), Arc::new(Jobs::default()));
     let journal = Box::new(Memory::new());
     let mut stage = Stage::with_environment(config(&dir, "no"), journal, Clock::manual(BEGINNING), jobs.clone());
@@ -140,11 +140,11 @@ fn crash_during_the_start_keeps_the_old_log() {
         jobs.start_next();
         stage.run_until(|stage| stage.engine.journal.records());
         stage.play(&format!("B: SET key{round} 1\nB= +OK\nB: DEL round\nB= :1"));
-        stage.write_log();
+        stage.write_journal();
         assert_eq!(recovered(&dir), older, "round {round}");
         if round % 2 == 0 {
             jobs.start_next();
-            stage.finish_log_start();
+            stage.finish_journal_start();
             stage.play("A= +OK");
             older = recovered(&dir);
             assert_eq!(older, stage.engine.replica.state, "round {round}");
@@ -164,7 +164,7 @@ fn clients_are_served_while_the_first_snapshot_is_written() {
     let mut stage = Stage::with_environment(config(&dir, "no"), journal, Clock::manual(BEGINNING), jobs.clone());
     stage.play(&format!("A: DEBUG POPULATE {KEYS}\nA= +OK\nA: CONFIG SET appendonly yes"));
     stage.advance(5);
-    assert!(!stage.engine.journal.records(), "the engine does not open the log itself");
+    assert!(!stage.engine.journal.records(), "the engine does not open the journal itself");
     jobs.start_next();
     stage.run_until(|stage| stage.engine.journal.records());
     // No thread receives the keys, so the engine pauses the scan.
@@ -173,18 +173,18 @@ fn clients_are_served_while_the_first_snapshot_is_written() {
     assert!(scanned < KEYS / 10, "{scanned} keys are scanned ahead");
     stage.play("B: SET key:7 changed\nB= +OK");
     jobs.start_next();
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK\nB: DBSIZE\nB= :50000");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
 #[test]
-fn appendonly_stays_off_if_the_log_cannot_be_opened() {
+fn appendonly_stays_off_if_the_journal_cannot_be_opened() {
     let dir = Scratch::new();
     std::fs::write(dir.path().join("appendonlydir"), "a file").expect("written");
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: CONFIG SET appendonly yes timeout 7\nB: WAITAOF 1 0 0\nC: BLPOP l 0");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play(
         r#"
         A= -ERR Unable to turn on AOF, so appendonly is no again. Check server logs.
@@ -198,12 +198,12 @@ fn appendonly_stays_off_if_the_log_cannot_be_opened() {
     );
     std::fs::remove_file(dir.path().join("appendonlydir")).expect("a file");
     stage.play("A: CONFIG SET appendonly yes");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK");
 }
 
 #[test]
-fn log_can_be_started_and_stopped_repeatedly() {
+fn journal_can_be_started_and_stopped_repeatedly() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--enable-debug-command", "yes", "--dir", dir.text()]);
     stage.play("A: DEBUG POPULATE 3000\nA= +OK\nW: BLPOP queue 0");
@@ -218,21 +218,21 @@ fn log_can_be_started_and_stopped_repeatedly() {
         assert_eq!(stage.engine.committed(), stage.engine.journal.last());
     }
     stage.play("A: CONFIG SET appendonly yes");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK\nA: RPUSH queue x\nA! nothing\nW! nothing");
-    stage.write_log();
+    stage.write_journal();
     stage.play("A= :1\nW= [\"queue\", \"x\"]");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
 #[test]
-fn no_command_runs_after_a_log_could_not_be_reloaded() {
+fn no_command_runs_after_a_journal_could_not_be_reloaded() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text(), "--enable-debug-command", "yes"]);
     stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes\nA! nothing");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK\nA: DEBUG LOADAOF\nA= +OK\nA: GET lock\nA= \"a\"");
-    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a journal");
     stage.play("A: DEBUG LOADAOF\nA! nothing\nB: SET lock b NX\nB! nothing");
 }
 
@@ -248,16 +248,16 @@ impl Stage {
 }
 
 #[test]
-fn writes_are_refused_while_a_deleted_log_cannot_be_replaced() {
+fn writes_are_refused_while_a_deleted_journal_cannot_be_replaced() {
     let dir = Scratch::new();
-    let log = dir.path().join("appendonlydir");
+    let journal = dir.path().join("appendonlydir");
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: SET lock a PX 100000\nA= +OK\nA: CONFIG SET appendonly yes");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK");
-    std::fs::remove_dir_all(&log).and_then(|()| std::fs::write(&log, "a file")).expect("a log");
+    std::fs::remove_dir_all(&journal).and_then(|()| std::fs::write(&journal, "a file")).expect("a journal");
     stage.tick_until(|stage| {
-        stage.engine.local.persistence.log_is_deleted && stage.engine.local.persistence.log_start.is_none()
+        stage.engine.local.persistence.journal_is_deleted && stage.engine.local.persistence.journal_start.is_none()
     });
     stage.play(
         r#"
@@ -270,45 +270,45 @@ fn writes_are_refused_while_a_deleted_log_cannot_be_replaced() {
         "#,
     );
     stage.play("A: SHUTDOWN\nA= -ERR Errors trying to SHUTDOWN. Check logs.");
-    std::fs::remove_file(&log).expect("a file");
-    stage.tick_until(|stage| !stage.engine.local.persistence.log_is_deleted);
+    std::fs::remove_file(&journal).expect("a file");
+    stage.tick_until(|stage| !stage.engine.local.persistence.journal_is_deleted);
     stage.play("A: SET other a NX");
-    stage.write_log();
+    stage.write_journal();
     stage.play("A= +OK");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
 #[test]
-fn log_whose_directory_was_replaced_is_written_anew() {
+fn journal_whose_directory_was_replaced_is_written_anew() {
     let dir = Scratch::new();
-    let (log, before) = (dir.path().join("appendonlydir"), dir.path().join("before"));
+    let (journal, before) = (dir.path().join("appendonlydir"), dir.path().join("before"));
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK");
-    std::fs::rename(&log, &before).and_then(|()| std::fs::create_dir(&log)).expect("a log");
+    std::fs::rename(&journal, &before).and_then(|()| std::fs::create_dir(&journal)).expect("a journal");
     for entry in std::fs::read_dir(&before).expect("a directory") {
         let path = entry.expect("a file").path();
-        std::fs::copy(&path, log.join(path.file_name().expect("a name"))).expect("copied");
+        std::fs::copy(&path, journal.join(path.file_name().expect("a name"))).expect("copied");
     }
     stage.play("A: SET lock b PX 1000");
-    stage.write_log();
+    stage.write_journal();
     stage.play("A= +OK");
-    stage.tick_until(|stage| stage.engine.local.persistence.log_is_deleted);
+    stage.tick_until(|stage| stage.engine.local.persistence.journal_is_deleted);
     stage.play("A: SET other a NX\nA~ -MISCONF .*\nA: PEXPIRE lock 9000\nA! nothing");
     stage.advance(2000);
-    stage.tick_until(|stage| !stage.engine.local.persistence.log_is_deleted);
-    stage.write_log();
+    stage.tick_until(|stage| !stage.engine.local.persistence.journal_is_deleted);
+    stage.write_journal();
     stage.play("A= :1");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
 #[test]
-fn log_reloaded_in_a_transaction_has_its_changes() {
+fn journal_reloaded_in_a_transaction_has_its_changes() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text(), "--enable-debug-command", "yes"]);
     stage.play("A: CONFIG SET appendonly yes\nA! nothing");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play(
         r#"
         A= +OK
@@ -323,7 +323,7 @@ fn log_reloaded_in_a_transaction_has_its_changes() {
         A: EXEC
         "#,
     );
-    stage.write_log();
+    stage.write_journal();
     stage.play("A= [+OK, +OK, -WRONGTYPE Operation against a key holding the wrong kind of value]");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
     stage.play("A: MULTI\nA= +OK\nA: SET k w\nA= +QUEUED\nA: CONFIG SET appendonly no\nA= +QUEUED\nA: SET l w");
@@ -331,57 +331,58 @@ fn log_reloaded_in_a_transaction_has_its_changes() {
 }
 
 #[test]
-fn shutdown_waits_until_a_deleted_log_is_replaced() {
+fn shutdown_waits_until_a_deleted_journal_is_replaced() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
-    stage.finish_log_start();
-    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
+    stage.finish_journal_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a journal");
     stage.engine.schedule_shutdown(true);
     assert_eq!(stage.engine.run_scheduled_shutdown(), crate::execution::engine::ShutdownResult::Retry);
-    stage.finish_log_start();
+    stage.finish_journal_start();
     assert_eq!(stage.engine.run_scheduled_shutdown(), crate::execution::engine::ShutdownResult::Done);
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
 #[test]
-fn sync_waits_for_the_first_snapshot_of_a_log() {
+fn sync_waits_for_the_first_snapshot_of_a_journal() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
-    let access = stage.engine.local.persistence.directory_locks.lock(dir.path()).expect("it is free").log.lock_arc();
+    let access =
+        stage.engine.local.persistence.directory_locks.lock(dir.path()).expect("it is free").journal.lock_arc();
     stage.play("A: CONFIG SET appendonly yes\nF: SYNC");
     stage.advance(1);
     assert_eq!(stage.engine.local.persistence.running_snapshot(), None);
     assert!(stage.take_bytes("F").is_empty());
     drop(access);
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK");
 }
 
 #[test]
-fn waiters_and_watchers_end_no_lease_while_a_log_is_replaced() {
+fn waiters_and_watchers_end_no_lease_while_a_journal_is_replaced() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: LOCK lock a PX 1000\nA~ :\nB: LOCK lock b PX 9000 BLOCK 1500\nC: LOCK lock c PX 9000 BLOCK 0");
     stage.play("A: CONFIG SET appendonly yes");
-    stage.finish_log_start();
-    std::fs::remove_file(dir.path().join("appendonlydir/holdfast.manifest")).expect("a log");
-    stage.engine.check_log_files();
+    stage.finish_journal_start();
+    std::fs::remove_file(dir.path().join("appendonlydir/holdfast.manifest")).expect("a journal");
+    stage.engine.check_journal_files();
     stage.clock.advance_us(2_000_000);
     stage.play("D: WATCH lock");
-    stage.tick_until(|stage| !stage.engine.local.persistence.log_is_deleted);
-    stage.write_log();
+    stage.tick_until(|stage| !stage.engine.local.persistence.journal_is_deleted);
+    stage.write_journal();
     stage.play("E: HEXISTS lock a\nE= :1");
 }
 
 #[test]
-fn leases_are_extended_if_the_log_is_turned_off_while_it_is_replaced() {
+fn leases_are_extended_if_the_journal_is_turned_off_while_it_is_replaced() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: SET lock a PX 1000\nA= +OK\nA: CONFIG SET appendonly yes");
-    stage.finish_log_start();
-    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
-    stage.engine.check_log_files();
+    stage.finish_journal_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a journal");
+    stage.engine.check_journal_files();
     stage.clock.advance_us(2_000_000);
     stage.play("B: CONFIG SET appendonly no\nB= +OK\nB: PTTL lock\nB= :1000");
 }
@@ -391,32 +392,32 @@ fn scheduled_compaction_starts_before_the_next_bgsave() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: CONFIG SET appendonly yes");
-    stage.finish_log_start();
+    stage.finish_journal_start();
     stage.play("A= +OK\nA: BGSAVE\nA~ .*started\nA: BGREWRITEAOF\nA~ .*scheduled");
     stage.run_until(|stage| stage.engine.local.persistence.running_snapshot() != Some(super::SnapshotKind::Image));
     assert!(!stage.engine.local.persistence.compactions().scheduled);
 }
 
 #[test]
-fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
+fn start_is_refused_after_a_crash_while_a_deleted_journal_was_replaced() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
     stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
-    stage.finish_log_start();
-    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
-    stage.engine.check_log_files();
-    // The log is open, but the scan for its snapshot has not begun.
+    stage.finish_journal_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a journal");
+    stage.engine.check_journal_files();
+    // The journal is open, but the scan for its snapshot has not begun.
     while !stage.engine.writes_first_snapshot() {
-        assert!(stage.engine.local.persistence.is_starting_log(), "the log cannot be opened");
-        stage.engine.continue_log_start();
+        assert!(stage.engine.local.persistence.is_starting_journal(), "the journal cannot be opened");
+        stage.engine.continue_journal_start();
     }
-    let copy = copy_of_log(&dir);
+    let copy = copy_of_journal(&dir);
     let normal = config(&copy, "yes");
     let open = |config: &Config| open_journal(config, &DirectoryGuard::default()).map(drop);
     assert!(open(&normal).is_err_and(|error| error.contains("later changes may be missing")));
     let repairing = config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
     assert_eq!((open(&repairing), open(&normal)), (Ok(()), Ok(())));
-    stage.finish_log_start();
+    stage.finish_journal_start();
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
@@ -431,30 +432,30 @@ fn cancelled_starts_leave_one_thread() {
 }
 
 #[test]
-fn loss_right_after_the_first_snapshot_ends_the_start_of_the_log() {
+fn loss_right_after_the_first_snapshot_ends_the_start_of_the_journal() {
     let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-    let start = super::LogStart { phase: super::Phase::Snapshot, clients: Vec::new(), next_poll: BEGINNING };
-    stage.engine.local.persistence.log_start = Some(start);
+    let start = super::JournalStart { phase: super::Phase::Snapshot, clients: Vec::new(), next_poll: BEGINNING };
+    stage.engine.local.persistence.journal_start = Some(start);
     journal.lose();
     assert!(stage.engine.recover_if_lost());
-    assert!(stage.engine.local.persistence.log_start.is_none(), "the server would refuse to shut down");
+    assert!(stage.engine.local.persistence.journal_start.is_none(), "the server would refuse to shut down");
 }
 
 #[test]
-fn damaged_old_log_is_replaced() {
+fn damaged_old_journal_is_replaced() {
     for suffix in [".log", ".snapshot", ".manifest"] {
         for is_removed in [false, true] {
             let dir = Scratch::new();
             let mut stage = Stage::with_options(&["--dir", dir.text()]);
             stage.play("A: SET first a\nA= +OK\nA: CONFIG SET appendonly yes");
-            stage.finish_log_start();
+            stage.finish_journal_start();
             stage.play("A= +OK\nB: SET second b\nC: CONFIG SET appendonly no");
-            let files = std::fs::read_dir(dir.path().join("appendonlydir")).expect("a log").flatten();
+            let files = std::fs::read_dir(dir.path().join("appendonlydir")).expect("a journal").flatten();
             for path in files.map(|file| file.path()).filter(|path| path.to_string_lossy().ends_with(suffix)) {
                 if is_removed { std::fs::remove_file(path) } else { std::fs::write(path, [7; 100]) }.expect("a file");
             }
             stage.play("A: SET third c\nA= +OK\nA: CONFIG SET appendonly yes");
-            stage.finish_log_start();
+            stage.finish_journal_start();
             stage.play("A= +OK");
             assert_eq!(recovered(&dir), stage.engine.replica.state, "{suffix}, removed: {is_removed}");
         }

@@ -1,19 +1,19 @@
-//! Starts, compacts, replaces and closes the journal while the server runs: CONFIG SET appendonly, and a new log after
-//! someone has deleted files of the old one.
+//! Starts, compacts, replaces and closes the journal while the server runs: CONFIG SET appendonly, and a new journal
+//! after someone has deleted files of the old one.
 //!
-//! A thread opens the log. Then the log receives all entries, and a thread writes a first snapshot of the data while
-//! commands run. A restart ignores the log until this snapshot is complete, so until then replies do not wait for the
-//! disk, and the client of CONFIG SET gets no reply. With its reply, the log contains the effects of all earlier
-//! replies, and each later reply waits for the disk.
+//! A thread opens the journal. Then the journal receives all entries, and a thread writes a first snapshot of the data
+//! while commands run. A restart ignores the journal until this snapshot is complete, so until then replies do not wait
+//! for the disk, and the client of CONFIG SET gets no reply. With its reply, the journal contains the effects of all
+//! earlier replies, and each later reply waits for the disk.
 //!
-//! If the log of a single server is deleted or moved, the old files lack all later changes, so the server writes a new
-//! log in the same way. Until that is complete, it refuses new locks and delays other writes, and it then extends the
-//! leases by that delay. A crash in this time needs `--repair`, and so does the moved log. A node of a cluster stops
-//! instead, because the other nodes rely on its log and its vote.
+//! If the journal of a single server is deleted or moved, the old files lack all later changes, so the server writes a
+//! new journal in the same way. Until that is complete, it refuses new locks and delays other writes, and it then
+//! extends the leases by that delay. A crash in this time needs `--repair`, and so does the moved journal. A node of a
+//! cluster stops instead, because the other nodes rely on its journal and its vote.
 
 use super::compaction::Situation;
 use super::directory::{DirectoryGuard, DirectoryLocks};
-use super::opening::{fsync_policy, open_log, warn_of_early_replies};
+use super::opening::{fsync_policy, open_wal, warn_of_early_replies};
 use super::{Persistence, SnapshotKind};
 use crate::base::time::Millis;
 use crate::config::Config;
@@ -25,11 +25,11 @@ use crate::storage::journal::{Callback, Journal, Memory, Wal, WriteClass};
 use std::io;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-/// How often the timer checks the thread that opens the log.
+/// How often the timer checks the thread that opens the journal.
 const POLL_INTERVAL_MS: i64 = 1;
 
-/// A log that is being started.
-pub(super) struct LogStart {
+/// A journal that is being started.
+pub(super) struct JournalStart {
     phase: Phase,
     /// The clients that wait for the reply of CONFIG SET.
     clients: Vec<WaitId>,
@@ -39,25 +39,25 @@ pub(super) struct LogStart {
 enum Phase {
     /// The thread of a cancelled start has not ended yet.
     Waiting,
-    /// A thread opens the log.
+    /// A thread opens the journal.
     Opening(Receiver<Result<Wal, String>>),
-    /// The log is open, and waits until another snapshot has ended.
+    /// The journal is open, and waits until another snapshot has ended.
     Open(Box<Wal>),
-    /// The log receives the entries, and a thread writes its first snapshot.
+    /// The journal receives the entries, and a thread writes its first snapshot.
     Snapshot,
 }
 
-impl LogStart {
-    /// When [`Engine::continue_log_start`] has work.
+impl JournalStart {
+    /// When [`Engine::continue_journal_start`] has work.
     pub(super) fn next(&self) -> Millis {
         self.next_poll
     }
 }
 
 impl ServerContext<'_> {
-    /// Blocks the client of CONFIG SET until the log has all data, or cannot be started. In a transaction it gets its
-    /// reply at once, as in Redis.
-    pub(crate) fn await_log_start(&mut self, out: &mut dyn Sink) -> ServerResult {
+    /// Blocks the client of CONFIG SET until the journal has all data, or cannot be started. In a transaction it gets
+    /// its reply at once, as in Redis.
+    pub(crate) fn await_journal_start(&mut self, out: &mut dyn Sink) -> ServerResult {
         if self.context != Context::Direct {
             tracing::info!(
                 "AOF was enabled during a transaction. An AOF background was scheduled to start when possible"
@@ -66,7 +66,7 @@ impl ServerContext<'_> {
             return Ok(Flow::Next);
         }
         let wait = self.wait_for_reply(Reply::Error("ERR The journal is still being started".to_owned()));
-        if let Some(start) = &mut self.engine.local.persistence.log_start {
+        if let Some(start) = &mut self.engine.local.persistence.journal_start {
             start.clients.push(wait);
         }
         Ok(Flow::Blocked)
@@ -74,87 +74,88 @@ impl ServerContext<'_> {
 }
 
 impl Engine {
-    /// Starts the log at the place that is configured.
-    pub(crate) fn start_log(&mut self) {
+    /// Starts the journal at the place that is configured.
+    pub(crate) fn start_journal(&mut self) {
         self.local.timer.request(self.replica.now);
-        self.local.persistence.log_start =
-            Some(LogStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.replica.now });
-        self.open_log_in_background();
+        self.local.persistence.journal_start =
+            Some(JournalStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.replica.now });
+        self.open_journal_in_background();
     }
 
-    /// Ends [`Phase::Waiting`] if no other thread opens a log. So starts that are cancelled at once leave one thread.
-    fn open_log_in_background(&mut self) {
-        let replaces_deleted = self.local.persistence.log_is_deleted;
+    /// Ends [`Phase::Waiting`] if no other thread opens a journal. So starts that are cancelled at once leave one
+    /// thread.
+    fn open_journal_in_background(&mut self) {
+        let replaces_deleted = self.local.persistence.journal_is_deleted;
         let Local { persistence, config, env, .. } = &mut self.local;
-        let Persistence { log_start: Some(start), log_opener, directory_guard, .. } = persistence else {
+        let Persistence { journal_start: Some(start), journal_opener, directory_guard, .. } = persistence else {
             return;
         };
         let Phase::Waiting = start.phase else { return };
-        let Some(opener) = log_opener.try_lock_arc() else { return };
+        let Some(opener) = journal_opener.try_lock_arc() else { return };
         let (config, guard, epoch) = (Config::clone(config), directory_guard.clone(), self.journal.last().epoch + 1);
         let (sender, opened) = channel();
         let spawned = env.run_in_background(Box::new(move || {
             let _opener = opener;
-            // An error means that the start was cancelled; then this closes the log again.
-            let _ = sender.send(open_log(&config, &guard, epoch, replaces_deleted));
+            // An error means that the start was cancelled; then this closes the journal again.
+            let _ = sender.send(open_wal(&config, &guard, epoch, replaces_deleted));
         }));
         if let Err(error) = spawned {
-            // `continue_log_start` sees the closed channel and ends the start.
+            // `continue_journal_start` sees the closed channel and ends the start.
             tracing::warn!("Cannot start a thread to open the journal: {error}");
         }
         start.phase = Phase::Opening(opened);
     }
 
-    /// If someone has deleted or replaced files that a restart needs, starts a new log. All data are in memory, so
-    /// nothing is lost. If there can be no new log, refuses all writes and tries again with the next call. In a cluster
-    /// the journal fails instead.
-    pub(in crate::execution::engine) fn replace_deleted_log(&mut self) {
-        if self.local.persistence.is_starting_log() {
+    /// If someone has deleted or replaced files that a restart needs, starts a new journal. All data are in memory, so
+    /// nothing is lost. If there can be no new journal, refuses all writes and tries again with the next call. In a
+    /// cluster the journal fails instead.
+    pub(in crate::execution::engine) fn replace_deleted_journal(&mut self) {
+        if self.local.persistence.is_starting_journal() {
             return;
         }
-        if !self.local.persistence.log_is_deleted {
+        if !self.local.persistence.journal_is_deleted {
             let Some(file) = self.journal.deleted_file() else { return };
             tracing::error!(
                 "{file} was deleted or replaced. The server writes a new journal; until that is complete, a crash \
                  loses locks"
             );
-            self.local.persistence.log_is_deleted = true;
-            self.drop_log(None);
+            self.local.persistence.journal_is_deleted = true;
+            self.drop_journal(None);
         }
-        // If this fails, the log cannot be started, which reports the error.
-        let _ = std::fs::create_dir_all(self.local.config.log_dir());
+        // If this fails, the journal cannot be started, which reports the error.
+        let _ = std::fs::create_dir_all(self.local.config.journal_dir());
         match self.storage().use_directories().and_then(|()| self.local.persistence.directory_guard.lock_files()) {
             Ok(()) => {
-                self.local.pause.start_for_new_log(self.replica.now);
-                self.start_log();
+                self.local.pause.start_for_new_journal(self.replica.now);
+                self.start_journal();
             }
             Err(error) => {
-                self.fail_log_start(&error.to_string());
-                // Another attempt would overwrite the log of the other server as soon as that server stops.
-                self.local.persistence.log_is_deleted = error.kind() != io::ErrorKind::ResourceBusy;
+                self.fail_journal_start(&error.to_string());
+                // Another attempt would overwrite the journal of the other server as soon as that server stops.
+                self.local.persistence.journal_is_deleted = error.kind() != io::ErrorKind::ResourceBusy;
             }
         }
     }
 
     /// Whether the engine may make a change that no write command has asked for: the server is not shutting down,
-    /// the disk has space for the change, and no deleted log is being replaced.
+    /// the disk has space for the change, and no deleted journal is being replaced.
     pub(in crate::execution::engine) fn can_log(&self, class: WriteClass) -> bool {
-        !self.halted && self.local.pause.new_log_since().is_none() && self.journal.check_space(class).is_ok()
+        !self.halted && self.local.pause.new_journal_since().is_none() && self.journal.check_space(class).is_ok()
     }
 
-    /// Stops the log, or cancels its start. All entries for which the disk had space are on it then.
-    pub(crate) fn stop_log(&mut self) {
+    /// Stops the journal, or cancels its start. All entries for which the disk had space are on it then.
+    pub(crate) fn stop_journal(&mut self) {
         self.extend_delayed_leases();
-        self.end_log_start(&Reply::Error(
+        self.end_journal_start(&Reply::Error(
             "ERR appendonly was set to no while the journal was being started".to_owned(),
         ));
-        self.drop_log(None);
-        self.local.persistence.log_is_deleted = false;
+        self.drop_journal(None);
+        self.local.persistence.journal_is_deleted = false;
         self.serve_disk_waits();
     }
 
-    /// Continues without a log. Refuses all writes if there is a `refusal`.
-    fn drop_log(&mut self, refusal: Option<String>) {
+    /// Continues without a journal. Refuses all writes if there is a `refusal`.
+    fn drop_journal(&mut self, refusal: Option<String>) {
         if self.journal.records() || refusal.is_some() || self.journal.check_space(WriteClass::Release).is_err() {
             if self.local.persistence.running_snapshot() == Some(SnapshotKind::Journal) {
                 self.storage().cancel_snapshot();
@@ -165,103 +166,103 @@ impl Engine {
         }
     }
 
-    /// Continues the start of a log when its thread or another snapshot has ended.
-    pub(in crate::execution::engine) fn continue_log_start(&mut self) {
-        self.open_log_in_background();
-        let Some(start) = &mut self.local.persistence.log_start else { return };
+    /// Continues the start of a journal when its thread or another snapshot has ended.
+    pub(in crate::execution::engine) fn continue_journal_start(&mut self) {
+        self.open_journal_in_background();
+        let Some(start) = &mut self.local.persistence.journal_start else { return };
         start.next_poll = Millis(self.replica.now.0 + POLL_INTERVAL_MS);
         if let Phase::Opening(opened) = &start.phase {
             match opened.try_recv() {
-                Ok(Ok(log)) => start.phase = Phase::Open(Box::new(log)),
-                Ok(Err(error)) => return self.fail_log_start(&error),
+                Ok(Ok(journal)) => start.phase = Phase::Open(Box::new(journal)),
+                Ok(Err(error)) => return self.fail_journal_start(&error),
                 Err(TryRecvError::Disconnected) => {
-                    return self.fail_log_start("the thread that opens it ended without a result");
+                    return self.fail_journal_start("the thread that opens it ended without a result");
                 }
                 Err(TryRecvError::Empty) => {}
             }
         }
         if self.local.persistence.snapshot.is_none()
             && let Phase::Open(_) = start.phase
-            && let Phase::Open(mut log) = std::mem::replace(&mut start.phase, Phase::Snapshot)
+            && let Phase::Open(mut journal) = std::mem::replace(&mut start.phase, Phase::Snapshot)
         {
-            log.set_fsync(fsync_policy(self.local.config.appendfsync));
-            self.replace_journal(log);
+            journal.set_fsync(fsync_policy(self.local.config.appendfsync));
+            self.replace_journal(journal);
             if let Err(error) = self.compact() {
-                self.fail_log_start(&error.to_string());
+                self.fail_journal_start(&error.to_string());
             }
         }
     }
 
-    /// If the snapshot that has ended is the first one of a log, finishes the start of the log.
+    /// If the snapshot that has ended is the first one of a journal, finishes the start of the journal.
     pub(in crate::execution::engine) fn first_snapshot_ended(&mut self, outcome: &io::Result<()>) {
         match outcome {
             _ if !self.writes_first_snapshot() => {}
             Ok(()) => {
-                self.local.persistence.log_is_deleted = false;
+                self.local.persistence.journal_is_deleted = false;
                 let was_paused = self.extend_delayed_leases();
-                self.end_log_start(&Reply::Status("OK".to_owned()));
+                self.end_journal_start(&Reply::Status("OK".to_owned()));
                 if was_paused {
                     self.resume_deferred();
                 }
             }
-            Err(error) => self.fail_log_start(&error.to_string()),
+            Err(error) => self.fail_journal_start(&error.to_string()),
         }
     }
 
-    /// If writes have waited for the replacement of a deleted log, extends the leases by that time, because no holder
-    /// could renew them. Returns whether writes have waited.
+    /// If writes have waited for the replacement of a deleted journal, extends the leases by that time, because no
+    /// holder could renew them. Returns whether writes have waited.
     fn extend_delayed_leases(&mut self) -> bool {
-        let Some(since) = self.local.pause.new_log_since() else { return false };
+        let Some(since) = self.local.pause.new_journal_since() else { return false };
         self.extend_leases(self.replica.now.since(since));
         true
     }
 
-    /// The error after which the journal can commit nothing more. The server must then end at once. If a log fails that
-    /// is still being started, the server continues without it, and this returns `None`.
+    /// The error after which the journal can commit nothing more. The server must then end at once. If a journal fails
+    /// that is still being started, the server continues without it, and this returns `None`.
     pub(crate) fn journal_failure(&mut self) -> Option<String> {
         let failure = self.journal.failure()?;
         if !self.writes_first_snapshot() {
             return Some(failure);
         }
-        self.fail_log_start(&failure);
+        self.fail_journal_start(&failure);
         None
     }
 
-    /// Sets `appendonly` to no again, because the log cannot be started. If it was to replace a deleted one, refuses
-    /// all writes instead: clients expect that their locks are on disk.
-    fn fail_log_start(&mut self, error: &str) {
-        if self.local.persistence.log_is_deleted {
+    /// Sets `appendonly` to no again, because the journal cannot be started. If it was to replace a deleted one,
+    /// refuses all writes instead: clients expect that their locks are on disk.
+    fn fail_journal_start(&mut self, error: &str) {
+        if self.local.persistence.journal_is_deleted {
             tracing::warn!(
                 limited = true,
                 "The deleted journal cannot be replaced, so all writes are refused: {error}"
             );
-            self.drop_log(Some(error.to_owned()));
-            return self.end_log_start(&Reply::Error("ERR Unable to turn on AOF. Check server logs.".to_owned()));
+            self.drop_journal(Some(error.to_owned()));
+            return self.end_journal_start(&Reply::Error("ERR Unable to turn on AOF. Check server logs.".to_owned()));
         }
         tracing::warn!("The journal cannot be started, so appendonly is no again: {error}");
-        self.drop_log(None);
+        self.drop_journal(None);
         let mut config = self.config().clone();
         config.set(&[(b"appendonly", b"no")], false).expect("a value of the setting");
         self.set_config(config);
-        // Releases the directory of the log. If this fails, the next save reports the error.
+        // Releases the directory of the journal. If this fails, the next save reports the error.
         let _ = self.storage().use_directories();
         let text = "ERR Unable to turn on AOF, so appendonly is no again. Check server logs.";
-        self.end_log_start(&Reply::Error(text.to_owned()));
+        self.end_journal_start(&Reply::Error(text.to_owned()));
         self.serve_disk_waits();
     }
 
     fn writes_first_snapshot(&self) -> bool {
-        let writes = matches!(&self.local.persistence.log_start, Some(LogStart { phase: Phase::Snapshot, .. }));
-        debug_assert!(!writes || self.journal.records(), "the log that is being started receives the entries");
+        let writes = matches!(&self.local.persistence.journal_start, Some(JournalStart { phase: Phase::Snapshot, .. }));
+        debug_assert!(!writes || self.journal.records(), "the journal that is being started receives the entries");
         writes
     }
 
-    fn end_log_start(&mut self, reply: &Reply) {
-        let clients = self.local.persistence.log_start.take().map_or(Vec::new(), |start| start.clients);
+    fn end_journal_start(&mut self, reply: &Reply) {
+        let clients = self.local.persistence.journal_start.take().map_or(Vec::new(), |start| start.clients);
         for wait in clients {
             self.reply_to_blocked_client(wait, reply);
         }
-        if let Some(delayed) = self.local.pause.end_for_new_log() {
+        if let Some(delayed) = self.local.pause.end_for_new_journal() {
             for session in delayed {
                 self.wake(&session);
             }
@@ -269,18 +270,18 @@ impl Engine {
         }
     }
 
-    /// Starts a new log if someone has just deleted files of the present one.
-    pub(in crate::execution::engine) fn check_log_files(&mut self) {
+    /// Starts a new journal if someone has just deleted files of the present one.
+    pub(in crate::execution::engine) fn check_journal_files(&mut self) {
         if self.journal.records() {
             self.journal.check_files();
-            self.replace_deleted_log();
+            self.replace_deleted_journal();
         }
     }
 }
 
 /// Compactions.
 impl Engine {
-    /// Starts to compact the log.
+    /// Starts to compact the journal.
     pub(in crate::execution::engine) fn compact(&mut self) -> io::Result<()> {
         self.report_used_memory();
         let is_full = self.journal.check_space(WriteClass::Growth).is_err() && self.defers_expiry();
@@ -288,7 +289,7 @@ impl Engine {
         self.storage().compact(omits_expired_keys)
     }
 
-    /// Starts to compact the log if that is [due](super::compaction::Compactions::is_due).
+    /// Starts to compact the journal if that is [due](super::compaction::Compactions::is_due).
     pub(in crate::execution::engine) fn compact_if_due(&mut self) {
         self.report_used_memory();
         let (replica, Persistence { compactions, snapshot, .. }) = (&self.replica, &mut self.local.persistence);
@@ -298,14 +299,14 @@ impl Engine {
             return;
         }
         let status = self.journal.status();
-        let log = status.as_ref();
-        if log.is_some_and(|log| log.has_snapshot_under_way) {
+        let journal = status.as_ref();
+        if journal.is_some_and(|journal| journal.has_snapshot_under_way) {
             return;
         }
         // Only a single server omits expired keys from its snapshots.
         let omits_keys = replica.has_expired_keys() && replica.term() == 0;
         let (config, leads, now) = (&*self.local.config, replica.leads(), replica.clock.now());
-        if compactions.is_due(&Situation { log, config, keys, leads, omits_keys, now }) {
+        if compactions.is_due(&Situation { journal, config, keys, leads, omits_keys, now }) {
             // After an error, which is logged, the next tick tries again.
             let _ = self.compact();
         }
@@ -318,8 +319,8 @@ impl Engine {
         if kind == SnapshotKind::Journal {
             return self.first_snapshot_ended(&outcome);
         }
-        // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the log.
-        self.continue_log_start();
+        // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the journal.
+        self.continue_journal_start();
         self.compact_if_due();
     }
 }
@@ -374,16 +375,16 @@ impl Engine {
         before
     }
 
-    /// This server has become a node of a cluster: uses the log that `open` returns from now on.
+    /// This server has become a node of a cluster: uses the journal that `open` returns from now on.
     ///
     /// # Errors
-    /// The error of `open`, or the log cannot be read.
+    /// The error of `open`, or the journal cannot be read.
     pub(crate) fn join_cluster(
         &mut self,
         open: impl FnOnce(&Config, &DirectoryGuard) -> Result<Wal, String>,
     ) -> Result<(), String> {
-        let log = open(&self.local.config, &self.local.persistence.directory_guard)?;
-        drop(self.replace_journal(Box::new(log)));
+        let journal = open(&self.local.config, &self.local.persistence.directory_guard)?;
+        drop(self.replace_journal(Box::new(journal)));
         self.load()
     }
 
@@ -405,7 +406,7 @@ impl Engine {
         self.halted = true;
         self.replica.read_clock();
         self.log_time();
-        self.local.persistence.log_start = None;
+        self.local.persistence.journal_start = None;
         self.journal.close()?;
         self.journal = Box::new(Memory::refusing(self.journal.last().epoch, "the server ends".to_owned()));
         self.local.persistence.directory_guard = DirectoryGuard::default();
