@@ -2,7 +2,7 @@
 //! reserved for locks. It looks only at the request and its keys, and only near a limit.
 
 use super::format::recognition::Declarations;
-use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_redisson_owner};
+use super::format::redisson::{Request, UNLOCK_LATCH_PREFIX, is_redisson_owner};
 use super::format::{Keys, symfony};
 use super::lease_info::NEVER;
 use super::{Certainty, Shape};
@@ -88,8 +88,7 @@ impl Write<'_> {
 
 /// Whether the script has an owner in a format that only the locks of Redisson or Symfony use.
 fn names_known_owner(ScriptInput { keys, args }: ScriptInput<'_>) -> bool {
-    // A script that is called with many arguments may write as often, and each write gets here.
-    args.iter().take(4).any(|arg| is_redisson_owner(arg)) || symfony::attempt(keys, args).is_some()
+    Request::of(keys, args).is_some() || symfony::attempt(keys, args).is_some()
 }
 
 /// Whether this SET is a part of a release, if its script has already changed data. Redisson stores the result of each

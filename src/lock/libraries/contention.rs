@@ -25,7 +25,7 @@ use crate::base::limits::{
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
-use crate::lock::format::redisson::{UUID_BYTES, WRITER_SUFFIX, is_redisson_owner, is_token_counter};
+use crate::lock::format::redisson::{Kind, Request, UUID_BYTES};
 use crate::protocol::request::{Argv, ClientId};
 use ahash::{AHashMap, AHashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -68,13 +68,8 @@ pub(crate) enum Outcome {
 impl<'a> Attempt<'a> {
     /// `argv` is a request that runs a script.
     pub(crate) fn of(client: ClientId, db: usize, argv: Argv<'a>) -> Option<Self> {
-        let (script, key, owner) = match *argv {
-            [_, script, b"1", key, _lease, owner, ..] => (script, key, owner),
-            [_, script, b"2", key, counter, _lease, owner] if is_token_counter(counter) => (script, key, owner),
-            _ => return None,
-        };
-        let is_attempt = is_redisson_owner(owner) && !owner.ends_with(WRITER_SUFFIX) && key.len() <= NAME_BYTES_MAX;
-        is_attempt.then_some(Self { db, key, client, owner, script })
+        let Request { kind, key, owner, .. } = Request::of_command(argv)?;
+        (kind == Kind::Plain && key.len() <= NAME_BYTES_MAX).then_some(Self { db, key, client, owner, script: argv[1] })
     }
 
     /// `value` is that of the lock after the request. `None` if the owner held the lock before, or if it is still free.

@@ -2,8 +2,9 @@
 
 use super::attempts::{Attempts, Retries, Sign};
 use crate::data_types::value::Value;
+use crate::lock::NAME_BYTES_MAX;
 use crate::lock::format::redisson::group::Attempt;
-use crate::lock::format::redisson::{is_redisson_owner, script_owner};
+use crate::lock::format::redisson::{Request, is_redisson_owner};
 use crate::lock::format::registry::{REGISTRY_WAIT_MS, is_registry_owner, registries_of};
 use crate::lock::format::{HeldLock, Lock};
 use crate::lock::libraries::channels::{Awaited, Subscriptions};
@@ -22,15 +23,13 @@ pub(crate) struct Refusal<'a> {
 impl<'a> Refusal<'a> {
     /// `owner` is that of the event, and `argv` the whole request.
     pub(crate) fn of(owner: &'a [u8], argv: Argv<'a>) -> Self {
-        let has_read_lease = owner.is_empty();
-        let script = || argv.get(3..)?.split_at_checked(str::from_utf8(argv[2]).ok()?.parse().ok()?);
-        let Some((keys, args)) = has_read_lease.then(script).flatten() else {
-            return Self { owner, has_read_lease, in_group: None };
-        };
+        if !owner.is_empty() {
+            return Self { owner, has_read_lease: false, in_group: None };
+        }
 
-        let in_group = Attempt::of(keys, args);
-        let owner = in_group.map(|attempt| attempt.owner).or_else(|| script_owner(args)).unwrap_or_default();
-        Self { owner, has_read_lease, in_group }
+        // Each event copies the owner.
+        let owner = Request::refused_owner(argv).filter(|owner| owner.len() <= NAME_BYTES_MAX).unwrap_or_default();
+        Self { owner, has_read_lease: true, in_group: Request::of_command(argv).and_then(Attempt::of) }
     }
 
     /// Whether the request has in fact got the lock. Redisson's script reads the lease after a reader has joined.

@@ -7,7 +7,7 @@
 //! No field says when a lock was taken. So the age of the key is that of a hold only while the group has had a single
 //! owner.
 
-use super::{is_redisson_owner, without_owner};
+use super::{Kind, Request, is_redisson_owner, without_owner};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::data_types::value::{Hash, Scalar, Value};
 use crate::lock::format::{Change, Format, Hold, Lock, Owners, Sharing};
@@ -64,12 +64,11 @@ pub(in crate::lock) struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// `None` for the keys and arguments of other scripts.
+    /// `None` for other requests.
     #[inline]
-    pub(in crate::lock) fn of(keys: Argv<'a>, args: Argv<'a>) -> Option<Self> {
-        // The first two are the lease and the time, in either order.
-        let ([_], [_, _, owner, values @ ..]) = (keys, args) else { return None };
-        (!values.is_empty() && is_redisson_owner(owner)).then_some(Self { owner, values })
+    pub(in crate::lock) fn of(request: Request<'a>) -> Option<Self> {
+        let Kind::Group(values) = request.kind else { return None };
+        Some(Self { owner: request.owner, values })
     }
 
     /// The Unix time until which other owners hold any of these locks; `None` if they hold none.

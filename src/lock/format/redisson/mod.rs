@@ -3,8 +3,11 @@
 
 pub(in crate::lock) mod group;
 mod names;
+mod request;
 
 pub(crate) use names::*;
+pub(in crate::lock) use request::Kind;
+pub(crate) use request::Request;
 
 use super::native::HASH_OF_OWNERS;
 use super::readers::{self, SHARED_MODE};

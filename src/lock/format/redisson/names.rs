@@ -1,13 +1,13 @@
 //! How Redisson names owners, channels and the keys beside a lock.
 
-use crate::lock::NAME_BYTES_MAX;
-use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
 /// Redisson stores the result of a release under a key with this prefix.
 pub(crate) const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
 /// The prefix for [`redisson_name`] of the key in which Redisson counts the fencing tokens of a lock.
 const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
+/// The prefix for [`redisson_name`] of the list of the owners that wait for a fair lock.
+pub(super) const FAIR_QUEUE_PREFIX: &str = "redisson_lock_queue";
 /// Redisson adds this to the owner of a write lock.
 pub(crate) const WRITER_SUFFIX: &[u8] = b":write";
 /// The end of the key in which a semaphore has the leases of its permits.
@@ -80,26 +80,12 @@ pub(crate) fn is_token_counter(key: &[u8]) -> bool {
 
 /// The key of the list of the owners that wait for the fair lock `key`.
 pub(in crate::lock) fn fair_queue(key: &[u8]) -> Vec<u8> {
-    redisson_name("redisson_lock_queue", key)
+    redisson_name(FAIR_QUEUE_PREFIX, key)
 }
 
 /// The key of the sorted set that says when each of these owners loses its place, in the Unix time of its client.
 pub(in crate::lock) fn fair_timeouts(key: &[u8]) -> Vec<u8> {
     redisson_name("redisson_lock_timeout", key)
-}
-
-/// The second of these arguments of a script, which is the owner in Redisson's scripts. `None` if it is too long to be
-/// copied for each event.
-pub(in crate::lock) fn script_owner(args: Argv<'_>) -> Option<&[u8]> {
-    args.get(1).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
-}
-
-/// Whether `owner` is the thread that these arguments name where the scripts that take a lock have it.
-pub(crate) fn is_acquiring_thread(args: Argv<'_>, owner: &[u8]) -> bool {
-    fn thread(owner: &[u8]) -> &[u8] {
-        owner.strip_suffix(WRITER_SUFFIX).unwrap_or(owner)
-    }
-    is_redisson_owner(owner) && args.get(1).is_some_and(|arg| thread(arg) == thread(owner))
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@
 
 use super::Events;
 use crate::data_types::value::{IntBuffer, Value};
+use crate::lock::format::redisson::Request;
 use crate::lock::format::redisson::group::Attempt;
-use crate::lock::format::redisson::is_acquiring_thread;
 use crate::lock::format::registry::registry_attempt;
 use crate::lock::format::{Format, Sharing, first_owner, symfony};
 use crate::lock::view::activity::LockEvent;
@@ -112,7 +112,11 @@ impl Events<'_> {
         match trace.taken {
             Some(taken) if self.tables.scripts.get(name).is_none() => self.learn_script(name, keys, args, taken),
             None if !has_written && !trace.is_refused => self.count_refused_script(name, keys, args),
-            None => Attempt::of(keys, args).into_iter().for_each(|attempt| self.count_entry(keys[0], attempt)),
+            None => {
+                if let Some(attempt) = Request::of(keys, args).and_then(Attempt::of) {
+                    self.count_entry(keys[0], attempt);
+                }
+            }
             Some(_) => {}
         }
 
@@ -124,11 +128,12 @@ impl Events<'_> {
     /// Reports a script that names the owner of a lost hold, as its new attempt or as its return.
     #[inline(never)]
     fn match_lost_holds(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, trace: ScriptTrace) {
+        let attempt = Request::of(keys, args).filter(|_| trace.has_probed);
         for (nth, key) in keys.iter().enumerate() {
             if self.tables.lost_holds.concerns(key) {
                 let acquires = self.tables.scripts.get(name).is_some_and(|script| nth >= script.key);
                 self.tables.lost_holds.attempted(self.db, key, |owner| {
-                    acquires && args.contains(&owner) || trace.has_probed && is_acquiring_thread(args, owner)
+                    acquires && args.contains(&owner) || attempt.is_some_and(|attempt| attempt.is_attempt_of(owner))
                 });
                 self.note_return(key, args);
             }
@@ -171,7 +176,7 @@ impl Events<'_> {
             && !set.contains(owner)
         {
             self.found_taken(key, owner);
-        } else if let Some(attempt) = Attempt::of(keys, args)
+        } else if let Some(attempt) = Request::of(keys, args).and_then(Attempt::of)
             && peek(keys[0]).is_some_and(|group| attempt.blocked_until(group).is_some())
         {
             self.refused(keys[0], b"");

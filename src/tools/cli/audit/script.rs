@@ -5,7 +5,7 @@ use super::event::{Client, Event, KeyRole};
 use super::line::Line;
 use crate::base::limits::{AUDIT_SCRIPT_KEYS_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
-use crate::lock::format::redisson::{WRITER_SUFFIX, is_acquiring_thread, is_redisson_owner, is_token_counter};
+use crate::lock::format::redisson::{Request, WRITER_SUFFIX, is_redisson_owner, is_token_counter};
 use crate::lock::is_auxiliary_string;
 use ahash::{AHashMap, RandomState};
 use indexmap::IndexMap;
@@ -79,7 +79,10 @@ impl Scripts {
         self.arguments.extend(arguments.iter().copied().map(owner_id));
         self.keys.extend(keys.iter().copied().take(AUDIT_SCRIPT_KEYS_MAX).map(xxh3_64));
         self.token = only_token(arguments);
-        self.may_acquire = arguments.iter().all(|it| !is_redisson_owner(it) || is_acquiring_thread(arguments, it));
+
+        let request = Request::of(keys, arguments);
+        let mut owners = arguments.iter().filter(|argument| is_redisson_owner(argument));
+        self.may_acquire = owners.all(|owner| request.is_some_and(|request| request.is_attempt_of(owner)));
     }
 
     /// Takes a command of the running script.
