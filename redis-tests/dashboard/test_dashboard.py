@@ -264,11 +264,11 @@ def test_a_reader_and_a_group_of_redisson_are_released(browser):
             client.ask("PEXPIRE", key, LEASE_MS)
 
         window.open_details("prices").get_by_role("button", name="Release").first.click()
-        window.answer("Release now", f"Released the hold of {first}.")
+        window.answer("Release now", f"Released the hold of {first} on prices.")
         assert client.ask("HKEYS", "prices") == [b"mode", second.encode()]
-        for key in ("seats", "lock:fields"):
+        for key, what in (("seats", f"the hold of {first} on seats"), ("lock:fields", "lock:fields")):
             window.ask_to_release(key)
-            window.answer("Release now", f"Released {key}.")
+            window.answer("Release now", f"Released {what}.")
         assert not client.ask("EXISTS", "seats", "lock:fields")
 
 

@@ -153,7 +153,7 @@ def test_a_lock_is_found_and_revoked_with_the_keyboard(window):
     assert window.page.evaluate(FOCUS) == "订单:七"
 
     keyboard.press("Enter")
-    tab_to(window, window.dialog.get_by_role("button", name="Revoke"))
+    tab_to(window, window.dialog.get_by_role("button", name="Revoke", disabled=False))
     keyboard.press("Enter")
     window.dialog.get_by_text("Revoked 订单:七. The next owner can get the lock in 59 min").wait_for()
     keyboard.press("Enter")
@@ -249,8 +249,8 @@ def test_each_reader_can_be_reached_and_the_outcome_is_about_that_reader(window)
     details.get_by_role("button", name="and 10 more").click()
     wait_for(60, details.locator(".holders li").count)
 
-    for button, outcome in (("Release now", r"Released the hold of {}\. The lock stays with 59 other holders"),
-                            ("Revoke", r"Revoked the hold of {}\. It ends in 9 min \d+ s\. The lock stays with 58")):
+    for button, outcome in (("Release now", r"Released the hold of {} on prices\..* and 58 others"),
+                            ("Revoke", r"Revoked the hold of {} on prices\. It ends in 9 min \d+ s\..* and 58 others")):
         item = details.locator(".holders li").last
         reader = item.locator("bdi").inner_text()
         item.get_by_role("button", name="Release").click()
@@ -269,11 +269,11 @@ def test_a_reader_of_redisson_beyond_the_first_reply_is_released(browser):
     with open_page(browser) as window:
         window.ask("EVAL", script, 0, "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:")
         details = window.open_details("prices")
-        details.get_by_role("button", name=re.compile("and .* more")).click()
+        details.get_by_role("button", name="and more").click()
         wait_for(1010, details.locator(".holders li").count)
         reader = details.locator(".holders li bdi").last.inner_text()
         details.get_by_role("button", name="Release").last.click()
-        window.answer("Release now", f"Released the hold of {reader}.")
+        window.answer("Release now", f"Released the hold of {reader} on prices.")
         assert not window.ask("HEXISTS", "prices", reader) and window.ask("HLEN", "prices") == 1010
 
 

@@ -19,14 +19,17 @@ const FILES: &[(&str, &str)] = files![
     "cluster.js",
     "dom.js",
     "elements.js",
+    "focus.js",
     "format.js",
     "history.js",
     "hot.js",
     "locks.js",
     "main.js",
     "names.js",
+    "overlap.js",
     "polling.js",
     "problems.js",
+    "release-texts.js",
     "release.js",
     "replies.js",
     "route.js",
@@ -36,6 +39,7 @@ const FILES: &[(&str, &str)] = files![
     "statistics.js",
     "style.css",
     "table.js",
+    "timeline.js",
 ];
 
 /// The content type and the text of the file at `path`.

@@ -14,6 +14,7 @@ import { bytesOf, percentEncoded } from './names.js';
 /** The most entries that the server returns for one request. */
 export const COUNT_MAX = 500;
 export const NO_RESPONSE = 'The server is not responding.';
+const LOG_IN_AGAIN = 'The server no longer accepts this login. Reload the page to log in again.';
 /** The server gives up after ten seconds, and then says why. */
 const TIMEOUT_MS = 12_000;
 
@@ -32,6 +33,11 @@ export class RequestError extends Error {
         return this.status >= 400 && this.status < 500;
     }
 
+    /** Whether the server lacks a leader. */
+    get isLeaderless() {
+        return this.message.startsWith('This node has no leader');
+    }
+
     /** @param {unknown} error */
     static from(error) {
         return error instanceof RequestError ? error : new RequestError(NO_RESPONSE, 0);
@@ -48,6 +54,7 @@ async function request(path, options) {
     const url = new URL(path, location.origin + location.pathname);
     const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (response.ok) return response.json();
+    if (response.status === 401) throw new RequestError(LOG_IN_AGAIN, response.status);
 
     // The beginning of these errors is for client libraries.
     const text = (await response.text()).trim();
@@ -66,8 +73,22 @@ function query(route, parameters) {
     return { id: path, load: () => request(path) };
 }
 
+/**
+ * Asks again without the `newer` parameters if the leader does not know them, as during a rolling upgrade.
+ * @param {string} route
+ * @param {Parameters} parameters
+ * @param {Parameters} newer
+ * @returns {Query<any>}
+ */
+function queryOfAnyLeader(route, parameters, newer) {
+    const { id, load } = query(route, { ...parameters, ...newer });
+    const askAgain = (/** @type {Error} */ error) =>
+        error.message === 'ERR syntax error' ? query(route, parameters).load() : Promise.reject(error);
+    return { id, load: () => load().catch(askAgain) };
+}
+
 /** @type {(parameters: Parameters) => Query<Replies.WithTotals<Replies.Lock>>} */
-export const locks = parameters => query('locks', parameters);
+export const locks = parameters => queryOfAnyLeader('locks', parameters, { waiters: 1 });
 
 /**
  * The server returns the holders of a lock in pages, and this loads as many as the caller needs.
@@ -82,11 +103,10 @@ export function lock({ db, key }, id, areEnough) {
 
     async function load() {
         const first = await loadPage({});
-        let from = first?.['next-from'];
-        while (first && from !== undefined && !areEnough(first.holders)) {
-            const page = await loadPage({ from });
+        while (first?.['next-from'] !== undefined && !areEnough(first.holders)) {
+            const page = await loadPage({ from: first['next-from'] });
             first.holders.push(...page?.holders ?? []);
-            from = page?.['next-from'];
+            first['next-from'] = page?.['next-from'];
         }
         return first;
     }
@@ -97,11 +117,37 @@ export function lock({ db, key }, id, areEnough) {
 /** @type {(parameters: Parameters) => Query<Replies.WithTotals<Replies.Slow>>} */
 export const slow = parameters => query('slow', parameters);
 
-/** @type {(parameters: Parameters) => Query<Replies.PastHold[]>} */
-export const history = parameters => query('history', parameters);
+/**
+ * The newest holds. If `count` is more than one reply can have, this loads several.
+ * @param {'history' | 'overlaps'} route
+ * @param {Parameters} parameters
+ * @returns {Query<Replies.History>}
+ */
+function pastHolds(route, parameters) {
+    const count = Number(parameters.count);
+    /** @param {string} cursor */
+    const page = cursor => queryOfAnyLeader(route, { ...parameters, count: Math.min(count, COUNT_MAX) }, { cursor });
 
-/** @type {Query<Replies.Overlap[]>} */
-export const overlaps = query('overlaps', { count: 100 });
+    async function load() {
+        /** @type {Replies.PastHold[]} */
+        const found = [];
+        for (let cursor = '0'; ;) {
+            const reply = await page(cursor).load();
+            if (Array.isArray(reply)) return { found: reply };
+            found.push(...reply.found);
+            cursor = reply.cursor;
+            if (cursor === '0' || found.length >= count) return { found, since: reply.since };
+        }
+    }
+
+    return { id: `${page('0').id} ${count}`, load };
+}
+
+/** @param {Parameters} parameters */
+export const history = parameters => pastHolds('history', parameters);
+
+/** @param {Parameters} parameters */
+export const overlaps = parameters => pastHolds('overlaps', parameters);
 
 /** @type {Query<Replies.Deadlock[]>} */
 export const deadlocks = query('deadlocks', { count: 4 });

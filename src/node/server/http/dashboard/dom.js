@@ -84,7 +84,7 @@ function updateElement(old, id, { tag, props, children }) {
         const value = props[name];
         if (name === 'vars') {
             Object.entries(props.vars ?? {}).forEach(([key, text]) => element.style.setProperty(`--${key}`, text));
-        } else if (name === 'value' || name.startsWith('on')) {
+        } else if (name === 'value' || name === 'checked' || name.startsWith('on')) {
             if (Reflect.get(element, name) !== value) Reflect.set(element, name, value);
         } else if (name !== 'key' && value !== before[name]) {
             if (value === undefined) element.removeAttribute(name);

@@ -1,13 +1,13 @@
 // The small elements that several views share.
 
 import { h } from './dom.js';
-import { commas, duration } from './format.js';
+import { commas, duration, plural } from './format.js';
 import { readable, shortened, shortenedOwner } from './names.js';
 import { searchHref } from './route.js';
 
 /** @import { Content } from './dom.js' */
 /** @import { Part } from './polling.js' */
-/** @import { Name, Party } from './replies.js' */
+/** @import { Lock, Name, Party } from './replies.js' */
 /** @import { View } from './route.js' */
 
 export const LIKELY = 'likely a lock';
@@ -43,6 +43,13 @@ export function ownerAndClient(party, showOwner = owner) {
     return [showOwner(party.owner), ' ', h('span', 'quiet', `(${text || 'unknown client'})`)];
 }
 
+/**
+ * The holders after the first. The server counts only those of its first page.
+ * @param {Lock} lock
+ */
+export const otherOwners = lock =>
+    lock.owners > 1 && ` and ${lock['next-from'] ? 'at least ' : ''}${plural(lock.owners - 1, 'other')}`;
+
 /** @param {{ db: number }} place */
 export const database = ({ db }) => db ? `database ${db}` : '';
 
@@ -76,6 +83,9 @@ export const panel = (title, className, ...content) =>
  */
 export function whenLoaded(part, show) {
     if (part.value !== undefined) return show(part.value);
-    if (part.error?.isRefusal) return h('p', { key: 'refusal', class: 'notice', role: 'alert' }, part.error.message);
+    if (part.error && !part.isStale) {
+        return h('p', { key: 'refusal', class: 'notice', role: 'alert' }, part.error.message,
+            part.isStopped && note('Reload the page to try again.'));
+    }
     return h('p', 'quiet', part.isStale ? 'No data.' : 'Loading…');
 }

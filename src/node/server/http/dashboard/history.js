@@ -1,55 +1,139 @@
 // Holds that have ended: the view History, and the short list in the details of a lock or a name.
+//
+// The first page shows the newest holds, and refreshes. The older pages come from one copy of all that the server has,
+// because a busy server would shift them, and then forget them, while the user reads.
 
 import * as api from './api.js';
 import { h } from './dom.js';
 import { client, database, name, note, owner, ownerAndClient, whenLoaded } from './elements.js';
-import { commas, duration, timeOfDay } from './format.js';
+import { commas, duration, number, timeOfDay } from './format.js';
 import { shortened } from './names.js';
-import { poll } from './polling.js';
+import { isLate, isOverlap, lateReport, secondHolder } from './overlap.js';
+import { ONCE, poll } from './polling.js';
+import { hrefOf } from './route.js';
+import { toggle } from './screen.js';
 import { search } from './search.js';
-import { cell, clientCell, rowCount, table } from './table.js';
+import { cell, clientCell, openingCell, rowCount, table, wideRow } from './table.js';
+import { timeline } from './timeline.js';
 
-/** @import { PastHold } from './replies.js' */
+/** @import { Content } from './dom.js' */
+/** @import { History, PastHold } from './replies.js' */
 /** @import { Route } from './route.js' */
+/** @import { Column } from './table.js' */
 
 export const EARLIER_HOLDS = 10;
+const PAGE_ROWS = api.COUNT_MAX;
+const WHY_INCOMPLETE = 'Earlier holds may be missing, because the server keeps only a few thousand of each kind, and '
+    + 'none from before a restart or from another leader.';
 /** @type {Record<string, string | undefined>} */
 const LATE = { overlap: 'overlap', 'outlived-lease': 'outlived its lease' };
+
+/** @type {Set<string>} */
+const opened = new Set();
 
 /** @param {PastHold} hold */
 const identify = hold => JSON.stringify([hold.db, hold.key, hold.owner, hold['ended-at']]);
 
+/** @param {History} history */
+const sinceText = ({ since }) => since === undefined ? '' : ` since ${timeOfDay(since)}`;
+
 /** @param {Route} route */
 export function historyView(route) {
-    const part = poll('history', search(route, rowCount(route), api.history, identify));
-    return whenLoaded(part, holds => {
-        const times = timeline(holds);
-        return table(route, holds, {
-            columns: [
-                ['Key', 18], ['Owner', 18], ['Client', 14], ['Taken at', 9], ['Held for', 10], ['End', 14],
-                [holds.length > 0 && times.axis(), 17],
-            ],
-            empty: 'The history is empty.',
-            isCurrent: part.isCurrent,
-            rows: hold => h('tr', { key: identify(hold) },
-                cell('', 'key wide', name(hold.key), note(database(hold))),
+    const list = route.overlaps ? api.overlaps : api.history;
+    const part = route.page
+        ? poll(`all of the history ${hrefOf({ ...route, page: 0 })}`, search(route, Infinity, list, identify), ONCE)
+        : poll(`history ${route.overlaps}`, search(route, rowCount(route), list, identify));
+
+    const onchange = () => location.assign(hrefOf({ ...route, overlaps: !route.overlaps, page: 0 }));
+    return [
+        h('label', 'footnote', h('input', { type: 'checkbox', checked: Boolean(route.overlaps), onchange }),
+            'Only overlaps'),
+        whenLoaded(part, history => [
+            history.since !== undefined &&
+                h('p', 'footnote', h('b', '', `Complete${sinceText(history)}. `), WHY_INCOMPLETE),
+            route.page ? olderPage(route, history, part.loadedAt) : newestPage(route, history, part.isCurrent),
+        ]),
+    ];
+}
+
+/**
+ * @param {Route} route
+ * @param {number} page
+ * @param {string} text
+ */
+const pageLink = (route, page, text) =>
+    h('a', { key: text, href: hrefOf({ ...route, page }), onclick: () => scrollTo(0, 0) }, text);
+
+/**
+ * @param {Route} route
+ * @param {History} history
+ * @param {boolean} isCurrent
+ */
+function newestPage(route, history, isCurrent) {
+    const [what, typed] = [route.overlaps ? 'overlap' : 'hold', route.text.trim()];
+    const nothing = `No ${what}${typed && ` with the ${route.field} “${typed}”`} has ended${sinceText(history)}.`;
+    const rest = h('p', 'pages', pageLink(route, 1, 'Older holds'));
+    const layout = { ...layoutOf(history.found), empty: nothing, noMatch: nothing, rest, isCurrent };
+    return table(route, history.found, layout);
+}
+
+/**
+ * @param {Route} route
+ * @param {History} history
+ * @param {number} loadedAt
+ */
+function olderPage(route, { found }, loadedAt) {
+    // The server may have forgotten holds since the link was shown.
+    const lastPage = Math.max(0, Math.ceil(found.length / PAGE_ROWS) - 1);
+    const page = Math.min(route.page ?? 0, lastPage);
+    const skipped = page * PAGE_ROWS;
+    const holds = found.slice(skipped, skipped + PAGE_ROWS);
+
+    const range = `${number(skipped + 1)} to ${number(skipped + holds.length)} of ${number(found.length)}`;
+    const links = h('p', 'pages',
+        pageLink(route, Math.max(0, page - 1), 'Newer holds'),
+        holds.length > 0 && h('span', 'quiet', `${range}, as of ${timeOfDay(loadedAt)}`),
+        page < lastPage && pageLink(route, page + 1, 'Older holds'));
+    return [links, table(route, holds, { ...layoutOf(holds), empty: 'No older holds.', isWhole: true }), links];
+}
+
+/** @param {PastHold[]} holds */
+function layoutOf(holds) {
+    const times = timeline(holds);
+    /** @type {Column[]} */
+    const columns = [
+        ['Key', 18], ['Owner', 18], ['Client', 14], ['Taken at', 9], ['Held for', 10], ['End', 14],
+        [holds.length > 0 && times.axis(), 17],
+    ];
+
+    /** @param {PastHold} hold */
+    function rows(hold) {
+        const id = identify(hold);
+        return [
+            h('tr', { key: id },
+                isLate(hold)
+                    ? openingCell(hold.key, database(hold), opened.has(id), () => toggle(opened, id))
+                    : cell('', 'key wide', name(hold.key), note(database(hold))),
                 cell('Owner', 'owner wide', owner(hold.owner)),
                 clientCell(hold),
                 cell('Taken at', '', timeOfDay(hold['taken-at'])),
                 cell('Held for', '', duration(hold['held-ms']), note(waited(hold))),
-                cell('End', 'client', ending(hold), note(aboutEnd(hold))),
+                cell('End', 'client', ending(hold), h('small', '', aboutEnd(hold))),
                 cell('', 'wide', times.track(hold))),
-        });
-    });
+            isLate(hold) && opened.has(id) && wideRow('detail', id, columns, h('div', 'late', lateReport(hold))),
+        ];
+    }
+
+    return { columns, rows };
 }
 
 /**
- * @param {PastHold[]} all
+ * @param {History} history
  * @param {boolean} showsKeys
  */
-export function earlierHolds(all, showsKeys) {
-    const holds = all.slice(0, EARLIER_HOLDS);
-    if (!holds.length) return h('p', 'quiet', 'No earlier holds.');
+export function earlierHolds(history, showsKeys) {
+    const holds = history.found.slice(0, EARLIER_HOLDS);
+    if (!holds.length) return h('p', 'quiet', `No earlier holds${sinceText(history)}.`);
 
     const times = timeline(holds);
     const items = holds.map(hold => h('li', { key: identify(hold) },
@@ -58,7 +142,12 @@ export function earlierHolds(all, showsKeys) {
         h('span', 'end', commas(waited(hold), `held ${duration(hold['held-ms'])}`), ', ', ending(hold), ' ',
             aboutEnd(hold)),
         times.track(hold)));
-    return h('ul', 'holds', items, h('li', '', times.axis()));
+
+    const hasGaps = holds.some(hold => hold['ended-at'] < (history.since ?? 0)) || holds.length < EARLIER_HOLDS;
+    return [
+        h('ul', 'holds', items, h('li', '', times.axis())),
+        hasGaps && history.since !== undefined && h('p', 'quiet', `Complete${sinceText(history)}.`),
+    ];
 }
 
 /** @param {PastHold} hold */
@@ -66,40 +155,17 @@ const waited = hold => hold['waited-ms'] ? `waited ${duration(hold['waited-ms'])
 
 /** @param {PastHold} hold */
 const ending = hold =>
-    h('span', hold.late === 'overlap' ? 'bad' : hold.end, LATE[hold.late ?? ''] ?? hold.end.replace('-', ' '));
+    h('span', isOverlap(hold) ? 'bad' : hold.end, LATE[hold.late ?? ''] ?? hold.end.replace('-', ' '));
 
-/** @param {PastHold} hold */
+/** @param {PastHold} hold @returns {Content} */
 function aboutEnd(hold) {
-    if (hold['took-ms'] !== undefined) return `returned after ${duration(hold['took-ms'])}`;
-    if (!['forced', 'revoked'].includes(hold.end) || !hold['by-user']) return '';
-    return `by the user ${shortened(hold['by-user'])} (${client(hold['by-name'], hold['by-addr'])})`;
-}
+    if (isLate(hold)) {
+        const returned = `returned after ${duration(hold['took-ms'])}`;
+        return isOverlap(hold) ? ['with ', owner(secondHolder(hold).owner), `, ${returned}`] : returned;
+    }
 
-/** A common time axis for these holds and their waits. @param {PastHold[]} holds */
-function timeline(holds) {
-    const start = Math.min(...holds.map(hold => hold['taken-at'] - hold['waited-ms']));
-    const end = Math.max(...holds.map(hold => hold['ended-at']));
-    return {
-        axis: () => axis(timeOfDay(start), timeOfDay(end)),
-        /** @param {PastHold} hold */
-        track: hold => track(start, end, [
-            ['wait', hold['taken-at'] - hold['waited-ms'], hold['taken-at']],
-            [hold.end, hold['taken-at'], hold['ended-at']],
-        ]),
-    };
-}
-
-/** @param {...string} labels */
-export const axis = (...labels) => h('div', 'axis', labels.map(label => h('span', '', label)));
-
-/**
- * Bars on a line that runs from `start` to `end`.
- * @param {number} start
- * @param {number} end
- * @param {[className: string, from: number, to: number, title?: string][]} bars
- */
-export function track(start, end, bars) {
-    const percent = (/** @type {number} */ ms) => `${100 * ms / Math.max(1, end - start)}%`;
-    return h('div', 'track', bars.map(([className, from, to, title]) =>
-        h('i', { class: className, title, vars: { start: percent(from - start), length: percent(to - from) } })));
+    const { 'by-user': user, 'blocked-until': blockedUntil } = hold;
+    return ['forced', 'revoked'].includes(hold.end) && commas(
+        user && `by the user ${shortened(user)} (${client(hold['by-name'], hold['by-addr'])})`,
+        blockedUntil && `still taken until ${timeOfDay(blockedUntil)}`);
 }

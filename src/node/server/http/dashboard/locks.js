@@ -2,8 +2,10 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { LIKELY, database, note, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName } from './elements.js';
-import { commas, duration, number, plural } from './format.js';
+import {
+    LIKELY, database, note, otherOwners, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName,
+} from './elements.js';
+import { commas, duration, number } from './format.js';
 import { earlierHolds } from './history.js';
 import { bytesOf, idOf, literal, readable, shortened } from './names.js';
 import { poll } from './polling.js';
@@ -73,7 +75,11 @@ export function locksView(route, slowMs) {
 
     const query = search(route, rowCount(route), pattern => api.locks({ by: route.view, nx: 1, ...pattern }), idOf);
     const part = poll(`search by ${route.view}`, query);
-    return whenLoaded(part, found => table(route, found, { ...layout, isCurrent: part.isCurrent }));
+    return whenLoaded(part, ({ found }) => [
+        table(route, found, { ...layout, isCurrent: part.isCurrent }),
+        route.field !== 'key' && found.some(lock => lock.waiters > 0) &&
+            h('p', 'footnote', `The ${route.field} may hold a lock or wait for it. Open a row to see its queue.`),
+    ]);
 }
 
 /**
@@ -89,7 +95,7 @@ function row(lock, slowMs) {
     const isHeld = lock.owners > 0 || COLLECTIONS.includes(lock.kind);
     const holderCells = isHeld ? [
         cell('Owner', 'owner wide', lock.owners ? owner(lock.owner) : h('span', 'quiet', 'unknown format'),
-            lock.owners > 1 && ` and ${plural(lock.owners - 1, 'other')}`),
+            otherOwners(lock)),
         clientCell(lock, 'It may still be running, and will appear if it renews the lock.'),
         cell('Held for', lock['held-ms'] >= slowMs ? 'warning' : '', duration(lock['held-ms'])),
         cell('Time left', '', lease(lock)),
@@ -117,6 +123,9 @@ function lease(lock) {
         ];
     }
 
+    if (lock.session) return ['no expiry', note('ends with its session')];
+    if (lock.revoked) return [timeLeft(lock['left-ms']), note('revoked, so it cannot be renewed')];
+
     const isRenewed = lock['renewed-ms'] < lock['held-ms'];
     return [timeLeft(lock['left-ms']), isRenewed && note(`renewed ${duration(lock['renewed-ms'])} ago`)];
 }
@@ -127,7 +136,8 @@ function details(lock) {
     const count = detailCounts.get(id) ?? DETAIL_ROWS;
     const current = poll(`lock ${id}`, api.lock(lock, String(count), holders => holders.length >= count));
     const history = poll(`history ${id}`, api.history({ count: DETAIL_ROWS, match: literal(bytesOf(lock.key)) }));
-    const past = whenLoaded(history, holds => earlierHolds(holds.filter(hold => idOf(hold) === id), false));
+    const past = whenLoaded(history, ({ found, since }) =>
+        earlierHolds({ found: found.filter(hold => idOf(hold) === id), since }, false));
 
     return wideRow('detail', id, COLUMNS, h('div', 'panels',
         shortened(lock.key) !== readable(lock.key) && panel('Whole key', 'full', wholeName(lock.key)),
@@ -143,10 +153,11 @@ function holdersAndQueue(lock, count) {
     /** @param {Holder} holder */
     function holderItem(holder) {
         const { token, 'left-ms': leftMs, 'watchdog-left-ms': extensionMs } = holder;
-        const left = extensionMs ? `up to ${duration(extensionMs)}` : timeLeft(leftMs);
+        const left = holder.session ? 'until its session ends'
+            : [extensionMs ? `up to ${duration(extensionMs)}` : timeLeft(leftMs), leftMs >= 0 && ' left'];
         return h('li', { key: JSON.stringify(holder.owner) },
             h('span', '', ownerAndClient(holder, bytes => bytes ? wholeName(bytes) : owner(bytes)),
-                token !== null && `, token ${token}`, ', ', left, leftMs >= 0 && ' left'),
+                token !== null && `, token ${token}`, ', ', left),
             lock.owners > 1 && releaseButton(lock, holder));
     }
 
@@ -167,10 +178,11 @@ function holdersAndQueue(lock, count) {
      * @param {string} tag
      * @param {Content[]} items
      * @param {number} total
+     * @param {boolean} isExact False if the server has more than it has counted.
      */
-    function list(tag, items, total) {
-        const rest = `and ${number(total - items.length)} more`;
-        return [h(tag, '', items), total > items.length && (items.length === count
+    function list(tag, items, total, isExact = true) {
+        const rest = isExact ? `and ${number(total - items.length)} more` : 'and more';
+        return [h(tag, '', items), (total > items.length || !isExact) && (items.length === count
             ? h('button', { class: 'expand', onclick: showMore }, rest)
             : h('p', 'quiet', rest))];
     }
@@ -178,7 +190,7 @@ function holdersAndQueue(lock, count) {
     const nobody = COLLECTIONS.includes(lock.kind) ? 'The server does not know this format.' : 'Nobody holds the lock.';
     return [
         panel('Holders', 'holders', lock.owners
-            ? list('ul', lock.holders.slice(0, count).map(holderItem), lock.owners)
+            ? list('ul', lock.holders.slice(0, count).map(holderItem), lock.holders.length, !lock['next-from'])
             : h('p', 'quiet', nobody)),
         panel('Queue', '', lock.waiters
             ? list('ol', lock.waiting.slice(0, count).map(waiterItem), lock.waiters)

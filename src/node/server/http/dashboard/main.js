@@ -4,14 +4,15 @@
 // description of its elements, and dom.js applies the difference.
 
 import * as api from './api.js';
-import { clusterView } from './cluster.js';
+import { clusterView, pollNodes, reasonOf } from './cluster.js';
 import { h, patch } from './dom.js';
+import { restoreFocus, startTrackingFocus } from './focus.js';
 import { plural, timeOfDay } from './format.js';
 import { historyView } from './history.js';
 import { locksView } from './locks.js';
 import { poll, staleness, startPolling, withPolling } from './polling.js';
 import { problems } from './problems.js';
-import { releaseDialog } from './release.js';
+import { releaseDialog, unreadOutcomes } from './release.js';
 import { FIELDS, VIEWS, currentRoute, hrefOf } from './route.js';
 import { redraw, startDrawing } from './screen.js';
 import { slowView } from './slow.js';
@@ -24,20 +25,24 @@ function page() {
     const route = currentRoute();
     const totals = poll('totals', api.slow({ count: 1 })).value;
     const summary = totals && `${plural(totals.locks, 'lock')} held, ${plural(totals.waiters, 'owner')} waiting`;
-    const cluster = clusterView();
+    const nodes = pollNodes();
     const cards = route.view === 'age' && !route.text.trim() && problems();
     const list = listOf(route, totals?.['slow-ms']);
+    const dialog = releaseDialog();
 
     // Only now is it known which parts are on the screen.
     const stale = staleness();
-    return h('main', stale ? 'stale' : '',
+    const main = h('main', stale ? 'stale' : '',
         h('header', '', h('h1', '', 'Locks'), h('span', 'quiet', summary)),
-        h('div', { class: 'banner', role: 'alert' }, stale && h('p', 'notice',
-            h('b', '', `Not up to date since ${timeOfDay(stale.since)}. `), stale.reason)),
-        cluster,
+        h('div', { class: 'banner', role: 'alert' },
+            stale && h('p', 'notice',
+                h('b', '', `Not up to date since ${timeOfDay(stale.since)}. `), reasonOf(nodes, stale)),
+            unreadOutcomes()),
+        clusterView(nodes, stale),
         navigation(route),
         cards,
         h('div', { key: route.view, class: 'list' }, list));
+    return [main, dialog];
 }
 
 /**
@@ -55,18 +60,19 @@ function listOf(route, slowMs) {
 
 /** @param {Route} route */
 function navigation(route) {
+    const { field, text } = route;
     const links = /** @type {View[]} */ (Object.keys(VIEWS)).map(view => h('a', {
-        href: view === 'names' ? '#names' : hrefOf({ ...route, view }),
+        href: view === 'names' && field !== 'key' ? '#names' : hrefOf({ view, field, text }),
         'aria-current': view === route.view ? 'page' : undefined,
     }, VIEWS[view]));
 
     /**
-     * The search finds locks, not names. Typing adds nothing to the browser's history.
+     * Names have no owners or clients. Typing adds nothing to the browser's history.
      * @param {Partial<Route>} change
      */
     function changeSearch(change) {
-        const { view, field, text } = currentRoute();
-        location.replace(hrefOf({ view: view === 'names' ? 'age' : view, field, text, ...change }));
+        const next = { ...currentRoute(), ...change, page: 0 };
+        location.replace(hrefOf(next.view === 'names' && next.field !== 'key' ? { ...next, view: 'age' } : next));
     }
 
     const label = `Search ${route.field}s`;
@@ -86,4 +92,8 @@ function navigation(route) {
 
 addEventListener('hashchange', redraw);
 startPolling();
-startDrawing(() => patch(document.body, [withPolling(page), releaseDialog()]));
+startTrackingFocus();
+startDrawing(() => {
+    patch(document.body, withPolling(page));
+    restoreFocus();
+});

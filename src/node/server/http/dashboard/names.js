@@ -6,6 +6,8 @@
 /** What Java puts before a serialized string: this mark, and two bytes with the length. */
 const JAVA_MARK = '\xac\xed\x00\x05t';
 const JAVA_SUFFIX = ' (Java-serialized)';
+/** In the log and in alerts, a hash that begins like this replaces the end of a key. */
+export const HASH_MARK = '<sha256:';
 const SHOWN_CHARACTERS_MAX = 200;
 
 /** @param {Name} name @returns {Bytes} */

@@ -3,12 +3,15 @@
 // A view calls `poll` for what it needs while it is drawn. Each part then refreshes by itself, so one that fails or
 // hangs holds up no other. A part that no view asks for any more is forgotten.
 
-import { NO_RESPONSE, RequestError } from './api.js';
+import { RequestError } from './api.js';
 import { redraw } from './screen.js';
 
 /** @import { Query } from './api.js' */
+/** Since when, and why, the screen is not up to date. @typedef {{ since: number, error?: RequestError }} Staleness */
 
 const PERIOD_MS = 2000;
+/** The period of a part that keeps its first reply. */
+export const ONCE = Infinity;
 /** A part is stale when its refresh is this late. */
 const LATENESS_MS_MAX = 2000;
 const TICK_MS = 250;
@@ -41,8 +44,14 @@ export class Part {
         return this.#loadedId === this.query.id;
     }
 
+    /** A refusal is an answer to the query, unless the login was refused. */
     get isStale() {
-        return this.error ? !this.error.isRefusal : this.isLate;
+        return this.error ? !this.error.isRefusal || this.error.status === 401 : this.isLate;
+    }
+
+    /** Each further request without the permission would add to ACL LOG, or make the browser ask for a password. */
+    get isStopped() {
+        return [401, 403].includes(this.error?.status ?? 0);
     }
 
     refresh() {
@@ -71,12 +80,11 @@ export class Part {
             this.#loadedId = query.id;
         } catch (error) {
             this.error = RequestError.from(error);
-            if (this.error.isRefusal || !this.isCurrent) this.value = undefined;
+            if (!this.isStale || !this.isCurrent) this.value = undefined;
         }
 
-        // Each further request without the permission would add to ACL LOG, or make the browser ask for a password.
-        const isDenied = [401, 403].includes(this.error?.status ?? 0);
-        if (!isDenied) this.#dueAt = Math.min(this.#dueAt, Date.now() + this.periodMs);
+        const pauseMs = this.error && this.periodMs === ONCE ? PERIOD_MS : this.periodMs;
+        this.#dueAt = this.isStopped ? Infinity : Math.min(this.#dueAt, Date.now() + pauseMs);
         this.#isLoading = false;
         if (this.isWanted) this.tick();
         redraw();
@@ -113,17 +121,18 @@ export function withPolling(view) {
     return content;
 }
 
-/** Why something on the screen is not up to date, and since when. */
+/** @returns {Staleness | undefined} */
 export function staleness() {
     const stale = [...parts.values()].filter(part => part.isStale);
     if (!stale.length) return undefined;
 
-    const reason = stale.find(part => part.error)?.error?.message ?? NO_RESPONSE;
-    return { reason, since: Math.min(...stale.map(part => part.loadedAt)) };
+    const errors = stale.flatMap(part => part.error ?? []);
+    const error = errors.find(one => one.status === 401) ?? errors[0];
+    return { error, since: Math.min(...stale.map(part => part.loadedAt)) };
 }
 
 export function refreshAll() {
-    parts.forEach(part => part.error?.isRefusal || part.refresh());
+    parts.forEach(part => part.error?.isRefusal || part.periodMs === ONCE || part.refresh());
 }
 
 export function startPolling() {

@@ -3,12 +3,13 @@
 import * as api from './api.js';
 import { h } from './dom.js';
 import { LIKELY, client, database, name, owner, ownerAndClient, searchLink } from './elements.js';
-import { MINUTE_MS, commas, duration, number, plural, timeOfDay } from './format.js';
-import { axis, track } from './history.js';
+import { MINUTE_MS, commas, duration, number, plural } from './format.js';
 import { hottestFirst, pollStats } from './hot.js';
 import { holdCount, pollLocks } from './locks.js';
-import { bytesOf, hasName, idOf } from './names.js';
+import { bytesOf, hasName, idOf, readable } from './names.js';
+import { isOverlap, lateReport } from './overlap.js';
 import { poll } from './polling.js';
+import { hrefOf } from './route.js';
 
 /** @import { Content } from './dom.js' */
 /** @import { Deadlock, Lock, Name, NameStats, Overlap, Place, Stats } from './replies.js' */
@@ -27,7 +28,7 @@ export function problems() {
     const stats = pollStats().value;
     const names = stats?.found ?? [];
     const deadlocks = poll('deadlocks', api.deadlocks).value ?? [];
-    const overlaps = (poll('overlaps', api.overlaps).value ?? [])
+    const overlaps = (poll('overlaps', api.overlaps({ count: 100 })).value?.found ?? []).filter(isOverlap)
         .filter(hold => (stats?.now ?? Date.now()) - hold['returned-at'] < OVERLAP_AGE_MS_MAX);
 
     const listed = ['waiters', 'age'].flatMap(order => pollLocks(order).value?.found ?? []);
@@ -64,46 +65,32 @@ function byName(items, names) {
     return [...groups.values()];
 }
 
+/**
+ * @param {Group<Overlap>} group
+ * @param {...Content} content
+ */
+const linkToAll = (group, ...content) =>
+    h('a', { href: hrefOf({ view: 'history', field: 'key', text: readable(group.name), overlaps: true }) }, content);
+
 /** @param {Group<Overlap>[]} groups */
 function overlapCards(groups) {
     const others = groups.slice(OVERLAP_CARDS);
     return [
         groups.slice(0, OVERLAP_CARDS).map(overlapCard),
         others.length > 0 && h('p', '', `And overlaps on ${plural(others.length, 'more name')}: `,
-            others.map((group, nth) => [nth > 0 && ', ', searchLink('history', group.name)])),
+            others.map((group, nth) => [nth > 0 && ', ', linkToAll(group, name(group.name))])),
     ];
 }
 
 /** @param {Group<Overlap>} group */
 function overlapCard(group) {
     const [hold] = group.items;
-    const count = group.stats?.overlaps ?? 1;
-    const { 'took-ms': tookMs, 'held-ms': heldMs, 'watchdog-command': command } = hold;
-    const enteredMs = tookMs - hold['overlap-ms'];
-    const next = {
-        owner: hold['next-owner'],
-        'client-name': hold['next-client-name'],
-        'client-addr': hold['next-client-addr'],
-    };
-
+    const count = Math.max(group.items.length, group.stats?.overlaps ?? 0);
     return h('section', { key: idOf(hold), class: 'card danger overlap' },
         h('h2', '', `Overlap of ${duration(hold['overlap-ms'])} on `, searchLink('history', hold.key), ' ',
-            h('small', '', commas(database(hold), count > 1 && `${plural(count, 'overlap')} on `),
-                count > 1 && name(group.name))),
-        h('p', '', 'The first holder had not released the lock when the second acquired it. ',
-            `Its lease was ${duration(hold['lease-ms'])}, and it returned after ${duration(tookMs)}. ${hold.remedy}.`),
-        command && h('p', '', 'Or let the server extend it: ', h('code', '', command), h('br', ''),
-            `${hold['watchdog-costs']}.`),
-        h('div', 'lanes',
-            h('span', '', ownerAndClient(hold)),
-            track(0, tookMs, [
-                ['', 0, heldMs, 'Within the lease'],
-                ['expired', heldMs, tookMs, 'After the lease'],
-                ['both', enteredMs, tookMs, 'From the second grant until the first holder returned'],
-            ]),
-            h('span', '', ownerAndClient(next)),
-            track(0, tookMs, [['entered', enteredMs, tookMs, 'The second holder entered here']]),
-            axis(`taken ${timeOfDay(hold['taken-at'])}`, `returned ${timeOfDay(hold['returned-at'])}`)));
+            h('small', '', database(hold), hold.db > 0 && count > 1 && ', ',
+                count > 1 && linkToAll(group, `${plural(count, 'overlap')} on `, name(group.name)))),
+        lateReport(hold));
 }
 
 /** The holder of each wait is the owner of the next one. @param {Deadlock} deadlock */

@@ -13,33 +13,39 @@
  * @typedef {Place & Party & {
  *     kind: string, owners: number, holds: number, token: number | null, waiters: number,
  *     'held-ms': number, 'renewed-ms': number, 'left-ms': number,
- *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1,
+ *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1, session?: 1, revoked?: 1,
+ *     'next-from'?: number,
  * }} Lock
  */
 /**
  * @typedef {Party & {
- *     hold: string, token: number | null, 'held-ms': number, 'left-ms': number, 'watchdog-left-ms'?: number,
- *     revocable: 0 | 1, revoked?: 1,
+ *     hold: string, token: number | null, 'held-ms': number | null, 'left-ms': number, 'watchdog-left-ms'?: number,
+ *     revocable: 0 | 1, revoked?: 1, session?: 1,
  * }} Holder
  */
 /** @typedef {Party & { 'waited-ms': number | null, absent?: 1 }} Waiter */
-/** @typedef {Lock & { holders: Holder[], waiting: Waiter[], 'next-from'?: number }} LockDetails */
+/** @typedef {Lock & { holders: Holder[], waiting: Waiter[] }} LockDetails */
 
 /** @typedef {Place & Party & { what: 'hold' | 'wait', ms: number, state: string, likely?: 1 }} Slow */
 
 /**
  * @typedef {Place & Party & {
  *     'taken-at': number, 'ended-at': number, 'held-ms': number, 'waited-ms': number, end: string,
- *     'by-user': Name, 'by-name': Name, 'by-addr': string, late?: string, 'took-ms'?: number,
+ *     'by-user': Name, 'by-name': Name, 'by-addr': string, late?: string, 'blocked-until'?: number,
  * }} PastHold
  */
 /**
  * @typedef {PastHold & {
- *     'lease-ms': number, 'took-ms': number, 'overlap-ms': number, 'returned-at': number, remedy: string,
- *     'next-owner': Name, 'next-client-name': Name, 'next-client-addr': string,
+ *     'lease-ms': number, 'took-ms': number, 'returned-at': number, remedy: string,
  *     'watchdog-command'?: string, 'watchdog-costs'?: string,
+ * }} LateHold
+ */
+/**
+ * @typedef {LateHold & {
+ *     'overlap-ms': number, 'next-owner': Name, 'next-client-name': Name, 'next-client-addr': string,
  * }} Overlap
  */
+/** No hold that has ended after `since` is missing. @typedef {{ found: PastHold[], since?: number }} History */
 
 /**
  * The names are null if the user may not read the key.

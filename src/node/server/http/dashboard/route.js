@@ -5,7 +5,10 @@ import { readable } from './names.js';
 /** @import { Name } from './replies.js' */
 /** @typedef {keyof typeof VIEWS} View */
 /** @typedef {typeof FIELDS[number]} Field */
-/** @typedef {{ view: View, field: Field, text: string }} Route */
+/**
+ * `overlaps` and `page` belong to the history, whose newest page is 0.
+ * @typedef {{ view: View, field: Field, text: string, overlaps?: boolean, page?: number }} Route
+ */
 
 export const VIEWS = { age: 'Holders', waiters: 'Most waiters', names: 'By name', slow: 'Slow', history: 'History' };
 export const FIELDS = /** @type {const} */ (['key', 'owner', 'client']);
@@ -19,12 +22,18 @@ export function currentRoute() {
         view: Object.hasOwn(VIEWS, view) ? /** @type {View} */ (view) : 'age',
         field,
         text: parameters.get(field) ?? '',
+        overlaps: parameters.has('overlaps'),
+        page: Math.max(0, parseInt(parameters.get('page') ?? '') || 0),
     };
 }
 
 /** @param {Route} route */
-export function hrefOf({ view, field, text }) {
-    return text || field !== 'key' ? `#${view}?${new URLSearchParams({ [field]: text })}` : `#${view}`;
+export function hrefOf({ view, field, text, overlaps, page }) {
+    const parameters = new URLSearchParams(text || field !== 'key' ? { [field]: text } : {});
+    if (overlaps) parameters.set('overlaps', '1');
+    if (page) parameters.set('page', String(page));
+    const query = parameters.toString();
+    return query ? `#${view}?${query}` : `#${view}`;
 }
 
 /**

@@ -6,6 +6,7 @@ const PRESS_MS_MAX = 700;
 let draw = () => {};
 let isScheduled = false;
 let pressedUntil = 0;
+let nextSecond = 0;
 
 /** @param {() => void} drawPage */
 export function startDrawing(drawPage) {
@@ -21,6 +22,12 @@ export function redraw() {
     isScheduled = true;
 }
 
+/** For a text that counts down. */
+export function redrawNextSecond() {
+    clearTimeout(nextSecond);
+    nextSecond = setTimeout(redraw, 1000);
+}
+
 function drawUnlessPressed() {
     if (performance.now() < pressedUntil) {
         setTimeout(drawUnlessPressed, 20);
@@ -32,8 +39,9 @@ function drawUnlessPressed() {
 
 /**
  * Adds `id` to `set` or removes it, and shows the effect.
- * @param {Set<string>} set
- * @param {string} id
+ * @template T
+ * @param {Set<T>} set
+ * @param {T} id
  */
 export function toggle(set, id) {
     if (!set.delete(id)) set.add(id);

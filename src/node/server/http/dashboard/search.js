@@ -1,7 +1,7 @@
 // Searches all entries on the server. First come those that equal the typed text, then those that contain it, and last
-// those that match it as a pattern.
+// those that match it as a pattern, or that the log shows like this.
 
-import { bytesOf, literal, parseReadable } from './names.js';
+import { HASH_MARK, bytesOf, literal, parseReadable } from './names.js';
 
 /** @import { Parameters, Query } from './api.js' */
 /** @import { Party, Place } from './replies.js' */
@@ -11,23 +11,22 @@ const PARAMETERS = { key: 'match', owner: 'owner', client: 'client' };
 
 /**
  * @template {Place & Party} T
+ * @template {{ found: T[] }} Reply
  * @param {Route} route
  * @param {number} count
- * @param {(parameters: Parameters) => Query<T[] | { found: T[] }>} list
+ * @param {(parameters: Parameters) => Query<Reply & { found: T[] }>} list
  * @param {(entry: T) => string} identify
- * @returns {Query<T[]>}
+ * @returns {Query<Reply>}
  */
 export function search({ field, text }, count, list, identify) {
     const typed = text.trim();
     // People also paste names as the dashboard shows them, with escapes or with an ellipsis.
     const spellings = [...new Set([bytesOf(typed), parseReadable(typed)])];
-    const patterns = /[*?[…]/.test(typed) ? [parseReadable(typed.replaceAll('…', '*'))] : [];
+    const patterns = typed.includes(HASH_MARK) ? [bytesOf(typed)]
+        : /[*?[…]/.test(typed) ? [parseReadable(typed.replaceAll('…', '*'))] : [];
 
     /** @param {string} pattern */
-    async function find(pattern) {
-        const reply = await list({ count, [PARAMETERS[field]]: pattern }).load();
-        return Array.isArray(reply) ? reply : reply.found;
-    }
+    const find = pattern => list({ count, [PARAMETERS[field]]: pattern }).load();
 
     /** @param {T} entry */
     function isExact(entry) {
@@ -38,19 +37,21 @@ export function search({ field, text }, count, list, identify) {
     async function load() {
         if (!typed) return find('');
 
-        /** @type {T[][]} */
         const replies = [];
         for (const spelling of spellings) {
             const containing = await find(`*${literal(spelling)}*`);
             // Each request scans all locks, so ask for the exact ones only if others may have crowded them out.
-            replies.push(containing.length < count ? [] : await find(literal(spelling)), containing);
+            if (containing.found.length >= count) replies.push(await find(literal(spelling)));
+            replies.push(containing);
         }
         for (const pattern of patterns) replies.push(await find(pattern));
 
-        return merge(replies, identify).sort((a, b) => Number(isExact(b)) - Number(isExact(a))).slice(0, count);
+        const found = merge(replies.map(reply => reply.found), identify);
+        found.sort((a, b) => Number(isExact(b)) - Number(isExact(a)));
+        return { ...replies[replies.length - 1], found: found.slice(0, count) };
     }
 
-    return { id: JSON.stringify([field, typed, count]), load };
+    return { id: JSON.stringify([field, typed, String(count)]), load };
 }
 
 /**

@@ -17,7 +17,7 @@ const identify = slow => JSON.stringify([slow.db, slow.key, slow.owner, slow.wha
 /** @param {Route} route */
 export function slowView(route) {
     const part = poll('slow', search(route, rowCount(route), api.slow, identify));
-    return whenLoaded(part, found => table(route, found, {
+    return whenLoaded(part, ({ found }) => table(route, found, {
         columns: [['Key', 30], ['Owner', 28], ['Client', 18], ['Duration', 12], ['State', 12]],
         empty: 'No slow holds or waits.',
         isCurrent: part.isCurrent,

@@ -4,12 +4,13 @@ import * as api from './api.js';
 import { h } from './dom.js';
 import { LIKELY, name, note, ownerAndClient, panel, searchLink, whenLoaded } from './elements.js';
 import { MINUTE_MS, clockMinute, commas, duration, number, plural, share, timeOfDay } from './format.js';
-import { EARLIER_HOLDS, axis, earlierHolds } from './history.js';
+import { EARLIER_HOLDS, earlierHolds } from './history.js';
 import { hottestFirst, judge, longestHold, pollStats } from './hot.js';
-import { bytesOf, idOf } from './names.js';
+import { HASH_MARK, bytesOf, hasName, idOf, parseReadable } from './names.js';
 import { poll } from './polling.js';
 import { toggle } from './screen.js';
 import { cell, openingCell, table, wideRow } from './table.js';
+import { axis } from './timeline.js';
 
 /** @import { Lock, NameStats, Stats } from './replies.js' */
 /** @import { Route } from './route.js' */
@@ -32,9 +33,10 @@ export function statisticsView(route) {
     return whenLoaded(pollStats(), stats => [
         h('p', 'footnote', `Data since ${timeOfDay(stats.since)}. `,
             'Hot names come first, and then those with the longest total wait.'),
-        table({ ...route, text: '' }, hottestFirst(stats), {
+        table(route, hottestFirst(stats).filter(one => isSought(one, route.text.trim())), {
             columns: COLUMNS,
             empty: 'No locks were used in this period.',
+            noMatch: `No name matches “${route.text.trim()}”.`,
             rows: one => {
                 const id = JSON.stringify(one.name);
                 return [
@@ -45,6 +47,16 @@ export function statisticsView(route) {
             },
         }),
     ]);
+}
+
+/**
+ * Whether the text is a part of the name, a pattern for it, or one of its keys. A hash stands for any id.
+ * @param {NameStats} one
+ * @param {string} text
+ */
+function isSought(one, text) {
+    const [own, typed] = [bytesOf(one.name), parseReadable(text).replace(new RegExp(`${HASH_MARK}.*`), '*')];
+    return own.includes(typed) || hasName(own, typed) || hasName(typed, own);
 }
 
 /**
@@ -119,7 +131,7 @@ function details(one, id, stats) {
             searchLink('waiters', one.name, 'All keys')),
         panel('Earlier holds', 'full',
             h('p', '', longestHold(one)),
-            whenLoaded(history, holds => earlierHolds(holds, true)),
+            whenLoaded(history, past => earlierHolds(past, true)),
             searchLink('history', one.name, 'Full history')));
 }
 

@@ -25,17 +25,24 @@ export const rowCount = ({ view }) => counts.get(view) ?? FIRST_COUNT;
  * @template {object} T
  * @param {Route} route
  * @param {T[]} entries
- * @param {{ columns: Column[], rows: (entry: T) => Content, empty: string, isCurrent?: boolean }} layout
+ * @param {object} layout
+ * @param {Column[]} layout.columns
+ * @param {(entry: T) => Content} layout.rows
+ * @param {string} layout.empty
+ * @param {string} [layout.noMatch] Replaces `empty` during a search.
+ * @param {Content} [layout.rest] Leads to the entries after the most that a table shows.
+ * @param {boolean} [layout.isCurrent] False if the entries are those of an earlier search.
+ * @param {boolean} [layout.isWhole] Shows all entries at once.
  * @returns {Content}
  */
-export function table(route, entries, { columns, rows, empty, isCurrent = true }) {
+export function table(route, entries, { columns, rows, empty, noMatch, rest, isCurrent = true, isWhole = false }) {
     const typed = route.text.trim();
     if (!entries.length) {
-        const nothing = typed ? `No ${route.field} matches “${typed}”.` : empty;
+        const nothing = typed ? noMatch ?? `No ${route.field} matches “${typed}”.` : empty;
         return h('p', 'empty', isCurrent ? nothing : 'Searching…');
     }
 
-    const count = rowCount(route);
+    const count = isWhole ? Infinity : rowCount(route);
     const shown = entries.slice(0, count);
     const titles = columns.map(([title, width]) => h('th', { vars: { width: `${width}%` } }, title));
     const showMore = () => {
@@ -46,7 +53,7 @@ export function table(route, entries, { columns, rows, empty, isCurrent = true }
         h('table', '', h('thead', '', h('tr', '', titles)), h('tbody', '', shown.map(rows))),
         shown.length === count && (count < COUNT_MAX
             ? h('button', { class: 'more', onclick: showMore }, 'Show more')
-            : h('p', 'footnote', `These are the first ${count}. A search finds the others.`)),
+            : rest ?? h('p', 'footnote', `These are the first ${count}. A search finds the others.`)),
         shown.some(entry => 'likely' in entry) && h('p', 'footnote', HOW_TO_CONFIRM),
     ];
 }
