@@ -11,6 +11,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
         "base",
         &[
             "limits",
+            "mark",
             "number",
             "event",
             "glob",
@@ -41,6 +42,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
 /// allow a module that is not used.
 const MODULES: &[(&str, &[&str])] = &[
     ("limits", &[]),
+    ("mark", &[]),
     ("number", &[]),
     ("event", &[]),
     ("glob", &[]),
@@ -257,8 +259,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("dispatch", &["config", "server", "cli"]),
 ];
 
-/// Constants that all modules may use.
-const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits"];
+/// What all modules may use.
+const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits", "mark"];
 
 /// A keyword, crate, type or macro that only some files may use.
 struct RestrictedWord {

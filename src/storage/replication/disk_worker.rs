@@ -6,6 +6,7 @@ use super::jobs::{Batch, DownloadJob, DownloadOutcome, Job, JobQueue, Outcome};
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::node::Node;
+use crate::base::mark::Mark;
 use crate::storage::journal::{EntryId, LogDriver, ReceivedSnapshot, Storage, StoredHardState, is_full};
 use std::collections::VecDeque;
 use std::io;
@@ -94,6 +95,7 @@ impl DiskWorker {
             Job::Download(job) => {
                 let outcome = match self.download(log, job) {
                     Err(error) if is_full(&error) => {
+                        Mark::SnapshotDoesNotFit.reach();
                         tracing::warn!(limited = true, "Cannot store a snapshot of the leader: {error}");
                         self.download = None;
                         log.give_up_received_snapshot();

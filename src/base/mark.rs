@@ -1,0 +1,70 @@
+//! Marks let a test prove that it has met its case. The idea is TigerBeetle's.
+//!
+//! A test of a rare case often checks only that nothing went wrong, so it still passes when a change of timing or of a
+//! size keeps it from getting there. The code therefore calls [`Mark::reach`] in that case, and the test wraps its steps
+//! in `Mark::assert_reached`. A search for the name of a mark leads from either to the other.
+//!
+//! Marks are counted for each thread, and only in unit tests: the server contains no code for them. The planted mistakes
+//! (`storage/replication/mistake.rs`) prove the other half, that a test notices a wrong result.
+
+/// A rare case that a test must meet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mark {
+    // Roles.
+    /// A leader has resigned, and continues because no other node was elected.
+    LeaderResumes,
+    /// A leader discards its State, because the journal has lost entries.
+    LeaderDiscardsState,
+    /// A follower discards its State for a snapshot of the leader.
+    FollowerDiscardsState,
+    /// The journal could not be read, and the server tries again.
+    JournalIsReadAgain,
+
+    // Replication.
+    /// A follower has no space for a snapshot of the leader.
+    SnapshotDoesNotFit,
+}
+
+impl Mark {
+    /// Notes that this thread has met the case.
+    #[inline(always)]
+    pub(crate) fn reach(self) {
+        #[cfg(test)]
+        in_tests::COUNTS.with_borrow_mut(|counts| *counts.entry(self).or_default() += 1);
+    }
+}
+
+#[cfg(test)]
+mod in_tests {
+    use super::Mark;
+    use std::cell::RefCell;
+    use std::collections::BTreeMap;
+
+    thread_local! {
+        pub(super) static COUNTS: RefCell<BTreeMap<Mark, u64>> = const { RefCell::new(BTreeMap::new()) };
+    }
+
+    impl Mark {
+        /// How often this thread has met the case. Each test has a thread of its own, so a test with many seeds can ask
+        /// at its end whether any of them has met it.
+        pub(crate) fn count(self) -> u64 {
+            COUNTS.with_borrow(|counts| counts.get(&self).copied().unwrap_or(0))
+        }
+
+        /// Runs `steps`, which must meet the case.
+        #[track_caller]
+        pub(crate) fn assert_reached<T>(self, steps: impl FnOnce() -> T) -> T {
+            let before = self.count();
+            let result = steps();
+            assert!(self.count() > before, "the test has not met its case: {self:?}");
+            result
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "has not met its case: LeaderResumes")]
+    fn neither_an_earlier_case_nor_another_one_counts() {
+        Mark::LeaderResumes.reach();
+        Mark::LeaderResumes.assert_reached(|| Mark::JournalIsReadAgain.reach());
+    }
+}
