@@ -14,7 +14,7 @@
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
 use crate::database::command::{Packer, apply, apply_with, fits_level};
-use crate::database::keyspace::{DbHandle, LockCursor, Recorder, State};
+use crate::database::keyspace::{DbHandle, LockCursor, Recorder, ScanOrder, State};
 use crate::lock::watchdog::Rules;
 use crate::storage::journal::Entry;
 use crate::storage::replication::mistake::{Mistake, is_made};
@@ -26,11 +26,24 @@ pub(crate) type TakeEntry<'a> = dyn FnMut(Entry) -> Result<(), String> + 'a;
 /// A server ignores a smaller change of the difference between wall time and server time.
 pub(crate) const CLOCK_STEP_MS: i64 = 100;
 
-/// What a server may do with State.
+/// What a server may do with State. Only the methods of [`Replica`] change it:
+///
+/// ```text
+///         step_down             promote, resume
+/// Single -----------> Follower -----------------> Leader        each role ------> Halted
+///                              <-----------------                          halt
+///                               step_down, resign
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Role {
+pub(crate) enum Role {
+    /// Runs commands, and has no cluster. A node has this role only until it loads its journal.
+    Single,
+    /// Runs commands for a cluster.
     Leader,
+    /// Applies the entries of the leader, or waits for one.
     Follower,
+    /// Does neither, because the server is about to end. Its time stands still.
+    Halted,
 }
 
 /// State, what the running command records about its changes, and server time.
@@ -57,7 +70,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Empty databases of a leader.
+    /// Empty databases of a single server.
     pub(crate) fn new(databases: usize, limits: EncodingLimits, recording: bool, clock: Arc<Clock>) -> Self {
         let now = clock.now();
         let (state, recorder) = (State::new(databases, now), Recorder::new(recording));
@@ -70,15 +83,19 @@ impl Replica {
             newest_entry: now,
             session_timeout_ms: 0,
             watchdog: Rules::default(),
-            role: Role::Leader,
+            role: Role::Single,
             term: 0,
         }
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
     }
 
     /// Whether this server runs commands and deletes keys whose deadline has passed.
     #[inline]
     pub(crate) fn leads(&self) -> bool {
-        self.role == Role::Leader
+        matches!(self.role, Role::Single | Role::Leader)
     }
 
     /// The newest term in which this server has led; 0 on a single server.
@@ -89,8 +106,11 @@ impl Replica {
     /// Begins to lead in `term`, after all entries of earlier terms were applied. State does not know which keys are
     /// locks, until the caller has called [`State::recheck_locks`] for all keys.
     pub(crate) fn promote(&mut self, term: u64) {
-        assert!(!self.leads() && term > self.term, "a node leads once in each term");
+        assert_eq!(self.role, Role::Follower, "only a follower is elected");
+        assert!(term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
+        self.state.scan_order = ScanOrder::new(term);
+
         // A cluster without entries has no time yet.
         if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
             self.clock.continue_from(self.now);
@@ -101,11 +121,16 @@ impl Replica {
     /// Begins to follow. State may contain changes that other nodes do not know: the caller must replace it with
     /// [`Replica::install`].
     pub(crate) fn step_down(&mut self) {
-        self.role = Role::Follower;
+        // A node can join its cluster while it ends.
+        if self.role != Role::Halted {
+            self.role = Role::Follower;
+        }
     }
 
     /// Ends the leadership of this server. State stays, because all of its changes are committed.
     pub(crate) fn resign(&mut self) {
+        assert_eq!(self.role, Role::Leader, "only the leader of a cluster resigns");
+        debug_assert!(self.recorder.entry.effects.is_empty(), "all changes are in the journal");
         self.role = Role::Follower;
         // Later entries may have any time after this.
         self.now = self.newest_entry;
@@ -114,9 +139,25 @@ impl Replica {
 
     /// Leads again after [`Replica::resign`], in the same term.
     pub(crate) fn resume(&mut self) {
-        assert!(!self.leads(), "this server has resigned");
+        assert_eq!(self.role, Role::Follower, "this server has resigned");
+        assert!(self.term > 0, "only the leader of a cluster resigns");
         self.role = Role::Leader;
         self.read_clock();
+    }
+
+    /// Ends all work on State for good. A leader reads the clock once more, so that its last entry has this time.
+    pub(crate) fn halt(&mut self) {
+        self.read_clock();
+        self.role = Role::Halted;
+    }
+
+    /// Forgets what was recorded about changes, because the journal has lost some of them. The statistics stay.
+    pub(crate) fn restart_recorder(&mut self, is_recording: bool) {
+        let lost = std::mem::replace(&mut self.recorder, Recorder::new(is_recording));
+        self.recorder.stats = lost.stats;
+        self.recorder.observation = lost.observation.map(|it| Box::new(it.after_journal_loss()));
+        // The newest RDB file may contain lost changes, so it must be saved again.
+        self.recorder.dirty = lost.dirty + 1;
     }
 
     /// Applies the next entry of the leader that this server follows.
@@ -124,7 +165,7 @@ impl Replica {
     /// # Errors
     /// The text of an effect that cannot be applied. State is invalid then.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), String> {
-        assert!(!self.leads(), "a leader has made its changes itself");
+        assert_eq!(self.role, Role::Follower, "a leader has made its changes itself");
         debug_assert!(entry.at >= self.now, "server time never goes back");
         apply(&mut self.state, entry, &self.limits)?;
         debug_assert!(fits_level(entry, self.state.feature_level), "the leader logs only what all members can apply");
@@ -137,7 +178,7 @@ impl Replica {
     /// The time of a snapshot. In a cluster that is the time of the newest entry: if this server fails, the next leader
     /// continues from there, and time must not go back.
     pub(crate) fn snapshot_time(&self) -> Millis {
-        if self.leads() && self.term > 0 { self.newest_entry } else { self.now }
+        if self.role == Role::Leader { self.newest_entry } else { self.now }
     }
 
     /// How server time runs. A follower does not know the clock of the leader, and continues from the newest entry.

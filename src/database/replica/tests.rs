@@ -48,6 +48,19 @@ fn the_first_leader_of_a_cluster_begins_with_its_own_clock() {
 }
 
 #[test]
+fn a_halted_server_keeps_its_role_and_the_time_at_which_it_halted() {
+    let mut replica = follower(7_000);
+    replica.promote(1);
+    replica.clock.advance_us(1_000_000);
+    replica.halt();
+
+    replica.clock.advance_us(1_000_000);
+    replica.read_clock();
+    replica.step_down();
+    assert_eq!((replica.role(), replica.now), (Role::Halted, Millis(8_000)));
+}
+
+#[test]
 fn an_entry_of_a_server_with_more_databases_is_refused() {
     let mut entry = entry(5_000, &[]);
     entry.effects.push(12, &[b"SET", b"lock", b"a"]);

@@ -103,7 +103,7 @@ use std::sync::Arc;
 
 /// The data set and the state of the server. The server keeps it in a mutex.
 pub(crate) struct Engine {
-    /// The data set and the clock.
+    /// The data set, the role and the clock.
     replica: Replica,
     /// The state of this process.
     local: Local,
@@ -113,8 +113,6 @@ pub(crate) struct Engine {
     dirty_before_request: u64,
     /// No command has run since the newest entry was appended.
     has_just_appended: bool,
-    /// The server is shutting down. No command runs any more, because its changes would be lost.
-    halted: bool,
 }
 
 impl Engine {
@@ -154,7 +152,6 @@ impl Engine {
             batch: BatchClock::default(),
             dirty_before_request: 0,
             has_just_appended: false,
-            halted: false,
         };
         engine.journal.keep_anchor(engine.replica.clock.anchor());
         engine.local.copy_settings(&mut engine.replica);

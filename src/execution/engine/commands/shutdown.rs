@@ -47,7 +47,7 @@ impl Engine {
 
     /// Shuts down after a signal, with the options of `shutdown-on-sigterm` or `shutdown-on-sigint`.
     pub(crate) fn run_scheduled_shutdown(&mut self) -> ShutdownResult {
-        if self.recover_if_lost() && self.halted {
+        if self.recover_if_lost() && self.is_halted() {
             return ShutdownResult::Done;
         }
         if self.local.scheduled_shutdown.is_none() {
@@ -108,7 +108,7 @@ impl Engine {
             self.log_discarded_locks();
         }
         // A later change would be lost.
-        self.halted = true;
+        self.replica.halt();
         self.shut_down(0);
         true
     }

@@ -14,6 +14,7 @@ use super::feature_level::common_level;
 use crate::config::Config;
 use crate::database::command::{CommandError, LEVEL_EFFECT};
 use crate::database::keyspace::SettingChange;
+use crate::database::replica::Role;
 use crate::execution::acl::{DEFAULT, UserChange, Users};
 use crate::execution::engine::Engine;
 use crate::execution::engine::request::permissions::with_external_passwords;
@@ -168,7 +169,7 @@ impl Engine {
 
     /// Uses the settings and users of the cluster if State has other ones than at the last call. Cheap otherwise.
     pub(super) fn adopt_cluster_settings(&mut self) {
-        let is_single_server = self.replica.leads() && self.replica.term() == 0;
+        let is_single_server = self.replica.role() == Role::Single;
         let stored = &self.replica.state.cluster_settings;
         let node = &mut self.local.node_settings;
         if is_single_server || node.adopted.replace(stored.revision) == Some(stored.revision) {

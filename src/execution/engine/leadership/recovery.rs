@@ -1,33 +1,40 @@
-//! Recovers when the journal has lost entries that were not committed. State then contains changes that are lost, and
-//! clients wait for replies that the server must not send.
+//! Changes the [`Role`] of the server when its journal asks for that, and rebuilds State if entries were lost.
 //!
-//! After the journal reports the loss, no command runs. At the end of the batch, or before the next timer, the engine
-//! closes all connections and rebuilds State from the committed entries. It keeps what is not in the journal: settings,
-//! users, cached scripts, CLIENT PAUSE, and scheduled saves and compactions.
+//! The journal learns of elections and losses on other threads, and only reports them. After it has reported a loss, no
+//! command runs. The engine reacts in [`Engine::recover_if_lost`], at the end of the batch or before the next timer:
 //!
-//! A single server loses entries only if its disk has no space for them. Its leases do not run while it rebuilds State.
+//! | role | the journal reports | the engine | new role |
+//! |---|---|---|---|
+//! | `Single` | a loss, because the disk is full | demotes its parts, and rebuilds State | `Single` |
+//! | `Leader` | a loss, because it no longer leads | demotes its parts, and rebuilds State | `Follower` |
+//! | `Follower` | a loss, because a snapshot has arrived | rebuilds State | `Follower` |
+//! | `Follower` | committed entries | applies them | `Follower` |
+//! | `Follower` | that it leads in a new term | promotes its parts | `Leader` |
+//! | `Follower` | that it still leads, after it has resigned | resumes | `Leader` |
 //!
-//! In a cluster the journal reports a loss when this server is no longer the leader. The server then follows: it
-//! applies the entries of the new leader, runs no command, and leads again when it is elected. That ends CLIENT PAUSE.
-//! The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
+//! If State cannot be rebuilt, the new role is `Halted`. A leader that resigns loses no entry, so it keeps its State
+//! and its clients (`planned_failover/transfer.rs`).
+//!
+//! `Engine::promote` and `Engine::demote` call one method of each part that has work to do, and say why their order is
+//! right. What is not in the journal survives both: settings, users, cached scripts, and scheduled saves and
+//! compactions. The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed.
 
 use crate::base::allocator::release_free_memory;
-use crate::database::keyspace::{Recorder, ScanOrder};
+use crate::base::mark::Mark;
+use crate::base::time::Millis;
+use crate::database::replica::Role;
 use crate::execution::engine::Engine;
-use crate::execution::engine::scripts::ScriptCache;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::execution::planned_failover::drain::Drains;
-use crate::storage::journal::Progress;
 
 /// How often the server reads its journal before an error ends it.
 const READINGS_MAX: usize = 5;
 
 impl Engine {
-    /// Whether no command may use State, because the journal has lost entries, State could not be rebuilt, or this
-    /// server follows another one.
+    /// Whether no command may use State, because the role forbids that, or because the journal has lost entries.
     #[inline]
     pub(crate) fn is_stale(&self) -> bool {
-        self.journal.is_lost() || self.halted || !self.replica.leads()
+        self.journal.is_lost() || !self.replica.leads()
     }
 
     /// Whether this server runs commands. In a cluster only the leader does.
@@ -35,18 +42,21 @@ impl Engine {
         !self.is_stale()
     }
 
-    /// If the journal has lost entries, closes all connections, rebuilds State from the committed entries and returns
-    /// true. Clients that wait for a reply get none, not even an error, because their request may have been committed.
-    /// If State cannot be rebuilt, this returns true too; the server ends, and no command runs before that.
+    pub(in crate::execution::engine) fn is_halted(&self) -> bool {
+        self.replica.role() == Role::Halted
+    }
+
+    /// Does what the journal asks for. Returns true if State was stale, whatever the role is now.
     ///
-    /// A follower applies the entries of the leader, and begins to lead if it was elected. This returns true then, too.
+    /// After a loss all connections are closed. Clients that wait for a reply get none, not even an error, because
+    /// their request may have been committed.
     pub(crate) fn recover_if_lost(&mut self) -> bool {
         if !self.is_stale() {
             return false;
         }
-        // After another loss, which can interrupt the recovery, the next call begins again.
-        if !self.halted
-            && let Err(error) = self.recover().and_then(|()| self.follow())
+
+        // A further loss can interrupt the reading of the journal. That is no failure: the next call begins again.
+        if let Err(error) = self.recover().and_then(|()| self.follow())
             && !self.journal.is_lost()
         {
             self.end_without_data(&error);
@@ -62,15 +72,40 @@ impl Engine {
 
     /// Ends the server with an error. No command runs before that.
     pub(crate) fn halt(&mut self) {
-        self.halted = true;
+        self.replica.halt();
         self.shut_down(1);
     }
 
-    /// Applies new entries of the leader. Begins to lead if this server was elected.
-    fn follow(&mut self) -> Result<(), String> {
-        if self.replica.leads() {
+    /// Rebuilds State if the journal has lost entries.
+    fn recover(&mut self) -> Result<(), String> {
+        if !self.journal.is_lost() {
             return Ok(());
         }
+        match self.replica.role() {
+            Role::Single => {
+                let start = self.demote("A write did not fit on the disk");
+                self.rebuild()?;
+                self.continue_alone(start);
+                Ok(())
+            }
+            Role::Leader => {
+                self.demote("This node no longer leads");
+                self.rebuild()
+            }
+            Role::Follower => {
+                Mark::FollowerDiscardsState.reach();
+                self.rebuild()
+            }
+            Role::Halted => Ok(()),
+        }
+    }
+
+    /// On a follower, applies the new entries of the leader, and begins to lead if this server was elected.
+    fn follow(&mut self) -> Result<(), String> {
+        if self.replica.role() != Role::Follower {
+            return Ok(());
+        }
+
         let mut applied_bytes = 0;
         self.journal.take_committed(&mut |entry| {
             applied_bytes += entry.effects.as_bytes().len();
@@ -79,86 +114,103 @@ impl Engine {
         self.adopt_cluster_settings();
         self.defragment(applied_bytes);
         self.local.handovers.drop_outdated(&*self.journal);
-        let Some(term) = self.journal.try_lead() else { return Ok(()) };
-        if term == self.replica.term() {
-            self.replica.resume();
-            if !self.replica.state.sessions.has_holds() {
-                // `end_transfer` may have closed the connections that held session locks.
-                self.await_lock_owners();
-            }
-            tracing::warn!("No other node leads the cluster: this server continues");
-            return Ok(());
+
+        // The journal returns a term only after it has passed on all entries, so State and settings are complete.
+        match self.journal.try_lead() {
+            Some(term) if term == self.replica.term() => self.resume(),
+            Some(term) => self.promote(term),
+            None => {}
         }
-        if self.local.pause.is_transferring() && term > self.replica.term() + 1 {
-            // Another node may have led since the transfer began, and served the clients of this one.
-            self.local.pause.set_transferring(false);
-            self.release_clients();
-        }
-        let handover = self.local.handovers.take_fitting(term, &*self.journal);
+        Ok(())
+    }
+
+    /// Begins to lead in a new term. No request or timer runs until all parts are ready.
+    fn promote(&mut self, term: u64) {
+        // First, because this compares the new term with the old one, and the handover with a journal that has no entry
+        // of the new term yet.
+        let handover = self.promote_transfer(term);
+
+        // Server time continues from the newest entry here, so each later step counts from the right time.
         self.replica.promote(term);
-        self.replica.state.scan_order = ScanOrder::new(term);
-        if !self.local.pause.is_transferring() {
-            // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
-            self.local.pause.end().iter().for_each(|session| self.wake(session));
-        }
-        ScriptCache::of(self).forget_compiled();
+        tracing::info!("This server leads the cluster in term {term}");
+
+        // These parts drop what they know from an earlier term, and read State. They append no entry and do not depend
+        // on each other, so their order is free.
+        self.local.pause.promote().iter().for_each(|session| self.wake(session));
+        self.local.drains = Drains::default();
+        self.promote_scripts();
         self.await_lock_owners();
+        self.restart_following();
         self.replica.recorder.observed_mut().restart(self.replica.now);
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
-        tracing::info!("This server leads the cluster in term {term}");
-        Libraries::of(self).reload();
+
+        // The first entries of the term. The level comes first, so that a node which is too old stops before an entry
+        // that it cannot apply.
         self.require_minimum_level();
         self.apply_wall_clock_step();
-        self.restart_following();
-        self.local.drains = Drains::default();
+
+        // Last, because this runs the blocked commands again, which can use every part. But it precedes the timers,
+        // because a key that expires must find its watches and its waiters.
         if let Some(handover) = handover {
             self.import_clients(handover);
         }
         self.local.timer.request(self.replica.now);
-        Ok(())
     }
 
-    fn recover(&mut self) -> Result<(), String> {
-        let Progress::Lost { .. } = self.journal.progress() else { return Ok(()) };
-        if !self.replica.leads() {
-            // A snapshot of the leader has replaced the entries that this server has applied.
-            return self.rebuild();
+    /// Leads again in the term in which this server has resigned. No other node has led, so all parts are still right.
+    fn resume(&mut self) {
+        Mark::LeaderResumes.reach();
+        self.replica.resume();
+        if !self.replica.state.sessions.has_holds() {
+            // `end_transfer` may have closed the connections that held session locks.
+            self.await_lock_owners();
         }
-        let why = if self.replica.term() > 0 { "This node no longer leads" } else { "A write did not fit on the disk" };
+        tracing::warn!("No other node leads the cluster: this server continues");
+    }
+
+    /// Makes each part drop what depends on lost changes. The caller must then rebuild State, which also ends the role
+    /// of a leader. Returns the server time at which this began.
+    fn demote(&mut self, why: &str) -> Millis {
+        Mark::LeaderDiscardsState.reach();
         tracing::warn!("{why}: closing all connections and loading the data again. No acknowledged change is lost");
         self.replica.read_clock();
         let start = self.replica.now;
+
+        // The clients go while the old State still has their session locks. An observer may have paused some of them,
+        // so it comes first.
         self.notify(|observer, engine| observer.journal_lost(engine));
         self.close_connections(false);
         self.storage().restart_snapshot();
-        let recorder = Recorder::new(self.wants_entries());
-        let lost = std::mem::replace(&mut self.replica.recorder, recorder);
-        self.replica.recorder.stats = lost.stats;
-        self.replica.recorder.observation = lost.observation.map(|it| Box::new(it.after_journal_loss()));
-        // The newest RDB file may contain lost changes, so it must be saved again.
-        self.replica.recorder.dirty = lost.dirty + 1;
+
+        // Last, so that nothing which the steps above have recorded reaches the journal. The new recorder has no
+        // settings yet.
+        self.replica.restart_recorder(self.wants_entries());
         self.local.copy_settings(&mut self.replica);
-        self.rebuild()?;
-        if !self.replica.leads() {
-            return Ok(());
-        }
-        // No holder could renew its lock meanwhile.
+        start
+    }
+
+    /// A single server continues after a recovery that began at `start`.
+    fn continue_alone(&mut self, start: Millis) {
+        assert_eq!(self.replica.role(), Role::Single, "no other node can take over");
+
+        // No holder could renew its lock meanwhile. The clock comes first, because the next steps append entries.
         self.rewind_clock(start);
         self.apply_wall_clock_step();
         self.repeat_lease_extension();
-        // A log loses no entry before its first snapshot is complete. The engine may not have seen that result.
+
+        // A journal loses no entry before its first snapshot is complete, but the engine may not have seen that result.
         self.first_snapshot_ended(&Ok(()));
+
         // The rebuilt State has a new timer wheel.
         self.local.timer.request(self.replica.now);
-        Ok(())
     }
 
     /// Loads the data at the start, or when the server joins a cluster. After an error no command or timer runs.
     pub(crate) fn load(&mut self) -> Result<(), String> {
         while let Err(error) = self.rebuild() {
-            // A snapshot of the leader may have replaced the files meanwhile.
-            if self.replica.leads() || !self.journal.is_lost() {
-                self.halted = true;
+            let has_new_snapshot = self.replica.role() == Role::Follower && self.journal.is_lost();
+            if !has_new_snapshot {
+                self.replica.halt();
                 return Err(error);
             }
         }
@@ -167,18 +219,22 @@ impl Engine {
         Ok(())
     }
 
-    /// Replaces State by one that is built from the committed entries.
+    /// Replaces State by one that is built from the committed entries. A node of a cluster follows afterwards.
     pub(in crate::execution::engine) fn rebuild(&mut self) -> Result<(), String> {
+        // The role comes first, because it decides whose time the new State gets. A node that was elected meanwhile
+        // begins to lead once State is complete.
         if self.journal.try_lead() != Some(self.replica.term()) {
-            // If it was elected meanwhile, it begins to lead once State is complete.
             self.replica.step_down();
         }
+
         // Frees the memory of the old State before the new one needs it. The allocator would keep much of what another
         // thread has loaded.
         let sessions = self.storage().discard_state();
         release_free_memory();
         self.read_journal()?;
         self.replica.state.attach_sessions(sessions);
+
+        // The parts that keep something derived from State. The settings come first, because the others use them.
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
         self.restart_following();
@@ -188,13 +244,14 @@ impl Engine {
     }
 
     /// Builds State from the journal. Another thread may remove files meanwhile that a snapshot has replaced. So a
-    /// reading can fail although the log is sound, and another one succeeds.
+    /// reading can fail although the journal is sound, and another one succeeds.
     fn read_journal(&mut self) -> Result<(), String> {
         let mut left = READINGS_MAX;
         loop {
             left -= 1;
             match self.replica.install(|take| self.journal.recover(take)) {
                 Err(error) if left > 0 && !self.journal.is_lost() => {
+                    Mark::JournalIsReadAgain.reach();
                     tracing::warn!("Cannot read the journal, trying again: {error}");
                 }
                 read => return read,

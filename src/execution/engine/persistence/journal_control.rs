@@ -17,6 +17,7 @@ use super::opening::{fsync_policy, open_wal, warn_of_early_replies};
 use super::{Persistence, SnapshotKind};
 use crate::base::time::Millis;
 use crate::config::Config;
+use crate::database::replica::Role;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::local::Local;
 use crate::execution::engine::{Engine, ServerResult, WaitId};
@@ -140,7 +141,7 @@ impl Engine {
     /// Whether the engine may make a change that no write command has asked for: the server is not shutting down,
     /// the disk has space for the change, and no deleted journal is being replaced.
     pub(in crate::execution::engine) fn can_log(&self, class: WriteClass) -> bool {
-        !self.halted && self.local.pause.new_journal_since().is_none() && self.journal.check_space(class).is_ok()
+        !self.is_halted() && self.local.pause.new_journal_since().is_none() && self.journal.check_space(class).is_ok()
     }
 
     /// Stops the journal, or cancels its start. All entries for which the disk had space are on it then.
@@ -304,7 +305,7 @@ impl Engine {
             return;
         }
         // Only a single server omits expired keys from its snapshots.
-        let omits_keys = replica.has_expired_keys() && replica.term() == 0;
+        let omits_keys = replica.has_expired_keys() && replica.role() == Role::Single;
         let (config, leads, now) = (&*self.local.config, replica.leads(), replica.clock.now());
         if compactions.is_due(&Situation { journal, config, keys, leads, omits_keys, now }) {
             // After an error, which is logged, the next tick tries again.
@@ -403,8 +404,7 @@ impl Engine {
     /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
     /// directories stay locked.
     pub(crate) fn close_journal(&mut self) -> Result<(), String> {
-        self.halted = true;
-        self.replica.read_clock();
+        self.replica.halt();
         self.log_time();
         self.local.persistence.journal_start = None;
         self.journal.close()?;

@@ -79,6 +79,12 @@ impl Pause {
         self.take_clients()
     }
 
+    /// This server begins to lead. Its time may have gone back since it last led, so an old CLIENT PAUSE could seem to
+    /// continue. Ends that, unless this server still has its clients because its own transfer has not ended.
+    pub(in crate::execution::engine) fn promote(&mut self) -> Vec<Arc<Session>> {
+        if self.transferring { Vec::new() } else { self.end() }
+    }
+
     /// Returns the clients whose commands must be tried again.
     fn take_clients(&mut self) -> Vec<Arc<Session>> {
         self.has_resumed |= !self.paused_clients.is_empty();

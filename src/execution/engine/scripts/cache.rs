@@ -131,7 +131,7 @@ impl<'a> ScriptCache<'a> {
     }
 
     /// Removes the compiled scripts, for a server that begins to lead: another leader may have removed some of them.
-    pub(in crate::execution::engine) fn forget_compiled(&mut self) {
+    pub(super) fn forget_compiled(&mut self) {
         self.vm().flush();
     }
 }

@@ -8,9 +8,11 @@ pub(crate) mod functions;
 
 pub(super) use cache::ScriptCache;
 
+use super::Engine;
 use crate::config::Config;
 use crate::script::{self, Functions, Vm};
 use function_stats::FunctionCounts;
+use functions::Libraries;
 
 /// Memory usage and content of the script cache and the function libraries.
 #[derive(Debug, Clone, Copy, Default)]
@@ -76,6 +78,15 @@ impl Scripts {
     pub(crate) fn function_counts(&self) -> FunctionCounts {
         let vm_bytes = self.functions.as_ref().map_or(self.function_counts.vm_bytes, |functions| functions.vm_bytes());
         FunctionCounts { vm_bytes, ..self.function_counts }
+    }
+}
+
+impl Engine {
+    /// This server begins to lead. A follower applies the changes of scripts and functions only to State, so both VMs
+    /// are outdated.
+    pub(super) fn promote_scripts(&mut self) {
+        ScriptCache::of(self).forget_compiled();
+        Libraries::of(self).reload();
     }
 }
 

@@ -31,7 +31,7 @@ impl Engine {
         // A slow follower would apply entries much longer than it scans, and never complete its snapshot.
         let only_scans = !self.replica.leads() && self.local.persistence.scanned_keys().is_some();
         if only_scans || self.recover_if_lost() && self.is_stale() {
-            if self.journal.is_lost() || self.halted {
+            if self.journal.is_lost() || self.is_halted() {
                 return None;
             }
             // The next slice is due by the clock of this server: the time of the leader moves only with entries.
@@ -144,7 +144,7 @@ impl Engine {
     pub(crate) fn tick(&mut self) {
         self.local.atomics.reset_measurement_threshold();
         if self.recover_if_lost() {
-            if !self.halted {
+            if !self.is_halted() {
                 // The journal of a follower fails if this finds a deleted file.
                 self.replace_deleted_journal();
                 self.storage().save_if_scheduled();

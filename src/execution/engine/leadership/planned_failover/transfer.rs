@@ -11,6 +11,7 @@
 
 use super::CopiedSession;
 use super::handover::{Handover, current_entries};
+use crate::database::replica::Role;
 use crate::execution::engine::Engine;
 use crate::execution::engine::local::Local;
 use crate::storage::journal::{NodeId, WriteClass};
@@ -111,10 +112,20 @@ impl Engine {
         self.local.timer.request(self.replica.now);
     }
 
+    /// This server is about to lead in `term`. Returns the handover of the leader before it, if that fits.
+    pub(in crate::execution::engine) fn promote_transfer(&mut self, term: u64) -> Option<Handover> {
+        // If its own transfer has not ended yet, another node may have led since, and served the clients of this one.
+        if self.local.pause.is_transferring() && term > self.replica.term() + 1 {
+            self.local.pause.set_transferring(false);
+            self.release_clients();
+        }
+        self.local.handovers.take_fitting(term, &*self.journal)
+    }
+
     /// Makes the connections of the handover leave for the next leader. All others close after their replies.
-    pub(in crate::execution::engine) fn release_clients(&mut self) {
+    fn release_clients(&mut self) {
         // A server that halts has not waited until all replies were safe.
-        if std::mem::take(&mut self.local.handovers.is_exported) && !self.replica.leads() {
+        if std::mem::take(&mut self.local.handovers.is_exported) && self.replica.role() == Role::Follower {
             self.local.clients.complete_export();
         }
         self.close_connections(true);

@@ -73,7 +73,7 @@ fn a_log_that_changes_during_the_recovery_is_read_again() {
     let (mut stage, journal) = with_uncommitted_change(Config::default());
     journal.fail_recoveries(READINGS_MAX - 1);
     journal.lose();
-    stage.play("B: PING\nB! nothing\nN: GET k\nN= \"1\"");
+    Mark::JournalIsReadAgain.assert_reached(|| stage.play("B: PING\nB! nothing\nN: GET k\nN= \"1\""));
 }
 
 thread_local! {
