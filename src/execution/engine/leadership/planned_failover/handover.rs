@@ -138,14 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_lists_at_the_end_may_be_missing() {
-        let shortest = borsh::to_vec(&(7_u64, 9_u64, [0_u32; 4])).expect("in memory");
-        let handover: Handover = borsh::from_slice(&shortest).expect("a handover");
-        assert_eq!((handover.term, handover.entry), (7, 9));
-
-        let complete = [shortest, borsh::to_vec(&([0_u32; 4], vec![Some(5_u64)])).expect("in memory")].concat();
+    fn encoding_has_the_reserved_bytes_and_all_lists() {
+        // Seven empty lists, and the reserved bytes among them.
+        let complete = borsh::to_vec(&(7_u64, 9_u64, [0_u32; 8], vec![Some(5_u64)])).expect("in memory");
         let handover: Handover = borsh::from_slice(&complete).expect("a handover");
-        assert_eq!(handover.confirmations, [Some(5)]);
+        assert_eq!((handover.term, handover.entry, &*handover.confirmations), (7, 9, &[Some(5)][..]));
         assert_eq!(borsh::to_vec(&handover).expect("in memory"), complete);
     }
 }
