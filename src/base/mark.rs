@@ -1,11 +1,11 @@
 //! Marks let a test prove that it has met its case. The idea is TigerBeetle's.
 //!
 //! A test of a rare case often checks only that nothing went wrong, so it still passes when a change of timing or of a
-//! size keeps it from getting there. The code therefore calls [`Mark::reach`] in that case, and the test wraps its steps
-//! in `Mark::assert_reached`. A search for the name of a mark leads from either to the other.
+//! size keeps it from getting there. The code therefore calls [`Mark::reach`] in that case, and the test wraps its
+//! steps in `Mark::assert_reached`. A search for the name of a mark leads from either to the other.
 //!
-//! Marks are counted for each thread, and only in unit tests: the server contains no code for them. The planted mistakes
-//! (`storage/replication/mistake.rs`) prove the other half, that a test notices a wrong result.
+//! Marks are counted for each thread, and only in unit tests: the server contains no code for them. The planted
+//! mistakes (`storage/replication/mistake.rs`) prove the other half, that a test notices a wrong result.
 
 /// A rare case that a test must meet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,8 +21,18 @@ pub(crate) enum Mark {
     JournalIsReadAgain,
 
     // Replication.
+    /// The followers have committed an entry that the disk of the leader lacks.
+    CommitPrecedesOwnDisk,
+    /// A node replaces entries of its log by those of a later leader.
+    EntriesAreReplaced,
+    /// The leader sends entries that are no longer in its memory.
+    EntriesAreSentFromDisk,
     /// A follower has no space for a snapshot of the leader.
     SnapshotDoesNotFit,
+    /// A follower gives up a part of one snapshot for another snapshot.
+    DownloadBeginsAgain,
+    /// A part of a snapshot arrives from a node that no longer leads.
+    FormerLeaderSendsPart,
 }
 
 impl Mark {
@@ -62,9 +72,10 @@ mod in_tests {
     }
 
     #[test]
-    #[should_panic(expected = "has not met its case: LeaderResumes")]
     fn neither_an_earlier_case_nor_another_one_counts() {
         Mark::LeaderResumes.reach();
-        Mark::LeaderResumes.assert_reached(|| Mark::JournalIsReadAgain.reach());
+        let steps = || Mark::LeaderResumes.assert_reached(|| Mark::JournalIsReadAgain.reach());
+        let error = std::panic::catch_unwind(steps).expect_err("the steps meet another case");
+        assert_eq!(error.downcast_ref(), Some(&"the test has not met its case: LeaderResumes".to_owned()));
     }
 }

@@ -258,6 +258,7 @@ impl Replica {
 
     /// Deletes one key whose deadline has passed. False if there is none, or if a source decides that.
     pub(crate) fn expire_one(&mut self) -> bool {
+        debug_assert_ne!(self.role, Role::Follower, "only the leader decides that a key expires");
         !self.state.has_source() && self.state.expire_one(&mut self.recorder, self.now)
     }
 

@@ -9,7 +9,7 @@
 
 use super::log_index::LogIndex;
 use super::members::{MemberChange, Members};
-use super::message::decode;
+use super::message::{decode, is_possible};
 use super::mistake::{Mistake, is_made};
 use super::options::RaftOptions;
 use super::snapshot_message::SnapshotMessage;
@@ -271,7 +271,7 @@ impl Core {
     ) -> Result<Option<SnapshotMessage>, LostEntries> {
         // Do not check that the sender is a member: this node may lack the entry that has added it.
         let is_valid = |message: &Message| message.from == from && message.to == self.options.node;
-        let Some(message) = decode(bytes).filter(is_valid) else { return Ok(None) };
+        let Some(message) = decode(bytes).filter(is_valid).filter(is_possible) else { return Ok(None) };
 
         if let Some(about_snapshot) = SnapshotMessage::from_message(&message) {
             return Ok(Some(about_snapshot).filter(|_| message.term == self.node.raft.term));
@@ -377,6 +377,7 @@ impl Core {
 
     /// Forgets the entries up to `index`, which a snapshot replaces, except for the last `kept_bytes` of them.
     pub(super) fn compact(&mut self, index: u64, kept_bytes: u64) {
+        assert!(index <= self.applied, "a snapshot replaces only committed entries");
         self.node.mut_store().compact(index, kept_bytes);
         self.unload_entries();
 
@@ -442,6 +443,7 @@ impl Core {
 
     /// The committed entry `index` changes the members. Must be called before that entry counts as applied.
     pub(super) fn add_pending_change(&mut self, index: u64, members: Members) {
+        assert_eq!(index, self.applied + 1, "a change of the members is noted before it is applied");
         self.pending_changes.push_back((index, members));
     }
 
@@ -587,6 +589,8 @@ impl Core {
 
     /// The caller has taken the committed entries up to `index`.
     pub(super) fn set_applied(&mut self, index: u64) {
+        assert!(index >= self.applied, "an applied entry stays applied");
+        assert!(index <= self.node.raft.raft_log.committed, "only committed entries are applied");
         self.applied = index;
 
         // raft-rs must not count a pending change as applied, and panics if it is told of an entry that is not on disk.

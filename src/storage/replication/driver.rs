@@ -23,6 +23,7 @@ use super::options::TICK_US;
 use super::startup::{FoundEntries, Membership, SendMessage};
 use super::state::{NodeState, Snapshot};
 use super::work::{HardState, Outgoing, RaftEntry, Space, Work};
+use crate::base::mark::Mark;
 use crate::base::time::Clock;
 use crate::storage::journal::{
     Appended, OpeningLog, PIECE_BYTES, RaftMeta, SnapshotWriter, SoundSnapshot, StoredHardState, changes_members,
@@ -348,9 +349,20 @@ impl Driver {
         }
 
         let status = self.core.status();
+        assert_eq!(status.term, self.hard_state.term, "the disk gets each term");
+        assert_eq!(status.last, self.last_queued(), "the disk gets each entry");
+        assert_eq!(status.committed, self.core.last_applied(), "the engine gets each commit");
+        if status.leads && status.committed > status.durable {
+            Mark::CommitPrecedesOwnDisk.reach();
+        }
         self.node.state.set_status(status);
         self.node.state.set_durable(status.durable);
         Ok(())
+    }
+
+    /// The index of the last entry that is written, or queued for the disk.
+    fn last_queued(&self) -> u64 {
+        self.core.last_applied() + self.last_records.len() as u64
     }
 
     /// Sends the messages that need no disk, and queues the writes. The other messages wait for these writes.
@@ -368,8 +380,10 @@ impl Driver {
             needs_barrier |= !is_made(Mistake::VoteBeforeSync);
         }
 
-        let last = self.core.last_applied() + self.last_records.len() as u64;
-        let replaces_entries = work.entries.first().is_some_and(|first| first.index <= last);
+        let replaces_entries = work.entries.first().is_some_and(|first| first.index <= self.last_queued());
+        if replaces_entries {
+            Mark::EntriesAreReplaced.reach();
+        }
         work.entries.into_iter().try_for_each(|entry| self.append(entry))?;
 
         // A barrier reports when all earlier jobs are durable. Work without writes waits for the previous barrier,
@@ -388,7 +402,12 @@ impl Driver {
     }
 
     fn save_hard_state(&mut self, hard_state: StoredHardState) {
-        self.hard_state = hard_state;
+        let before = std::mem::replace(&mut self.hard_state, hard_state);
+        assert!(hard_state.term >= before.term, "the term never falls");
+        if hard_state.term == before.term && before.vote != 0 {
+            assert_eq!(hard_state.vote, before.vote, "a node votes once in each term");
+        }
+        assert!(hard_state.committed >= before.committed, "a committed entry stays committed");
         self.jobs.push(Job::SaveHardState(hard_state));
     }
 
@@ -396,6 +415,10 @@ impl Driver {
     fn append(&mut self, RaftEntry { term, index, body }: RaftEntry) -> io::Result<()> {
         let records = count_records(&body).ok_or(io::ErrorKind::InvalidData)?;
         let applied = self.core.last_applied();
+        assert!(index > applied, "no entry replaces a committed one");
+        assert!(index <= self.last_queued() + 1, "the log has no gap");
+        // Otherwise the next start would take the manifest for an older copy.
+        assert!(term <= self.hard_state.term, "a term is stored before its entries");
 
         // The core can commit an entry before it is written. If a restart forgot this, the node could count the
         // majority of members that have changed twice since, and two majorities could exclude each other.
@@ -412,6 +435,8 @@ impl Driver {
 
     /// The disk has what `promise` has waited for, so its votes and acknowledgements may leave.
     fn keep_promise(&mut self, promise: Promise) {
+        let StoredHardState { term, vote, .. } = self.saved_hard_state;
+        assert!(promise.messages.iter().all(|it| it.is_backed_by(term, vote)), "a promised term or vote is durable");
         self.core.persisted(promise.work);
         self.send_all(promise.messages);
     }

@@ -10,6 +10,7 @@ use super::core::to_entry;
 use super::work::RaftEntry;
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
+use std::iter::once;
 
 /// Types that nodes send to each other. Others are refused.
 const TYPES: [MessageType; 12] = [
@@ -112,6 +113,22 @@ pub(super) fn decode(bytes: Bytes) -> Option<Message> {
         message.entries.push(is_next.then(|| to_entry(RaftEntry { term, index, body }))?);
     }
     Some(message)
+}
+
+/// Whether a node that follows Raft can have sent `message`. The log and the crate assert what this checks.
+pub(super) fn is_possible(message: &Message) -> bool {
+    match message.get_msg_type() {
+        MessageType::MsgAppend => {
+            let first_index = message.index.checked_add(1);
+            let continues = message.entries.first().is_none_or(|first| Some(first.index) == first_index);
+            let terms = message.entries.iter().map(|entry| entry.term);
+            continues && once(message.log_term).chain(terms).chain(once(message.term)).is_sorted()
+        }
+        MessageType::MsgSnapshot => message.log_term <= message.term,
+        // Only the leader itself begins a transfer, after its engine has resigned.
+        MessageType::MsgTransferLeader => false,
+        _ => true,
+    }
 }
 
 fn push_length(to: &mut Vec<u8>, bytes: &[u8]) {

@@ -81,6 +81,11 @@
 //!    Later entries and their replies do not wait for this.
 //! 7. A node that has lost its vote or a durable entry stops, because others count on what it has confirmed.
 //! 8. A committed entry may be missing on the disk of the leader. The engine reads only durable entries from the files.
+//!
+//! Release builds assert what concerns only this node's own bookkeeping, because a node that stops is safer than one
+//! that continues with wrong state. What all nodes would find in the same entry is asserted only in debug builds, or
+//! that entry could stop the cluster for good. No assertion is a check of input: `message.rs` drops the messages, and
+//! `startup.rs` refuses the files, that could break one.
 
 mod core;
 mod disk_worker;

@@ -12,6 +12,7 @@ pub(super) struct ReadRequests {
 
 impl ReadRequests {
     pub(super) fn add(&mut self, read_index_id: u64) {
+        assert!(read_index_id > self.waiting.unwrap_or(self.started), "a later request has a greater id");
         self.waiting = Some(read_index_id);
     }
 

@@ -180,6 +180,7 @@ impl NodeState {
     /// Notes the role of this node. If it was the leader and is not any more, the journal is lost.
     pub(super) fn set_status(&self, status: Status) {
         let mut state = self.state.lock();
+        assert!(status.term >= state.status.term, "the term never falls");
         let leads_in = status.leads.then_some(status.term);
         if state.leads_in.is_some() && state.leads_in != leads_in {
             self.lose_entries(&mut state);
@@ -198,6 +199,7 @@ impl NodeState {
     /// The core has begun to transfer the leadership that the engine has ended.
     pub(super) fn finish_resignation(&self, status: Status) {
         let mut state = self.state.lock();
+        assert!(state.resigns && state.leads_in.is_none(), "the engine resigns first, and waits for this");
         (state.status, state.resigns, state.has_progressed) = (status, false, true);
     }
 
@@ -251,6 +253,10 @@ impl NodeState {
         let mut state = self.state.lock();
         assert_eq!(entry.index, state.committed.index + 1, "entries are committed in order");
         assert!(last_record >= state.committed.last_record, "indices of records rise");
+        debug_assert!(entry.term >= state.committed.term, "terms never fall in a log");
+        // Otherwise the entry of another leader would release the replies that wait here.
+        assert!(state.leads_in.is_none_or(|term| term == entry.term), "a leader commits only what it has executed");
+
         let committed = Committed { term: entry.term, index: entry.index, last_record };
         state.committed = committed;
         let is_empty = entry.body.is_empty() || changes_members(&entry.body);
@@ -296,6 +302,7 @@ impl NodeState {
     /// A quorum has confirmed that this node still led after it had started this ReadIndex request.
     pub(super) fn confirm(&self, read_index_id: u64) {
         let mut state = self.state.lock();
+        assert!(read_index_id <= state.last_read_index_id, "a quorum confirms only what was asked");
         if state.leads_in == Some(state.status.term) {
             state.confirmed = state.confirmed.max(read_index_id);
             state.has_progressed = true;
@@ -448,6 +455,9 @@ impl NodeState {
         if self.is_lost() || state.leads_in.is_some() || state.resigns || !is_ready {
             return None;
         }
+        if !is_made(Mistake::ServeEarly) {
+            assert_eq!(state.committed.term, state.status.term, "a leader serves after a commit of its own term");
+        }
         state.leads_in = Some(state.status.term);
         Some(Position { epoch: state.epoch, index: state.committed.last_record })
     }
@@ -498,6 +508,8 @@ impl NodeState {
                     state.ticks_behind = None;
                     return Ok(());
                 };
+                debug_assert_eq!(state.leads_in, None, "a leader has executed its entries itself");
+                debug_assert_eq!(entry.index, state.applied.index + 1, "each entry is applied once, in order");
                 state.applied = Committed { term: entry.term, index: entry.index, last_record: last };
                 (entry, last, state.epoch)
             };
@@ -535,6 +547,9 @@ impl NodeState {
         let applied = if is_leader { state.committed } else { state.applied };
         if self.is_lost() || applied.index == 0 {
             return None;
+        }
+        if is_leader {
+            assert!(applied.last_record <= last, "a leader has executed each committed record");
         }
         if is_leader && applied.last_record != last && !is_made(Mistake::SaveUncommitted) {
             state.snapshot = Some(Snapshot::Uncommitted(last));

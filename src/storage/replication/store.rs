@@ -66,6 +66,7 @@ impl Store {
         self.data_bytes -= replaced.map(|entry| entry.data.len()).sum::<usize>();
         for entry in entries {
             assert_eq!(entry.index, self.last() + 1, "an entry is missing");
+            debug_assert!(self.term(self.last()).is_ok_and(|term| term <= entry.term), "terms never fall in a log");
             self.data_bytes += entry.data.len();
             self.entries.push_back(entry);
         }
@@ -80,6 +81,7 @@ impl Store {
     pub(super) fn unload(&mut self, index: u64, kept_bytes: usize) {
         while self.unloaded < index && self.data_bytes + self.entries.len() * ENTRY_BYTES > kept_bytes {
             let entry = self.entries.pop_front().expect("a committed entry is in the log");
+            assert!(self.log_index.find(entry.index).is_some(), "an entry leaves the memory only when it is written");
             (self.unloaded, self.data_bytes) = (entry.index, self.data_bytes - entry.data.len());
         }
         self.advance_base();
@@ -106,6 +108,7 @@ impl Store {
 
     /// Lets the crate read these entries from the disk until the next call. Their indices must rise by one.
     pub(super) fn lend(&mut self, entries: Vec<Entry>) {
+        debug_assert!(entries.is_sorted_by(|one, next| one.index + 1 == next.index), "no entry is missing");
         self.lent = entries;
     }
 
@@ -122,6 +125,7 @@ impl Store {
     }
 
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
+        assert!(hard_state.commit >= self.hard_state.commit, "a committed entry stays committed");
         self.hard_state = hard_state;
     }
 }

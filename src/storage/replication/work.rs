@@ -3,6 +3,7 @@
 use super::message;
 use crate::storage::journal::NodeId;
 use bytes::Bytes;
+use raft::eraftpb::MessageType;
 
 /// An entry of the Raft log: the body of one batch, a list of members, or nothing if the core added the entry
 /// itself.
@@ -42,6 +43,19 @@ impl Outgoing {
         self.0.term
     }
 
+    /// Whether a node that restarts with this term and vote keeps what the message promises.
+    pub(super) fn is_backed_by(&self, term: u64, vote: NodeId) -> bool {
+        let message = &self.0;
+        let promised_vote = match message.get_msg_type() {
+            // These name the next term, but promise nothing.
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => return true,
+            MessageType::MsgRequestVote => message.from,
+            MessageType::MsgRequestVoteResponse if !message.reject => message.to,
+            _ => return message.term <= term,
+        };
+        message.term < term || (message.term, promised_vote) == (term, vote)
+    }
+
     /// Tells the leader how many bytes this node can still write.
     pub(super) fn set_space(&mut self, space: Space) {
         if has_space(&self.0) {
@@ -69,10 +83,9 @@ impl Space {
     }
 }
 
-/// Whether the fields `reject_hint` and `commit_term` contain the bitwise complements of a [`Space`]. Older versions
-/// send 0, which means `u64::MAX`, and ignore the fields.
+/// Whether the fields `reject_hint` and `commit_term` contain the bitwise complements of a [`Space`].
 fn has_space(message: &raft::eraftpb::Message) -> bool {
-    use raft::eraftpb::MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
+    use MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
     matches!(message.get_msg_type(), MsgAppendResponse | MsgHeartbeatResponse) && !message.reject
 }
 

@@ -198,7 +198,10 @@ impl Log {
         meta: RaftMeta,
         progress: Option<&dyn Fn()>,
     ) -> io::Result<Span> {
+        // The next start would take a later entry for committed, which another leader may still replace.
+        assert!(meta.committed <= meta.index, "an entry vouches only for itself and earlier ones");
         let is_mark = records == 0 && meta.index == 0;
+
         // There must always be space for a mark after it.
         let needed = (batch.len() + BATCH_HEAD) as u64;
         // A segment without records would have the name of the next one. It grows instead.
@@ -217,6 +220,10 @@ impl Log {
         }
         let is_cluster = segment.format >= Format::Cluster;
         let durable = if is_cluster { segment.durable } else { self.durable };
+        assert!(is_cluster || meta == RaftMeta::default(), "the format has space for the term and the index");
+        // The next start would take an unfinished write for damage.
+        assert!(segment.durable <= segment.at && self.durable < self.next, "only what is written is durable");
+
         let head = Head { first: self.next, records, durable, before: segment.before, meta };
         let (sum, batch) = head.seal(is_cluster, batch);
         match progress {
@@ -277,6 +284,8 @@ impl Log {
     pub(super) fn finish_background_sync(&mut self) -> io::Result<()> {
         let Some(BackgroundSync { thread, at, last }) = self.background_sync.take() else { return Ok(()) };
         thread.join().map_err(|_| io::Error::other("the thread of a sync panicked"))??;
+        assert!(at >= self.segment.durable && last >= self.durable, "no other sync has overtaken this one");
+        assert!(at <= self.segment.at, "no segment begins during a sync");
         (self.segment.durable, self.durable, self.dirty) = (at, last, at < self.segment.at);
         Ok(())
     }
@@ -430,6 +439,8 @@ impl Log {
     /// Continues with record `next` in a new segment. A snapshot replaces all earlier records; the caller notes that in
     /// the manifest. Must be called directly after [`Log::prepare_continuation`]. Returns the length of the segment.
     pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<u64> {
+        assert!(next > self.next, "the index of a record is never used again");
+        assert!(self.background_sync.is_none(), "no segment begins during a sync");
         let format = self.segment.format.max(Format::Cluster);
         self.segment = Segment::begin(&*self.disk, &mut self.prepared, self.segment_bytes, next, format)?;
         self.disk.sync_directory()?;

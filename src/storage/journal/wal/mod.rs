@@ -175,7 +175,7 @@ impl Journal for Wal {
     fn append(&mut self, entry: &Entry) -> Position {
         assert!(
             self.consensus.as_ref().is_none_or(|consensus| consensus.leads_in().is_some() || consensus.is_lost()),
-            "a follower decides"
+            "only a leader appends"
         );
         self.last = self.shared.append(entry);
         self.last()
@@ -196,7 +196,9 @@ impl Journal for Wal {
             return Progress::Lost { after: at(self.shared.durable()) };
         }
         let durable = if self.shared.is_used_at_restart() { at(self.shared.durable()) } else { Position::default() };
-        Progress::Good { committed: at(self.shared.committed(self.last)), durable }
+        let committed = self.shared.committed(self.last);
+        debug_assert!(durable.index <= committed && committed <= self.last, "only appended records are committed");
+        Progress::Good { committed: at(committed), durable }
     }
 
     fn written(&self) -> Position {
@@ -211,6 +213,7 @@ impl Journal for Wal {
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
         let committed = if let Some(consensus) = &self.consensus {
             let (index, last) = consensus.recover(self.last()).map_err(|error| error.to_string())?;
+            assert!(last.epoch >= self.epoch, "later positions are greater than lost ones");
             (self.epoch, self.last) = (last.epoch, last.index);
             Some(index)
         } else {
@@ -243,6 +246,7 @@ impl Journal for Wal {
     fn take_committed(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
         let Some(consensus) = &self.consensus else { return Ok(()) };
         consensus.take_committed(&mut |position, entry| {
+            debug_assert!(position.epoch == self.epoch && position.index > self.last, "positions rise");
             self.last = position.index;
             take(entry)
         })
@@ -251,6 +255,8 @@ impl Journal for Wal {
     fn try_lead(&mut self) -> Option<u64> {
         let Some(consensus) = &self.consensus else { return Some(0) };
         if let Some(last) = consensus.try_lead() {
+            assert_eq!(last.epoch, self.epoch, "a node leads only after it has recovered");
+            assert!(last.index >= self.last, "a new leader has applied only committed records");
             self.last = last.index;
         }
         consensus.leads_in()

@@ -3,7 +3,7 @@
 //! The records are in a buffer in the form of a batch, and the engine and the thread exchange buffers. So no record is
 //! copied twice, and none needs an allocation of its own.
 
-use super::frame::BATCH_HEAD;
+use super::frame::{BATCH_HEAD, count_records};
 use super::snapshot::SnapshotWriter;
 use bytes::Bytes;
 
@@ -53,6 +53,9 @@ impl Queue {
 
     /// Removes the records from `batch`.
     pub(super) fn take_batch(&mut self) -> Bytes {
+        // Raft takes an entry without records for one of its own.
+        assert!(self.records > 0, "a batch has records");
+        debug_assert_eq!(count_records(&self.batch[BATCH_HEAD..]), Some(self.records), "each record is counted");
         self.records = 0;
         if self.batch.len() > KEPT_BYTES {
             // Spare capacity would count for `maxmemory`.

@@ -186,6 +186,7 @@ impl WalShared {
     /// Discards the queued records, and all that are appended before [`WalShared::restart`]. The log has `free` bytes.
     /// Does nothing and returns false if a record is committed but not durable.
     pub(super) fn discard_records(&self, free: u64) -> bool {
+        assert!(!self.is_cluster, "in a cluster, Raft decides which records are lost");
         let mut queue = self.queue.lock();
         let can_discard = self.committed(queue.last) <= self.durable();
         if can_discard {
@@ -211,6 +212,8 @@ impl WalShared {
 
     /// Commits all records up to `index` without a sync. They must be written, so that they survive SIGKILL.
     pub(super) fn commit_early(&self, index: u64) {
+        assert!(!self.is_cluster, "in a cluster, only a quorum commits");
+        assert!(!self.is_lost(), "no record is committed after a lost one");
         self.committed_early.fetch_max(index, Ordering::Relaxed);
         self.notify_progress();
     }
@@ -329,6 +332,7 @@ impl WalShared {
         let mut queue = self.queue.lock();
         // After the thread has ended, it would stay there.
         if !queue.is_closing {
+            assert!(queue.has_snapshot_under_way && queue.snapshot.is_none(), "one snapshot is under way");
             queue.snapshot = Some(snapshot);
             self.wake_consumer();
         }
@@ -410,6 +414,7 @@ impl WalShared {
     /// lead.
     pub(super) fn restart(&self, last: Position) {
         let mut queue = self.queue.lock();
+        assert!(last.epoch >= self.epoch(), "the epoch never falls");
         queue.batch.truncate(BATCH_HEAD);
         queue.full_batches.clear();
         (queue.records, queue.last) = (0, last.index);

@@ -252,6 +252,8 @@ impl SnapshotWriter {
 
     /// Makes the snapshot the one that a recovery begins with. `change` changes the manifest in the same write.
     fn publish(&mut self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
+        assert!(self.bytes.is_empty() && !self.finished, "a snapshot is published once, when its file is complete");
+
         // The new file may replace a snapshot of the same records, which has another length.
         self.manifest.expect_snapshot(None);
         self.space.rename(&self.part_name(), &snapshot_name(self.index))?;

@@ -9,7 +9,7 @@ mod schedule;
 pub(crate) use schedule::{Next, Task};
 
 use super::disk::{can_succeed_later, unless_full};
-use super::frame::{BATCH_HEAD, RaftMeta};
+use super::frame::{BATCH_HEAD, RaftMeta, count_records};
 use super::log::Log;
 use super::queue::KEPT_BYTES;
 use super::replicated::LogDriver;
@@ -155,6 +155,7 @@ impl Writer {
     /// Writes or discards the batch. If a full disk allows neither, the batch waits, and new writes are refused
     /// meanwhile. The log fails instead if records of the batch are committed, as they are while it is being started.
     fn write(&mut self, sync: bool) -> io::Result<()> {
+        debug_assert_eq!(count_records(&self.batch[BATCH_HEAD..]), Some(self.unwritten), "the head fits the body");
         if self.discard_if_too_large()? {
             return Ok(());
         }
@@ -172,6 +173,8 @@ impl Writer {
             }
             written => written?,
         }
+        assert_eq!(self.log.last(), last + u64::from(self.unwritten), "a batch is written once");
+
         if !sync || self.shared.policy() != FsyncPolicy::Always {
             self.shared.commit_early(self.log.last());
         }

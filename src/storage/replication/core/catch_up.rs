@@ -1,6 +1,7 @@
 //! Decides which entries the caller must read from the disk, because a follower lags more than the memory reaches.
 
 use super::{Core, MESSAGE_BYTES, to_entry};
+use crate::base::mark::Mark;
 use crate::storage::journal::{EntryId, NodeId, Span};
 use crate::storage::replication::log_index::Run;
 use crate::storage::replication::work::RaftEntry;
@@ -56,6 +57,8 @@ impl Core {
         if !self.status().leads || term != self.node.raft.term || self.node.raft.prs().get(to).is_none() {
             return;
         }
+
+        Mark::EntriesAreSentFromDisk.reach();
 
         // raft-rs builds the message from its store, so the store has the entries for this one call.
         let convert = |(EntryId { term, index }, body)| to_entry(RaftEntry { term, index, body });

@@ -27,11 +27,41 @@ fn leader_does_not_repair_a_log_that_lacks_confirmed_entries() {
     }
 }
 
-fn receive(core: &mut Core, kind: MessageType, message: Message) {
+#[test]
+fn node_ignores_messages_that_no_node_can_have_sent() {
+    let append = |log_term, entries: &[(u64, u64)]| {
+        let entries: Vec<_> = entries.iter().map(|&(term, index)| Entry { term, index, ..Entry::default() }).collect();
+        (MessageType::MsgAppend, Message { term: 3, index: 1, log_term, entries: entries.into(), ..Message::default() })
+    };
+    let mut core = Core::new(RaftOptions::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
+    let (kind, first) = append(0, &[(2, 1)]);
+    receive(&mut core, kind, Message { index: 0, ..first });
+    work(&mut core);
+
+    let impossible = [
+        append(2, &[(3, 1)]),
+        append(2, &[(3, 3)]),
+        append(2, &[(1, 2)]),
+        append(2, &[(4, 2)]),
+        append(2, &[(3, 2), (2, 3)]),
+        (MessageType::MsgSnapshot, Message { term: 3, log_term: 4, index: 9, ..Message::default() }),
+        (MessageType::MsgTransferLeader, Message { term: 3, ..Message::default() }),
+    ];
+    for (kind, message) in impossible {
+        assert_eq!(receive(&mut core, kind, message.clone()), None, "{message:?}");
+        assert!(work(&mut core).is_empty() && core.status().last == 1, "{message:?}");
+    }
+
+    let (kind, possible) = append(2, &[(2, 2), (3, 3)]);
+    receive(&mut core, kind, possible);
+    assert_eq!(core.status().last, 3);
+}
+
+fn receive(core: &mut Core, kind: MessageType, message: Message) -> Option<SnapshotMessage> {
     let mut message = Message { to: 1, from: 2, ..message };
     message.set_msg_type(kind);
     let (_, bytes) = Outgoing(message).encode().expect("a type that is sent");
-    core.receive(2, bytes.into(), false).expect("a sound log");
+    core.receive(2, bytes.into(), false).expect("a sound log")
 }
 
 /// Does all work at once, and returns the messages.
@@ -106,7 +136,9 @@ fn node_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
         while let Some(request) = work(&mut core).into_iter().find(|message| message.to == 2) {
             let answer = Message { term: request.term, ..Message::default() };
             match request.get_msg_type() {
-                MessageType::MsgRequestPreVote => receive(&mut core, MessageType::MsgRequestPreVoteResponse, answer),
+                MessageType::MsgRequestPreVote => {
+                    _ = receive(&mut core, MessageType::MsgRequestPreVoteResponse, answer)
+                }
                 MessageType::MsgRequestVote => votes.push((tick + VOTE_TICKS, answer)),
                 _ => return assert!(core.status().leads),
             }

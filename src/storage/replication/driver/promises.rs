@@ -50,6 +50,7 @@ impl Promises {
 
     /// The disk has reached this barrier. Returns what has waited for it.
     pub(super) fn take(&mut self, barrier: u64) -> Promise {
+        assert!(barrier <= self.last_barrier, "the disk reports only barriers that it was given");
         let mut kept = Promise::default();
         if barrier >= self.barrier_min {
             let later = if is_made(Mistake::ConfirmLaterEntries) { 0 } else { self.last_barrier - barrier };

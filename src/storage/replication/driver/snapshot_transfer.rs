@@ -10,6 +10,7 @@
 
 use super::Driver;
 use crate::base::allocator::{LARGE_BLOCK_BYTES, reclaim_large_blocks};
+use crate::base::mark::Mark;
 use crate::storage::journal::{NodeId, SoundSnapshot, StoredHardState};
 use crate::storage::replication::jobs::{DownloadJob, DownloadOutcome, Job};
 use crate::storage::replication::members::Members;
@@ -89,7 +90,7 @@ impl Driver {
         match message {
             SnapshotMessage::Request(part) => self.read_part(from, part),
             // An earlier leader still answers requests. Its parts would restart the download from the new one forever.
-            SnapshotMessage::Send(..) if from != self.core.status().leader => {}
+            SnapshotMessage::Send(..) if from != self.core.status().leader => Mark::FormerLeaderSendsPart.reach(),
             SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
                 // This node needs no snapshot. Tell the leader, which would otherwise offer it forever.
                 if self.core.last_durable() >= part.last.index && !is_made(Mistake::IgnoreOldSnapshot) {
@@ -103,6 +104,9 @@ impl Driver {
     /// Reads the part that a follower has asked for. If the log has removed the snapshot, the next offer names another.
     fn read_part(&mut self, to: NodeId, part: SnapshotPart) {
         let Some(snapshot) = self.snapshots.iter().find(|snapshot| snapshot.last == part.last) else { return };
+        if part.number > snapshot.bytes / PART_BYTES {
+            return;
+        }
         let bytes = part.number * PART_BYTES..(part.number + 1) * PART_BYTES;
         self.jobs.push(Job::ReadPart { to, part, index: snapshot.index, bytes });
     }
@@ -133,6 +137,9 @@ impl Driver {
             _ if now_us < self.next_download_us => {}
             // The first offer, or one of another leader or snapshot: begin with the first part.
             _ => {
+                if self.download.is_some() {
+                    Mark::DownloadBeginsAgain.reach();
+                }
                 self.jobs.push(Job::Download(DownloadJob::Begin(part.length)));
                 self.download =
                     Some(Download { from, next: SnapshotPart { number: 0, ..part }, stage: Stage::Writing });

@@ -2,6 +2,7 @@
 
 use super::Writer;
 use crate::storage::journal::FsyncPolicy;
+use crate::storage::journal::wal::frame::BATCH_HEAD;
 use crate::storage::journal::wal::queue::Queue;
 use crate::storage::journal::wal::replicated::LogDriver;
 use std::time::Duration;
@@ -79,6 +80,9 @@ impl Writer {
         let has_records = queue.is_due() || queue.is_awaited();
         let sync_wanted = std::mem::take(&mut queue.sync_wanted);
         if has_records {
+            // If the counts differed, a sync would release the replies of records that are not written.
+            assert_eq!(self.log.last() + u64::from(queue.records), queue.last, "engine and log count records alike");
+            assert_eq!(self.batch.len(), BATCH_HEAD, "the last batch is written or discarded");
             queue.flush_wanted = false;
             std::mem::swap(&mut queue.batch, &mut self.batch);
             self.unwritten = std::mem::take(&mut queue.records);
