@@ -64,7 +64,7 @@
 //! - `node/`: the process with its sockets and threads, TLS, HTTP, and the connections to other nodes. It decides
 //!   nothing about data, and makes no Raft decision.
 //! - `tools/`: the agent, `holdfast lock`, `holdfast migrate` and the subcommands for operators. They are clients, and
-//!   know a server only by its replies.
+//!   run no engine. They share code with the server, though: `audit` and `migrate` read its table of commands.
 //! - `testing/`: transcripts on a bare engine, fuzzing, and a simulated cluster. Only tests compile it.
 //!
 //! # Where to read on
