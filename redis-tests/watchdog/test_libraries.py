@@ -111,6 +111,7 @@ def test_renewing_holder_is_known_again_after_a_failover(cluster, library):
         assert renewing.tell("job:renewed") == "locked"
         cluster.lead(cluster.followers()[0]).close()
         time.sleep(3 * LEASE_S)
+        assert cluster.leader().ask("EXISTS", "job:renewed") == 1, "the lock has outlived the failover"
 
         renewing.process.kill()
         killed_at = time.monotonic()

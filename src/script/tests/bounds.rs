@@ -320,11 +320,17 @@ fn arguments_of_cached_scripts_do_not_fill_the_memory() {
     const LIMIT: usize = 2 << 20;
     let mut vm = Vm::new(Limits { memory_bytes: LIMIT, ..Limits::default() });
     let load = |n| vm.load(format!("return {n}").as_bytes(), true).expect("a script").sha;
-    for (n, sha) in (0..500).map(load).collect::<Vec<_>>().iter().enumerate() {
-        let Some(script) = vm.find(sha) else { continue };
+    let loaded: Vec<_> = (0..500).map(load).collect();
+    let cached: Vec<_> = loaded.iter().filter_map(|sha| vm.find(sha)).collect();
+    // A word needs 32 bytes, 24 for the head of its string, and 16 in its table.
+    let argument_bytes = cached.len() * 64 * (32 + 24 + 16);
+    let used_bytes = vm.memory().vm_bytes;
+    assert!(used_bytes + argument_bytes > LIMIT, "{argument_bytes} bytes would fit beside {used_bytes}");
+
+    for (n, script) in cached.iter().enumerate() {
         let words: Vec<_> = (0..64).map(|nth| format!("{:032}", n * 64 + nth)).collect();
         let words: Vec<_> = words.iter().map(String::as_bytes).collect();
-        vm.run(&script, &words[..32], &words[32..], &mut Stub::default(), &mut Tree::new(false));
+        vm.run(script, &words[..32], &words[32..], &mut Stub::default(), &mut Tree::new(false));
         assert!(vm.memory().vm_bytes < LIMIT, "after {n} scripts");
     }
 }

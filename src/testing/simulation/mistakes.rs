@@ -4,6 +4,7 @@ use super::World;
 use super::members::add;
 use super::planned::{Clients, Past, live_through};
 use super::world::ENTRIES_STORED;
+use crate::base::mark::Mark;
 use crate::storage::journal::Simulated;
 use crate::storage::replication::MemberChange;
 use crate::storage::replication::mistake::{Mistake, make};
@@ -38,7 +39,7 @@ fn replies_whose_entries_were_replaced_are_never_sent() {
             assert_eq!(world.ask(new, "b", &format!("SET other{n} b")), text("+OK"));
         }
         world.cut.clear();
-        world.pass(4_000);
+        Mark::EntriesAreReplaced.assert_reached(|| world.pass(4_000));
         assert!(!world.replies.contains(&("a".to_owned(), text("+OK"))), "the lock was lost");
     });
 }

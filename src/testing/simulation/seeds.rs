@@ -6,6 +6,7 @@
 //! `cargo test --profile ci` plays a seed in a fifth of the time.
 
 use super::workload::play;
+use crate::base::mark::Mark;
 use crate::base::time::Clock;
 use crate::testing::size::cases;
 use parking_lot::Mutex;
@@ -19,6 +20,16 @@ use std::thread::{available_parallelism, scope};
 /// After so many failures no new seed begins.
 const FAILURES_MAX: usize = 10;
 
+/// A search of so many seeds must meet each of these cases, or the faults have become too mild.
+const LONG_SEARCH_SEEDS: u64 = 100;
+const CASES: [Mark; 5] = [
+    Mark::LeaderDiscardsState,
+    Mark::FollowerDiscardsState,
+    Mark::CommitPrecedesOwnDisk,
+    Mark::EntriesAreReplaced,
+    Mark::EntriesAreSentFromDisk,
+];
+
 #[derive(Default)]
 struct Results {
     passed: u64,
@@ -26,6 +37,8 @@ struct Results {
     failures: BTreeMap<u64, String>,
     snapshots_installed: u64,
     nodes_added: u64,
+    /// How often each of the [`CASES`] was met.
+    cases: BTreeMap<Mark, u64>,
 }
 
 fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) {
@@ -33,7 +46,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
     while clock.wall_us() / 1_000_000 < until_s && results.lock().failures.len() < FAILURES_MAX {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= end {
-            return;
+            break;
         }
         let played = catch_unwind(|| {
             super::agents::play(seed);
@@ -57,6 +70,10 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
             }
         }
     }
+
+    for case in CASES {
+        *results.lock().cases.entry(case).or_default() += case.count();
+    }
 }
 
 #[test]
@@ -72,9 +89,9 @@ fn locks_survive_random_faults() {
             scope.spawn(|| play_all(&next, end, until_s, &results));
         }
     });
-    let Results { passed, failures, snapshots_installed, nodes_added } = results.into_inner();
+    let Results { passed, failures, snapshots_installed, nodes_added, cases } = results.into_inner();
     let played = passed + failures.len() as u64;
-    let mut summary = format!("{passed} of {played} seeds passed: {first}..{}\n", first + played);
+    let mut summary = format!("{passed} of {played} seeds passed: {first}..{}. Cases: {cases:?}\n", first + played);
     for (seed, error) in &failures {
         let command = format!("SIMULATION_SEEDS={seed}..{} cargo test locks_survive_random_faults", seed + 1);
         let _ = writeln!(summary, "Seed {seed} fails: {error}\nTo repeat it: {command}");
@@ -83,6 +100,9 @@ fn locks_survive_random_faults() {
     io::stdout().write_all(summary.as_bytes()).expect("an open output");
     assert!(failures.is_empty(), "locks do not survive with the seeds {:?}", failures.keys());
     assert!(passed > 0, "no seed was played");
-    assert!(snapshots_installed > 0 || passed < 100, "no follower needed a snapshot");
-    assert!(nodes_added > 0 || passed < 100, "no node was added");
+    if passed >= LONG_SEARCH_SEEDS {
+        assert!(snapshots_installed > 0, "no follower needed a snapshot");
+        assert!(nodes_added > 0, "no node was added");
+        assert!(cases.values().all(|count| *count > 0), "a case was never met");
+    }
 }

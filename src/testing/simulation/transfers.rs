@@ -2,6 +2,7 @@
 
 use super::World;
 use super::world::CAMPAIGN_NOW;
+use crate::base::mark::Mark;
 use crate::testing::size::seeds;
 
 #[test]
@@ -42,7 +43,8 @@ fn the_leader_continues_if_no_other_node_is_elected() {
         world.lost = Some((leader, CAMPAIGN_NOW));
         world.transfer_leadership(leader, other);
         world.pass(100);
-        assert_eq!(world.ask(leader, "b", "SET lock b NX").as_deref(), Some("nil"));
+        let reply = Mark::LeaderResumes.assert_reached(|| world.ask(leader, "b", "SET lock b NX"));
+        assert_eq!(reply.as_deref(), Some("nil"));
         assert_eq!(world.leader(), Some(leader));
         world.lost = None;
         assert_eq!(world.ask(leader, "b", "DEL lock").as_deref(), Some(":1"));

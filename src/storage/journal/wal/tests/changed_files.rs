@@ -203,12 +203,16 @@ fn open_log_notices_the_manifest_of_a_longer_log() {
 #[test]
 fn first_manifest_after_a_deletion_says_that_records_are_missing() {
     let replacing = WalOptions { other_data: true, replaces_deleted: true, ..options() };
-    for operations in 0..20 {
+    for operations in 0.. {
         let disk = Simulated::default();
         disk.fail_after(operations);
-        drop(Wal::on_disk(Arc::new(disk.clone()), &replacing, 1));
-        let parts = Parts::read(&disk.copy()).expect("a sound manifest");
-        assert!(parts.is_none_or(|parts| parts.lacks_records), "{operations} operations");
+        let is_open = Wal::on_disk(Arc::new(disk.clone()), &replacing, 1).is_ok();
+        let lacks_records = Parts::read(&disk.copy()).expect("a sound manifest").map(|parts| parts.lacks_records);
+        assert_ne!(lacks_records, Some(false), "{operations} operations");
+        if is_open {
+            assert!(operations > 0 && lacks_records.is_some(), "the disk has failed, and at last there is a manifest");
+            break;
+        }
     }
 }
 
