@@ -8,15 +8,15 @@ use xxhash_rust::xxh3::xxh3_128;
 
 const CORPUS: &str = include_str!("../../../../../redis-tests/lib/lock_corpus.tsv");
 
-struct Pattern {
-    id: &'static str,
+pub(super) struct Pattern {
+    pub(super) id: &'static str,
     key: &'static str,
     value: &'static str,
     acquire: &'static str,
     release: &'static str,
 }
 
-fn patterns(are_locks: bool) -> Vec<Pattern> {
+pub(super) fn patterns(are_locks: bool) -> Vec<Pattern> {
     let rows = CORPUS.lines().filter(|line| !line.starts_with('#')).skip(1);
     let rows =
         rows.map(|line| line.split('\t').collect::<Vec<_>>()).filter(|row| (row[1] != "not a lock") == are_locks);
@@ -24,7 +24,7 @@ fn patterns(are_locks: bool) -> Vec<Pattern> {
 }
 
 impl Pattern {
-    fn key(&self, nth: u8) -> String {
+    pub(super) fn key(&self, nth: u8) -> String {
         let (hex, word) = (format!("{:032x}", xxh3_128(&[nth])), char::from(b'g' + nth).to_string().repeat(5));
         let key = self.key.replace("<n>", &(7 * u32::from(nth)).to_string()).replace("<word>", &word);
         let key = key.replace("<hex>", &hex).replace("<uuid_>", &format!("{}_{}", &hex[..8], &hex[8..]));
@@ -82,12 +82,16 @@ impl Pattern {
     /// A server on which the key with the number `uses` is held, after that many others.
     fn after(&self, uses: u8) -> Stage {
         let mut stage = Stage::new();
-        for nth in 0..uses {
-            self.take(&mut stage, "A", nth, nth);
-            self.finish(&mut stage, nth);
-        }
-        self.take(&mut stage, "A", uses, uses);
+        self.hold_after(&mut stage, uses);
         stage
+    }
+
+    pub(super) fn hold_after(&self, stage: &mut Stage, uses: u8) {
+        for nth in 0..uses {
+            self.take(stage, "A", nth, nth);
+            self.finish(stage, nth);
+        }
+        self.take(stage, "A", uses, uses);
     }
 }
 

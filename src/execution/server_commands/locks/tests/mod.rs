@@ -12,6 +12,7 @@ mod releases;
 mod search;
 mod stats;
 mod strings;
+mod verdicts;
 mod waits;
 
 use crate::testing::transcript::{Stage, check, split};
