@@ -24,8 +24,6 @@ pub(crate) struct KnownLocks {
     /// The settings `lock-names` and `lock-names-exclude`.
     pub(crate) names: LockNames,
     pub(crate) learned: LearnedNames,
-    /// Set while a command such as DELIFEQ deletes a key whose value it has compared.
-    pub(crate) is_comparing: bool,
 }
 
 /// What clients do with candidates.
@@ -37,11 +35,11 @@ impl KnownLocks {
         usage.is_lock().then(|| Evidence::of(false, usage))
     }
 
-    /// A client is about to delete a key.
+    /// A client is about to delete a key. A script may have compared its value, and DELIFEQ `has_compared` it.
     #[inline(always)]
-    pub(crate) fn deleted(&mut self, item: HeldLock<'_>, is_scripted: bool) {
+    pub(crate) fn deleted(&mut self, item: HeldLock<'_>, is_scripted: bool, has_compared: bool) {
         if self.learns_from(item, is_scripted) {
-            self.count_release(item, is_scripted || self.is_comparing);
+            self.count_release(item, is_scripted || has_compared);
         }
     }
 
@@ -96,7 +94,7 @@ impl KnownLocks {
     pub(crate) fn evidence(&self, item: HeldLock<'_>, note: Option<HoldNote>) -> Evidence {
         if is_declared(item, note.is_some(), &self.names) {
             Evidence::Declared
-        } else if note.is_some_and(|note| note.is_promoted) && is_compared_by_waiters(item) {
+        } else if note.is_some() && !item.lease.is_lock() && is_compared_by_waiters(item) {
             Evidence::Use
         } else {
             Evidence::of(false, self.learned.usage(item.key))

@@ -1,7 +1,7 @@
 //! What the keyspace knows of a hold besides its item.
 
+use super::identity::Identities;
 use crate::base::time::{Deadline, Millis};
-use std::collections::BTreeMap;
 
 /// The marks of an unusual hold. They end with it.
 #[derive(Default)]
@@ -9,8 +9,7 @@ pub(crate) struct Marks {
     pub(crate) note: Option<HoldNote>,
     /// The deadline that `LOCK .. FINAL` has set.
     pub(crate) final_deadline: Option<Deadline>,
-    /// The number of the [identity](super::identity) of each owner that has its lease in this item.
-    pub(crate) identities: BTreeMap<Box<[u8]>, u64>,
+    pub(crate) identities: Identities,
 }
 
 /// How a hold ended.
@@ -31,8 +30,6 @@ pub(crate) struct HoldNote {
     pub(crate) is_session_closed: bool,
     /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
     pub(crate) is_planned: bool,
-    /// Whether the key is listed only because clients wait for it.
-    pub(crate) is_promoted: bool,
     /// Whether another caller has tried to store the same value, which therefore identifies no holder.
     pub(crate) has_common_value: bool,
     /// When a caller was last refused.

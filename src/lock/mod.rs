@@ -2,9 +2,13 @@
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
-//! connection: a client is a number. `database/keyspace/locks/` lets it read the keys, and `database/command/lock/`
-//! changes them. `execution/engine/lock/` has the commands, and carries out the decisions.
-//! `execution/server_commands/locks/` has the view.
+//! connection: a client is a number.
+//!
+//! Locks have a folder in each layer. This one has the rules. `database/keyspace/locks/` follows each hold from its
+//! grant to its end, whichever command causes them, and keeps its marks. `database/command/lock/` writes the keys of
+//! LOCK. `execution/engine/lock/` has LOCK and its relatives, and carries out the decisions of the rules.
+//! `execution/engine/view/` finds out who holds and who waits, and can only read the others. From that,
+//! `execution/server_commands/locks/` writes the replies of LOCKS.
 //!
 //! # Structures
 //!
@@ -59,9 +63,9 @@
 //! locks by their names, `learned.rs` by what clients do with them, and `acquisition.rs` which writes take one.
 //! `overlap.rs` proves that a lock had two holders, and `identity.rs` lets an operator end exactly one hold.
 //!
-//! `view/` records what LOCKS and the metrics show. The keyspace and the commands report their events to
-//! `view/observation/`, which owns all of its tables and returns nothing to them. No other part of this module imports
-//! it, so the server could lock and evict without it.
+//! `view/` has the tables of the view, and no other part of this module imports it. The keyspace and the commands
+//! report their events to `view/observation/`, which returns nothing to them. It has one effect on the rules: a holder
+//! that returns after its lease counts as a release in `learned.rs`, which can protect its name from eviction.
 //!
 //! # How to add a format
 //!

@@ -160,6 +160,7 @@ impl DbHandle<'_> {
         let (_, found) = self.find(key);
         let handle = found?;
         self.capture_before_change(handle);
+        self.before_write(handle);
         let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
         item.key.set_written(now, false);
@@ -186,6 +187,7 @@ impl DbHandle<'_> {
             handle
         });
         self.capture_before_change(handle);
+        self.before_write(handle);
         let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
         item.key.set_accessed(now);
@@ -229,6 +231,7 @@ impl DbHandle<'_> {
             }
             Some(handle) => {
                 self.capture_before_change(handle);
+                self.before_write(handle);
                 let loses_deadline = deadline == NewDeadline::None && self.db_mut().items[handle].has_deadline();
                 let logged_origin = self.mark_replaced(handle, &value, by, loses_deadline);
                 if loses_deadline {
@@ -268,7 +271,7 @@ impl DbHandle<'_> {
         let (hash, found) = self.find(key);
         let handle = found?;
         let deadline = self.state.deadline(self.db, handle);
-        Some((self.remove_item(hash, handle, HoldEnd::Released).value, deadline))
+        Some((self.remove_deleted_item(hash, handle, false).value, deadline))
     }
 
     /// Deletes the key with event `del`; returns false if it does not exist.
@@ -281,13 +284,23 @@ impl DbHandle<'_> {
         true
     }
 
+    /// [`DbHandle::delete`] for a command that has found `owner` in the key.
+    pub(crate) fn delete_compared(&mut self, key: &[u8], owner: &[u8]) -> bool {
+        let (hash, Some(handle)) = self.find(key) else { return false };
+        let Item { value, .. } = self.remove_deleted_item(hash, handle, true);
+        self.recorder.locks.learned.judge_releases(&[key], &[owner]);
+        self.discard(value);
+        self.changed(key, DELETED);
+        true
+    }
+
     /// Deletes the key with event `del` if its value has become empty, without counting another change. Each command
     /// calls this after it has removed elements.
     pub(crate) fn remove_if_empty(&mut self, key: &[u8]) -> bool {
         let (hash, found) = self.find(key);
         let Some(handle) = found else { return false };
         if !self.state.dbs[self.db].items[handle].value.is_empty() {
-            self.elements_removed(handle);
+            self.state.forget_ended_holds(self.db, handle, self.now);
             return false;
         }
         self.remove_item(hash, handle, HoldEnd::Released);

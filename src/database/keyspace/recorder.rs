@@ -245,7 +245,13 @@ impl Recorder {
     /// See [`Recorder::observed`].
     #[inline]
     pub(crate) fn observed_mut(&mut self) -> &mut Observation {
-        self.observation.as_deref_mut().expect("no command runs while an entry is applied")
+        self.observed_with_locks().0
+    }
+
+    /// See [`Recorder::observed`].
+    #[inline]
+    pub(crate) fn observed_with_locks(&mut self) -> (&mut Observation, &KnownLocks) {
+        (self.observation.as_deref_mut().expect("no command runs while an entry is applied"), &self.locks)
     }
 
     /// Whether changes must be logged, and the journal must learn by how much they enlarge the data.

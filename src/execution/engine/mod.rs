@@ -16,15 +16,15 @@
 //!
 //! - **Events**, which the network and the cluster report: a request, a timer, a closed connection, a new leader.
 //! - **Inspection**, which changes nothing (`local/inspection.rs`).
-//! - **Operations** for server commands, each named after what it does (`commands/operations.rs`, and for LOCKS
-//!   `commands/lock_diagnosis.rs`).
-//! - **Steps** of all these, which are private. Keys change only inside one of them, [`Engine::change_data`].
+//! - **Operations** for server commands, each named after what it does (`commands/operations.rs`).
+//! - **Steps** of all these, which are private. Commands change keys only inside [`Engine::change_data`].
 //!
 //! | folder | job |
 //! |---|---|
 //! | `request/` | The way of a request: admission, the call, and the entry in the journal. |
 //! | `commands/` | The table of all commands, their context, and the commands that the engine itself depends on. |
 //! | `lock/` | LOCK and its relatives. |
+//! | `view/` | Who holds which lock and who waits, for LOCKS and the metrics. It only reads. |
 //! | `scripts/` | The Lua VMs, EVAL and FUNCTION. |
 //! | `busy/` | Requests that arrive during a slow script. |
 //! | `agent/` | Requests that come through `holdfast agent`. |
@@ -53,6 +53,7 @@ mod quota;
 mod request;
 pub(crate) mod scripts;
 mod timers;
+mod view;
 mod waiters;
 
 #[cfg(test)]
@@ -89,6 +90,7 @@ pub(crate) use request::pause::PauseMode;
 pub(crate) use request::permissions::catalog;
 pub(crate) use request::permissions::read_acl_file;
 pub(crate) use scripts::ScriptMemory;
+pub(crate) use view::{LockView, PAGE_CLIENT_NAME, Waiter};
 pub(crate) use waiters::WaitId;
 
 use crate::base::time::Clock;

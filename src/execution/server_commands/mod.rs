@@ -26,7 +26,7 @@ mod sync_stream;
 pub(crate) use cluster::{Shard, ShardNode, describe_nodes_with, describe_shard_with, own_status};
 pub(crate) use debug::digest_of_node;
 pub(crate) use info::report;
-pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts, lock_totals};
+pub(crate) use locks::{DeadlockCounts, deadlock_counts, lock_totals};
 pub(crate) use locks::{LockMetrics, lock_metrics};
 
 use crate::database::command::Flags;
@@ -61,7 +61,7 @@ pub(crate) const FAMILIES: &[Family] = &[
     Family::new(memory::COMMANDS),
     Family::new(module::COMMANDS),
     Family::observing(slowlog::COMMANDS, || Box::new(slowlog::SlowLog::default())),
-    Family::observing(locks::COMMANDS, || Box::new(locks::LockMonitor::default())),
+    Family::observing(locks::COMMANDS, || Box::new(locks::ListRequests::default())),
     Family::observing(monitor::COMMANDS, || Box::new(monitor::Monitors::default())),
     Family::observing(sync_stream::COMMANDS, || Box::new(sync_stream::SyncStreams::default())),
 ];

@@ -1,5 +1,6 @@
 //! [`Lock`]: a key together with the keys beside it, read as its [format](super::Format) says.
 
+use super::recognition::is_lock_if_awaited;
 use super::redisson::group::FIELDS_PER_LOCK;
 use super::{Content, Format, Owners, Release, Sharing, readers};
 use crate::base::limits::LOCK_OWNERS_MAX;
@@ -9,7 +10,6 @@ use crate::lock::lease_info::{LeaseInfo, NEVER};
 use crate::lock::marks::HoldNote;
 use crate::lock::tokens::Token;
 use crate::lock::{HoldId, StringOrigin};
-use ahash::AHashSet;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
@@ -88,9 +88,14 @@ impl<'a> Lock<'a> {
         Format::of(self)
     }
 
+    /// Whether the key has the format of a library. Otherwise, its owners are only a guess.
+    pub(in crate::lock) fn has_known_format(self) -> bool {
+        Format::known(self).is_some()
+    }
+
     /// The format, if anything suggests that the key is a lock.
     pub(crate) fn shown_format(self) -> Option<&'static Format> {
-        self.format().filter(|_| self.item.lease.is_lock() || self.item.lease.is_candidate())
+        self.format().filter(|_| self.item.lease.is_lock() || is_lock_if_awaited(self.item))
     }
 
     /// Another key of the same database.
@@ -156,12 +161,13 @@ impl<'a> Lock<'a> {
         (is_held && self.holds().is_empty()).then_some(hold)
     }
 
-    /// Returns whether the value still names an owner, whatever its lease. Each answer is O(1) for the first 1,000.
-    pub(crate) fn owner_filter(self) -> impl Fn(&[u8]) -> bool {
-        let (format, value, has_more) = (self.format(), self.item.value, self.next_page(0).is_some());
-        let first = format.into_iter().flat_map(|format| (format.owners)(value, 0));
-        let first: AHashSet<_> = first.map(|(owner, _)| owner).collect();
-        move |owner| first.contains(owner) || has_more && format.and_then(|it| (it.count_of)(value, owner)).is_some()
+    /// The holds that LOCKS GET lists, and that an operator can end, after `skipped` owners.
+    pub(crate) fn shown_holds(self, skipped: usize) -> Vec<Hold<'a>> {
+        let mut holds = self.shown_format().map(|_| self.holds_from(skipped)).unwrap_or_default();
+        if holds.is_empty() && skipped == 0 && self.item.lease.is_lock() {
+            holds.extend(self.hold_without_owner());
+        }
+        holds
     }
 
     /// How long the lock has had its oldest present holder. O(1) unless the lock has readers.

@@ -9,7 +9,7 @@ use super::unknown::is_small;
 use super::{Content, Format, HeldLock, Lock, string, symfony};
 use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
-use crate::lock::lease_info::{LeaseInfo, NEVER};
+use crate::lock::lease_info::NEVER;
 use crate::lock::libraries::key_names;
 use crate::lock::watchdog::Rules;
 use crate::lock::{Certainty, LockNames, Shape, StringOrigin, belongs_to_lock, is_auxiliary_string};
@@ -77,7 +77,7 @@ pub(in crate::lock) fn is_short_string(value: &Value) -> bool {
     matches!(value, Value::String(owner) if owner.len() <= STRING_LOCK_OWNER_BYTES_MAX)
 }
 
-/// Whether a value that a script stores together with a deadline becomes a [candidate](LeaseInfo::is_candidate).
+/// Whether a value that a script stores together with a deadline becomes a [candidate](crate::lock::learned).
 #[inline]
 pub(crate) fn may_be_scripted_lock(key: &[u8], value: &Value) -> bool {
     is_short_string(value) && !is_auxiliary_string(key)
@@ -85,8 +85,8 @@ pub(crate) fn may_be_scripted_lock(key: &[u8], value: &Value) -> bool {
 
 /// Whether a key that the view does not show becomes a lock for as long as clients wait for it.
 #[inline]
-pub(crate) fn is_lock_if_awaited(key: &[u8], value: &Value, lease: LeaseInfo) -> bool {
-    lease.is_candidate() || is_registry_lock(key, value)
+pub(crate) fn is_lock_if_awaited(item: HeldLock<'_>) -> bool {
+    item.lease.is_candidate() || item.lease.has_begun() && is_registry_lock(item.key, item.value)
 }
 
 /// The keys that an operator has declared as locks.

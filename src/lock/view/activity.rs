@@ -55,6 +55,8 @@ pub(crate) struct EndDetails {
     pub(crate) evidence: Evidence,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
+    /// Whether the key was listed only because clients waited for it.
+    pub(crate) is_awaited_string: bool,
 }
 
 /// What has happened to locks since the server started.

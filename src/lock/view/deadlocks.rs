@@ -33,7 +33,7 @@ impl Deadlock {
 
 /// The findings of the search.
 #[derive(Default)]
-pub(super) struct DeadlockLog {
+pub(crate) struct DeadlockLog {
     /// The cycles of the last search, oldest first.
     probable: Vec<Deadlock>,
     /// The cycles of which a request was refused, newest first.
@@ -45,7 +45,7 @@ pub(super) struct DeadlockLog {
 impl DeadlockLog {
     /// Replaces the probable cycles. Logs one when each of its owners has asked again since it was found: a `tryLock()`
     /// that has given up looks like a wait until then.
-    pub(super) fn update(&mut self, cycles: Vec<(&Cycle, Deadlock)>) {
+    pub(crate) fn update(&mut self, cycles: Vec<(&Cycle, Deadlock)>) {
         let known = std::mem::take(&mut self.probable);
         for (cycle, mut found) in cycles {
             if let Some(known) = known.iter().find(|known| known.is_same(&found)) {
@@ -63,7 +63,7 @@ impl DeadlockLog {
     }
 
     /// The first wait of the cycle has got the error DEADLOCK.
-    pub(super) fn add_refused(&mut self, cycle: &Cycle, found: Deadlock) {
+    pub(crate) fn add_refused(&mut self, cycle: &Cycle, found: Deadlock) {
         self.total += 1;
         tracing::warn!(limited = true, "Deadlock, the first request is refused: {}", describe_for_log(cycle));
         self.refused.truncate(DEADLOCKS_MAX - 1);
@@ -71,19 +71,19 @@ impl DeadlockLog {
     }
 
     /// The probable deadlocks, and then the recently refused ones. Each comes with whether it is certain.
-    pub(super) fn recent(&self, now: Millis) -> impl Iterator<Item = (&Deadlock, bool)> {
+    pub(crate) fn recent(&self, now: Millis) -> impl Iterator<Item = (&Deadlock, bool)> {
         let refused = self.refused.iter().take_while(move |found| now.since(found.at) <= REFUSED_DEADLOCK_KEPT_MS);
         self.probable.iter().map(|found| (found, false)).chain(refused.map(|found| (found, true)))
     }
 
     /// On a follower, no deadlock lasts.
-    pub(super) fn counts(&self, leads: bool) -> DeadlockCounts {
+    pub(crate) fn counts(&self, leads: bool) -> DeadlockCounts {
         let lasting = self.probable.iter().filter(|found| leads && found.is_logged).count();
         DeadlockCounts { lasting, found: self.total }
     }
 
     /// The waits of these cycles have ended with an earlier leadership.
-    pub(super) fn forget_probable(&mut self) {
+    pub(crate) fn forget_probable(&mut self) {
         self.probable.clear();
     }
 }

@@ -1,4 +1,4 @@
-//! Records what LOCKS and the metrics show. No grant depends on it.
+//! The tables behind LOCKS and the metrics. No grant depends on them.
 
 pub(crate) mod activity;
 pub(crate) mod attempts;

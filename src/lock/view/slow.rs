@@ -105,16 +105,16 @@ impl SlowEntry {
 
 /// The entries of LOCKS SLOW.
 #[derive(Default)]
-pub(super) struct SlowLockLog {
+pub(crate) struct SlowLockLog {
     /// The entries that have not ended, longest first.
-    pub(super) ongoing: Vec<SlowEntry>,
+    pub(crate) ongoing: Vec<SlowEntry>,
     /// The entries that have ended, newest first.
-    pub(super) ended: VecDeque<SlowEntry>,
+    pub(crate) ended: VecDeque<SlowEntry>,
 }
 
 impl SlowLockLog {
     /// Replaces the entries that have not ended, and logs each that is new, newly stuck or newly certain.
-    pub(super) fn update(&mut self, mut ongoing: Vec<SlowEntry>, now: Millis) {
+    pub(crate) fn update(&mut self, mut ongoing: Vec<SlowEntry>, now: Millis) {
         ongoing.sort_by_key(|slow| slow.began);
         for slow in &mut ongoing {
             let logged = self.ongoing.iter().find(|known| known.is_same(slow) && known.evidence.is_certain());
@@ -127,7 +127,7 @@ impl SlowLockLog {
     }
 
     /// Adds an entry that has ended, and writes a log line for it.
-    pub(super) fn add_ended(&mut self, mut slow: SlowEntry, now: Millis) {
+    pub(crate) fn add_ended(&mut self, mut slow: SlowEntry, now: Millis) {
         if let Some(at) = self.ongoing.iter().position(|known| known.is_same(&slow)) {
             let known = self.ongoing.remove(at);
             slow.stuck = known.stuck;

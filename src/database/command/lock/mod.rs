@@ -29,6 +29,8 @@ pub(crate) struct Terms<'a> {
     pub(crate) deadline: Deadline,
     /// The client whose connection keeps the hold.
     pub(crate) session: Option<ClientId>,
+    /// [`Renewer::Lock`] or [`Renewer::Placeholder`].
+    pub(crate) by: Renewer,
 }
 
 /// The holder of a lock, seen from one owner.
@@ -134,7 +136,7 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
     {
         keys.state.sessions.adopt(hold, deadline, keys.now);
     }
-    set_deadline(keys, lease_key, terms.deadline, if terms.is_shared { Renewer::Holder } else { Renewer::Lock });
+    set_deadline(keys, lease_key, terms.deadline, if terms.is_shared { Renewer::Holder } else { terms.by });
     let number = old.map_or_else(|| keys.next_lock_token(key), |token| token.number);
     let token = Token { number, session: terms.session.is_some() };
     if old != Some(token) {

@@ -1,5 +1,8 @@
 //! Stores [shared holds](crate::lock::format::readers), and keeps the hash of a lock and its hold keys in agreement.
 //!
+//! A hold has two parts: a field in the hash of the lock, and a *hold key* with its lease. An expiry or any command can
+//! remove one of them. The keyspace then reports a [`BrokenHold`], and [`repair_holds`] removes the other part.
+//!
 //! Invariant: the hash does not expire before a hold of LOCK. Its deadline is at least that of each such hold, and each
 //! session that keeps a hold keeps the hash, too. The deadline may be later: the end of the last hold deletes the hash.
 
@@ -54,6 +57,7 @@ pub(crate) fn check_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> R
     if find_hold_key(keys, key, owner) == HoldKey::Foreign { Err(CommandError::Text(FOREIGN)) } else { Ok(()) }
 }
 
+/// Takes or renews a shared hold; returns its token.
 pub(super) fn store(
     keys: &mut DbHandle<'_>,
     key: &[u8],
@@ -61,30 +65,20 @@ pub(super) fn store(
     terms: &Terms<'_>,
     limits: &EncodingLimits,
 ) -> u64 {
-    let (name, [mode, read]) = (hold_key(key, terms.owner), SHARED_MODE);
+    let name = hold_key(key, terms.owner);
     if action == Action::Take {
-        // A hold key without a field may be left from a backup. The new hold must not get its token.
-        delete(keys, &name);
-        repair_holds(keys);
-        let hash = keys.write_or_create::<Hash>(key).expect("the hold fits the lock");
-        // The keyspace counts only the first hold, which creates the lock.
-        let joins = !hash.insert(mode, read, limits);
-        hash.insert(terms.owner, b"1", limits);
-        if joins {
-            keys.report(|events| events.joined(key));
-        }
-        keys.changed(key, FIELDS_SET);
-        keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
-        keys.put(&name, Value::String(StringValue::new(key)), NewDeadline::None);
-        keys.changed(&name, Event::new(EventClasses::STRING, "set"));
-        keys.log(&[b"SET", &name, key]);
+        create_hold(keys, key, &name, terms, limits);
     }
     let number = set_lease(keys, &name, key, terms);
+
+    // The hash must last as long as its longest hold.
     let old = keys.deadline(key).flatten().map_or(terms.deadline.at, |old| old.at);
-    set_deadline(keys, key, server_deadline(old.max(terms.deadline.at)), Renewer::Lock);
+    set_deadline(keys, key, server_deadline(old.max(terms.deadline.at)), terms.by);
+
     // The token of the hash is no fencing token. It marks the hash, and lets sessions keep it.
     let old = keys.state.token(keys.db, key);
-    if old.is_none_or(|old| terms.session.is_some() && !old.session) {
+    let is_first_session = terms.session.is_some() && old.is_some_and(|old| !old.session);
+    if old.is_none() || is_first_session {
         keys.set_token(key, Token { number: old.map_or(number, |old| old.number), session: terms.session.is_some() });
     }
     if let Some(client) = terms.session {
@@ -93,16 +87,43 @@ pub(super) fn store(
     number
 }
 
+/// Stores the two parts of a hold, still without a lease: its field in the hash `key`, and the hold key `name`.
+fn create_hold(keys: &mut DbHandle<'_>, key: &[u8], name: &[u8], terms: &Terms<'_>, limits: &EncodingLimits) {
+    // A hold key without a field may be left from a backup. The new hold must not get its token. The deletion reports a
+    // broken hold, whose repair would remove the new field if it came later.
+    delete(keys, name);
+    repair_holds(keys);
+
+    let [mode, read] = SHARED_MODE;
+    let hash = keys.write_or_create::<Hash>(key).expect("the hold fits the lock");
+    let is_first = hash.insert(mode, read, limits);
+    hash.insert(terms.owner, b"1", limits);
+    keys.changed(key, FIELDS_SET);
+    keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
+
+    // The keyspace counts only the first grant, which creates the lock.
+    if !is_first && matches!(terms.by, Renewer::Lock) {
+        keys.report(|events| events.joined(key));
+    }
+
+    keys.put(name, Value::String(StringValue::new(key)), NewDeadline::None);
+    keys.changed(name, Event::new(EventClasses::STRING, "set"));
+    keys.log(&[b"SET", name, key]);
+}
+
 /// A deadline that a step of the wall clock does not move, like those of the holds.
 pub(super) fn server_deadline(at: Millis) -> Deadline {
     Deadline { at, wall: false }
 }
 
+/// Removes both parts of a hold.
 pub(super) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
-    let reported = keys.recorder.output.broken_holds.len();
     delete(keys, &hold_key(key, owner));
-    keys.recorder.output.broken_holds.truncate(reported);
     remove_field(keys, key, owner);
+
+    // The keyspace has reported the hold as broken when its first part went, but nothing is left to repair.
+    let db = keys.db;
+    keys.recorder.output.broken_holds.retain(|hold| (hold.db, &*hold.key, &*hold.owner) != (db, key, owner));
 }
 
 /// Removes the other part of each hold that has lost its field or its hold key.

@@ -14,6 +14,8 @@ pub(crate) enum Renewer {
     Holder,
     /// The same with LOCK, so that the key is certainly a lock.
     Lock,
+    /// LOCKREVOKE, whose placeholder keeps a lock closed although no client has got it.
+    Placeholder,
     /// A command such as PEXPIRE, which an operator may send, too.
     Anyone,
     /// No client.
@@ -27,7 +29,7 @@ impl Item {
         // The script of a library checks the owner first.
         let is_checked = || recorder.caller().is_scripted && !is_renewed_for_others(self.key.as_bytes(), &self.value);
         let replaces = match by {
-            Renewer::Holder | Renewer::Lock => true,
+            Renewer::Holder | Renewer::Lock | Renewer::Placeholder => true,
             // A former leader forgets the client, which may have another connection by now.
             Renewer::Anyone => self.lease.client() == 0 || recorder.is_applying() || is_checked(),
             Renewer::Server => false,

@@ -18,7 +18,7 @@ impl Recorder {
         Some(Events { tables, known: &mut self.locks, keys: state, db, client, is_scripted, now })
     }
 
-    /// Whether the running command has something to tell the observers.
+    /// Whether the running command has something to tell the view.
     #[inline]
     pub(crate) fn has_lock_events(&self) -> bool {
         self.observation.as_ref().is_some_and(|observation| observation.has_events())
@@ -67,15 +67,6 @@ impl DbHandle<'_> {
         }
         self.recorder.locks.learned.judge_releases(keys, args);
         self.report(|events| events.script_ended(name, keys, args, has_written));
-    }
-
-    /// Deletes `key` for a command that has found `owner` in it. Returns whether it existed.
-    pub(crate) fn delete_compared(&mut self, key: &[u8], owner: &[u8]) -> bool {
-        self.recorder.locks.is_comparing = true;
-        let existed = self.delete(key);
-        self.recorder.locks.is_comparing = false;
-        self.recorder.locks.learned.judge_releases(&[key], &[owner]);
-        existed
     }
 
     /// A command has used the value of `key` in a way in which no lock is used.

@@ -180,7 +180,9 @@ impl DbHandle<'_> {
         let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
         let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
         let evidence = match recorder.is_applying() {
-            _ if matches!(by, Renewer::Lock) => (!names.excludes(item.key)).then_some(Evidence::Declared),
+            _ if matches!(by, Renewer::Lock | Renewer::Placeholder) => {
+                (!names.excludes(item.key)).then_some(Evidence::Declared)
+            }
             _ if is_shown(Lock { item, keys: self.state, now: self.now }, names) => Some(Evidence::Declared),
             false => recorder.locks.judge_new_hold(item),
             true => None,
@@ -195,7 +197,9 @@ impl DbHandle<'_> {
             db.unlisted_nx_count += usize::from(lease.origin() == StringOrigin::Nx);
         }
 
-        if let Some(mut events) = recorder.lock_events(self.state, self.db, self.now) {
+        if !matches!(by, Renewer::Placeholder)
+            && let Some(mut events) = recorder.lock_events(self.state, self.db, self.now)
+        {
             let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
             let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
             events.granted(item, HoldId::new(self.db, handle), evidence);
@@ -213,18 +217,29 @@ impl DbHandle<'_> {
         }
     }
 
-    /// Removes an item that a client has deleted or that has expired.
+    /// Removes an item that a command deletes, and learns from that how its name is used.
+    #[inline]
+    pub(in crate::database::keyspace) fn remove_deleted_item(
+        &mut self,
+        hash: u64,
+        handle: u32,
+        has_compared: bool,
+    ) -> Item {
+        let db = &self.state.dbs[self.db];
+        if db.items[handle].lease.is_candidate() && !self.recorder.is_applying() {
+            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.caller().is_scripted, has_compared);
+        }
+        self.remove_item(hash, handle, HoldEnd::Released)
+    }
+
+    /// Removes an item whose hold ends in this way.
     #[inline]
     pub(in crate::database::keyspace) fn remove_item(&mut self, hash: u64, handle: u32, end: HoldEnd) -> Item {
         // A snapshot that is being written must still get the item.
         self.capture_before_change(handle);
 
-        // In this order, because the end of the hold erases the marks of a lock and of a scripted candidate.
+        // In this order, because the end of the hold erases the mark of a lock.
         self.count_extension(handle, end);
-        let db = &self.state.dbs[self.db];
-        if end == HoldEnd::Released && db.items[handle].lease.is_candidate() && !self.recorder.is_applying() {
-            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.caller().is_scripted);
-        }
         self.end_hold(handle, end);
 
         self.unlink_item(hash, handle)

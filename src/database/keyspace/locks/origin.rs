@@ -172,7 +172,8 @@ impl DbHandle<'_> {
     fn before_replacing(&mut self, handle: u32, value: &Value, by: StringOrigin, loses_deadline: bool) -> bool {
         let item = &self.state.dbs[self.db].items[handle];
         let old = item.lease.origin();
-        let has_owner = item.lease.is_lock() || old == StringOrigin::Nx;
+        let is_awaited = || self.state.dbs[self.db].marked.find_note(handle).is_some();
+        let has_owner = item.lease.is_lock() || old == StringOrigin::Nx || item.lease.is_candidate() && is_awaited();
         let is_same = has_owner && item.value == *value;
         let is_scripted = self.state.dbs[self.db].origin(handle) == StringOrigin::Script;
         // As for `SET .. NX`, a plain SET of the same value is a renewal.

@@ -134,11 +134,10 @@ impl State {
     }
 
     /// Decides again whether an item whose hold has begun counts as a lock.
-    pub(super) fn judge_lock(&mut self, db: usize, handle: u32, recorder: &Recorder, now: Millis) {
+    fn judge_lock(&mut self, db: usize, handle: u32, recorder: &Recorder, now: Millis) {
         let (lock, names) = (self.lock_at(db, handle, now), &recorder.locks.names);
         let is_lock = is_shown(lock, names)
             || recorder.locks.is_used_as_lock(lock.item)
-            || self.dbs[db].marked.is_promoted(handle)
             || !names.excludes(lock.item.key) && self.dbs[db].was_extended(handle);
         self.dbs[db].set_lock(handle, is_lock);
     }

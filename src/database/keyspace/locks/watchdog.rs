@@ -322,7 +322,7 @@ impl DbHandle<'_> {
         };
 
         // A key that is not certainly a lock may be a secret, so only the operator's pattern names it.
-        let evidence = self.state.evidence(self.db, key, self.recorder);
+        let evidence = self.state.evidence(self.db, key, &self.recorder.locks);
         let is_named = evidence.is_certain() && pattern.starts_with(b"*");
         let name = if is_named { hash_secrets_of_label(&shorten_key(key)) } else { pattern.to_vec() };
         self.recorder.observed_mut().extension_ended(&name, end);

@@ -69,6 +69,7 @@ impl Engine {
         };
         lock_sessions.end_client(session.id, ending, now);
         local.timer.request_any(lock_sessions.next_timer());
+        local.view.client_left(session);
         local.observers.iter_mut().for_each(|observer| observer.client_left(session));
         local.pause.drop_client(session.id);
     }

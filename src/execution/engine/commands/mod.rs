@@ -1,7 +1,7 @@
 //! The table of all commands, and the context in which server commands run.
 //!
 //! The other files here have the commands that the engine itself depends on. All other server commands learn of events
-//! through `observer.rs`, and act through `operations.rs` and `lock_diagnosis.rs`. `connection_context.rs` is the
+//! through `observer.rs`, and act through `operations.rs`. `connection_context.rs` is the
 //! context of those that also run during a slow script.
 
 pub(crate) mod blocking;
@@ -9,7 +9,6 @@ pub(crate) mod blocking_sorted;
 pub(crate) mod blocking_stream;
 pub(super) mod connection_context;
 pub(super) mod handshake;
-pub(crate) mod lock_diagnosis;
 pub(super) mod observer;
 pub(crate) mod operations;
 pub(crate) mod replconf;

@@ -8,8 +8,6 @@ use crate::base::time::Millis;
 use crate::config::Config;
 use crate::execution::engine::{Engine, Local};
 use crate::execution::session::{Client, Session};
-use crate::lock::clients::HandedHolds;
-use crate::lock::deadlock::{Cycle, Wait};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Entry;
 use std::any::Any;
@@ -63,35 +61,6 @@ pub(crate) trait Observer: Any + Send {
     /// The journal has lost entries that were not committed. The engine is about to close all connections and to
     /// rebuild State.
     fn journal_lost(&mut self, _: &mut Engine) {}
-
-    /// This server begins to lead its cluster. While it followed, nothing was reported about changes.
-    fn leadership_began(&mut self) {}
-
-    /// Which client has which hold, for the handover of a planned failover.
-    fn export_holds(&self, _: &Engine) -> Vec<HandedHolds> {
-        Vec::new()
-    }
-
-    /// Gets what [`Observer::export_holds`] returned on the leader before this one, after its sessions.
-    fn import_holds(&mut self, _: &mut Engine, _: &[HandedHolds]) {}
-
-    /// Something happened to locks that the recorder reports. `call` is what did it; `None` for a deadline that passed,
-    /// or for a client that had waited.
-    fn locks_changed(&mut self, _: &mut Engine, _call: Option<Call<'_>>) {}
-
-    /// An owner has given up its place in the queue of a lock with UNLOCK.
-    fn queue_left(&mut self, _: &mut Engine, _db: usize, _key: &[u8], _owner: &[u8]) {}
-
-    /// The owners that wait for a lock without a place in its queue, for the search for deadlocks.
-    fn polling_waits(&self, _: &Engine) -> Vec<Wait> {
-        Vec::new()
-    }
-
-    /// A search has ended. These cycles are probably deadlocks; those of earlier searches have ended.
-    fn deadlocks_found(&mut self, _: &mut Engine, _: &[Cycle]) {}
-
-    /// The first wait of the cycle has got the error DEADLOCK.
-    fn deadlock_refused(&mut self, _: &mut Engine, _: &Cycle) {}
 
     /// Settings have changed.
     fn config_changed(&mut self, _: &Config) {}

@@ -142,7 +142,8 @@ impl Engine {
         self.await_lock_owners();
         self.restart_following();
         self.replica.recorder.observed_mut().restart(self.replica.now);
-        self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
+        self.local.view.promote();
+        self.local.sweep.restart();
 
         // The first entries of the term. The level comes first, so that a node which is too old stops before an entry
         // that it cannot apply.

@@ -19,6 +19,7 @@ use super::local::environment::Environment;
 use super::local::settings::Settings;
 use super::local::shared_atomics::SharedAtomics;
 use super::local::stats::Stats;
+use super::lock::Sweep;
 use super::persistence::Persistence;
 use super::quota::Quota;
 use super::quota::defragmentation::Defragmentation;
@@ -26,6 +27,7 @@ use super::request::pause::Pause;
 use super::request::permissions::Permissions;
 use super::scripts::Scripts;
 use super::timers::state::Timer;
+use super::view::View;
 use super::waiters::Waiters;
 use crate::base::time::{Clock, Millis};
 use crate::config::{Config, ShutdownOptions};
@@ -80,6 +82,10 @@ pub(super) struct Local {
     pub(super) clients: Clients,
     pub(super) links: Links,
     pub(super) waiters: Waiters,
+    pub(super) view: View,
+    pub(super) sweep: Sweep,
+    /// The number of the newest [identity of a hold](lock::identity). It outlasts State, so that none is used twice.
+    pub(super) last_hold_identity: u64,
     pub(super) scripts: Scripts,
     pub(super) persistence: Persistence,
     pub(super) quota: Quota,
@@ -124,6 +130,9 @@ impl Local {
             random,
             clients: Clients::new(sessions, Arc::clone(&atomics)),
             waiters: Waiters::default(),
+            view: View::default(),
+            sweep: Sweep::default(),
+            last_hold_identity: 0,
             persistence: Persistence::new(clock),
             pause: Pause::default(),
             following: Following::default(),

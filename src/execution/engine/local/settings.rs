@@ -2,10 +2,12 @@
 
 use super::Local;
 use crate::base::event::EventClasses;
+use crate::base::time::Millis;
 use crate::config::Config;
 use crate::data_types::value::EncodingLimits;
 use crate::data_types::value::stream::BlockLimits;
 use crate::database::replica::Replica;
+use crate::execution::engine::lock::SCAN_PAUSE_MS;
 use crate::lock::LockNames;
 use crate::lock::watchdog::Rules;
 use std::ops::Deref;
@@ -31,7 +33,7 @@ impl Local {
     pub(in crate::execution::engine) fn set_config(&mut self, config: Config, replica: &mut Replica) {
         self.config = Settings(config);
         self.copy_settings(replica);
-        // An observer may have work now, such as the search for the keys that match a new pattern of `lock-names`.
+        // There may be work now, such as the sweep for the keys that match a new pattern of `lock-names`.
         self.timer.request(replica.now);
     }
 
@@ -39,7 +41,13 @@ impl Local {
     pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
         replica.recorder.settings.events = published_events(config);
-        replica.recorder.locks.names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
+        let names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
+        if replica.recorder.locks.names != names {
+            replica.recorder.locks.names = names;
+            self.sweep.restart();
+        }
+        // `lock-log-slower-than` may be lower now.
+        self.view.next_slow_scan = self.view.next_slow_scan.min(Millis(replica.now.0 + SCAN_PAUSE_MS));
         replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
         replica.recorder.settings.shares_tokens = config.lock_shared_tokens;
         replica.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;

@@ -85,7 +85,7 @@ fn read_holders(graph: &mut WaitGraph, state: &State, now: Millis, steps: usize)
 
 impl Engine {
     /// An owner did not get a lock: makes sure that a search follows.
-    pub(crate) fn expect_long_wait(&mut self) {
+    pub(in crate::execution::engine) fn expect_long_wait(&mut self) {
         let search = self.local.waiters.deadlock_search_mut();
         search.has_waits = true;
         if search.next_slice.is_none() {
@@ -152,7 +152,7 @@ impl Engine {
             Phase::Report => {
                 let graph = &search.graph;
                 let cycles = if graph.has_holds() { graph.probable_cycles(DEADLOCKS_MAX) } else { Vec::new() };
-                self.notify(|observer, engine| observer.deadlocks_found(engine, &cycles));
+                self.view_mut().deadlocks_found(&cycles);
                 return None;
             }
         })
@@ -169,8 +169,7 @@ impl Engine {
                 return Phase::AddPlaces(order);
             }
         }
-        let waits: Vec<_> = self.local.observers.iter().flat_map(|observer| observer.polling_waits(self)).collect();
-        Phase::AddAttempts(waits.into_iter())
+        Phase::AddAttempts(self.view().polling_waits().into_iter())
     }
 
     /// Refuses the youngest request of a cycle, if these places are in a deadlock now.
@@ -190,7 +189,7 @@ impl Engine {
         for client in self.local.waiters.locks_mut().refuse(order, &cycle) {
             self.refuse_call(client, &cycle);
         }
-        self.notify(|observer, engine| observer.deadlock_refused(engine, &cycle));
+        self.view_mut().deadlock_refused(&cycle);
         self.finish_command();
     }
 

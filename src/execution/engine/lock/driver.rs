@@ -5,7 +5,7 @@ use super::parse::{self, Form};
 use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::command::lock::{self, Terms};
-use crate::database::keyspace::{Caller, DbHandle};
+use crate::database::keyspace::{Caller, DbHandle, Renewer};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::quota::LockChange;
@@ -103,7 +103,7 @@ impl Engine {
             self.local.waiters.locks_mut().admitted(request);
         }
         let session = (lease == Lease::Session).then_some(client);
-        let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session };
+        let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session, by: Renewer::Lock };
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
         let mut database = state.db_handle(recorder, db, *now);
         if form == Form::CountedKeys {

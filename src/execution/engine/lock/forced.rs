@@ -5,6 +5,7 @@
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::database::command::lock::{self, Releasable};
+use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::{Flow, ServerContext, ServerResult};
 use crate::lock::format::{Change, Release};
@@ -29,8 +30,19 @@ pub(super) fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRe
 
 impl Engine {
     /// Who gives out the identities of holds now.
-    pub(crate) fn identity_issuer(&self) -> Issuer {
+    fn identity_issuer(&self) -> Issuer {
         Issuer::new(&self.local.identity.run_id, self.replica.term())
+    }
+
+    /// Gives an identity to each hold that LOCKS GET is about to show, after `skipped` owners.
+    pub(crate) fn identify_holds(&mut self, db: usize, key: &[u8], skipped: usize) -> Issuer {
+        // The sweep may not have reached this key yet.
+        let Replica { state, recorder, now, .. } = &mut self.replica;
+        state.judge_new_keys(&recorder.locks.names);
+        state.recheck_lock(db, key, recorder, *now);
+
+        state.identify_holds(db, key, skipped, &mut self.local.last_hold_identity, *now);
+        self.identity_issuer()
     }
 
     /// The whole owner of the hold that LOCKS GET has shown with this `owner` and `identity`.
@@ -113,7 +125,7 @@ impl Engine {
     }
 
     /// The waiters that a library has queued for a lock.
-    pub(crate) fn fair_queue<'a>(&'a self, db: usize, key: &'a [u8]) -> FairQueue<'a> {
+    pub(super) fn fair_queue<'a>(&'a self, db: usize, key: &'a [u8]) -> FairQueue<'a> {
         FairQueue::of(&self.replica.state, self.local.clients.pubsub().awaited(), db, key)
     }
 }

@@ -2,7 +2,7 @@
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
 //! QUEUE, `revoke.rs` has LOCKREVOKE, `forced.rs` has the releases of operators, and `check.rs` has the commands that
-//! only read. `turns.rs` orders the attempts on a hot lock of Redisson.
+//! only read. `turns.rs` orders the attempts on a hot lock of Redisson, and `sweep.rs` judges all keys again.
 
 mod check;
 mod deadlocks;
@@ -14,6 +14,7 @@ mod invitations;
 mod parse;
 mod places;
 mod revoke;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod turns;
@@ -22,6 +23,8 @@ mod watchdog;
 
 pub(super) use check::check_queued_locks;
 pub(super) use deadlocks::DeadlockSearch;
+pub(super) use sweep::Sweep;
+pub(crate) use sweep::{SCAN_PAUSE_MS, scan_slice};
 
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::database::command::cost::{Added, Cost, CostContext};
@@ -180,7 +183,7 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
     for key in keys {
         if let Some(calls) = engine.local.waiters.locks_mut().leave(db, key, owner) {
             calls.into_iter().for_each(|call| engine.end_wait_with(call, |_, out| out.nil()));
-            engine.notify(|observer, engine| observer.queue_left(engine, db, key, owner));
+            engine.view_mut().queue_left(db, key, owner);
         }
         let hold = lock::releasable(&mut engine.replica.db_handle(db), key, owner)?;
         released += i64::from(hold.is_some());

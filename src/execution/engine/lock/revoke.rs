@@ -7,7 +7,7 @@ use crate::database::command::args::is;
 use crate::database::command::cost::{Added, Cost};
 use crate::database::command::lock::{self, Releasable, Terms};
 use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
-use crate::database::keyspace::DbHandle;
+use crate::database::keyspace::{DbHandle, Renewer};
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::execution::engine::quota::LockChange;
@@ -82,10 +82,8 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         // The queue is served after the command, so it never sees the lock between these two steps.
         lock::release(&mut database, keys[0], owner, if is_shared { Releasable::SharedHold } else { Releasable::Lock });
         let action = if earlier.is_some() { Action::Renew } else { Action::Take };
-        let terms = Terms { owner: &placeholder, is_shared, deadline, session: None };
-        database.recorder.observed_mut().is_revoking = true;
+        let terms = Terms { owner: &placeholder, is_shared, deadline, session: None, by: Renewer::Placeholder };
         lock::store(&mut database, keys[0], action, &terms, limits);
-        recorder.observed_mut().is_revoking = false;
         // The view keeps showing the holder, which the operator may have to stop.
         for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
             state.inherit_hold(request.db, key, lease);

@@ -159,12 +159,6 @@ impl Engine {
         DataContext { keys, args, random: &mut self.local.random, limits, reads_all }
     }
 
-    /// Notifies the observers of what the recorder reports about locks.
-    #[cold]
-    pub(in crate::execution::engine) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
-        self.notify(|observer, engine| observer.locks_changed(engine, call));
-    }
-
     /// Notifies each observer of an event.
     pub(crate) fn notify(&mut self, event: impl FnMut(&mut dyn Observer, &mut Self)) {
         Observers::notify(self, event);

@@ -1,9 +1,12 @@
-//! The one way in which data change: [`Engine::change_data`] runs a piece of work for a [`Caller`], and handles its
+//! How commands and timers change data: [`Engine::change_data`] runs a piece of work for a [`Caller`], and handles its
 //! effects.
 //!
 //! A piece of work is a command, an attempt of a blocked client, or something that the server does on its own, such as
 //! an expiry. Several pieces can belong to one journal entry, as the commands of a script do. `finish.rs` ends that
 //! entry.
+//!
+//! Two kinds of changes do not pass through here, because no client must learn of them: entries that are applied, and
+//! the corrections of deadlines in `persistence/` and `replica/`, after a start or a step of the wall clock.
 
 use crate::database::command::lock::repair_holds;
 use crate::database::keyspace::{Caller, DbHandle, ExpiredKeys};
@@ -11,8 +14,8 @@ use crate::execution::engine::Engine;
 use crate::protocol::request::ClientId;
 
 impl Engine {
-    /// Runs `work` for `caller`. All keys are read and changed inside this function. When it returns, the next command
-    /// sees all consequences of the changes, even in the same script or transaction.
+    /// Runs `work` for `caller`. When it returns, the next command sees all consequences of the changes, even in the
+    /// same script or transaction.
     #[inline(always)]
     pub(in crate::execution::engine) fn change_data<T>(
         &mut self,

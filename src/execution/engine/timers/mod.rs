@@ -53,6 +53,7 @@ impl Engine {
         if self.local.persistence.compactions().is_check_due() && !self.local.debug.tick_paused {
             self.compact_if_due();
         }
+        self.run_view_timers();
         self.notify(|observer, engine| observer.timers_run(engine));
         let all_expired = self.expire_due(start_us, budget_us);
         let all_evicted = self.evict_due(start_us, budget_us);
@@ -121,6 +122,7 @@ impl Engine {
             self.next_wait_timeout(),
             self.local.persistence.next_timer(),
             observers,
+            Some(self.local.view.next_timer().min(self.local.sweep.next_slice)),
             self.replica.state.sessions.next_timer(),
             self.replica.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
         ]

@@ -30,12 +30,3 @@ impl<'a> Held<'a> {
         if self.hides_owners { digest(&owner).into_bytes() } else { owner }
     }
 }
-
-/// The holds that LOCKS GET lists, and that an operator can end, after `skipped` owners.
-pub(super) fn listed_holds(lock: Lock<'_>, skipped: usize) -> Vec<Hold<'_>> {
-    let mut holds = lock.shown_format().map(|_| lock.holds_from(skipped)).unwrap_or_default();
-    if holds.is_empty() && skipped == 0 && lock.item.lease.is_lock() {
-        holds.extend(lock.hold_without_owner());
-    }
-    holds
-}

@@ -1,49 +1,41 @@
 //! The reply of LOCKS HISTORY: the holds that have ended.
 
-use super::clients::ClientLabels;
 use super::fields::{client_fields, map, text};
 use super::search::Search;
-use crate::execution::engine::Engine;
+use crate::execution::engine::LockView;
 use crate::lock::clients::ClientLabel;
-use crate::lock::view::history::{EndedHold, Participants, PastHold};
+use crate::lock::view::history::{LateReport, Participants, PastHold};
+use crate::lock::watchdog::COSTS;
 use crate::protocol::reply::Reply;
-
-impl Participants {
-    /// As far as the server still knows them.
-    pub(super) fn of(hold: &EndedHold, engine: &Engine, clients: &ClientLabels) -> Self {
-        Self { holder: clients.find(engine, hold.client), ended_by: clients.get(engine, hold.ended_by) }
-    }
-}
 
 /// The newest `count` holds that match the search and whose key the user `may_read`, newest first.
 pub(super) fn reply(
-    engine: &Engine,
-    clients: &ClientLabels,
+    view: LockView<'_>,
     count: usize,
     search: &Search,
     only_overlaps: bool,
     may_read: impl Fn(&[u8]) -> bool,
 ) -> Reply {
-    let found = engine.lock_observation().past_holds(count, only_overlaps, |found| {
+    let found = view.observation.past_holds(count, only_overlaps, |found| {
         search.matches_key(found.key)
             && may_read(found.key)
-            && search.matches_holder(found.owner, || participants(found, engine, clients).holder)
+            && search.matches_holder(found.owner, || participants(found, view).holder)
     });
-    Reply::Array(found.iter().map(|found| describe(found, engine, clients)).collect())
+    Reply::Array(found.iter().map(|found| describe(found, view)).collect())
 }
 
-fn participants(found: &PastHold<'_>, engine: &Engine, clients: &ClientLabels) -> Participants {
+fn participants(found: &PastHold<'_>, view: LockView<'_>) -> Participants {
     let PastHold { hold, data, .. } = found;
     if let Some(report) = &data.late {
         return Participants { holder: report.client.clone(), ended_by: None };
     }
-    data.participants.as_deref().cloned().unwrap_or_else(|| Participants::of(hold, engine, clients))
+    data.participants.as_deref().cloned().unwrap_or_else(|| view.participants(hold))
 }
 
-fn describe(found: &PastHold<'_>, engine: &Engine, clients: &ClientLabels) -> Reply {
+fn describe(found: &PastHold<'_>, view: LockView<'_>) -> Reply {
     let PastHold { key, owner, hold, data } = found;
-    let Participants { holder, ended_by } = participants(found, engine, clients);
-    let ended_at = hold.ended.0.saturating_add(engine.state().wall_offset_ms());
+    let Participants { holder, ended_by } = participants(found, view);
+    let ended_at = hold.ended.0.saturating_add(view.state.wall_offset_ms());
     let mut fields = vec![
         ("key", Reply::Bulk(key.to_vec())),
         ("db", Reply::Int(hold.db as i64)),
@@ -58,6 +50,36 @@ fn describe(found: &PastHold<'_>, engine: &Engine, clients: &ClientLabels) -> Re
     let user = ended_by.as_ref().map_or(Vec::new(), |client| client.user_name().to_vec());
     let ClientLabel { addr, name, .. } = ended_by.unwrap_or_default();
     fields.extend([("by-user", Reply::Bulk(user)), ("by-addr", text(&addr)), ("by-name", Reply::Bulk(name))]);
-    fields.extend(data.late.iter().flat_map(|report| report.fields(key, engine)));
+    fields.extend(data.late.iter().flat_map(|report| report.fields(key, view)));
     map(fields)
+}
+
+impl LateReport {
+    /// The fields that LOCKS HISTORY adds to the expired hold.
+    fn fields(&self, key: &[u8], view: LockView<'_>) -> Vec<(&'static str, Reply)> {
+        let late = &self.late;
+        let wall_offset_ms = view.state.wall_offset_ms();
+        let mut fields = vec![
+            ("late", text(if late.successor.is_some() { "overlap" } else { "outlived-lease" })),
+            ("lease-ms", Reply::Int(late.hold.lease_ms)),
+            ("took-ms", Reply::Int(late.took_ms())),
+            ("returned-at", Reply::Int(late.returned_at.0.saturating_add(wall_offset_ms))),
+            ("remedy", text(&self.remedy())),
+        ];
+        if let Some((next, overlap_ms)) = late.successor.as_ref().zip(late.overlap_ms()) {
+            let ClientLabel { id, addr, name, .. } = self.next_client.clone().unwrap_or_default();
+            fields.extend([
+                ("overlap-ms", Reply::Int(overlap_ms)),
+                ("next-owner", Reply::Bulk(next.owner.to_vec())),
+                ("next-client-id", Reply::Int(id as i64)),
+                ("next-client-addr", text(&addr)),
+                ("next-client-name", Reply::Bulk(name)),
+            ]);
+        }
+        if let Some(command) = self.watchdog_command(key, view.watchdog) {
+            fields.extend([("watchdog-command", text(&command)), ("watchdog-costs", text(COSTS))]);
+        }
+        fields.extend(self.watchdog_end().map(|(word, _)| ("watchdog-end", text(word))));
+        fields
+    }
 }

@@ -7,12 +7,13 @@ use super::cursor::{ListCursor, NO_CURSOR};
 use super::fields::text;
 use super::held::Held;
 use super::metrics::with_totals;
-use super::monitor::{LockMonitor, scan_slice};
 use super::readable::{ReadableKeys, ShowsOwner};
 use super::search::Search;
-use super::waits::LockView;
+use crate::base::time::Millis;
 use crate::database::keyspace::{HeldLock, LockCursor};
-use crate::execution::engine::{Engine, WaitId};
+use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
+use crate::execution::engine::{Engine, LockView, Observer, WaitId};
+use crate::execution::session::Session;
 use crate::lock::LockName;
 use crate::lock::format::Keys;
 use crate::lock::view::top_locks::TopLocks;
@@ -90,8 +91,8 @@ impl ListRequest {
     }
 
     /// Works for one slice of time. Returns the reply when it is complete.
-    pub(super) fn advance(&mut self, engine: &mut Engine, monitor: &LockMonitor) -> Option<Reply> {
-        let is_complete = scan_slice(engine, |engine, count| self.step(monitor.view(engine), count));
+    pub(super) fn advance(&mut self, engine: &mut Engine) -> Option<Reply> {
+        let is_complete = engine.find_locks() && scan_slice(&engine.clock(), |count| self.step(engine, count));
         let (Stage::Describing(done), true) = (&mut self.stage, is_complete) else { return None };
 
         let rows = Reply::Array(std::mem::take(&mut done.rows));
@@ -102,16 +103,16 @@ impl ListRequest {
     }
 
     /// Visits `count` handles, or describes one key. Returns false when nothing is left to do.
-    fn step(&mut self, view: LockView<'_>, count: usize) -> bool {
+    fn step(&mut self, engine: &Engine, count: usize) -> bool {
         match &mut self.stage {
             Stage::Scanning(scan) => {
-                if !scan.visit_keys(view, &self.options, count) {
-                    self.stage = Stage::Describing(scan.add_awaited(view, &self.options));
+                if !scan.visit_keys(engine, &self.options, count) {
+                    self.stage = Stage::Describing(scan.add_awaited(engine, &self.options));
                 }
             }
             Stage::Describing(Rows { remaining, rows, .. }) => {
                 let Some((db, key)) = remaining.next() else { return false };
-                rows.extend(view.report(db, &key, None, self.options.readable.owner_filter(view.engine)));
+                rows.extend(engine.view().report(db, &key, None, self.options.readable.owner_filter(engine)));
             }
         }
         true
@@ -120,16 +121,20 @@ impl ListRequest {
 
 impl Scan {
     /// Returns false after the last key, or when the page is full.
-    fn visit_keys(&mut self, view: LockView<'_>, options: &ListOptions, count: usize) -> bool {
+    fn visit_keys(&mut self, engine: &Engine, options: &ListOptions, count: usize) -> bool {
         // One match can take milliseconds. And a page must have room for each lock that its cursor has passed.
         let count = if options.search.is_empty() { count } else { count.min(MATCH_HANDLES_PER_CLOCK_READ) };
         let count = if let Selection::Page(_) = options.selection { count.min(self.found.room()) } else { count };
 
-        let may_read = options.with_nx.then(|| options.readable.filter(view.engine));
-        let shows_owner = options.readable.owner_filter(view.engine);
+        let may_read = options.with_nx.then(|| options.readable.filter(engine));
+        let (view, shows_owner) = (engine.view(), options.readable.owner_filter(engine));
+
+        // An awaited string comes after the scan.
+        let is_added =
+            |item: HeldLock<'_>| may_read.as_ref().is_some_and(|may| !view.observation.lists(item) && may(item.key));
         let visit = |lock: HeldLock<'_>| {
             if options.search.matches_key(lock.key)
-                && (lock.lease.is_lock() || may_read.as_ref().is_some_and(|may| may(lock.key)))
+                && (lock.lease.is_lock() || is_added(lock))
                 && options.matches_holder(view, lock, &shows_owner)
             {
                 let rank = match options.selection {
@@ -139,12 +144,12 @@ impl Scan {
                 self.found.offer(rank, lock.db, lock.key);
             }
         };
-        count > 0 && view.engine.state().scan_locks(&mut self.cursor, count, options.with_nx, visit)
+        count > 0 && view.state.scan_locks(&mut self.cursor, count, options.with_nx, visit)
     }
 
-    /// Ends the scan, which cannot find the missing keys and the data for which owners wait.
-    fn add_awaited(&mut self, view: LockView<'_>, options: &ListOptions) -> Rows {
-        let (state, shows_owner) = (view.engine.state(), options.readable.owner_filter(view.engine));
+    /// Ends the scan, which finds no missing key, no awaited string and no other data for which owners wait.
+    fn add_awaited(&mut self, engine: &Engine, options: &ListOptions) -> Rows {
+        let (view, shows_owner) = (engine.view(), options.readable.owner_filter(engine));
         let mut awaited: Vec<_> = view.awaited().collect();
         let waiters = awaited.iter().map(|(_, waiters)| *waiters).sum();
 
@@ -153,13 +158,17 @@ impl Scan {
         awaited.retain(|((db, key), _)| {
             let matches = |lock| options.matches_holder(view, lock, &shows_owner);
             options.search.matches_key(key)
-                && (ranks_again || state.lock(*db, key).is_none())
-                && state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
+                && (ranks_again || view.state.lock(*db, key).is_none())
+                && view.state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
         });
 
         let found = std::mem::replace(&mut self.found, TopLocks::new(0));
+        let age_ms = |(db, key): &LockName| view.lock(*db, key).map_or(0, |lock| lock.lease.age_ms(view.now) as usize);
         let (found, next_page) = match options.selection {
-            Selection::Oldest => (merge(found, awaited.into_iter().map(|(name, _)| (name, 0))), None),
+            Selection::Oldest => {
+                awaited.iter_mut().for_each(|(name, rank)| *rank = age_ms(name));
+                (merge(found, awaited), None)
+            }
             Selection::MostAwaited => (merge(found, awaited), None),
             Selection::Page(page) => fill_page(found, awaited, ListCursor { locks: self.cursor, ..page }),
         };
@@ -189,35 +198,48 @@ fn fill_page(
     (page, next)
 }
 
-impl LockMonitor {
-    /// Continues the oldest request. Returns true if no request is left.
-    pub(super) fn continue_list_request(&mut self, engine: &mut Engine) -> bool {
-        let mut request = self.list_requests.remove(0);
-        if let Some(reply) = request.advance(engine, self) {
-            engine.reply_to_blocked_client(request.wait, &reply);
-        } else {
-            self.list_requests.insert(0, request);
+/// The requests whose clients wait for their replies, oldest first. Only the first one collects keys, however many
+/// there are.
+#[derive(Default)]
+pub(in crate::execution::server_commands) struct ListRequests {
+    pub(super) waiting: Vec<ListRequest>,
+    next_slice: Millis,
+}
+
+impl Observer for ListRequests {
+    fn timers_run(&mut self, engine: &mut Engine) {
+        if self.next_timer().is_none_or(|next| next > engine.now()) {
+            return;
         }
-        self.list_requests.is_empty()
+        self.next_slice = Millis(engine.now().0 + SCAN_PAUSE_MS);
+        if let Some(reply) = self.waiting[0].advance(engine) {
+            engine.reply_to_blocked_client(self.waiting.remove(0).wait, &reply);
+        }
+    }
+
+    fn next_timer(&self) -> Option<Millis> {
+        (!self.waiting.is_empty()).then_some(self.next_slice)
+    }
+
+    fn client_left(&mut self, session: &Session) {
+        self.waiting.retain(|request| request.wait.client != session.id);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Millis;
-    use crate::execution::engine::Observer;
-    use crate::execution::session::{ClientInfo, Session};
+    use crate::execution::session::ClientInfo;
 
     #[test]
     fn request_ends_when_its_client_leaves() {
-        let mut monitor = LockMonitor::default();
+        let mut requests = ListRequests::default();
         for client in [1, 2] {
             let mut request = ListRequest::new(ListOptions::default(), 1);
             request.wait.client = client;
-            monitor.add_list_request(request, Millis(0));
+            requests.waiting.push(request);
         }
-        monitor.client_left(&Session::new(1, 0, Millis(0), ClientInfo::default()));
-        assert!(monitor.list_requests.iter().map(|request| request.wait.client).eq([2]));
+        requests.client_left(&Session::new(1, 0, Millis(0), ClientInfo::default()));
+        assert!(requests.waiting.iter().map(|request| request.wait.client).eq([2]));
     }
 }

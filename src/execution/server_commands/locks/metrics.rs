@@ -1,8 +1,6 @@
 //! The values that the server exports to Prometheus.
 
 use super::fields::map;
-use super::monitor::LockMonitor;
-use super::with_monitor;
 use crate::database::keyspace::Histogram;
 use crate::execution::engine::Engine;
 use crate::lock::view::deadlocks::DeadlockCounts;
@@ -40,11 +38,12 @@ pub(crate) struct LockMetrics {
 
 /// Reads all values. O(number of waiters).
 pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
-    let waiters = with_monitor(engine, |engine, monitor| monitor.count_waiters(engine));
-    let (locks, last, status) = (&engine.lock_observation().totals, engine.last_position(), engine.journal_status());
+    engine.find_locks();
+    let view = engine.view();
+    let (locks, last, status) = (&view.observation.totals, engine.last_position(), engine.journal_status());
     LockMetrics {
-        locks: engine.state().lock_count(),
-        waiters,
+        locks: view.lock_count(),
+        waiters: view.waiter_count(),
         taken: locks.taken,
         refused: locks.refused,
         expired: locks.expired,
@@ -58,16 +57,10 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
     }
 }
 
-impl LockMonitor {
-    pub(super) fn count_waiters(&self, engine: &Engine) -> usize {
-        self.view(engine).awaited().map(|(_, waiters)| waiters).sum()
-    }
-}
-
 /// The reply of a subcommand with the option WITHTOTALS.
 pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Reply {
     map(vec![
-        ("locks", Reply::Int(engine.state().lock_count() as i64)),
+        ("locks", Reply::Int(engine.view().lock_count() as i64)),
         ("waiters", Reply::Int(waiters as i64)),
         ("slow-ms", engine.config().lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
         ("found", found),
@@ -77,9 +70,9 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
 /// The counters of each label.
 pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
     let now = engine.now();
-    engine.diagnose_locks().observation.totals_by_label(now)
+    engine.view_mut().observation.totals_by_label(now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
-    engine.lock_observation().deadlock_counts(engine.leads())
+    engine.view().own.deadlocks.counts(engine.leads())
 }

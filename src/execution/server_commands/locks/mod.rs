@@ -1,40 +1,31 @@
-//! LOCKS: shows who holds which lock, for how long, and who waits for it. It recognizes the locks of all client
-//! libraries.
+//! LOCKS: shows who holds which lock, for how long, and who waits for it. This module parses the requests, and writes
+//! the replies from what the [view](crate::execution::engine::LockView) knows.
 
-mod attempts;
-mod clients;
 mod cursor;
 mod deadlocks;
-mod endings;
 mod fields;
-mod handover;
 mod held;
 mod history;
 mod list;
 mod metrics;
-mod monitor;
-mod overlaps;
 mod readable;
 mod report;
 mod search;
 mod slow_reply;
-mod slow_scan;
 mod stats;
 #[cfg(test)]
 mod tests;
-mod waits;
 
 pub(crate) use crate::lock::view::deadlocks::DeadlockCounts;
-pub(crate) use endings::PAGE_CLIENT_NAME;
+pub(super) use list::ListRequests;
 pub(crate) use metrics::{LockMetrics, lock_metrics};
 pub(crate) use metrics::{deadlock_counts, lock_totals};
-pub(super) use monitor::LockMonitor;
 
 use crate::base::limits::LOCKS_COUNT_MAX;
 use crate::base::number;
 use crate::database::command::args::{self, is};
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
-use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Reply, Sink};
 use cursor::ListCursor;
 use list::{ListOptions, ListRequest, Selection};
@@ -140,15 +131,6 @@ fn count(arg: &[u8]) -> Result<usize, CommandError> {
     count.map(|count| count as usize).ok_or(CommandError::Text("ERR COUNT must be between 1 and 500"))
 }
 
-/// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
-fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockMonitor) -> T) -> T {
-    engine.judge_new_keys();
-    let mut monitor = std::mem::take(engine.observer::<LockMonitor>());
-    let outcome = run(engine, &mut monitor);
-    *engine.observer::<LockMonitor>() = monitor;
-    outcome
-}
-
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let mut options = ListOptions { readable: ReadableKeys::new(cx, "locks|list"), ..ListOptions::default() };
     let (mut max_count, mut order, mut page) = (DEFAULT_COUNT, None, None);
@@ -174,19 +156,14 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     // The reply depends on all keys.
     cx.engine.depend_on_all_keys();
     let mut request = ListRequest::new(options, max_count);
-    // Only one request at a time collects keys, however many clients wait.
-    let is_first = cx.engine.observer::<LockMonitor>().list_requests.is_empty();
-    let advance = |engine: &mut Engine, monitor: &mut LockMonitor| {
-        (is_first && monitor.finish_recheck(engine)).then(|| request.advance(engine, monitor))?
-    };
-    if let Some(reply) = with_monitor(cx.engine, advance) {
+    let is_first = cx.engine.observer::<ListRequests>().waiting.is_empty();
+    if is_first && let Some(reply) = request.advance(cx.engine) {
         reply.replay(out);
         return Ok(Flow::Next);
     }
     request.wait = cx.wait_for_reply(Reply::Array(Vec::new()));
-    let now = cx.engine.now();
-    cx.engine.observer::<LockMonitor>().add_list_request(request, now);
-    cx.engine.request_timer(now);
+    cx.engine.observer::<ListRequests>().waiting.push(request);
+    cx.engine.request_timer(cx.engine.now());
     Ok(Flow::Blocked)
 }
 
@@ -198,14 +175,10 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         _ => return Err(CommandError::Syntax),
     };
     cx.keys().depend_on(key);
-    let report = with_monitor(cx.engine, |engine, monitor| {
-        // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
-        engine.recheck_lock(db, key);
-        monitor.identify_holds(engine, db, key, skipped);
+    let issuer = cx.engine.identify_holds(db, key, skipped);
 
-        // The key is an argument, so the user may read it.
-        monitor.view(engine).report(db, key, Some(skipped), |_: &[u8], _: &[u8], _| true)
-    });
+    // The key is an argument, so the user may read it.
+    let report = cx.engine.view().report(db, key, Some((skipped, &issuer)), |_: &[u8], _: &[u8], _| true);
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
 }
@@ -224,10 +197,10 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|slow");
-    let reply = with_monitor(cx.engine, |engine, monitor| {
-        let found = slow_reply::reply(monitor.view(engine), max_count, &search, redacts, readable.owner_filter(engine));
-        if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
-    });
+    cx.engine.find_locks();
+    let view = cx.engine.view();
+    let found = slow_reply::reply(view, max_count, &search, redacts, readable.owner_filter(cx.engine));
+    let reply = if with_totals { metrics::with_totals(cx.engine, view.waiter_count(), found) } else { found };
     reply.replay(out);
     Ok(Flow::Next)
 }
@@ -245,9 +218,7 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|history");
-    let reply = with_monitor(cx.engine, |engine, monitor| {
-        history::reply(engine, &monitor.clients, max_count, &search, only_overlaps, readable.filter(engine))
-    });
+    let reply = history::reply(cx.engine.view(), max_count, &search, only_overlaps, readable.filter(cx.engine));
     reply.replay(out);
     Ok(Flow::Next)
 }

@@ -26,7 +26,7 @@ impl ReadableKeys {
 
     /// Returns whether the user may see the owner of a key. It may be data.
     pub(super) fn owner_filter<'a>(&self, engine: &'a Engine) -> impl ShowsOwner + use<'a> {
-        let (may_read, names) = (self.filter(engine), &engine.known_locks().names);
+        let (may_read, names) = (self.filter(engine), &engine.view().known.names);
         move |key: &[u8], owner: &[u8], source: OwnerSource| source.is_public(key, owner, names) || may_read(key)
     }
 }

@@ -1,16 +1,14 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
 use super::fields::{client_fields, map, text};
-use super::held::{Held, listed_holds};
+use super::held::Held;
 use super::readable::ShowsOwner;
-use super::waits::{LockView, Waiter};
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
-use crate::lock::clients::ClientLabel;
-use crate::lock::format::{Hold, Lock};
+use crate::execution::engine::{LockView, Waiter};
+use crate::lock::format::Hold;
+use crate::lock::identity::Issuer;
 use crate::lock::is_revoked;
-use crate::lock::usage::Evidence;
-use crate::lock::view::stuck::Stuck;
 use crate::lock::view::waiting::awaited_kind;
 use crate::protocol::reply::Reply;
 
@@ -23,17 +21,18 @@ impl LockView<'_> {
         self,
         db: usize,
         key: &[u8],
-        holders_from: Option<usize>,
+        holders_from: Option<(usize, &Issuer)>,
         shows_owner: impl ShowsOwner,
     ) -> Option<Reply> {
         let is_detailed = holders_from.is_some();
-        let now = self.engine.now();
-        let lock = self.engine.state().read_lock(db, key, now);
+        let now = self.now;
+        let lock = self.state.read_lock(db, key, now);
         let held = lock.and_then(|lock| Held::of(lock, shows_owner));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
-        let is_lock = held.as_ref().is_some_and(|held| held.lock.item.lease.is_lock() && !held.lock.is_counter());
+        let is_lock =
+            held.as_ref().is_some_and(|held| self.observation.lists(held.lock.item) && !held.lock.is_counter());
         if waiters == 0 && !is_lock && held.as_ref().is_none_or(|held| !held.lock.item.is_nx()) {
             return None;
         }
@@ -61,9 +60,12 @@ impl LockView<'_> {
         ];
         pairs.extend(client_fields(item.and_then(|item| self.client(item))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
-        if let Some(skipped) = holders_from {
+        if let Some((skipped, issuer)) = holders_from {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));
-            pairs.push(("holders", Reply::Array(held.as_ref().map_or(Vec::new(), |held| self.holders(held, skipped)))));
+            pairs.push((
+                "holders",
+                Reply::Array(held.as_ref().map_or(Vec::new(), |held| self.holders(held, skipped, issuer))),
+            ));
             let next = held.as_ref().and_then(|held| held.lock.next_page(skipped));
             pairs.extend(next.map(|next| ("next-from", Reply::Int(next as i64))));
         }
@@ -73,31 +75,11 @@ impl LockView<'_> {
         } else if is_lock && !self.evidence(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
-        if let Some((past_ms, left_ms)) = self.engine.state().extension_ms(db, key, now) {
+        if let Some((past_ms, left_ms)) = self.state.extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
         pairs.extend(lock.and_then(|lock| self.stuck(lock, holds.first())).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
-    }
-
-    pub(super) fn evidence(self, db: usize, key: &[u8]) -> Evidence {
-        self.engine.lock_evidence(db, key)
-    }
-
-    /// Whether only failed attempts suggest that a key is a lock.
-    pub(super) fn is_unconfirmed(self, db: usize, key: &[u8]) -> bool {
-        self.engine.is_unconfirmed_lock(db, key)
-    }
-
-    /// Why the `oldest` hold of a lock may be stuck now; `None` also if the key may just as well be data.
-    pub(super) fn stuck(self, lock: Lock<'_>, oldest: Option<&Hold<'_>>) -> Option<Stuck> {
-        let HeldLock { db, key, lease, .. } = lock.item;
-        let may_be_data =
-            self.is_unconfirmed(db, key) || !lock.item.was_taken() && !self.evidence(db, key).is_certain();
-        if !lease.is_lock() || may_be_data {
-            return None;
-        }
-        Stuck::of(lock, oldest, self.count_waiters(db, key), self.engine.lock_observation().slow_ms)
     }
 
     /// The format of a lock. For data and for a counter, what its waiters take it for.
@@ -107,16 +89,16 @@ impl LockView<'_> {
         }
 
         let by_subscriber = self.subscribers(db, key).first().map(|(awaited, _)| *awaited);
-        let has_queue = self.engine.waiters().locks().owner_count(db, key) > 0;
+        let has_queue = self.queues.owner_count(db, key) > 0;
         awaited_kind(by_subscriber, has_queue, self.value(db, key))
     }
 
-    fn holders(self, held: &Held<'_>, skipped: usize) -> Vec<Reply> {
-        listed_holds(held.lock, skipped).iter().map(|hold| self.holder(held, hold)).collect()
+    fn holders(self, held: &Held<'_>, skipped: usize, issuer: &Issuer) -> Vec<Reply> {
+        held.lock.shown_holds(skipped).iter().map(|hold| self.holder(held, hold, issuer)).collect()
     }
 
-    fn holder(self, held: &Held<'_>, hold: &Hold<'_>) -> Reply {
-        let (state, now) = (self.engine.state(), self.engine.now());
+    fn holder(self, held: &Held<'_>, hold: &Hold<'_>, issuer: &Issuer) -> Reply {
+        let (state, now) = (self.state, self.now);
         let HeldLock { db, key, .. } = held.lock.item;
         let mut pairs = vec![
             ("owner", Reply::Bulk(held.shown_owner(hold))),
@@ -129,15 +111,11 @@ impl LockView<'_> {
         let extension = state.extension_ms(db, hold.item.key, now);
         pairs.extend(extension.map(|(_, left_ms)| ("watchdog-left-ms", Reply::Int(left_ms))));
 
-        let identity = state.identity(hold).map(|number| self.engine.identity_issuer().identity(number));
+        let identity = state.identity(hold).map(|number| issuer.identity(number));
         pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
         pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
         pairs.extend(is_revoked(&hold.owner).then_some(("revoked", Reply::Int(1))));
         map(pairs)
-    }
-
-    pub(super) fn client(self, hold: HeldLock<'_>) -> Option<ClientLabel> {
-        self.clients.find(self.engine, hold.lease.client())
     }
 }
 

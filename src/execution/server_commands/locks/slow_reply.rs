@@ -3,8 +3,8 @@
 use super::fields::{client_fields, text};
 use super::readable::ShowsOwner;
 use super::search::Search;
-use super::waits::LockView;
 use crate::base::secrets::hash_unless_host_name;
+use crate::execution::engine::LockView;
 use crate::lock::clients::ClientLabel;
 use crate::lock::view::slow::{SlowEntry, SlowKind};
 use crate::protocol::reply::Reply;
@@ -19,16 +19,14 @@ pub(super) fn reply(
     redacts: bool,
     shows_owner: impl ShowsOwner,
 ) -> Reply {
-    let observation = view.engine.lock_observation();
-    let mut ongoing: Vec<_> = observation.slow_now().collect();
+    let mut ongoing: Vec<_> = view.own.slow.ongoing.iter().collect();
     ongoing.sort_by_key(|slow| match slow.kind {
         SlowKind::Hold if view.attempts().of(slow.db, &slow.key).next().is_some() => 0,
         SlowKind::Wait => 1,
         SlowKind::Hold if slow.stuck.is_some() => 2,
         SlowKind::Hold => 3,
     });
-    let entries =
-        ongoing.into_iter().chain(observation.slow_earlier()).filter(|slow| !redacts || slow.evidence.is_certain());
+    let entries = ongoing.into_iter().chain(&view.own.slow.ended).filter(|slow| !redacts || slow.evidence.is_certain());
 
     // The search compares only what the reply may show. Otherwise patterns would reveal the rest.
     let found = entries.filter_map(|slow| {
@@ -49,7 +47,7 @@ pub(super) fn reply(
 impl SlowEntry {
     fn reply(&self, view: LockView<'_>, key: Vec<u8>, owner: Vec<u8>, client: Option<ClientLabel>) -> Reply {
         let is_held = self.kind == SlowKind::Hold && self.end.is_none();
-        let lock = view.engine.state().lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
+        let lock = view.lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
         let is_stuck = lock.is_some_and(|lock| view.stuck(lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
         let marks = [("likely", !self.evidence.is_certain()), ("stuck", is_stuck)];
         let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
@@ -60,7 +58,7 @@ impl SlowEntry {
             ("key", Reply::Bulk(key)),
             ("db", Reply::Int(self.db as i64)),
             ("owner", Reply::Bulk(owner)),
-            ("ms", Reply::Int(self.ms(view.engine.now()))),
+            ("ms", Reply::Int(self.ms(view.now))),
             ("state", text(self.end.map_or("lasts", |(_, end)| end))),
         ];
         let fields = fields.into_iter().chain(client_fields(client)).chain(marks);

@@ -1,16 +1,14 @@
 //! LOCKS STATS: what has happened to the locks of each name in the last hour.
 
-use super::monitor::LockMonitor;
 use super::readable::ReadableKeys;
 use super::search::Search;
-use super::waits::LockView;
-use super::{DEFAULT_COUNT, count, with_monitor};
+use super::{DEFAULT_COUNT, count};
 use crate::base::limits::{STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
 use crate::base::number;
+use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
-use crate::execution::engine::commands::lock_diagnosis::LockDiagnosis;
-use crate::execution::engine::{Engine, Flow, ServerContext, ServerResult};
+use crate::execution::engine::{Engine, Flow, LockView, ServerContext, ServerResult};
 use crate::lock::format::readers::as_shared;
 use crate::lock::view::slow::SlowKind;
 use crate::lock::view::stats::{Counts, MINUTE_MS, Period};
@@ -58,10 +56,9 @@ pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRes
     let options = Options::parse(&cx.args[2..])?;
     cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|stats");
-    with_monitor(cx.engine, |engine, monitor| {
-        let running = running_by_name(engine, monitor);
-        write_stats(out, monitor.view(engine), &options, &running, readable.filter(engine));
-    });
+    cx.engine.find_locks();
+    let running = running_by_name(cx.engine);
+    write_stats(out, cx.engine.view(), &options, &running, readable.filter(cx.engine));
     Ok(Flow::Next)
 }
 
@@ -72,8 +69,8 @@ fn write_stats(
     running: &AHashMap<Vec<u8>, Running>,
     may_read: impl Fn(&[u8]) -> bool,
 ) {
-    let observation = view.engine.lock_observation();
-    let wall_offset_ms = view.engine.state().wall_offset_ms();
+    let observation = view.observation;
+    let wall_offset_ms = view.state.wall_offset_ms();
     let names = observation.minutes_by_name(options.minutes);
     let mut found = Vec::new();
     for (name, is_guess, minutes) in
@@ -92,7 +89,7 @@ fn write_stats(
     found.truncate(options.count);
     out.map(3);
     write_number(out, "since", observation.start_of_minutes(options.minutes).0 + wall_offset_ms);
-    write_number(out, "now", view.engine.now().0 + wall_offset_ms);
+    write_number(out, "now", view.now.0 + wall_offset_ms);
     out.bulk(b"found");
     out.array(found.len());
     for (name, running, sum, minutes, is_guess) in found {
@@ -132,32 +129,41 @@ struct Running {
 }
 
 /// Each of these names has a row afterwards.
-fn running_by_name(engine: &mut Engine, monitor: &LockMonitor) -> AHashMap<Vec<u8>, Running> {
-    let mut locks: Vec<_> = monitor.view(engine).awaited().map(|(lock, waiters)| (lock, waiters, None)).collect();
-    let slow = engine.lock_observation().slow_now();
-    locks.extend(slow.map(|it| ((it.db, it.key.clone()), 0, (it.kind == SlowKind::Hold).then_some(it.began))));
-    locks.retain(|((db, key), ..)| !engine.is_unconfirmed_lock(*db, key));
+fn running_by_name(engine: &mut Engine) -> AHashMap<Vec<u8>, Running> {
+    let view = engine.view();
+    let awaited = view.awaited().map(|(lock, waiters)| (lock, waiters, None));
+    let slow = view.own.slow.ongoing.iter();
+    let slow = slow.map(|it| ((it.db, it.key.clone()), 0, (it.kind == SlowKind::Hold).then_some(it.began)));
+    let locks = awaited.chain(slow).filter(|((db, key), ..)| !view.is_unconfirmed(*db, key));
+    let by_key: Vec<_> =
+        locks.map(|((db, key), waiters, slow_hold)| (Running::of(view, (db, &key), waiters, slow_hold), key)).collect();
 
-    let now = engine.now();
-    let LockDiagnosis { observation, state, .. } = engine.diagnose_locks();
+    let (now, observation) = (engine.now(), engine.view_mut().observation);
     observation.time_passed(now);
     let mut by_name = AHashMap::<_, Running>::new();
-    for ((db, key), waiters, slow_hold) in locks {
-        let running = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
-        let waits = observation.attempts.of(db, &key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
-        running.waiters += waiters;
-        running.waiting_ms += waits.map(|(_, attempts)| now.since(attempts.first)).sum::<i64>();
-
-        // Finding the oldest reader takes long, so only the scan for slow holds does that.
-        let lock = state.read_lock(db, &key, now).filter(|lock| lock.item.lease.is_lock() && !lock.is_counter());
-        let held_ms = match lock {
-            Some(lock) if as_shared(lock.item.value).is_none() => lock.item.lease.age_ms(now),
-            Some(_) => slow_hold.map_or(0, |began| now.since(began)),
-            None => 0,
-        };
-        running.holding_ms = running.holding_ms.max(held_ms);
+    for (running, key) in by_key {
+        let sum = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
+        sum.waiters += running.waiters;
+        sum.waiting_ms += running.waiting_ms;
+        sum.holding_ms = sum.holding_ms.max(running.holding_ms);
     }
     by_name
+}
+
+impl Running {
+    /// For one key. `slow_hold` is the beginning of its oldest hold, if that is slow.
+    fn of(view: LockView<'_>, (db, key): (usize, &[u8]), waiters: usize, slow_hold: Option<Millis>) -> Self {
+        let waits = view.attempts().of(db, key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
+        let waiting_ms = waits.map(|(_, attempts)| view.now.since(attempts.first)).sum();
+
+        // Finding the oldest reader takes long, so only the scan for slow holds does that.
+        let holding_ms = match view.lock(db, key).filter(|item| !view.read(*item).is_counter()) {
+            Some(item) if as_shared(item.value).is_none() => item.lease.age_ms(view.now),
+            Some(_) => slow_hold.map_or(0, |began| view.now.since(began)),
+            None => 0,
+        };
+        Self { waiters, waiting_ms, holding_ms }
+    }
 }
 
 /// A key that stands for all keys of a name: an ACL pattern matches it only if it has `*` where the name has one. So
@@ -203,7 +209,7 @@ fn write_findings(out: &mut dyn Sink, period: &Period, view: LockView<'_>, may_r
     write_number(out, "overlaps", counts.overlaps as i64);
     write_number(out, "outlived", counts.outlived as i64);
     write_number(out, "unknown-waits", counts.unknown_waits as i64);
-    let client = view.clients.find(view.engine, longest.client).filter(|_| may_read(&longest.key));
+    let client = view.find_label(longest.client).filter(|_| may_read(&longest.key));
     let client = client.unwrap_or_default();
     for text in [b"longest-hold-client-addr", client.addr.as_bytes(), b"longest-hold-client-name", &client.name] {
         out.bulk(text);

@@ -4,7 +4,7 @@
 //!
 //! - A *lock*, which LOCKS lists: its format, its name or the use of its name says so.
 //! - A *candidate*: a string that `SET .. NX` or a script has created. It becomes a lock if clients release the keys of
-//!   its name ([`usage`](crate::lock::usage)), and it is *promoted* to one for as long as clients wait for it.
+//!   its name ([`usage`](crate::lock::usage)), and it is listed for as long as clients wait for it.
 //! - A *hold key*, which stores the lease of one [reader](crate::lock::format::readers).
 
 use super::Events;
@@ -31,15 +31,13 @@ impl Events<'_> {
     /// The hold of a key has begun. It has `evidence` if it counts as a lock.
     #[inline(always)]
     pub(crate) fn granted(&mut self, item: HeldLock<'_>, id: HoldId, evidence: Option<Evidence>) {
-        let HeldLock { key, value, lease, .. } = item;
+        let HeldLock { key, lease, .. } = item;
         match evidence {
-            // The placeholder of LOCKREVOKE keeps the lock closed, but no client has got it.
-            Some(_) if self.tables.is_revoking => return,
             Some(evidence) => {
                 self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
                 self.tables.totals.taken += 1;
             }
-            None if is_lock_if_awaited(key, value, lease) || is_hold_key(key) => {}
+            None if is_lock_if_awaited(item) || is_hold_key(key) => {}
             // Ordinary data with a TTL.
             None => return,
         }
@@ -57,11 +55,10 @@ impl Events<'_> {
         }
     }
 
-    /// A further reader has got the lock `key`. Only the first one has created that key.
+    /// A further reader has got the lock `key`.
     pub(crate) fn joined(&mut self, key: &[u8]) {
-        if !self.tables.is_revoking && !self.known.names.excludes(key) {
-            self.tables.totals.taken += 1;
-            self.tables.stats.count_grant(key, false, self.now);
+        if !self.known.names.excludes(key) {
+            self.tables.count_further_holder(key, self.now);
         }
     }
 }
@@ -89,9 +86,8 @@ impl Events<'_> {
         // The holder of an expired lease may still be working, which its return would prove. But a value that several
         // callers use cannot say who has returned.
         let is_lock = lease.is_lock() || is_hold_key(key);
-        if end == HoldEnd::Expired && (is_lock || lease.is_candidate()) && !note.is_some_and(|it| it.has_common_value) {
-            let is_known = is_lock && !note.is_some_and(|note| note.is_promoted);
-            self.note_loss(item, if is_known { KeyClass::Lock } else { KeyClass::Candidate }, watchdog());
+        if end == HoldEnd::Expired && note.map_or(is_lock || lease.is_candidate(), |note| !note.has_common_value) {
+            self.note_loss(item, if is_lock { KeyClass::Lock } else { KeyClass::Candidate }, watchdog());
         }
 
         // A candidate that a client has deleted may have been a lock, whatever its name. But if its value is too long
@@ -172,10 +168,12 @@ impl Events<'_> {
             return;
         }
 
-        if item.lease.is_lock() {
+        let is_listed = self.tables.lists(item);
+        if is_listed {
             self.tables.totals.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
         }
-        details.stored = stored_as(lock);
+        details.stored = stored_as(lock, is_listed);
+        details.is_awaited_string = is_listed && !item.lease.is_lock();
         details.source = OwnerSource::of(lock);
         details.evidence = self.known.evidence(item, details.note);
         let owners = lock.format().map(|format| (format.owners)(item.value, 0)).unwrap_or_default();
@@ -192,13 +190,13 @@ impl Events<'_> {
         self.report_end(key, owner, HoldEnd::Released, EndDetails::of_lock(hold, None, false));
     }
 
-    /// Counts the hold in the statistics, and passes it on to the monitor, which knows the clients.
+    /// Counts the hold in the statistics, and passes it on to the view, which knows the clients.
     fn report_end(&mut self, key: &[u8], owner: &[u8], end: HoldEnd, details: EndDetails) {
         let EndDetails { hold, stored, evidence, .. } = details;
         let owner = shorten_owner(owner);
 
         // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
-        let was_unknown = stored == Stored::UnlistedString || details.is_promoted();
+        let was_unknown = stored == Stored::UnlistedString || details.is_awaited_string;
         let is_hold = stored != Stored::SharedLock && !is_revoked(&owner);
         if is_hold && !(was_unknown && end == HoldEnd::Expired) {
             if was_unknown {
@@ -229,18 +227,22 @@ impl Events<'_> {
 impl EndDetails {
     /// For a hold in a format that only locks have.
     fn of_lock(hold: EndedHold, note: Option<HoldNote>, is_by_holder: bool) -> Self {
-        Self { hold, note, stored: Stored::Lock, source: OwnerSource::Lock, evidence: Evidence::Declared, is_by_holder }
-    }
-
-    fn is_promoted(&self) -> bool {
-        self.note.is_some_and(|note| note.is_promoted)
+        Self {
+            hold,
+            note,
+            stored: Stored::Lock,
+            source: OwnerSource::Lock,
+            evidence: Evidence::Declared,
+            is_by_holder,
+            is_awaited_string: false,
+        }
     }
 }
 
-fn stored_as(lock: Lock<'_>) -> Stored {
+fn stored_as(lock: Lock<'_>, is_listed: bool) -> Stored {
     let HeldLock { value, lease, .. } = lock.item;
     match (lock.format().map(|format| format.content), value) {
-        (_, Value::String(_)) if !lease.is_lock() => Stored::UnlistedString,
+        (_, Value::String(_)) if !is_listed => Stored::UnlistedString,
         (_, Value::String(_)) if lease.origin() != StringOrigin::Plain => Stored::String,
         (Some(Content::OnlyLocks), Value::Hash(_)) => Stored::Lock,
         // A script has removed the last owner. A larger hash has grown since its hold began, so it was data.

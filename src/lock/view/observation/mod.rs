@@ -1,10 +1,10 @@
-//! [`Observation`]: all that a server remembers about the locks of its clients, beyond the keys themselves.
+//! [`Observation`]: the records of the view that a command adds to while it runs.
 //!
 //! Only commands of clients are observed. Code that applies entries, such as a follower, a restart or the import of an
 //! RDB file, has no `Observation`. Each table is bounded and may forget, so no grant and no expiry may depend on one.
 //!
 //! The keyspace and the commands report what happens through [`Events`], and know nothing of what becomes of it.
-//! `LockMonitor` adds what needs the clients. LOCKS and the metrics ask *questions*.
+//! The engine's view adds what needs the clients. LOCKS and the metrics ask *questions*.
 //!
 //! The recorder holds it, and its events are calls, so that a usual grant or release copies no key.
 
@@ -14,17 +14,15 @@ mod requests;
 
 use super::activity::{KeyEvent, LockEvent, Totals};
 use super::attempts::{Attempts, Caller, FailedAttempts, Refusals};
-use super::deadlocks::{Deadlock, DeadlockCounts, DeadlockLog};
 use super::extensions::ExtensionCounts;
 use super::history::{Grantee, History, LateReport, NewEntry, Participants, PastHold};
 use super::scripts::LearnedScripts;
-use super::slow::{SlowEntry, SlowLockLog};
 use super::stats::{Counts, LockStats, MINUTE_MS, Period};
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::lock::LockName;
-use crate::lock::deadlock::Cycle;
-use crate::lock::format::Keys;
+use crate::lock::format::recognition::is_lock_if_awaited;
+use crate::lock::format::{HeldLock, Keys};
 use crate::lock::learned::KnownLocks;
 use crate::lock::overlap::{LateHolder, LostHolds};
 use crate::lock::watchdog::ExtensionEnd;
@@ -43,8 +41,6 @@ pub(crate) struct Observation {
     refusals: Refusals,
     stats: LockStats,
     history: History,
-    slow: SlowLockLog,
-    deadlocks: DeadlockLog,
     extensions: ExtensionCounts,
     scripts: LearnedScripts,
     lost_holds: LostHolds<Grantee>,
@@ -53,9 +49,7 @@ pub(crate) struct Observation {
 
     // The running request.
     script: ScriptTrace,
-    /// Set while LOCKREVOKE stores a placeholder, which is no grant.
-    pub(crate) is_revoking: bool,
-    /// What the monitor must complete after the command, in order.
+    /// What the view must complete after the command, in order.
     pub(crate) events: Vec<KeyEvent>,
     /// The holders that have returned after their leases.
     pub(crate) late_holders: Vec<(LockName, LateHolder<Grantee>)>,
@@ -80,16 +74,14 @@ impl Observation {
     /// holds, whose owners may have made attempts that only that leader has seen.
     pub(crate) fn restart(&mut self, now: Millis) {
         self.stats.restart(now);
-        self.deadlocks.forget_probable();
         self.lost_holds = LostHolds::default();
         self.leads_since = now;
     }
 
-    /// The journal has lost entries, so the server rebuilds its data. Only the records of unusual holds and waits
+    /// The journal has lost entries, so the server rebuilds its data. Only the records of unusual holds
     /// remain, because an operator may need them to examine the incident.
     pub(crate) fn after_journal_loss(self) -> Self {
-        let Self { history, slow, deadlocks, .. } = self;
-        Self { history: history.without_fast_holds(), slow, deadlocks, ..Self::default() }
+        Self { history: self.history.without_fast_holds(), ..Self::default() }
     }
 
     pub(crate) fn settings_changed(&mut self, lock_names: &[u8], slow_ms: Option<i64>) {
@@ -97,13 +89,13 @@ impl Observation {
         self.slow_ms = slow_ms.unwrap_or(i64::MAX);
     }
 
-    /// Whether the running command has something to tell the monitor.
+    /// Whether the running command has something to tell the view.
     #[inline]
     pub(crate) fn has_events(&self) -> bool {
         !self.events.is_empty() || !self.late_holders.is_empty()
     }
 
-    /// Passes an event on to the monitor, as far as there is room.
+    /// Passes an event on to the view, as far as there is room.
     #[cold]
     fn report(&mut self, key: &[u8], owner: &[u8], what: LockEvent) {
         if self.events.len() < EVENTS_PER_COMMAND_MAX && key.len() + owner.len() <= NAME_BYTES_MAX {
@@ -119,6 +111,12 @@ impl Observation {
 
 /// Events of holds.
 impl Observation {
+    /// An owner has got the lock `key` beside others. Only the first one has created that key.
+    pub(crate) fn count_further_holder(&mut self, key: &[u8], now: Millis) {
+        self.totals.taken += 1;
+        self.stats.count_grant(key, false, now);
+    }
+
     /// It is now known how a hold has ended. A [routine](NewEntry::is_routine) one needs no `participants`.
     pub(crate) fn outcome_decided(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
         self.history.add(entry, participants);
@@ -150,6 +148,7 @@ impl Observation {
 
     /// A caller has got the lock after a wait. The grant is an event of its own.
     pub(crate) fn wait_succeeded(&mut self, key: &[u8], waited_ms: i64, now: Millis) {
+        self.totals.waits.record(waited_ms);
         self.stats.count_wait(key, waited_ms, false, now);
     }
 
@@ -170,31 +169,18 @@ impl Observation {
     }
 }
 
-/// Events of slow locks and deadlocks. These also write to the log.
-impl Observation {
-    /// A scan has found the holds and waits that are slow now.
-    pub(crate) fn slow_locks_found(&mut self, ongoing: Vec<SlowEntry>, now: Millis) {
-        self.slow.update(ongoing, now);
-    }
-
-    /// A slow hold or wait has ended.
-    pub(crate) fn slow_ended(&mut self, slow: SlowEntry, now: Millis) {
-        self.slow.add_ended(slow, now);
-    }
-
-    /// A search has found the cycles that exist now.
-    pub(crate) fn deadlocks_found(&mut self, cycles: Vec<(&Cycle, Deadlock)>) {
-        self.deadlocks.update(cycles);
-    }
-
-    /// The first wait of the cycle has got the error DEADLOCK.
-    pub(crate) fn deadlock_refused(&mut self, cycle: &Cycle, found: Deadlock) {
-        self.deadlocks.add_refused(cycle, found);
-    }
-}
-
 /// Questions of LOCKS and the metrics.
 impl Observation {
+    /// Whether the view lists a key.
+    pub(crate) fn lists(&self, item: HeldLock<'_>) -> bool {
+        item.lease.is_lock() || self.is_awaited_string(item)
+    }
+
+    /// Whether the view lists a key only because clients are trying to take it.
+    pub(crate) fn is_awaited_string(&self, item: HeldLock<'_>) -> bool {
+        !item.lease.is_lock() && is_lock_if_awaited(item) && self.attempts.of(item.db, item.key).next().is_some()
+    }
+
     /// The name under which `key` counts. [`Observation::minutes_by_name`] lists that name afterwards.
     pub(crate) fn name_of(&mut self, key: &[u8], now: Millis) -> &[u8] {
         self.stats.name(key, now)
@@ -232,25 +218,6 @@ impl Observation {
         is_wanted: impl Fn(&PastHold<'_>) -> bool,
     ) -> Vec<PastHold<'_>> {
         self.history.newest(count, only_overlaps, is_wanted)
-    }
-
-    /// The slow holds and waits that have not ended, longest first.
-    pub(crate) fn slow_now(&self) -> impl Iterator<Item = &SlowEntry> {
-        self.slow.ongoing.iter()
-    }
-
-    /// The slow holds and waits that have ended, newest first.
-    pub(crate) fn slow_earlier(&self) -> impl Iterator<Item = &SlowEntry> {
-        self.slow.ended.iter()
-    }
-
-    /// The deadlocks that last or were recently refused, each with whether it is certain.
-    pub(crate) fn recent_deadlocks(&self, now: Millis) -> impl Iterator<Item = (&Deadlock, bool)> {
-        self.deadlocks.recent(now)
-    }
-
-    pub(crate) fn deadlock_counts(&self, leads: bool) -> DeadlockCounts {
-        self.deadlocks.counts(leads)
     }
 
     /// How the extensions of the watchdog have ended.

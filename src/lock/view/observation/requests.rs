@@ -51,14 +51,14 @@ impl Events<'_> {
 
         let Some(item) = self.keys.stored(self.db, key) else { return };
         let is_refusal = match item.value {
-            Value::String(holder) if !item.lease.is_lock() => {
+            Value::String(holder) if !self.tables.lists(item) => {
                 // The threads of a program share its connections.
                 let is_other = || !item.lease.is_client(self.client) || holder.scalar() != *value;
                 item.lease.is_candidate()
                     && is_other()
                     && self.tables.refusals.is_repeated(xxh3_64_with_seed(key, self.db as u64), self.now)
             }
-            _ => item.lease.is_lock(),
+            _ => self.tables.lists(item),
         };
         if is_refusal {
             self.refused(key, value);

@@ -4,7 +4,7 @@ use super::client::CommandClient;
 use super::json_bytes;
 use super::response::{HttpResponse, plain};
 use crate::base::limits::HTTP_REQUEST_BYTES_MAX;
-use crate::execution::server_commands::PAGE_CLIENT_NAME;
+use crate::execution::engine::PAGE_CLIENT_NAME;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode, header};

@@ -37,7 +37,7 @@ impl Engine {
         self.finish_command();
 
         // The holders come before the waiters, so that no waiter gets a lock that is still held.
-        self.notify(|observer, engine| observer.import_holds(engine, &handover.holds));
+        self.import_holds(&handover.holds);
         let now = self.replica.now;
         for lock in &handover.session_locks {
             self.replica.state.import_session_lock(lock, |client| sessions.contains_key(&client), now);

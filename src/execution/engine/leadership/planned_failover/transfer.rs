@@ -61,7 +61,7 @@ impl Engine {
         let id = self.local.random.random();
         let confirmations = copied.iter().map(|session| session.confirm(id)).collect();
 
-        let Local { clients, waiters, observers, .. } = &self.local;
+        let Local { clients, waiters, .. } = &self.local;
         let sessions = clients.export(id, waiters);
         let links = sessions.iter().filter_map(|(session, _)| Some((session.id, session.export_link()?))).collect();
 
@@ -74,7 +74,7 @@ impl Engine {
             confirmations,
             copies: Vec::new(),
             session_locks: self.replica.state.export_session_locks(),
-            holds: observers.iter().flat_map(|observer| observer.export_holds(self)).collect(),
+            holds: self.view().export_holds(),
             places: waiters.locks().export(),
             waits: waiters.export(),
         })

@@ -113,7 +113,7 @@ fn other_keys_raise_no_alert_however_often_they_refuse() {
             assert_eq!(ask(&mut stage, "A", "LOCKS SLOW"), "[]", "{}", pattern.id);
         }
         let alarming = lock_totals(&mut stage.engine).into_iter().map(|(_, it)| it.gave_up + it.overlaps + it.refused);
-        assert_eq!(alarming.sum::<u64>() + stage.engine.lock_observation().totals.expired, 0, "{}", pattern.id);
+        assert_eq!(alarming.sum::<u64>() + stage.engine.view().observation.totals.expired, 0, "{}", pattern.id);
     }
 }
 

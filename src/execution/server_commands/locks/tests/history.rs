@@ -144,7 +144,7 @@ fn each_shared_hold_has_one_entry_under_the_key_of_its_lock() {
         "#,
     );
     assert_eq!(listed(&mut stage, "LOCKS HISTORY COUNT 9"), ["42"; 5]);
-    let locks = &stage.engine.lock_observation().totals;
+    let locks = &stage.engine.view().observation.totals;
     assert_eq!((locks.taken, locks.expired), (5, 1));
 }
 

@@ -33,7 +33,7 @@ fn small_key_of_each_type_needs_the_whole_word() {
         send(&mut stage, "A", &["DEBUG LOADAOF"]);
         assert_eq!(listed(&mut stage, "LOCKS LIST"), locks, "{request}, after a restart");
         stage.advance(60_001);
-        assert_eq!((stage.engine.state().lock_count(), stage.engine.lock_observation().totals.expired), (1, 0));
+        assert_eq!((stage.engine.state().lock_count(), stage.engine.view().observation.totals.expired), (1, 0));
     }
 }
 

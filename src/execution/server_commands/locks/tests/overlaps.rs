@@ -116,7 +116,7 @@ fn a_new_leader_reports_no_hold_whose_release_the_failover_may_have_delayed() {
     let mut stage = Stage::new();
     send(&mut stage, "A", &["LOCK before a PX 50", "LOCK during a PX 500", "LOCK after a PX 9000"]);
     stage.advance(100);
-    stage.engine.diagnose_locks().observation.restart(stage.clock.now());
+    stage.engine.view_mut().observation.restart(stage.clock.now());
     super::stats::pass(&mut stage, 9000);
     send(&mut stage, "A", &["MLOCK 3 before during after b PX 9000", "MUNLOCK 3 before during after a"]);
     assert_eq!(listed(&mut stage, "LOCKS HISTORY OVERLAPS"), ["after"]);

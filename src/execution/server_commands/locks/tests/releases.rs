@@ -102,6 +102,58 @@ fn identity_lasts_as_long_as_its_hold_in_each_format() {
 }
 
 #[test]
+fn identity_ends_with_its_hold_although_the_key_stays() {
+    let (short, long) = (BEGINNING.0 + 1000, BEGINNING.0 + 9000);
+    let in_group = |value, owner, end| {
+        format!("HSET @ {value} {owner} {value}:{owner}:expire_time {end} {value}:{owner}:lock_count 1")
+    };
+    let [reader, other_reader] = SYMFONY;
+    for (owner, take, goes_on, take_again) in [
+        (
+            OWNER,
+            format!("{};{}", in_group("b", OTHER, long), in_group("a", OWNER, short)),
+            in_group("b", OTHER, long + 1),
+            in_group("a", OWNER, long),
+        ),
+        (
+            reader,
+            format!("ZADD @ {long} {other_reader} {short} {reader}"),
+            "PEXPIRE @ 9000".into(),
+            format!("ZADD @ {long} {reader}"),
+        ),
+        ("", "HSET @ owner a since 1".into(), "HSETNX @ owner b".into(), "HSET @ owner b since 2".into()),
+        ("", "HSET @ owner a since 1".into(), "HSET @ owner a".into(), "HSET @ owner b;HSET @ owner a".into()),
+        ("owner", "HSET @ owner 17".into(), "HSETNX @ owner 18".into(), "HSET @ owner 18".into()),
+        ("flag", "HINCRBY @ flag 1".into(), "PEXPIRE @ 9000".into(), "HINCRBY @ flag -1;HINCRBY @ flag 1".into()),
+        ("1", "SET @ 0 NX;INCR @".into(), "SET @ 1 NX".into(), "DECR @;INCR @".into()),
+        (
+            OWNER,
+            format!("HSET @ {OWNER} 1"),
+            format!("HINCRBY @ {OWNER} 1"),
+            format!("HINCRBY @ {OWNER} -2;HINCRBY @ {OWNER} 1"),
+        ),
+    ] {
+        let mut stage = server();
+        let play = |stage: &mut Stage, commands: &str| {
+            send(stage, "A", &commands.replace('@', "lock:k").split(';').collect::<Vec<_>>())
+        };
+        play(&mut stage, &format!("{take};PEXPIRE @ 9000"));
+        let shown = identity(&mut stage, "LOCKS GET lock:k", owner);
+
+        play(&mut stage, &goes_on);
+        assert_eq!(identity(&mut stage, "LOCKS GET lock:k", owner), shown, "{goes_on}");
+
+        stage.advance(2000);
+        play(&mut stage, &take_again);
+        let unlock = |identity: &str| format!("UNLOCK lock:k \"{owner}\" HOLD {identity}");
+        assert_eq!(ask(&mut stage, "operator", &unlock(&shown)), format!("-{HAS_ENDED}"), "{take_again}");
+
+        let next = identity(&mut stage, "LOCKS GET lock:k", owner);
+        assert_eq!(ask(&mut stage, "operator", &unlock(&next)), ":1", "{take_again}");
+    }
+}
+
+#[test]
 fn identity_ends_with_the_lease_and_with_the_leader() {
     let mut stage = server();
     send(&mut stage, "A", &["LOCK k a PX 100"]);

@@ -134,7 +134,7 @@ fn binary_names_that_look_alike_share_a_label() {
     for key in [b"k\xc2\x80:1", b"k\xc2\x81:1"].repeat(9) {
         stage.engine.keys(0).report(|events| events.joined(key));
     }
-    let observation = stage.engine.diagnose_locks().observation;
+    let observation = stage.engine.view_mut().observation;
     let labels: Vec<_> =
         observation.totals_by_label(stage.clock.now()).into_iter().map(|(it, n)| (it, n.granted)).collect();
     assert_eq!(labels, [("k\u{fffd}:*".to_owned(), 20), ("other".to_owned(), 0)]);

@@ -144,7 +144,7 @@ fn excluded_names_leave_the_view() {
     }
     assert!(listed(&mut stage, "LOCKS LIST").is_empty() && listed(&mut stage, "LOCKS HISTORY").is_empty());
     assert!(
-        !ask(&mut stage, "A", "LOCKS STATS").contains("quiet") && stage.engine.lock_observation().totals.expired == 0
+        !ask(&mut stage, "A", "LOCKS STATS").contains("quiet") && stage.engine.view().observation.totals.expired == 0
     );
 }
 

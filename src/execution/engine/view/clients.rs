@@ -1,10 +1,12 @@
 //! Addresses and names of the clients that took locks, also of clients that have disconnected.
 
+use super::LockView;
 use crate::base::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
-use crate::execution::engine::Engine;
+use crate::database::keyspace::HeldLock;
 use crate::execution::session::Session;
 use crate::lock::clients::ClientLabel;
 use crate::lock::lease_info::CLIENT_BITS;
+use crate::lock::view::history::{EndedHold, Participants};
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use std::collections::VecDeque;
@@ -16,7 +18,7 @@ fn label_of(session: &Session) -> ClientLabel {
     ClientLabel { id: session.id, addr: info.addr.clone(), name: info.name.clone(), user, library_hash }
 }
 
-/// Finds the labels of all clients: the engine knows the connected ones, this struct those that have disconnected.
+/// The labels of the clients that have disconnected.
 #[derive(Default)]
 pub(super) struct ClientLabels {
     disconnected: AHashMap<ClientId, ClientLabel>,
@@ -48,19 +50,30 @@ impl ClientLabels {
         }
         debug_assert_eq!(self.order.len(), self.disconnected.len(), "`order` contains each disconnected client once");
     }
+}
+
+impl LockView<'_> {
+    /// The client with this id; `None` if it is unknown.
+    pub(crate) fn label(self, id: ClientId) -> Option<ClientLabel> {
+        let connected = self.clients.sessions().get(&id).map(|session| label_of(&session));
+        connected.or_else(|| self.own.labels.disconnected.get(&id).cloned())
+    }
 
     /// The client whose id ends in these [`CLIENT_BITS`], which [`LeaseInfo`](crate::database::keyspace::LeaseInfo)
     /// stores; the newest one of several. `None` if it is unknown.
-    pub(super) fn find(&self, engine: &Engine, id_bits: u64) -> Option<ClientLabel> {
-        let newest = self.newest.max(engine.clients().running());
+    pub(crate) fn find_label(self, id_bits: u64) -> Option<ClientLabel> {
+        let newest = self.own.labels.newest.max(self.clients.running());
         // Clients with greater ids are still connected, so they are too few to fill another range of ids.
         let ids = (0..=(newest >> CLIENT_BITS) + 1).rev().map(|high| high << CLIENT_BITS | id_bits);
-        ids.filter(|id| *id != 0).find_map(|id| self.get(engine, id))
+        ids.filter(|id| *id != 0).find_map(|id| self.label(id))
     }
 
-    /// The client with this id; `None` if it is unknown.
-    pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
-        let connected = engine.clients().sessions().get(&id).map(|session| label_of(&session));
-        connected.or_else(|| self.disconnected.get(&id).cloned())
+    pub(crate) fn client(self, hold: HeldLock<'_>) -> Option<ClientLabel> {
+        self.find_label(hold.lease.client())
+    }
+
+    /// As far as the server still knows them.
+    pub(crate) fn participants(self, hold: &EndedHold) -> Participants {
+        Participants { holder: self.find_label(hold.client), ended_by: self.label(hold.ended_by) }
     }
 }

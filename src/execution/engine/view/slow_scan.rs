@@ -8,12 +8,11 @@
 //! 3. locks that may be stuck even without waiters;
 //! 4. all others.
 
-use super::monitor::{LockMonitor, scan_slice};
-use super::waits::LockView;
+use super::{LockView, ViewMut};
 use crate::base::limits::SLOW_LOCKS_MAX;
-use crate::base::time::Millis;
+use crate::base::time::{Clock, Millis};
 use crate::database::keyspace::{HeldLock, LockCursor};
-use crate::execution::engine::Engine;
+use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
 use crate::lock::format::Lock;
 use crate::lock::usage::Evidence;
 use crate::lock::view::attempts::Attempts;
@@ -63,15 +62,15 @@ impl SlowScan {
         if let Some(chosen) = &mut self.chosen {
             return chosen.next().map(|(db, key)| self.entries.extend(view.ongoing_hold(db, &key))).is_some();
         }
-        if !self.visit_keys(view.engine, count) {
+        if !self.visit_keys(view, count) {
             self.chosen = Some(view.choose_slow_holds(self).into_iter());
         }
         true
     }
 
     /// Returns false after the last key.
-    fn visit_keys(&mut self, engine: &Engine, count: usize) -> bool {
-        let (state, now, slow_ms) = (engine.state(), engine.now(), engine.lock_observation().slow_ms);
+    fn visit_keys(&mut self, view: LockView<'_>, count: usize) -> bool {
+        let (state, now, slow_ms) = (view.state, view.now, view.observation.slow_ms);
         state.scan_locks(&mut self.cursor, count, false, |item| {
             // No hold is older than its key, so only an old key needs a look at its holds.
             let lock = Lock { item, keys: state, now };
@@ -83,38 +82,37 @@ impl SlowScan {
                 return;
             }
 
-            let is_alarming = Stuck::of(lock, holds.first(), 0, slow_ms).is_some()
-                && engine.lock_evidence(item.db, item.key).is_certain();
+            let is_alarming =
+                Stuck::of(lock, holds.first(), 0, slow_ms).is_some() && view.evidence(item.db, item.key).is_certain();
             let group = if is_alarming { &mut self.stuck } else { &mut self.others };
             group.offer(held_ms, item.db, item.key);
         })
     }
 }
 
-impl LockMonitor {
-    /// Scans for slow holds for one slice of time. Returns true when the scan is complete.
-    pub(super) fn continue_slow_scan(&mut self, engine: &mut Engine) -> bool {
-        let (now, slow_ms) = (engine.now(), engine.lock_observation().slow_ms);
-        let mut scan = self.slow_scan.take().unwrap_or_else(|| SlowScan::new(now, slow_ms));
-        if !scan_slice(engine, |engine, count| scan.step(self.view(engine), count)) {
-            self.slow_scan = Some(scan);
-            return false;
+impl ViewMut<'_> {
+    /// Scans for slow holds for one slice of time.
+    pub(super) fn continue_slow_scan(&mut self, clock: &Clock) {
+        let (now, slow_ms) = (self.now, self.observation.slow_ms);
+        let mut scan = self.own.slow_scan.take().unwrap_or_else(|| SlowScan::new(now, slow_ms));
+        if !scan_slice(clock, |count| scan.step(self.read(), count)) {
+            self.own.slow_scan = Some(scan);
+            self.own.next_slow_scan = Millis(now.0 + SCAN_PAUSE_MS);
+            return;
         }
 
         // The next scan is due when another hold or wait becomes slow, but scans take a small share of the time.
-        let view = self.view(engine);
+        let view = self.read();
         let pause_ms = SLOW_SCAN_PAUSE_MS.max(now.since(scan.began) * SLOW_SCAN_PAUSE_FACTOR);
         let for_holds = scan.next.max(Millis(now.0 + pause_ms));
         let for_waits = view.next_slow_wait().map(|at| at.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
 
         // A hold may have ended while the scan paused.
         let mut ongoing = scan.entries;
-        let lock = |slow: &SlowEntry| view.engine.state().lock(slow.db, &slow.key);
-        ongoing.retain(|slow| lock(slow).is_some_and(|lock| lock.lease.age_ms(now) >= slow_ms));
+        ongoing.retain(|slow| view.lock(slow.db, &slow.key).is_some_and(|lock| lock.lease.age_ms(now) >= slow_ms));
         ongoing.extend(view.slow_waits().iter().map(|(key, owner, attempts)| view.ongoing_wait(key, owner, attempts)));
-        self.next_slow_scan = for_waits.map_or(for_holds, |at| at.min(for_holds));
-        engine.diagnose_locks().observation.slow_locks_found(ongoing, now);
-        true
+        self.own.next_slow_scan = for_waits.map_or(for_holds, |at| at.min(for_holds));
+        self.own.slow.update(ongoing, now);
     }
 }
 
@@ -129,12 +127,12 @@ fn fair_share<T>(mut items: Vec<T>, key_of: impl Fn(&T) -> &[u8]) -> Vec<T> {
 
 impl<'a> LockView<'a> {
     fn slow_ms(self) -> i64 {
-        self.engine.lock_observation().slow_ms
+        self.observation.slow_ms
     }
 
     fn next_slow_wait(self) -> Option<Millis> {
         let times = self.attempts().iter().map(|(.., it)| Millis(it.first.0.saturating_add(self.slow_ms())));
-        times.filter(|at| *at > self.engine.now()).min()
+        times.filter(|at| *at > self.now).min()
     }
 
     /// The locks of the four groups.
@@ -156,7 +154,7 @@ impl<'a> LockView<'a> {
 
     /// A fair share of the waits that have lasted for long.
     fn slow_waits(self) -> Vec<Wait<'a>> {
-        let is_slow = |it: &Attempts| it.is_measured_wait() && self.engine.now().since(it.first) >= self.slow_ms();
+        let is_slow = |it: &Attempts| it.is_measured_wait() && self.now.since(it.first) >= self.slow_ms();
         let mut waits: Vec<_> = self.attempts().iter().filter(|(.., attempts)| is_slow(attempts)).collect();
         waits.sort_unstable_by_key(|(.., attempts)| attempts.first);
         fair_share(waits, |(key, ..)| key)
@@ -165,9 +163,9 @@ impl<'a> LockView<'a> {
     /// A fair share of the locks with these keys that have existed for long. Their present holders may be younger.
     fn old_locks<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
         let keys = keys.filter(|(db, key)| !self.is_unconfirmed(*db, key));
-        let locks = keys.filter_map(|(db, key)| self.engine.state().lock(db, key));
+        let locks = keys.filter_map(|(db, key)| self.lock(db, key));
 
-        let aged = locks.map(|lock| (lock.lease.age_ms(self.engine.now()), lock));
+        let aged = locks.map(|lock| (lock.lease.age_ms(self.now), lock));
         let mut slow: Vec<_> = aged.filter(|(age_ms, _)| *age_ms >= self.slow_ms()).collect();
         slow.sort_by_key(|(age_ms, _)| -age_ms);
         fair_share(slow.into_iter().map(|(_, lock)| lock).collect(), |lock| lock.key)
@@ -184,13 +182,13 @@ impl<'a> LockView<'a> {
             stuck: None,
             began: attempts.first,
             end: None,
-            client: self.clients.get(self.engine, attempts.client),
+            client: self.label(attempts.client),
         }
     }
 
     /// The oldest hold of a lock, if it is slow; `None` for a counter, which nobody holds.
     fn ongoing_hold(self, db: usize, key: &[u8]) -> Option<SlowEntry> {
-        let lock = self.read(self.engine.state().lock(db, key)?);
+        let lock = self.read(self.lock(db, key)?);
         lock.shown_format().filter(|_| !lock.is_counter())?;
         let oldest = lock.holds().into_iter().next();
         let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));

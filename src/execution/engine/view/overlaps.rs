@@ -1,24 +1,21 @@
 //! Describes a holder that has [returned after its lease](crate::lock::overlap).
 
-use super::fields::text;
 use crate::base::secrets::hash_secrets;
-use crate::execution::engine::Engine;
 use crate::lock::clients::ClientLabel;
 use crate::lock::quoted;
 use crate::lock::usage::Evidence;
 use crate::lock::view::history::LateReport;
 use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
-use crate::protocol::reply::Reply;
 
 impl LateReport {
     /// The command that adds the lock to the present `rules`, if the watchdog would have prevented an overlap.
-    fn watchdog_command(&self, key: &[u8], rules: &Rules) -> Option<String> {
+    pub(crate) fn watchdog_command(&self, key: &[u8], rules: &Rules) -> Option<String> {
         let is_covered = self.late.hold.grant.client.watchdog != ExpiryReason::NotCovered;
         rules.command_to_add(key, self.late.took_ms()).filter(|_| is_covered && self.late.successor.is_some())
     }
 
     /// Why the watchdog has let the lock expire although a rule matched it: a word for programs, and the advice.
-    fn watchdog_end(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn watchdog_end(&self) -> Option<(&'static str, String)> {
         let hold = &self.late.hold;
         let extended = seconds(hold.lost_at.since(hold.grant.client.deadline));
         let (word, why) = match hold.grant.client.watchdog {
@@ -41,7 +38,7 @@ impl LateReport {
         Some((word, format!("The watchdog let the lock expire {extended} after its lease, because {why}")))
     }
 
-    fn remedy(&self) -> String {
+    pub(crate) fn remedy(&self) -> String {
         if let Some((_, advice)) = self.watchdog_end() {
             return advice;
         }
@@ -89,34 +86,6 @@ impl LateReport {
                 "A hold of lock {key} outlived its lease of {lease}: {client} returned after {took}. {remedy}"
             ),
         }
-    }
-
-    /// The fields that LOCKS HISTORY adds to the expired hold.
-    pub(super) fn fields(&self, key: &[u8], engine: &Engine) -> Vec<(&'static str, Reply)> {
-        let late = &self.late;
-        let wall_offset_ms = engine.state().wall_offset_ms();
-        let mut fields = vec![
-            ("late", text(if late.successor.is_some() { "overlap" } else { "outlived-lease" })),
-            ("lease-ms", Reply::Int(late.hold.lease_ms)),
-            ("took-ms", Reply::Int(late.took_ms())),
-            ("returned-at", Reply::Int(late.returned_at.0.saturating_add(wall_offset_ms))),
-            ("remedy", text(&self.remedy())),
-        ];
-        if let Some((next, overlap_ms)) = late.successor.as_ref().zip(late.overlap_ms()) {
-            let ClientLabel { id, addr, name, .. } = self.next_client.clone().unwrap_or_default();
-            fields.extend([
-                ("overlap-ms", Reply::Int(overlap_ms)),
-                ("next-owner", Reply::Bulk(next.owner.to_vec())),
-                ("next-client-id", Reply::Int(id as i64)),
-                ("next-client-addr", text(&addr)),
-                ("next-client-name", Reply::Bulk(name)),
-            ]);
-        }
-        if let Some(command) = self.watchdog_command(key, engine.watchdog_rules()) {
-            fields.extend([("watchdog-command", text(&command)), ("watchdog-costs", text(COSTS))]);
-        }
-        fields.extend(self.watchdog_end().map(|(word, _)| ("watchdog-end", text(word))));
-        fields
     }
 }
 

@@ -3,10 +3,10 @@
 //! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
 //! server compares the two clients, and checks whether the request names the owner.
 
-use super::monitor::LockMonitor;
+use super::{LockView, ViewMut};
 use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
-use crate::execution::engine::{Call, Engine};
+use crate::execution::engine::Call;
 use crate::execution::session::ip_of;
 use crate::lock::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::format::removed_owner;
@@ -70,10 +70,11 @@ impl Ending<'_> {
     }
 }
 
-impl LockMonitor {
+impl ViewMut<'_> {
     /// `call` is the request that has ended the hold, if there is one.
-    pub(super) fn hold_ended<'a>(&mut self, engine: &mut Engine, mut ending: Ending<'a>, call: Option<Call<'a>>) {
+    pub(super) fn hold_ended<'a>(&mut self, mut ending: Ending<'a>, call: Option<Call<'a>>) {
         let EndDetails { mut hold, note, stored, is_by_holder, .. } = ending.details;
+        self.observation.attempts.hold_ended(ending.key, hold.ended);
 
         // Some scripts remove the owner before the key, but have it among their arguments.
         let argument = || removed_owner(call?.argv, stored == Stored::Lock);
@@ -89,28 +90,28 @@ impl LockMonitor {
             None => hold.ended_by = 0,
             Some(call) if call.row.spec.name == "lockrevoke" => {
                 outcome = Outcome::Revoked;
-                let participants = Participants::of(&hold, engine, &self.clients);
-                report_intervention(engine, "revoked", &ending, call, &participants);
+                let participants = self.read().participants(&hold);
+                self.report_intervention("revoked", &ending, call, &participants);
             }
             Some(_) if is_by_holder => {}
             Some(call) => {
-                let participants = Participants::of(&hold, engine, &self.clients);
+                let participants = self.read().participants(&hold);
                 if ending.is_forced(call, &participants) {
                     outcome = Outcome::Forced;
-                    report_intervention(engine, "released by force", &ending, call, &participants);
+                    self.report_intervention("released by force", &ending, call, &participants);
                 }
             }
         }
         if ending.owner.is_empty() && stored == Stored::Lock {
             ending.owner = argument().unwrap_or_default();
         }
-        self.note_slow_ending(engine, &ending);
+        self.note_slow_ending(&ending);
         let Ending { key, owner, .. } = ending;
         if is_revoked(owner) && outcome != Outcome::Forced {
             // The hold has got its entry when it was revoked.
             return;
         }
-        let is_awaited = || engine.lock_observation().attempts.of(hold.db, key).next().is_some();
+        let is_awaited = || self.observation.attempts.of(hold.db, key).next().is_some();
         let note = match stored {
             // The reader gets its entry when its hold key ends. But an operator must find the intervention.
             Stored::SharedLock if outcome != Outcome::Forced => return,
@@ -120,15 +121,15 @@ impl LockMonitor {
         };
 
         let entry = NewEntry { key, owner, hold, note, outcome };
-        let participants = (!entry.is_routine()).then(|| Box::new(Participants::of(&hold, engine, &self.clients)));
-        engine.diagnose_locks().observation.outcome_decided(entry, participants);
+        let participants = (!entry.is_routine()).then(|| Box::new(self.read().participants(&hold)));
+        self.observation.outcome_decided(entry, participants);
     }
 
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
     /// purpose.
-    fn note_slow_ending(&self, engine: &mut Engine, ending: &Ending<'_>) {
-        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.lock_observation().slow_ms);
-        let is_confirmed = ending.end == HoldEnd::Released || ending.details.note.is_none_or(|note| !note.is_promoted);
+    fn note_slow_ending(&mut self, ending: &Ending<'_>) {
+        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, self.observation.slow_ms);
+        let is_confirmed = ending.end == HoldEnd::Released || !ending.details.is_awaited_string;
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
@@ -144,67 +145,67 @@ impl LockMonitor {
             stuck: None,
             began: Millis(hold.ended.0 - hold.held_ms),
             end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
-            client: self.clients.find(engine, hold.client),
+            client: self.read().find_label(hold.client),
         };
         if has_expired && has_lease {
             slow.log_expiry(hold.ended);
         }
         if is_slow {
-            engine.diagnose_locks().observation.slow_ended(slow, hold.ended);
+            self.own.slow.add_ended(slow, hold.ended);
         }
     }
 
     /// Reports the holders that have returned with `call`.
-    pub(super) fn report_late_holders(&mut self, engine: &mut Engine, call: Option<Call<'_>>) {
-        for ((db, key), late) in std::mem::take(&mut engine.diagnose_locks().observation.late_holders) {
-            let caller = call.and_then(|call| self.clients.get(engine, call.client.session.id));
+    pub(super) fn report_late_holders(&mut self, call: Option<Call<'_>>) {
+        for ((db, key), late) in std::mem::take(&mut self.observation.late_holders) {
+            let caller = call.and_then(|call| self.read().label(call.client.session.id));
             if caller.as_ref().is_some_and(is_operator) {
                 continue;
             }
-            let client = self.clients.find(engine, late.hold.grant.client.id).or(caller);
-            let next_client = late.successor.as_ref().and_then(|next| self.clients.find(engine, next.client.id));
+            let client = self.read().find_label(late.hold.grant.client.id).or(caller);
+            let next_client = late.successor.as_ref().and_then(|next| self.read().find_label(next.client.id));
 
             let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
-            let is_declared = self.names.classify(&key, shape) == Certainty::Certain;
-            let evidence = Evidence::of(is_declared, engine.known_locks().learned.usage(&key));
+            let is_declared = self.known.names.classify(&key, shape) == Certainty::Certain;
+            let evidence = Evidence::of(is_declared, self.known.learned.usage(&key));
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, evidence, engine.watchdog_rules());
-            engine.diagnose_locks().observation.late_holder_confirmed(db, &key, report);
+            report.log(&key, evidence, self.watchdog);
+            self.observation.late_holder_confirmed(db, &key, report);
         }
     }
 
-    /// `call` has emptied a database with `count` locks.
-    pub(super) fn locks_flushed(&self, engine: &Engine, db: usize, count: usize, call: Option<Call<'_>>) {
-        if let Some((call, client)) =
-            call.and_then(|call| Some((call, self.clients.get(engine, call.client.session.id)?)))
-        {
-            tracing::warn!("All locks of database {db} ({count}) were released by force: {}", culprit(call, &client));
+    /// Counts and logs that somebody other than its holder has ended a hold. Unlike other lines about locks, this one
+    /// has no rate limit.
+    fn report_intervention(&mut self, what: &str, ending: &Ending<'_>, call: Call<'_>, clients: &Participants) {
+        let Participants { holder, ended_by } = clients;
+
+        // Any host may delete a cache entry or a token. But what an operator has done is no guess.
+        let evidence = ending.details.evidence;
+        if !evidence.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
+            return;
         }
+
+        if evidence.is_certain() && !is_revoked(ending.owner) {
+            self.observation.hold_forced(ending.key, ending.details.hold.ended);
+        }
+
+        let seconds = ending.details.hold.held_ms as f64 / 1000.0;
+        let key = quoted(&evidence.logged_key(ending.key));
+        let owner = quoted(&ending.owner().redacted());
+        let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
+        let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
+        tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
     }
 }
 
-/// Counts and logs that somebody other than its holder has ended a hold. Unlike other lines about locks, this one has
-/// no rate limit.
-fn report_intervention(engine: &mut Engine, what: &str, ending: &Ending<'_>, call: Call<'_>, clients: &Participants) {
-    let Participants { holder, ended_by } = clients;
-
-    // Any host may delete a cache entry or a token. But what an operator has done is no guess.
-    let evidence = ending.details.evidence;
-    if !evidence.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
-        return;
+impl LockView<'_> {
+    /// `call` has emptied a database with `count` locks.
+    pub(super) fn locks_flushed(self, db: usize, count: usize, call: Option<Call<'_>>) {
+        if let Some((call, client)) = call.and_then(|call| Some((call, self.label(call.client.session.id)?))) {
+            tracing::warn!("All locks of database {db} ({count}) were released by force: {}", culprit(call, &client));
+        }
     }
-
-    if evidence.is_certain() && !is_revoked(ending.owner) {
-        engine.diagnose_locks().observation.hold_forced(ending.key, ending.details.hold.ended);
-    }
-
-    let seconds = ending.details.hold.held_ms as f64 / 1000.0;
-    let key = quoted(&evidence.logged_key(ending.key));
-    let owner = quoted(&ending.owner().redacted());
-    let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
-    let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
-    tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
 }
 
 fn culprit(call: Call<'_>, client: &ClientLabel) -> String {
