@@ -5,7 +5,7 @@
 //! steps in `Mark::assert_reached`. A search for the name of a mark leads from either to the other.
 //!
 //! Marks are counted for each thread, and only in unit tests: the server contains no code for them. The planted
-//! mistakes (`storage/replication/mistake.rs`) prove the other half, that a test notices a wrong result.
+//! mistakes (`mistake.rs`) prove the other half, that a test notices a wrong result.
 
 /// A rare case that a test must meet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

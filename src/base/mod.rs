@@ -1,7 +1,8 @@
 //! Small building blocks that know nothing about keys or clients.
 //!
 //! - `limits`: the fixed limits, each with its reason. Every module may use them.
-//! - `mark`: rare cases, which a test can prove to have met. Every module may use them too.
+//! - `mark` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every module
+//!   may use them too.
 //! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
 //! - `histogram` and `secrets`: durations and keys, as the metrics and the log may show them.
 //! - `allocator` and `shrink`: return memory that is not used.
@@ -16,6 +17,7 @@ pub(crate) mod hash_index;
 pub(crate) mod histogram;
 pub(crate) mod limits;
 pub(crate) mod mark;
+pub(crate) mod mistake;
 pub(crate) mod number;
 pub(crate) mod platform;
 pub(crate) mod secrets;

@@ -216,6 +216,8 @@ pub(crate) struct Settings {
     pub(crate) lock_queue_durable: bool,
     /// `lock-turns`.
     pub(crate) lock_turns: bool,
+    /// `lock-end-forgotten`.
+    pub(crate) lock_end_forgotten: bool,
     /// `lock-shared-tokens`.
     pub(crate) lock_shared_tokens: bool,
     /// `lock-memory-reserve`.

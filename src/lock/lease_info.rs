@@ -143,6 +143,11 @@ impl LeaseInfo {
         if steps == 0 || steps >= STEPS - STEPS_AHEAD_MAX { 0 } else { steps * STEP_MS + (now.0 & (STEP_MS - 1)) }
     }
 
+    /// Whether the hold has begun in the same step of time as `at`.
+    pub(crate) fn began_at(self, at: Millis) -> bool {
+        (self.bits() >> SINCE_SHIFT) as i64 == (at.0 >> STEP_MS.ilog2()) & (STEPS - 1)
+    }
+
     /// The time since the deadline was set last. Up to 1.6 % of the lease too long, but never longer than the age.
     pub(crate) fn renewed_ms(self, now: Millis, deadline: Deadline) -> i64 {
         let lease_ms = unpack((self.bits() & LEASE) >> LEASE_SHIFT) as i64;

@@ -30,6 +30,8 @@ pub(crate) struct HoldNote {
     pub(crate) is_session_closed: bool,
     /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
     pub(crate) is_planned: bool,
+    /// Whether the lock is about to expire because its thread has [forgotten](super::forgotten) it.
+    pub(crate) is_forgotten: bool,
     /// Whether another caller has tried to store the same value, which therefore identifies no holder.
     pub(crate) has_common_value: bool,
     /// When a caller was last refused.

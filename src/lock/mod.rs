@@ -44,6 +44,8 @@
 //! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
 //! 7. **The watchdog** (`watchdog/`) keeps the locks that an operator has listed past their deadline, until their
 //!    holder is gone or a maximum has passed.
+//! 8. **After a break**, a holder has time to renew (`restart.rs`), and a reentry lends no time to a hold that its thread
+//!    may have forgotten (`forgotten/`).
 //!
 //! # Invariants
 //!
@@ -83,6 +85,7 @@ pub(crate) mod acquisition;
 pub(crate) mod claim;
 pub(crate) mod clients;
 pub(crate) mod deadlock;
+pub(crate) mod forgotten;
 pub(crate) mod format;
 pub(crate) mod identity;
 #[cfg(test)]
@@ -99,6 +102,7 @@ pub(crate) mod overlap;
 pub(crate) mod queue;
 mod quoting;
 pub(crate) mod request;
+pub(crate) mod restart;
 pub(crate) mod revocation;
 pub(crate) mod sessions;
 mod spelling;

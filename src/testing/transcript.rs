@@ -19,12 +19,14 @@ mod busy;
 mod connections;
 mod handover;
 mod memory;
+mod reentrant;
 mod scratch;
 mod text;
 
 pub(crate) use agent::{AgentClient, AgentLink, request_bytes};
 pub(crate) use busy::WhenSlow;
 pub(crate) use handover::{IdleClients, MovingConnection};
+pub(crate) use reentrant::LockCall;
 pub(crate) use scratch::Scratch;
 pub(crate) use text::split;
 

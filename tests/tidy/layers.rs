@@ -12,6 +12,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
         &[
             "limits",
             "mark",
+            "mistake",
             "number",
             "event",
             "glob",
@@ -43,6 +44,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
 const MODULES: &[(&str, &[&str])] = &[
     ("limits", &[]),
     ("mark", &[]),
+    ("mistake", &[]),
     ("number", &[]),
     ("event", &[]),
     ("glob", &[]),
@@ -260,7 +262,7 @@ const MODULES: &[(&str, &[&str])] = &[
 ];
 
 /// What all modules may use.
-const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits", "mark"];
+const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits", "mark", "mistake"];
 
 /// A keyword, crate, type or macro that only some files may use.
 struct RestrictedWord {

@@ -30,6 +30,14 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         "On a hot lock of Redisson, a release wakes only the process that has waited longest. With `no`, it wakes all, \
          as on Redis.",
     ),
+    yes_no("lock-end-forgotten", "yes")
+        .replicated()
+        .needs_level(11)
+        .effect(|s, v| s.lock_end_forgotten = v.bool())
+        .about(
+            "After a crash or a stall, a reentry does not extend a hold that its thread [may have \
+         forgotten](../concepts/guarantees.md#forgotten-holds).",
+        ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep \
          growing even after a restore. Your storage then needs 64 bits for a token.",

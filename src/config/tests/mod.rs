@@ -128,6 +128,7 @@ mod table_rows {
             "lock-watchdog",
             "lock-queue-durable",
             "lock-turns",
+            "lock-end-forgotten",
             "lock-shared-tokens",
             "lua-memory-limit",
             "lock-names",

@@ -6,7 +6,7 @@ use super::lock::{allowed_deadline, is_shared_hold_key};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
-use crate::database::keyspace::Event;
+use crate::database::keyspace::{Event, Renewer};
 use crate::protocol::reply::Sink;
 
 pub(super) const COMMANDS: &[DataCommand] =
@@ -135,7 +135,9 @@ fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command:
         cx.keys.delete(key);
         cx.keys.log(&[b"DEL", key]);
     } else {
-        cx.keys.set_deadline(key, deadline);
+        // Only the server logs a condition.
+        let is_by_server = !is_executing && (conditions.later || conditions.sooner);
+        cx.keys.set_deadline_by(key, deadline, if is_by_server { Renewer::Server } else { Renewer::Anyone });
         cx.keys.changed(key, SET);
         args::log_until(&mut cx.keys, &[b"PEXPIREAT", key], deadline);
     }

@@ -3,7 +3,8 @@
 
 use super::{Flags, Spec, find};
 use crate::database::keyspace::{
-    CACHED_EFFECT, FORGET_EFFECT, OVERRIDE_USER_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT, State,
+    BREAK_EFFECT, CACHED_EFFECT, FORGET_EFFECT, OVERRIDE_USER_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT,
+    State,
 };
 use crate::lock::claim::PLACE_EFFECT;
 use crate::storage::journal::Entry;
@@ -31,6 +32,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (SCRIPTED_EFFECT, FeatureLevel::ZERO),
     (CACHED_EFFECT, FeatureLevel::ZERO),
     (OVERRIDE_USER_EFFECT, FeatureLevel::ZERO),
+    (BREAK_EFFECT, FeatureLevel::ZERO),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.

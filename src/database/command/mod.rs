@@ -61,7 +61,9 @@ pub(crate) use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, 
 
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
-use crate::database::keyspace::{DbHandle, Garbage, LibraryChange, Recorder, ScriptChange, SettingChange, State};
+use crate::database::keyspace::{
+    Break, DbHandle, Garbage, LibraryChange, Recorder, ScriptChange, SettingChange, State,
+};
 use crate::protocol::reply::{Sink, Tree};
 use crate::protocol::request::Argv;
 use crate::storage::journal::Entry;
@@ -160,6 +162,8 @@ pub(crate) fn apply_effects<'a>(
 ) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(0);
     let mut reply = Tree::new(false);
+    let mut has_clock = false;
+    state.begin_entry(recorder);
     for (db, argv) in effects {
         if db >= state.databases() {
             return Err(format!("the setting `databases` must be at least {}", db + 1));
@@ -167,6 +171,15 @@ pub(crate) fn apply_effects<'a>(
         if let [b"CLOCK", offset] = argv[..] {
             let offset_ms = crate::base::number::parse_int(offset).ok_or("CLOCK without a number")?;
             state.set_wall_offset(offset_ms);
+            has_clock = true;
+            continue;
+        }
+        // A snapshot of each release begins with these two, and all of its entries have the same time.
+        if has_clock && let [b"TOKEN", _] = argv[..] {
+            state.provenance.snapshot_at = Some(at);
+        }
+        if let Some(event) = Break::from_effect(&argv) {
+            state.db_handle(recorder, db, at).apply_break(event);
             continue;
         }
         if let [LEVEL_EFFECT, level] = argv[..] {

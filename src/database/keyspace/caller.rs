@@ -71,6 +71,8 @@ pub(crate) struct RecorderSettings {
     pub(crate) has_source: bool,
     /// The setting `lock-shared-tokens`.
     pub(crate) shares_tokens: bool,
+    /// The setting `lock-end-forgotten`.
+    pub(crate) ends_forgotten_holds: bool,
     /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
     pub(crate) sparse_hyperloglog_bytes_max: usize,
     /// The settings `stream-node-max-*`. Entries are applied with their defaults.
@@ -83,6 +85,7 @@ impl Default for RecorderSettings {
             events: EventClasses::empty(),
             has_source: false,
             shares_tokens: false,
+            ends_forgotten_holds: false,
             sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
             stream_blocks: BlockLimits::default(),
         }

@@ -9,6 +9,7 @@ use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
+use crate::lock::forgotten::ReentrantHolds;
 use crate::lock::lease_info::LeaseInfo;
 use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::tokens::Tokens;
@@ -83,6 +84,7 @@ pub(crate) struct Db {
     /// `None` until a script creates a string, or the watchdog has a lock.
     pub(super) watched: Option<Box<WatchedHolds>>,
     pub(super) announced_locks: AnnouncedLocks,
+    pub(super) reentrant: ReentrantHolds,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,
 }
@@ -106,6 +108,7 @@ impl Db {
             tokens: Tokens::default(),
             watched: None,
             announced_locks: AnnouncedLocks::default(),
+            reentrant: ReentrantHolds::default(),
             snapshot: None,
         }
     }

@@ -46,7 +46,9 @@ pub(crate) use garbage::Garbage;
 pub(crate) use garbage::{PendingGarbage, pending_garbage_bytes};
 pub(crate) use libraries::LibraryChange;
 pub(crate) use locks::LockCursor;
-pub(crate) use locks::{BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, Renewer, SCRIPTED_EFFECT};
+pub(crate) use locks::{
+    BREAK_EFFECT, Break, BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, Renewer, SCRIPTED_EFFECT,
+};
 pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
 pub(crate) use recorder::{Change, ChangeKind, Event, KeyspaceStats, Recorder};
 pub(crate) use scan_order::ScanOrder;

@@ -7,16 +7,18 @@
 use super::BrokenHold;
 use super::caller::{Caller, ExpiredKeys, RecorderSettings};
 use super::garbage::Garbage;
+use super::locks::Recount;
 use super::tickets::Tickets;
 use crate::base::event::EventClasses;
 use crate::base::histogram::Histogram;
 use crate::base::limits::REPORTED_BYTES_MAX;
 use crate::base::time::Millis;
+use crate::lock::forgotten::{LostLinks, Stalls};
 use crate::lock::learned::KnownLocks;
 use crate::lock::libraries::announcements::Announcements;
 use crate::lock::view::observation::Observation;
 use crate::lock::watchdog::ConnectedHolders;
-use crate::storage::journal::{Effects, Entry};
+use crate::storage::journal::{Effects, Entry, Position};
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +105,8 @@ pub(crate) struct Output {
     pub(crate) announcements: Announcements,
     /// Whether the running script has changed a lock whose holder the watchdog does not know.
     pub(super) has_claimed: bool,
+    /// The last reentry or inner release of the running script or entry.
+    pub(super) recount: Option<Recount>,
     /// The earliest time at which a timer wheel needs a call, for the deadlines that were set since the engine last
     /// read this.
     pub(crate) next_wakeup: Option<Millis>,
@@ -153,11 +157,15 @@ pub(crate) struct Recorder {
     pub(crate) listened_keys: Vec<(usize, Box<[u8]>)>,
     /// Who is connected, so that a grant can record its holder. `None` until the watchdog is turned on.
     pub(crate) holders: Option<Box<ConnectedHolders>>,
+    /// The connections whose holds are in doubt.
+    pub(crate) lost_links: LostLinks,
 
     // Output, which the engine takes.
     pub(crate) output: Output,
     pub(crate) entry: NextEntry,
     pub(super) tickets: Tickets,
+    /// The grants whose replies may turn out to be late.
+    pub(crate) stalls: Stalls<Position>,
 
     // Statistics, which outlive the commands.
     pub(crate) stats: KeyspaceStats,
@@ -186,9 +194,11 @@ impl Recorder {
             settings: RecorderSettings::default(),
             listened_keys: Vec::new(),
             holders: None,
+            lost_links: LostLinks::default(),
             output: Output::default(),
             entry: NextEntry::default(),
             tickets: Tickets::default(),
+            stalls: Stalls::default(),
             stats: KeyspaceStats::default(),
             dirty: 0,
             locks: KnownLocks::default(),

@@ -6,6 +6,7 @@ use super::db::{Db, top};
 use super::db_handle::DbHandle;
 use super::growth::Growth;
 use super::libraries::Libraries;
+use super::locks::Provenance;
 use super::recorder::Recorder;
 use super::scan_order::ScanOrder;
 use super::scripts::Scripts;
@@ -62,6 +63,7 @@ pub(crate) struct State {
     pub(crate) source: Option<Source>,
     /// The replies that agents may lack.
     pub(crate) receipts: Receipts,
+    pub(crate) provenance: Provenance,
 }
 
 impl State {
@@ -90,6 +92,7 @@ impl State {
             feature_level: FeatureLevel::ZERO,
             source: None,
             receipts: Receipts::default(),
+            provenance: Provenance::default(),
         }
     }
 

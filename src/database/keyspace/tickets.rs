@@ -84,6 +84,12 @@ impl Recorder {
         }
     }
 
+    /// The position of the newest entry; `None` if there is no journal.
+    #[inline]
+    pub(super) fn last_position(&self) -> Option<Position> {
+        self.tickets.positions.as_ref().map(|positions| positions.last)
+    }
+
     /// The journal position that the reply must wait for; resets it.
     pub(crate) fn take_ticket(&mut self) -> Position {
         std::mem::take(&mut self.tickets.seen)

@@ -59,7 +59,7 @@ pub(crate) struct Replica {
     /// Server time, frozen while a command, a script or a transaction runs. On a follower: the time of the newest
     /// entry.
     pub(crate) now: Millis,
-    /// Time of the newest entry that this server has written as the leader of a cluster.
+    /// Time of the newest entry that this server has written or loaded as a leader.
     pub(crate) newest_entry: Millis,
     /// The setting `lock-session-timeout`.
     session_timeout_ms: i64,
@@ -282,6 +282,7 @@ impl Replica {
         let mut fresh = fresh.unwrap_or_else(|| State::new(databases, last));
         if self.leads() {
             find_locks(&mut fresh, &self.recorder, self.now);
+            self.newest_entry = last;
         } else {
             self.now = last;
         }

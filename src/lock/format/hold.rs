@@ -6,6 +6,7 @@ use super::{Content, Format, Owners, Release, Sharing, readers};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
+use crate::lock::forgotten::OwnLease;
 use crate::lock::lease_info::{LeaseInfo, NEVER};
 use crate::lock::marks::HoldNote;
 use crate::lock::tokens::Token;
@@ -25,6 +26,8 @@ pub(crate) trait Keys {
     fn token(&self, db: usize, key: &[u8]) -> Option<Token>;
     fn origin(&self, db: usize, key: &[u8]) -> StringOrigin;
     fn note(&self, db: usize, key: &[u8]) -> Option<HoldNote>;
+    /// The lease of a reentered hold without its reentries.
+    fn own_lease(&self, db: usize, key: &[u8]) -> Option<OwnLease>;
     /// Unix time minus server time.
     fn wall_offset_ms(&self) -> i64;
 }

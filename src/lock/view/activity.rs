@@ -68,6 +68,8 @@ pub(crate) struct Totals {
     pub(crate) refused: u64,
     /// The number of expired leases of LOCK and Redisson. A client may let other keys expire on purpose.
     pub(crate) expired: u64,
+    /// Those of them that have ended because their thread had forgotten them.
+    pub(crate) forgotten: u64,
     /// The durations of the holds that have ended.
     pub(crate) holds: Histogram,
     /// The durations of the waits after which a client got the lock.

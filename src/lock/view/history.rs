@@ -16,6 +16,8 @@ use std::cmp::Reverse;
 pub(crate) enum Outcome {
     Released,
     Expired,
+    /// It has expired although it was reentered, because its thread had [forgotten](crate::lock::forgotten) it.
+    Forgotten,
     /// The last connection of LOCK .. SESSION has ended.
     SessionClosed,
     /// Another program than the holder has ended it.
@@ -30,6 +32,7 @@ impl Outcome {
         match self {
             Self::Released => "released",
             Self::Expired => "expired",
+            Self::Forgotten => "forgotten",
             Self::SessionClosed => "session-closed",
             Self::Forced => "forced",
             Self::Revoked => "revoked",
@@ -138,7 +141,7 @@ impl History {
         let NewEntry { key, owner, hold, note, outcome } = entry;
         let ring = match outcome {
             Outcome::Forced | Outcome::Revoked => &mut self.forced,
-            Outcome::Expired | Outcome::SessionClosed => &mut self.abandoned,
+            Outcome::Expired | Outcome::Forgotten | Outcome::SessionClosed => &mut self.abandoned,
             Outcome::Released if !entry.is_routine() => &mut self.long,
             Outcome::Released if note.is_some() => &mut self.contended,
             Outcome::Released => return self.add_fast(key, owner, hold),
@@ -150,11 +153,12 @@ impl History {
         let (grant, ended) = (report.late.hold.grant.clone(), report.late.hold.lost_at);
         let is_same =
             |it: PastHold<'_>| (it.hold.ended, it.hold.db, it.key, it.owner) == (ended, db, key, &*grant.owner);
-        let (order, waited_ms) = self.abandoned.remove(is_same).map_or((0, 0), |(hold, it)| (hold.order, it.waited_ms));
+        let ending = self.abandoned.remove(is_same).map(|(hold, it)| (hold.order, it.waited_ms, it.outcome));
+        let (order, waited_ms, outcome) = ending.unwrap_or((0, 0, Outcome::Expired));
         let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client.id, ended_by: 0 };
         let ring = if report.late.successor.is_some() { &mut self.overlaps } else { &mut self.outlived };
         let late = Some(Box::new(report));
-        ring.add(key, &grant.owner, hold, Details { outcome: Outcome::Expired, waited_ms, participants: None, late });
+        ring.add(key, &grant.owner, hold, Details { outcome, waited_ms, participants: None, late });
     }
 
     pub(super) fn without_fast_holds(self) -> Self {

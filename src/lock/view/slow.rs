@@ -83,6 +83,16 @@ impl SlowEntry {
         tracing::warn!(limited = true, "The lease of lock {key} ran out after {seconds:.1} s, owner {owner}{client}");
     }
 
+    /// Logs that a hold has ended although it was reentered. This line has no rate limit.
+    pub(crate) fn log_forgotten(&self, now: Millis) {
+        let Some((key, owner, client)) = self.quoted_names() else { return };
+        let seconds = self.ms(now) as f64 / 1000.0;
+        tracing::warn!(
+            "Lock {key} has ended with its own lease after {seconds:.1} s, owner {owner}{client}. Its thread has \
+             only reentered it since a crash or a stall, and had probably forgotten it"
+        );
+    }
+
     fn log(&self, now: Millis) {
         let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;

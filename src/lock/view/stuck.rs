@@ -16,6 +16,8 @@ pub(crate) enum Stuck {
     /// Redisson renews a forgotten lock for as long as its process runs. Long work looks the same, so this
     /// applies only once the hold has kept a caller out. That caller may not wait, as with `tryLock()`.
     RefusesPastLease,
+    /// One of these two, and only reentries keep the hold.
+    OnlyReentered,
 }
 
 impl Stuck {
@@ -35,7 +37,10 @@ impl Stuck {
 
         let note = lock.keys.note(lock.item.db, lock.item.key);
         let has_refused_past_lease = note.is_some_and(|it| age_ms - lock.now.since(it.refused_at) > lease.lease_ms());
-        if waiters > 0 {
+        let own_lease = lock.keys.own_lease(lock.item.db, lock.item.key);
+        if (waiters > 0 || has_refused_past_lease) && own_lease.is_some_and(|it| it.overdue_ms(lock.now).is_some()) {
+            Some(Self::OnlyReentered)
+        } else if waiters > 0 {
             Some(Self::Awaited)
         } else {
             (format.renewal == Renewal::InBackground && has_refused_past_lease).then_some(Self::RefusesPastLease)
@@ -45,6 +50,9 @@ impl Stuck {
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::NeverExpires => "it never expires",
+            Self::OnlyReentered => {
+                "it has only been reentered since its lease ended. If its thread has forgotten it, run `holdfast unlock`"
+            }
             Self::Awaited => "others are waiting for it",
             Self::RefusesPastLease => "its lease has been extended, and another caller was refused",
         }

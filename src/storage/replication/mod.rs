@@ -99,7 +99,6 @@ mod log_index;
 mod majority;
 mod members;
 mod message;
-pub(crate) mod mistake;
 mod node;
 mod options;
 mod proposer;
@@ -114,6 +113,7 @@ mod work;
 mod stepper;
 
 pub(crate) use self::core::ElectionReason;
+pub(crate) use crate::base::mistake;
 pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub(crate) use handle::NodeHandle;
 pub(crate) use members::{MemberChange, Members};

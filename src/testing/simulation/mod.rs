@@ -10,6 +10,7 @@
 //! `zones.rs` checks what may happen while a commit is on its way.
 //! `watchdog.rs` has holders that work past their leases.
 //! `turns.rs` has processes that wait for one hot lock as Redisson does.
+//! `forgotten.rs` has threads that lose track of their holds.
 //! `eviction.rs` turns a cache over beside idle locks.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
@@ -22,6 +23,7 @@ mod acknowledgements;
 mod agents;
 mod bootstrap;
 mod eviction;
+mod forgotten;
 mod handovers;
 mod joining;
 mod leases;

@@ -50,6 +50,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
         }
         let played = catch_unwind(|| {
             super::agents::play(seed);
+            super::forgotten::play(seed);
             super::modes::play(seed);
             super::planned::play(seed);
             super::turns::play(seed);

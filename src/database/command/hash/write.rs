@@ -10,6 +10,7 @@ use crate::database::command::lock::log_session_lease;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
+use crate::lock::forgotten::nested_count;
 use crate::protocol::reply::Sink;
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
@@ -160,6 +161,9 @@ fn hincrby(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         IncrementError::NotInteger => CommandError::Text("ERR hash value is not an integer"),
         IncrementError::Overflow => CommandError::Overflow,
     })?;
+    if let Some(count) = nested_count(hash, cx.args[2], by, sum) {
+        cx.keys.note_recount(cx.args[1], count.saturating_sub(by), count);
+    }
     cx.keys.changed(cx.args[1], event("hincrby"));
     out.int(sum);
     Ok(())

@@ -2,6 +2,7 @@
 
 use crate::base::time::Millis;
 use crate::database::keyspace::{Caller, Db, DbHandle, HeldLock, Recorder, State, Token};
+use crate::lock::forgotten::OwnLease;
 use crate::lock::format::{Keys, Lock};
 use crate::lock::lease_info::NEVER;
 use crate::lock::marks::HoldNote;
@@ -62,6 +63,9 @@ impl DbHandle<'_> {
     /// The script or function with this name has ended.
     #[inline]
     pub(crate) fn end_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
+        if self.recorder.output.recount.is_some() {
+            self.enforce_own_deadline();
+        }
         if self.recorder.output.has_claimed {
             self.confirm_claims(keys, args);
         }
@@ -130,6 +134,10 @@ impl Keys for State {
 
     fn note(&self, db: usize, key: &[u8]) -> Option<HoldNote> {
         self.dbs[db].marked.find_note(self.handle_of(db, key)?)
+    }
+
+    fn own_lease(&self, db: usize, key: &[u8]) -> Option<OwnLease> {
+        self.own_lease_of(db, key)
     }
 
     fn wall_offset_ms(&self) -> i64 {

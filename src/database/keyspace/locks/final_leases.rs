@@ -19,6 +19,10 @@ impl DbHandle<'_> {
     /// How the hold of an item ends whose deadline has passed.
     pub(in crate::database::keyspace) fn end_of_lease(&mut self, handle: u32) -> HoldEnd {
         let db = &mut self.state.dbs[self.db];
+        if db.is_forgotten(handle) {
+            db.marked.note(handle).is_forgotten = true;
+        }
+
         let planned = db.marked.get(handle).and_then(|marks| marks.final_deadline);
         if planned.is_none() || planned != db.deadline(handle) {
             return HoldEnd::Expired;

@@ -94,7 +94,8 @@ impl Db {
             self.unlisted_nx_count -= usize::from(lease.origin() == StringOrigin::Nx);
         }
 
-        // The note must go, because the next item may get the same handle.
+        // These must go, because the next item may get the same handle.
+        self.reentrant.remove(handle);
         Some((lease, self.marked.remove(handle)))
     }
 }
@@ -102,6 +103,10 @@ impl Db {
 impl DbHandle<'_> {
     /// Notes that an item gets a deadline, which begins or renews its hold.
     pub(in crate::database::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
+        if self.state.dbs[self.db].reentrant.knows(handle) {
+            self.note_new_deadline(handle, deadline, by);
+        }
+
         let item = &mut self.state.dbs[self.db].items[handle];
         if item.lease.has_begun() && (item.has_deadline() || item.lease.origin() == StringOrigin::Nx) {
             item.lease.renew(self.now, deadline);
@@ -115,6 +120,8 @@ impl DbHandle<'_> {
             if item.lease.is_lock() {
                 // It was adopted, but only now its grant is reported.
                 self.state.dbs[self.db].set_lock(handle, false);
+            } else if matches!(by, Renewer::Anyone) {
+                self.note_grant(handle);
             }
             self.begin_hold(handle, deadline, by);
         }
@@ -152,6 +159,8 @@ impl DbHandle<'_> {
 
     /// An item has lost its deadline. Its hold ends, unless it is a lock without one too.
     pub(in crate::database::keyspace) fn deadline_removed(&mut self, handle: u32) {
+        self.state.dbs[self.db].reentrant.remove(handle);
+
         let lock = self.state.lock_at(self.db, handle, self.now);
         if !lock.item.is_nx() && !is_shown(lock, &self.recorder.locks.names) {
             self.end_hold(handle, HoldEnd::Released);

@@ -4,6 +4,7 @@ mod clients;
 mod events;
 mod fencing;
 mod final_leases;
+mod forgotten;
 #[cfg(test)]
 mod invariants;
 mod leases;
@@ -16,6 +17,8 @@ mod shared_holds;
 mod watchdog;
 
 pub(crate) use clients::Renewer;
+pub(crate) use forgotten::{BREAK_EFFECT, Break};
+pub(super) use forgotten::{Provenance, Recount};
 pub(super) use lifecycle::NewKey;
 pub(super) use marks::MarkedHolds;
 pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};

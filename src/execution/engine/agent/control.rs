@@ -172,6 +172,7 @@ impl Engine {
                 write_note(&mut answer, Kind::Stamp, &stamp);
                 answer.extend(leader);
                 client.session.clear_flags(SessionFlags::IDENTIFIED);
+                self.replica.recorder.lost_links.restore(id);
                 client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
                 debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
@@ -208,6 +209,7 @@ impl Engine {
     pub(in crate::execution::engine) fn add_link(&mut self, session: Arc<Session>) {
         let id = session.link().id;
         self.close_earlier_link(id);
+        self.replica.recorder.lost_links.restore(id);
         self.local.links.open.insert(id, session);
         self.local.links.is_stamp_due = true;
     }

@@ -74,14 +74,16 @@ impl Links {
         self.open.reserve(links);
     }
 
-    /// A link has ended. Its client may still work, unless the agent has said otherwise.
-    pub(super) fn remove(&mut self, session: &Arc<Session>) {
-        if !session.has(SessionFlags::CLIENT_LEFT | SessionFlags::UNREACHABLE) {
+    /// A link has ended. Its client may still work, unless the agent has said otherwise. Returns whether the link is
+    /// lost: neither side has closed it on purpose, and no other link has replaced it.
+    pub(super) fn remove(&mut self, session: &Arc<Session>) -> bool {
+        let has_client_left = session.has(SessionFlags::CLIENT_LEFT | SessionFlags::UNREACHABLE);
+        if !has_client_left {
             session.set_flags(SessionFlags::INTERRUPTED);
         }
         let id = session.link().id;
         if !self.open.get(&id).is_some_and(|open| Arc::ptr_eq(open, session)) {
-            return;
+            return false;
         }
         self.open.remove(&id);
         if session.has(SessionFlags::DISMISSED) {
@@ -90,6 +92,7 @@ impl Links {
             }
             self.dismissed.insert(id);
         }
+        !has_client_left && !session.has(SessionFlags::DISMISSED | SessionFlags::DRAINING)
     }
 
     /// All connections close, because the leadership has ended or the journal has lost entries. They may continue

@@ -33,8 +33,9 @@ impl Engine {
     pub(crate) fn disconnect(&mut self, client: &mut Client) {
         client.watched.extend(client.session.take_kept_watches());
         self.local.clients.unwatch(client);
-        if client.session.is_link() {
-            self.local.links.remove(&client.session);
+        if client.session.is_link() && self.local.links.remove(&client.session) {
+            let link = client.session.link().id;
+            self.replica.recorder.lost_links.add(link, client.session.id, self.replica.clock.now());
         }
         self.disconnect_holder(&client.session, false);
         self.remove_client(&client.session, self.replica.clock.now());

@@ -24,6 +24,7 @@ use crate::base::mark::Mark;
 use crate::base::time::Millis;
 use crate::database::replica::Role;
 use crate::execution::engine::Engine;
+use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::execution::planned_failover::drain::Drains;
 
@@ -129,6 +130,7 @@ impl Engine {
         // First, because this compares the new term with the old one, and the handover with a journal that has no entry
         // of the new term yet.
         let handover = self.promote_transfer(term);
+        let is_seamless = handover.is_some() || Breaks::of(self).follows_short_stop();
 
         // Server time continues from the newest entry here, so each later step counts from the right time.
         self.replica.promote(term);
@@ -149,6 +151,7 @@ impl Engine {
         // that it cannot apply.
         self.require_minimum_level();
         self.apply_wall_clock_step();
+        Breaks::of(self).begin_serving(is_seamless);
 
         // Last, because this runs the blocked commands again, which can use every part. But it precedes the timers,
         // because a key that expires must find its watches and its waiters.
@@ -197,6 +200,7 @@ impl Engine {
         // No holder could renew its lock meanwhile. The clock comes first, because the next steps append entries.
         self.rewind_clock(start);
         self.apply_wall_clock_step();
+        Breaks::of(self).begin_serving(false);
         self.repeat_lease_extension();
 
         // A journal loses no entry before its first snapshot is complete, but the engine may not have seen that result.

@@ -50,6 +50,7 @@ impl Local {
         self.view.next_slow_scan = self.view.next_slow_scan.min(Millis(replica.now.0 + SCAN_PAUSE_MS));
         replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
         replica.recorder.settings.shares_tokens = config.lock_shared_tokens;
+        replica.recorder.settings.ends_forgotten_holds = config.lock_end_forgotten;
         replica.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
         replica.recorder.settings.stream_blocks = block_limits(config);
         replica.set_session_timeout(config.lock_session_timeout_ms);

@@ -2,8 +2,10 @@
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
 //! QUEUE, `revoke.rs` has LOCKREVOKE, `forced.rs` has the releases of operators, and `check.rs` has the commands that
-//! only read. `turns.rs` orders the attempts on a hot lock of Redisson, and `sweep.rs` judges all keys again.
+//! only read. `turns.rs` orders the attempts on a hot lock of Redisson, `sweep.rs` judges all keys again, and
+//! `breaks.rs` reports when requests or replies may have been lost.
 
+mod breaks;
 mod check;
 mod deadlocks;
 mod driver;
@@ -21,6 +23,7 @@ mod turns;
 mod wakeups;
 mod watchdog;
 
+pub(crate) use breaks::Breaks;
 pub(super) use check::check_queued_locks;
 pub(super) use deadlocks::DeadlockSearch;
 pub(super) use sweep::Sweep;

@@ -1,17 +1,15 @@
-//! Loads the data: at the start of the server, from a backup or the files of redis-server, and for DEBUG RELOAD. Gives
-//! leases the time in which no holder could renew them.
+//! Loads the data: at the start of the server, from a backup or the files of redis-server, and for DEBUG RELOAD.
 
 use super::image::image_path;
 use super::opening::{aof_files, may_exist, setting, stray_aof_file};
-use crate::base::time::{Deadline, Millis};
 use crate::database::command::{CommandError, args, snapshot};
 use crate::database::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
-use crate::database::keyspace::{Caller, ClusterSettings, LibraryChange};
+use crate::database::keyspace::{ClusterSettings, LibraryChange};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
+use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::protocol::request::Argv;
-use crate::storage::journal::WriteClass;
 use std::io;
 use std::path::Path;
 
@@ -21,7 +19,7 @@ const EXPIRIES_AT_START_MAX: usize = 10_000;
 
 impl Engine {
     /// Completes the start, after [`Engine::new`] has replayed the journal. Imports other files if the journal
-    /// is empty, extends leases by `restart-lease-grace`, and deletes expired keys.
+    /// is empty, extends leases, and deletes expired keys.
     /// `replay_us` is the duration of the replay.
     ///
     /// # Errors
@@ -31,7 +29,11 @@ impl Engine {
             // The leader decides about the data, and it has no other source than the journal.
             return Ok(());
         }
-        if self.journal.last().index > 0 || self.journal.status().is_some_and(|journal| journal.snapshot_bytes > 0) {
+        let has_journal =
+            self.journal.last().index > 0 || self.journal.status().is_some_and(|journal| journal.snapshot_bytes > 0);
+        let stopped_at = has_journal.then_some(self.replica.newest_entry);
+        let is_seamless = !has_journal || Breaks::of(self).follows_short_stop();
+        if has_journal {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
             let image = image_path(&self.local.config);
@@ -49,14 +51,8 @@ impl Engine {
         let start = self.replica.clock.now();
         self.await_lock_owners();
         self.rewind_clock(start);
-        let grace_ms = self.local.config.restart_lease_grace_ms;
-        if grace_ms > 0 {
-            self.extend_leases(grace_ms);
-            // Otherwise the first renewals would wait until the disk has these entries.
-            let start = self.replica.clock.now();
-            self.journal.wait_until_durable();
-            self.rewind_clock(start);
-        }
+        Breaks::of(self).begin_serving(is_seamless);
+        self.extend_leases_at_start(stopped_at);
         for _ in 0..EXPIRIES_AT_START_MAX {
             if self.defers_expiry() || !self.expire_one() {
                 break;
@@ -65,52 +61,6 @@ impl Engine {
         }
         self.local.timer.request(self.replica.now);
         Ok(())
-    }
-
-    /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
-    /// shortens a lease. Then sets the clock back by the duration of this call: a million leases take seconds.
-    pub(in crate::execution::engine) fn extend_leases(&mut self, grace_ms: i64) {
-        self.extend_leases_at(self.replica.now, grace_ms);
-    }
-
-    /// Repeats the last [`Engine::extend_leases`] unless its time has ended. After a loss, the journal may lack
-    /// the extensions.
-    pub(in crate::execution::engine) fn repeat_lease_extension(&mut self) {
-        if let Some((at, grace_ms)) =
-            self.local.persistence.lease_extension.filter(|(at, ms)| self.replica.now.since(*at) < *ms)
-        {
-            self.extend_leases_at(at, grace_ms);
-        }
-    }
-
-    fn extend_leases_at(&mut self, now: Millis, grace_ms: i64) {
-        let start = self.replica.clock.now();
-        self.local.persistence.lease_extension = Some((now, grace_ms));
-        let extended = |deadline: Deadline| {
-            let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));
-            (at > deadline.at).then_some(Deadline { at, ..deadline })
-        };
-        let extended = self.replica.state.map_deadlines(extended);
-        let count = extended.len();
-        for (db, key, deadline) in extended {
-            self.change_data(Caller::SERVER, |engine| {
-                // With this time, the handle also finds keys whose deadline has passed.
-                let mut keys = engine.replica.state.db_handle(&mut engine.replica.recorder, db, Millis(i64::MIN));
-                keys.set_deadline(&key, deadline);
-                keys.changed_by(&key, None, 1);
-                if engine.journal.check_space(WriteClass::Update).is_ok() && engine.check_entry_size(key.len()).is_ok()
-                {
-                    // If this is not logged, the next start extends the lease again.
-                    args::log_words(&[b"PEXPIREAT", &key], deadline, |words| engine.replica.recorder.log(db, words));
-                }
-            });
-            // Not `finish_command`: serving blocked clients would advance the time.
-            self.finish_changes();
-        }
-        if count > 0 {
-            tracing::info!("Extended {count} leases by up to {grace_ms} ms");
-        }
-        self.rewind_clock(start);
     }
 
     /// DEBUG LOADAOF: rebuilds State from the journal, as a restart does. Sends no notifications about changed keys. In

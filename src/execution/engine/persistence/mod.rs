@@ -11,6 +11,7 @@ mod directory;
 pub(crate) mod follower_saves;
 pub(crate) mod image;
 mod journal_control;
+mod leases;
 mod load;
 mod omitted_keys;
 mod opening;
@@ -59,8 +60,8 @@ pub(crate) struct Persistence {
     journal_opener: Arc<parking_lot::Mutex<()>>,
     /// Someone has deleted files of the journal, and the server still tries to write a new journal with all data.
     journal_is_deleted: bool,
-    /// When the engine last extended all leases, and by how many milliseconds.
-    lease_extension: Option<(Millis, i64)>,
+    /// When and how the engine has recently extended leases.
+    lease_extensions: Vec<(Millis, leases::Extension)>,
     directory_locks: DirectoryLocks,
     /// Keeps the directories of the settings locked.
     directory_guard: DirectoryGuard,
@@ -97,7 +98,7 @@ impl Persistence {
             journal_start: None,
             journal_opener: Arc::default(),
             journal_is_deleted: false,
-            lease_extension: None,
+            lease_extensions: Vec::new(),
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
             on_progress: None,

@@ -6,6 +6,7 @@
 pub(super) mod state;
 
 use super::Engine;
+use super::lock::Breaks;
 use super::persistence::SLICE_US;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
@@ -48,6 +49,7 @@ impl Engine {
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.run_lock_timers();
+        Breaks::of(self).doubt_late_grants();
         self.continue_journal_start();
         self.snapshot_slice(SLICE_US);
         if self.local.persistence.compactions().is_check_due() && !self.local.debug.tick_paused {
@@ -124,6 +126,7 @@ impl Engine {
             observers,
             Some(self.local.view.next_timer().min(self.local.sweep.next_slice)),
             self.replica.state.sessions.next_timer(),
+            self.replica.recorder.stalls.next_timer(self.replica.now),
             self.replica.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
         ]
         .into_iter()
@@ -159,6 +162,7 @@ impl Engine {
         }
         self.replica.read_clock();
         self.apply_wall_clock_step();
+        Breaks::of(self).tick();
         self.resume_deferred();
         self.request_link();
         self.storage().update_directory_locks();

@@ -88,6 +88,8 @@ fn steps_of_the_wall_clock_and_restarts_do_not_change_a_lease() {
             host.request("SET lock owner NX PX 30000");
             host.stage.clock.step_wall_us(after_us);
             host.run(2);
+            // After a crash, a lock gets the lease that it had left at the last write.
+            host.request("SET other 1");
             for restart in 1..=3 {
                 host.restart(cleanly, |_| ());
                 assert_eq!(host.request("PTTL lock"), 28_000, "{before_us} {after_us} {cleanly} {restart}");

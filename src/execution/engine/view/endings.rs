@@ -82,6 +82,7 @@ impl ViewMut<'_> {
             ending.owner = argument().unwrap_or_default();
         }
         let mut outcome = match ending.end {
+            HoldEnd::Expired if note.is_some_and(|note| note.is_forgotten) => Outcome::Forgotten,
             HoldEnd::Expired => Outcome::Expired,
             HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
             HoldEnd::Released => Outcome::Released,
@@ -133,7 +134,8 @@ impl ViewMut<'_> {
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
-        if !is_slow && (!has_expired || !has_lease || slow_ms == i64::MAX) {
+        let is_forgotten = ending.details.note.is_some_and(|note| note.is_forgotten);
+        if !is_slow && !is_forgotten && (!has_expired || !has_lease || slow_ms == i64::MAX) {
             return;
         }
         let slow = SlowEntry {
@@ -147,7 +149,9 @@ impl ViewMut<'_> {
             end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
             client: self.read().find_label(hold.client),
         };
-        if has_expired && has_lease {
+        if is_forgotten {
+            slow.log_forgotten(hold.ended);
+        } else if has_expired && has_lease {
             slow.log_expiry(hold.ended);
         }
         if is_slow {

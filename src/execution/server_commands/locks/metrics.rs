@@ -20,6 +20,8 @@ pub(crate) struct LockMetrics {
     pub(crate) refused: u64,
     /// The number of expired leases. Only locks that LOCK or Redisson took count.
     pub(crate) expired: u64,
+    /// Those of them that have ended because their thread had forgotten them.
+    pub(crate) forgotten: u64,
     /// The durations of the waits after which a client got the lock.
     pub(crate) waits: Histogram,
     /// The durations of the holds that have ended.
@@ -47,6 +49,7 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
         taken: locks.taken,
         refused: locks.refused,
         expired: locks.expired,
+        forgotten: locks.forgotten,
         waits: locks.waits,
         holds: locks.holds,
         expiry_lag: engine.keyspace_stats().expiry_lag,

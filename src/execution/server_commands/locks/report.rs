@@ -6,7 +6,7 @@ use super::readable::ShowsOwner;
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
 use crate::execution::engine::{LockView, Waiter};
-use crate::lock::format::Hold;
+use crate::lock::format::{Hold, Keys};
 use crate::lock::identity::Issuer;
 use crate::lock::is_revoked;
 use crate::lock::view::waiting::awaited_kind;
@@ -46,6 +46,13 @@ impl LockView<'_> {
         let expiring = item.filter(|item| item.left_ms(now).is_some());
         let token = oldest.and_then(|(held, hold)| held.lock.token(&hold.owner));
 
+        // A reentry sets the TTL too, but is no renewal.
+        let own_lease = self.state.own_lease(db, key);
+        let renewed_ms = match own_lease {
+            Some(lease) => lease.renewed_ms(now),
+            None => expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline)),
+        };
+
         let mut pairs = vec![
             ("key", Reply::Bulk(key.to_vec())),
             ("db", Reply::Int(db as i64)),
@@ -55,7 +62,7 @@ impl LockView<'_> {
             ("holds", Reply::Int(holds.iter().map(|hold| hold.count).fold(0, i64::saturating_add))),
             ("token", token.map_or(Reply::Nil, Reply::Int)),
             ("held-ms", Reply::Int(held_ms)),
-            ("renewed-ms", Reply::Int(expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline)))),
+            ("renewed-ms", Reply::Int(renewed_ms)),
             ("left-ms", lock.map_or(Reply::Int(0), |lock| left_ms(lock.item, now))),
         ];
         pairs.extend(client_fields(item.and_then(|item| self.client(item))));
@@ -78,6 +85,7 @@ impl LockView<'_> {
         if let Some((past_ms, left_ms)) = self.state.extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
+        pairs.extend(own_lease.and_then(|it| it.overdue_ms(now)).map(|ms| ("reentered-ms", Reply::Int(ms))));
         pairs.extend(lock.and_then(|lock| self.stuck(lock, holds.first())).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
     }

@@ -433,6 +433,10 @@ fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
             argv.remove(wall);
         }
     }
+    // The condition says that the server has moved the deadline.
+    if argv[0] == b"PEXPIREAT" {
+        argv.truncate(3);
+    }
     // The origin of the key.
     if argv[0] == b"SET" && argv.get(3).is_some_and(|word| word == b"PLAIN" || word == b"NX" && deadline == 5) {
         argv.remove(3);

@@ -9,10 +9,11 @@ pub(crate) use names::*;
 pub(in crate::lock) use request::Kind;
 pub(crate) use request::Request;
 
-use super::native::HASH_OF_OWNERS;
+use super::native::{HASH_OF_OWNERS, owners};
 use super::readers::{self, SHARED_MODE};
 use super::{Change, Format, Hold, Lock, Renewal};
-use crate::data_types::value::Value;
+use crate::base::mistake::{Mistake, is_made};
+use crate::data_types::value::{Hash, Value};
 
 const COMMON: Format =
     Format { renewal: Renewal::InBackground, is_extendable: true, needs_deadline: false, ..HASH_OF_OWNERS };
@@ -34,6 +35,14 @@ pub(super) static WRITE: Format = Format {
     release: release_of_writer,
     ..COMMON
 };
+
+/// How many releases the one thread owes that holds a [`PLAIN`] or [`WRITE`] lock; `None` for other formats.
+pub(in crate::lock) fn hold_count(hash: &Hash) -> Option<i64> {
+    let format = Format::of_hash(hash)?;
+    let has_one_thread = std::ptr::eq(format, &PLAIN) || std::ptr::eq(format, &WRITE) && hash.len() <= 3;
+    let counted = if is_made(Mistake::CountOnlyWriter) { 1 } else { 2 };
+    has_one_thread.then(|| owners(hash).take(counted).map(|(_, count)| count).fold(0, i64::saturating_add))
+}
 
 /// `RFencedLock` increments its counter with each grant, so the counter has the token of the holder.
 fn counted_token(lock: Lock<'_>, _: &[u8]) -> Option<i64> {

@@ -171,6 +171,7 @@ impl Events<'_> {
         let is_listed = self.tables.lists(item);
         if is_listed {
             self.tables.totals.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
+            self.tables.totals.forgotten += u64::from(details.note.is_some_and(|note| note.is_forgotten));
         }
         details.stored = stored_as(lock, is_listed);
         details.is_awaited_string = is_listed && !item.lease.is_lock();

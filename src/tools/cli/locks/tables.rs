@@ -134,7 +134,17 @@ pub(super) fn details(lock: Option<Entry<'_>>, history: &[Entry<'_>]) -> String 
         ("Earlier holds:\n", &[ENDED, OWNER, HELD, WAITED, CLIENT, END], history),
     ];
     let filled = sections.into_iter().filter(|(.., rows)| !rows.is_empty());
-    filled.map(|(title, columns, rows)| format!("{title}{}", table(columns, rows))).collect::<Vec<_>>().join("\n")
+    let tables = filled.map(|(title, columns, rows)| format!("{title}{}", table(columns, rows)));
+    tables.chain(lock.and_then(reentry_advice)).collect::<Vec<_>>().join("\n")
+}
+
+/// What to do about a hold that only its reentries keep.
+fn reentry_advice(lock: Entry<'_>) -> Option<String> {
+    let past = duration(lock.number("reentered-ms")?);
+    Some(format!(
+        "The lease of this hold ended {past} ago, and only reentries have kept it since.\n\
+         Unless a long job relies on that, its thread has forgotten it. Release it with `holdfast unlock`.\n"
+    ))
 }
 
 /// An array with one line for each row.

@@ -2,6 +2,7 @@
 
 mod check;
 mod deadlocks;
+mod forgotten;
 mod model;
 mod modes_model;
 mod places;

@@ -79,7 +79,7 @@ fn locks_of_redisson_and_strings_are_shown() {
         C: SET my-lock token-c NX PX 10000
         C~ -ERR .*
         D: LOCKS LIST
-        D~ [["key", "orders:42", "db", :0, "kind", "redisson", "owner", "{OWNER}", "owners", :1, "holds", :2, "token", nil, "held-ms", :3200, "renewed-ms", :1.*, "left-ms", :28400, "client-id", :1, "client-addr", "127.0.0.1:.*", "client-name", "billing", "waiters", :1], ["key", "my-lock", .*"kind", "string", "owner", "token-b", .* "waiters", :0]]
+        D~ [["key", "orders:42", "db", :0, "kind", "redisson", "owner", "{OWNER}", "owners", :1, "holds", :2, "token", nil, "held-ms", :3200, "renewed-ms", :3200, "left-ms", :28400, "client-id", :1, "client-addr", "127.0.0.1:.*", "client-name", "billing", "waiters", :1], ["key", "my-lock", .*"kind", "string", "owner", "token-b", .* "waiters", :0]]
         D: LOCKS LIST BY WAITERS COUNT 1
         D~ [["key", "orders:42", .*]]
         D: LOCKS LIST MATCH my* BY AGE

@@ -1,6 +1,6 @@
 //! Mistakes that a test makes on purpose, to show that the simulator finds them.
 
-/// A mistake in replication or in a planned failover.
+/// A mistake in replication, in a planned failover or in the rules of locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// The receipt of a write is not in the entry of that write, but in a later one.
@@ -94,6 +94,52 @@ pub(crate) enum Mistake {
     ForgetScriptedOrigin,
     /// Eviction takes short strings that are not marked as cache entries.
     EvictShortStrings,
+
+    // Forgotten holds: these end a hold that its thread knows of.
+    /// Each reentered hold is in doubt.
+    DoubtWithoutBreak,
+    /// A planned failover and a short restart count as breaks.
+    BreakAtPlannedChange,
+    /// A hold is in doubt although it was reentered before the break.
+    DoubtReenteredHold,
+    /// A hold is in doubt although it was renewed before the break.
+    DoubtRenewedHold,
+    /// A hold from a snapshot counts as newly granted.
+    DoubtLoadedHold,
+    /// A stall also concerns the grants that were committed in time.
+    DoubtPromptGrant,
+    /// A grant is in doubt although its client has not lost its agent.
+    DoubtAnyClient,
+    /// A hold gets its own deadline although it has an inner hold.
+    EndInnerHold,
+    /// The own count stays when the count falls below it.
+    KeepOwnCount,
+    /// A renewal does not move the own deadline.
+    IgnoreInnerRenewal,
+    /// No renewal ends the doubt.
+    KeepDoubt,
+
+    // Forgotten holds: these keep one.
+    /// The journal does not contain the breaks.
+    ForgetBreak,
+    /// A clean stop is no break, however long it lasts.
+    IgnoreLongStop,
+    /// A request that has waited while the server did not run counts as prompt.
+    IgnoreStandstill,
+    /// A stall ends with its first late commit.
+    EndStallEarly,
+    /// The count omits the read lock of a writer.
+    CountOnlyWriter,
+    /// The own count omits the reentries during a stall.
+    CountOnlyFirstGrant,
+    /// The TTL that a reentry or its release sets counts as a renewal.
+    RenewByReentry,
+    /// The time that a restart adds to a lease counts as a renewal.
+    RenewByExtension,
+    /// A renewal of an inner hold ends the doubt.
+    TrustInnerRenewal,
+    /// A renewal just after an inner release ends the doubt.
+    TrustStrayRenewal,
 }
 
 /// Whether the test that runs in this thread makes the mistake.

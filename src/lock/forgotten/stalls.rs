@@ -1,0 +1,104 @@
+//! [`Stalls`]: finds the grants whose reply was late, because their commit was or because the server did not run.
+
+use super::LATE_MS;
+use crate::base::mistake::{Mistake, is_made};
+use crate::base::shrink::Shrink;
+use crate::base::time::Millis;
+use crate::lock::HoldId;
+use std::collections::VecDeque;
+
+/// A server that runs calls [`Stalls::note_running`] at least this often.
+const TICK_MS: i64 = 1000;
+/// After a standstill, the server has read the requests that were waiting within this time. It cannot tell how long
+/// each of them has waited.
+const BACKLOG_MS: i64 = 250;
+
+/// One hold. The time tells it from a later one that has the same id.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Grant {
+    pub(crate) hold: HoldId,
+    pub(crate) at: Millis,
+}
+
+/// A grant whose reply may turn out to be late. `P` is a position in the journal.
+struct Pending<P> {
+    grant: Grant,
+    /// When its entry was appended, and the position of the entry before that.
+    since: Millis,
+    after: P,
+    has_waited: bool,
+}
+
+/// The grants of this leader, until they are committed.
+#[derive(Default)]
+pub(crate) struct Stalls<P> {
+    /// In the order of their entries.
+    pending: VecDeque<Pending<P>>,
+    last_running: Option<Millis>,
+    /// Requests up to this time may have waited for the end of a standstill.
+    backlog_until: Millis,
+}
+
+impl<P: Ord + Copy + Default> Stalls<P> {
+    /// Event: the periodic work runs. The first call starts the search for standstills.
+    #[inline]
+    pub(crate) fn note_running(&mut self, now: Millis) {
+        if self.last_running.replace(now).is_some_and(|last| now.0 - last.0 > TICK_MS + LATE_MS) {
+            self.backlog_until = Millis(now.0 + BACKLOG_MS);
+        }
+    }
+
+    /// Event: a grant, whose entry follows the position `after`. Returns when to call [`Stalls::pop_late`], if no
+    /// commit may cause that call.
+    #[inline]
+    pub(crate) fn granted(&mut self, grant: Grant, after: Option<P>) -> Option<Millis> {
+        // The requests that have waited can run before the periodic work.
+        if self.last_running.is_some() {
+            self.note_running(grant.at);
+        }
+
+        let has_waited = grant.at < self.backlog_until && !is_made(Mistake::IgnoreStandstill);
+        if has_waited || after.is_some() {
+            self.pending.push_back(Pending { grant, since: grant.at, after: after.unwrap_or_default(), has_waited });
+        }
+        has_waited.then_some(self.backlog_until)
+    }
+
+    /// Event: a late grant was put in doubt by the entry that follows `after`. If that entry is late too, the break
+    /// has not ended yet, and the thread may have given up further requests.
+    pub(crate) fn follow_up(&mut self, grant: Grant, after: P, now: Millis) {
+        if !is_made(Mistake::EndStallEarly) {
+            self.pending.push_back(Pending { grant, since: now, after, has_waited: false });
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// When [`Stalls::pop_late`] has work although nothing is committed.
+    pub(crate) fn next_timer(&self, now: Millis) -> Option<Millis> {
+        (now < self.backlog_until && !self.is_empty()).then_some(self.backlog_until)
+    }
+
+    /// Forgets the grants that are committed, up to the first late one, and returns that. Must be called after each
+    /// commit. `committed` is `None` if replies wait for no journal.
+    pub(crate) fn pop_late(&mut self, committed: Option<P>, now: Millis) -> Option<Grant> {
+        // A thread may have several requests in the backlog, and the break ends after the last one.
+        let has_backlog = now < self.backlog_until;
+        while let Some(&Pending { grant, since, after, has_waited }) = self.pending.front() {
+            if committed.is_some_and(|at| at <= after) || has_waited && has_backlog {
+                return None;
+            }
+            self.pending.pop_front();
+
+            let is_commit_late = committed.is_some() && now.since(since) > LATE_MS;
+            if has_waited || is_commit_late {
+                return Some(grant);
+            }
+        }
+        self.pending.shrink_if_sparse();
+        None
+    }
+}
