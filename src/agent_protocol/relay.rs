@@ -35,11 +35,11 @@ use super::newcomer::MAXCLIENTS_REACHED;
 use crate::base::limits::{
     AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX,
 };
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use full_server::Admission;
 use parking_lot::Mutex;
 use requests::Requests;

@@ -14,9 +14,9 @@ use super::{ChangeKind, DbHandle, Event, State};
 use crate::base::event::EventClasses;
 use crate::base::glob;
 use crate::base::limits::{NUMBER_BYTES_MAX, TOKEN_BYTES_MAX};
+use crate::base::mistake::{Mistake, is_made};
 use crate::data_types::value::{Scalar, Value};
 use crate::lock::StringOrigin;
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// The size of the sample of one round.
 const SAMPLE_KEYS_MAX: usize = 512;

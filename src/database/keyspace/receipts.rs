@@ -10,8 +10,8 @@
 use crate::agent_protocol::control::{Attach, IdHash};
 use crate::agent_protocol::replies::{Replies, RepliesRef};
 use crate::base::limits::RECEIPT_BYTES_MAX;
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::shrink::Shrink;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use ahash::AHashMap;
 
 /// `RECEIPT head frames` adds replies to a row. The head has the hash of the id, the number of the last reply that the

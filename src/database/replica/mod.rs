@@ -11,13 +11,13 @@
 //! logs it once a second. A new leader continues from the newest entry, whatever its own clock says, so a failover only
 //! extends leases.
 
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
 use crate::database::command::{Packer, apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, ScanOrder, State};
 use crate::lock::watchdog::Rules;
 use crate::storage::journal::Entry;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use std::sync::Arc;
 
 /// Receives the entries that make a State, in order.

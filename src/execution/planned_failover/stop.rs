@@ -13,10 +13,10 @@ use super::timeline::{
     DRAIN_PAUSE_MS, DRAIN_RETRY_PAUSE_MS, REPLY_PAUSE_MS, STOP_CLOSE_MS_MAX, STOP_DRAIN_MS_MAX, STOP_MOVE_MS_MAX,
     STOP_MS_MAX, STOP_NOTICE_MS_MAX, STOP_TRANSFER_MS_MAX, after,
 };
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::execution::session::Session;
 use crate::storage::journal::NodeId;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use std::collections::BTreeMap;
 
 /// The node that stops.

@@ -10,11 +10,11 @@
 use super::log_index::LogIndex;
 use super::members::{MemberChange, Members};
 use super::message::{decode, is_possible};
-use super::mistake::{Mistake, is_made};
 use super::options::RaftOptions;
 use super::snapshot_message::SnapshotMessage;
 use super::store::Store;
 use super::work::{HardState, Outgoing, RaftEntry, Space, Status, Work};
+use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{EntryId, NodeId, changes_members};
 use bytes::Bytes;
 use election::Election;

@@ -4,9 +4,9 @@
 use super::driver::SharedDriver;
 use super::jobs::{Batch, DownloadJob, DownloadOutcome, Job, JobQueue, Outcome};
 use super::members::Members;
-use super::mistake::{Mistake, is_made};
 use super::node::Node;
 use crate::base::mark::Mark;
+use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{EntryId, LogDriver, ReceivedSnapshot, Storage, StoredHardState, is_full};
 use std::collections::VecDeque;
 use std::io;

@@ -17,13 +17,13 @@ use super::core::{Core, ElectionReason, Event, LostEntries, Saved};
 use super::inbox::Inbox;
 use super::jobs::{Batch, Job, JobQueue, Outcome};
 use super::members::{MemberChange, Members};
-use super::mistake::{Mistake, is_made};
 use super::node::Node;
 use super::options::TICK_US;
 use super::startup::{FoundEntries, Membership, SendMessage};
 use super::state::{NodeState, Snapshot};
 use super::work::{HardState, Outgoing, RaftEntry, Space, Work};
 use crate::base::mark::Mark;
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Clock;
 use crate::storage::journal::{
     Appended, OpeningLog, PIECE_BYTES, RaftMeta, SnapshotWriter, SoundSnapshot, StoredHardState, changes_members,

@@ -113,7 +113,6 @@ mod work;
 mod stepper;
 
 pub(crate) use self::core::ElectionReason;
-pub(crate) use crate::base::mistake;
 pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub(crate) use handle::NodeHandle;
 pub(crate) use members::{MemberChange, Members};

@@ -3,9 +3,9 @@
 use super::driver::Driver;
 use super::inbox::Inbox;
 use super::majority::MajoritySpace;
-use super::mistake::{Mistake, is_made};
 use super::read_requests::ReadRequests;
 use super::state::NodeState;
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Clock;
 use crate::storage::journal::{Consensus, Entry, Full, LogHandle, NodeId, PeerStatus, Position, Ticket};
 use bytes::Bytes;

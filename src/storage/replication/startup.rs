@@ -5,11 +5,11 @@ use super::driver::Driver;
 use super::first_snapshot::found_cluster;
 use super::log_index::LogIndex;
 use super::members::Members;
-use super::mistake::{Mistake, is_made};
 use super::options::RaftOptions;
 use super::proposer::Proposer;
 use super::state::Committed;
 use super::work::RaftEntry;
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Clock;
 use crate::storage::journal::{
     ClosedLog, EntryId, NodeId, RaftMeta, SoundSnapshot, StoredBatch, StoredHardState, Wal, WalError, WalOptions,

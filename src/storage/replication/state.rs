@@ -3,9 +3,9 @@
 
 use super::core::ElectionReason;
 use super::members::Members;
-use super::mistake::{Mistake, is_made};
 use super::work::{Leader, RaftEntry, Status};
 use crate::base::limits::UNAPPLIED_BYTES_MAX;
+use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{
     Entry, EntryId, NodeId, PeerStatus, Position, Ticket, changes_members, entries_of_batch,
 };

@@ -5,9 +5,9 @@ use super::members::add;
 use super::planned::{Clients, Past, live_through};
 use super::world::ENTRIES_STORED;
 use crate::base::mark::Mark;
+use crate::base::mistake::{Mistake, make};
 use crate::storage::journal::Simulated;
 use crate::storage::replication::MemberChange;
-use crate::storage::replication::mistake::{Mistake, make};
 use crate::testing::size::seeds;
 
 /// Plays `schedule` without the mistake and with it.

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::mistakes::reveals;
-use crate::storage::replication::mistake::Mistake;
+use crate::base::mistake::Mistake;
 use crate::testing::size::seeds;
 use rand::Rng;
 

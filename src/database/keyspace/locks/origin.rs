@@ -8,11 +8,11 @@
 //! long strings were changed in place.
 
 use crate::base::limits::TOKEN_BYTES_MAX;
+use crate::base::mistake::{Mistake, is_made};
 use crate::data_types::value::Value;
 use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// `SCRIPTED key` follows the effect with which a script has created a string.
 pub(crate) const SCRIPTED_EFFECT: &[u8] = b"SCRIPTED";

@@ -17,6 +17,7 @@
 //! After a failover, the holder is unknown, and the lock is *in doubt*. The first client that then changes it becomes
 //! its *claimant* (`claim`), and becomes its holder if it also names the owner (`confirm_claim`).
 
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::secrets::hash_secrets_of_label;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
@@ -27,7 +28,6 @@ use crate::lock::values::may_identify_holder;
 use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
 use crate::lock::{HoldId, quoted};
 use crate::protocol::request::Argv;
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Db {
     pub(super) fn watched_mut(&mut self) -> &mut WatchedHolds {

@@ -21,6 +21,7 @@
 use super::close;
 use crate::agent_protocol::control::{Attach, Control, IdHash, LinkOptions};
 use crate::agent_protocol::frame::{CloseReason, Kind, LeaderInfo, Refusal, ReplyFlags, Stamp, write_note};
+use crate::base::mistake::{Mistake, is_made};
 use crate::config::Fsync;
 use crate::execution::engine::{Engine, Flow};
 use crate::execution::session::{Client, Session, SessionFlags};
@@ -28,7 +29,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use rand::Rng;
 use std::sync::Arc;
 

@@ -7,6 +7,7 @@ use super::close;
 use crate::agent_protocol::control::{NAME, write_request};
 use crate::agent_protocol::frame::{self, CloseReason, HEADER_BYTES, Kind, OUTPUT_BYTES_MAX, ReplyFlags};
 use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_REDUCED_BYTES_MAX};
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::commands::transaction::queued_requests;
@@ -17,7 +18,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::{Encoder, ProtocolError};
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Engine {
     /// [`Engine::execute`] for a request of a link, and for `AGENT ..`.

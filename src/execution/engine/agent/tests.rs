@@ -6,10 +6,10 @@ mod planned;
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::base::limits::{AGENT_STATE_BYTES_MAX, LOCK_PLACE_AWAITED_MS, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
+use crate::base::mistake::{Mistake, make};
 use crate::config::Config;
 use crate::execution::session::SessionFlags;
 use crate::storage::journal::{Memory, WriteClass};
-use crate::storage::replication::mistake::{Mistake, make};
 use crate::testing::transcript::{AgentClient, AgentLink, Stage, config_of};
 
 struct Setup {

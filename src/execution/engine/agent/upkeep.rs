@@ -2,11 +2,11 @@
 
 use crate::agent_protocol::frame::{Kind, Stamp, write_note};
 use crate::base::limits::{RECEIPT_KEPT_MS, RECEIPTS_BYTES_MAX, RECEIPTS_MAXMEMORY_DIVISOR};
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::shrink::Shrink;
 use crate::execution::engine::Engine;
 use crate::execution::session::{AgentLink, Session, SessionFlags};
 use crate::storage::journal::WriteClass;
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// The time between two stamps on a link. They keep its connection ahead of the horizon.
 const STAMP_INTERVAL_MS: i64 = 10_000;

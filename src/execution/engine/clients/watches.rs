@@ -4,11 +4,11 @@
 //! of them or none, and with none its next EXEC fails. A missed change could make a client delete the lock of another.
 
 use super::Clients;
+use crate::base::mistake::{Mistake, is_made};
 use crate::database::keyspace::Change;
 use crate::execution::planned_failover::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::execution::session::{Client, Session, SessionFlags, WatchedKey, WatchedKeys};
 use crate::protocol::request::ClientId;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

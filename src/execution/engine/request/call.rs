@@ -2,6 +2,7 @@
 //!
 //! It does not check whether a command may run (`admission.rs`), and it does not write the journal (`finish.rs`).
 
+use crate::base::mistake::{Mistake, is_made};
 use crate::database::command::{CommandError, DataContext, Flags};
 use crate::database::keyspace::{Caller, ExpiredKeys};
 use crate::database::replica::Replica;
@@ -12,7 +13,6 @@ use crate::execution::engine::{Engine, ServerContext};
 use crate::execution::session::Client;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 /// The error that ends scripts and transactions after the journal has lost entries. No client gets it, because the
 /// engine closes all connections.

@@ -1,10 +1,10 @@
 //! Finishes each command, script or transaction that a client sent: appends its effects to the journal, puts its
 //! messages into outboxes, and serves clients that were blocked on a changed key.
 
+use crate::base::mistake::{Mistake, is_made};
 use crate::database::keyspace::RECEIPT_EFFECT;
 use crate::execution::engine::Engine;
 use crate::storage::journal::{Position, Ticket};
-use crate::storage::replication::mistake::{Mistake, is_made};
 
 impl Engine {
     /// Ends a command, script or transaction that a client sent, and serves the clients that its changes unblock.

@@ -1,6 +1,6 @@
 //! Keeps the messages that promise a term, a vote or entries, until the disk has these.
 
-use crate::storage::replication::mistake::{Mistake, is_made};
+use crate::base::mistake::{Mistake, is_made};
 use crate::storage::replication::work::Outgoing;
 use std::collections::VecDeque;
 

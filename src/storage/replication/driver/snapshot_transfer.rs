@@ -11,10 +11,10 @@
 use super::Driver;
 use crate::base::allocator::{LARGE_BLOCK_BYTES, reclaim_large_blocks};
 use crate::base::mark::Mark;
+use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{NodeId, SoundSnapshot, StoredHardState};
 use crate::storage::replication::jobs::{DownloadJob, DownloadOutcome, Job};
 use crate::storage::replication::members::Members;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use crate::storage::replication::snapshot_message::{SnapshotMessage, SnapshotPart};
 use crate::storage::replication::state::Committed;
 use crate::storage::replication::work::HardState;

@@ -5,10 +5,10 @@
 
 use super::{forget_receipts, upgrade};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
+use crate::base::mistake::{Mistake, make};
 use crate::execution::engine::commands::operations::DebugSwitch;
 use crate::execution::planned_failover::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::storage::journal::NodeId;
-use crate::storage::replication::mistake::{Mistake, make};
 use crate::testing::simulation::World;
 use crate::testing::transcript::{AgentClient, AgentLink, request_bytes};
 

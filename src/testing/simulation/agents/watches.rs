@@ -139,7 +139,7 @@ impl Watcher {
 
 #[test]
 fn random_programs_reveal_a_missed_change() {
-    use crate::storage::replication::mistake::{Mistake, make};
+    use crate::base::mistake::{Mistake, make};
     for mistake in [Mistake::HandOverBrokenWatch, Mistake::MissChangeWhileDetached] {
         make(Some(mistake));
         let error = (0..20).find_map(|seed| std::panic::catch_unwind(|| play(seed)).err()).expect("a seed fails");

@@ -7,6 +7,7 @@
 //! It names the old leader's term and its last Raft entry. The successor uses it only if it is elected in the next
 //! term, and no later entry has changed the data. Otherwise it drops the handover, and logs and counts that.
 
+use crate::base::mistake::{Mistake, is_made};
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;
 use crate::execution::session::{HandedLink, HandoverId, Session, WatchedKey};
@@ -15,7 +16,6 @@ use crate::lock::queue::HandedClaim;
 use crate::lock::sessions::HandedLock;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::Journal;
-use crate::storage::replication::mistake::{Mistake, is_made};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::io::{self, Read, Write};
 use std::ops::RangeInclusive;

@@ -8,10 +8,10 @@
 //! LIST shows them. The old leader ends their links last, one agent after the other.
 
 use crate::agent_protocol::frame::ReplyFlags;
+use crate::base::mistake::{Mistake, is_made};
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::session::{Attachment, HandedLink, HandoverId, Session, SessionFlags};
-use crate::storage::replication::mistake::{Mistake, is_made};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::sync::Arc;
 

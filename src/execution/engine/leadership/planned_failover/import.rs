@@ -4,13 +4,13 @@
 //! output waits for them.
 
 use super::handover::Handover;
+use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::engine::waiters::HandedWait;
 use crate::execution::session::{Client, HandedLink, Muted, Session, SessionFlags, WatchedKey};
 use crate::protocol::request::{Argv, ClientId};
-use crate::storage::replication::mistake::{Mistake, is_made};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
