@@ -114,14 +114,13 @@ def count(
     options: list[str],
     cycle: Cycle,
     cycles: int,
-    *filters: str,
+    *,
     prepare: Callable[[socket.socket], None] = lambda _: None,
 ) -> int:
-    """All instructions of a server that starts, runs the cycles and ends. It has no journal unless `options` say so.
-    `filters` are options of callgrind."""
+    """All instructions of a server that starts, runs the cycles and ends. It has no journal unless `options` say so."""
     with tempfile.TemporaryDirectory() as directory:
         profile, path = Path(directory, "profile"), f"{directory}/socket"
-        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", *filters]
+        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}"]
         settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1",
                     "--save", ""]
         with subprocess.Popen([*valgrind, binary, *settings, *options], stdout=subprocess.DEVNULL) as server:
