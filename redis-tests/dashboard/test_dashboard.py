@@ -35,6 +35,7 @@ def redisson():
     return redisson_class_path()
 
 
+@pytest.mark.gate
 def test_locks_and_their_waiters_appear_without_a_reload(browser):
     with open_page(browser) as window:
         window.sees("No lock is held.")
