@@ -66,7 +66,7 @@ def use_locks(server: Server, done: threading.Event) -> tuple[int, float]:
     """Returns the number of refused new locks, and the milliseconds of the slowest renewal."""
     refused, slowest_s = 0, 0.0
     with server.connect(TIMEOUT_S) as connection:
-        while not done.wait(PAUSE_S):
+        while not slowest_s or not done.wait(PAUSE_S):
             start = time.monotonic()
             assert connection.ask("PEXPIRE", "lock:held", TIMEOUT_S * 1000) == 1
             slowest_s = max(slowest_s, time.monotonic() - start)
@@ -130,7 +130,10 @@ def main() -> None:
     parser.add_argument("--megabytes", type=int, default=1024, help="the size of the data")
     parser.add_argument("--rounds", type=int, default=3, help="how often BGSAVE and a backup alternate")
     parser.add_argument("--journal", action="store_true", help="use `appendonly yes`, so that renewals need the disk")
+    parser.add_argument("--short", action="store_true", help="only check that everything works")
     options = parser.parse_args()
+    if options.short:
+        options.megabytes, options.rounds = 32, 1
 
     saves, backups = [], []
     for _ in range(options.rounds):
@@ -150,7 +153,8 @@ def main() -> None:
     )
     refused = [sum(it.refused_locks for it in rounds) for rounds in (saves, backups)]
     print(f"| refused locks in all rounds | {refused[0]} | {refused[1]} | | 0 |")
-    sys.exit(0 if is_small and is_quick and refused[1] == 0 else 1)
+    meets_targets = is_small and is_quick and refused[1] == 0
+    sys.exit(0 if meets_targets or options.short else 1)
 
 
 if __name__ == "__main__":

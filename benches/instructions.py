@@ -8,7 +8,7 @@
 
 Unlike times, these counts hardly depend on the load of the machine. With several binaries, the table compares each with
 the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count. The environment
-variable CYCLES changes the number of cycles.
+variable CYCLES changes the number of cycles, and of messages.
 """
 
 import os
@@ -33,7 +33,7 @@ CYCLES = int(os.environ.get("CYCLES", "20000"))
 PIPELINE = 16
 SUBSCRIBERS = 500
 # So many, because the server also checks each connection periodically, which adds more on a busy machine.
-MESSAGES = 500
+MESSAGES = max(CYCLES // 40, 1)
 APPLY = "holdfast::database::command::apply"
 OWNER = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
 ACQUIRE, RELEASE = ((Path(__file__).parent / name).read_text() for name in ("acquire.lua", "release.lua"))

@@ -89,7 +89,7 @@ def forward(source: socket.socket, destination: socket.socket, delay_s: float) -
         destination.shutdown(socket.SHUT_WR)
 
 
-def pause_beside_cache_s() -> float:
+def pause_beside_cache_s(skipped_keys: int) -> float:
     """The pause that the command reports. A forwarder delays each request to Redis."""
     class Delay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -101,7 +101,7 @@ def pause_beside_cache_s() -> float:
     with (Redis() as redis, Server("--appendonly", "yes") as holdfast,
           socketserver.ThreadingTCPServer(("127.0.0.1", port), Delay) as forwarder):
         threading.Thread(target=forwarder.serve_forever, daemon=True).start()
-        fill(redis, SKIPPED_KEYS)
+        fill(redis, skipped_keys)
         redis.ask("EVAL", "for n = 1, ARGV[1] do redis.call('SET', 'lock:' .. n, 'a', 'PX', 600000) end", 0, LOCKS)
         move = Move(redis, holdfast, ["--url", holdfast.address])
         move.proxy.source = f"127.0.0.1:{port}"
@@ -113,22 +113,22 @@ def pause_beside_cache_s() -> float:
     return int(switched[1]) / 1000 if switched else float("inf")
 
 
-def cpu_us(pid: int, port: int) -> float:
+def cpu_us(pid: int, port: int, requests: int) -> float:
     """The CPU time of a process for each request that 50 clients send through its port."""
     before = cpu_s(pid)
-    subprocess.run(["redis-benchmark", "-p", str(port), "-n", str(REQUESTS), "-c", "50", "-r", "10000", "-q", "SET",
+    subprocess.run(["redis-benchmark", "-p", str(port), "-n", str(requests), "-c", "50", "-r", "10000", "-q", "SET",
                     "lock:__rand_int__", "owner", "NX", "PX", "30000"], check=True, capture_output=True)
-    return (cpu_s(pid) - before) * 1e6 / REQUESTS
+    return (cpu_s(pid) - before) * 1e6 / requests
 
 
-def cpu_ratio(rounds: int) -> float:
+def cpu_ratio(rounds: int, requests: int) -> float:
     with single() as move:
         port, config = free_port(), move.redis.directory / "haproxy.cfg"
         config.write_text(HAPROXY.format(port=port, address=move.redis.address))
         with running([Downloads("migrate").debian("haproxy"), "-db", "-f", config]) as haproxy:
             wait_until("HAProxy listens", lambda: listens(port))
-            pid = move.proxy.process.pid
-            pairs = [(cpu_us(pid, move.proxy.port), cpu_us(haproxy.pid, port)) for _ in range(rounds)]
+            proxies = [(move.proxy.process.pid, move.proxy.port), (haproxy.pid, port)]
+            pairs = [[cpu_us(*proxy, requests) for proxy in proxies] for _ in range(rounds)]
     for own, other in pairs:
         print(f"    the proxy {own:.1f} µs, HAProxy {other:.1f} µs")
     return statistics.median(own / other for own, other in pairs)
@@ -137,19 +137,24 @@ def cpu_ratio(rounds: int) -> float:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    rounds = parser.parse_args().rounds
+    parser.add_argument("--short", action="store_true", help="only check that everything works")
+    options = parser.parse_args()
+    rounds, divisor = (1, 50) if options.short else (options.rounds, 1)
 
-    ratio = cpu_ratio(rounds)
+    ratio = cpu_ratio(rounds, REQUESTS // divisor)
     print(f"CPU time for a request: {ratio:.2f} times that of HAProxy (target: {CPU_RATIO_MAX})")
     has_missed = ratio > CPU_RATIO_MAX
-    for keys, connections, target_s in PAUSES:
+    for all_keys, connections, target_s in PAUSES:
+        keys = all_keys // divisor
         median_s = statistics.median(pause_s(keys, connections) for _ in range(rounds))
         print(f"pause with {keys:,} keys and {connections} connections: {median_s:.2f} s (target: {target_s} s)")
         has_missed |= median_s > target_s
 
-    median_s = statistics.median(pause_beside_cache_s() for _ in range(rounds))
-    print(f"pause with {LOCKS} locks beside {SKIPPED_KEYS:,} keys: {median_s:.2f} s (target: {SKIPPED_PAUSE_S} s)")
-    return int(has_missed or median_s > SKIPPED_PAUSE_S)
+    skipped_keys = SKIPPED_KEYS // divisor
+    median_s = statistics.median(pause_beside_cache_s(skipped_keys) for _ in range(rounds))
+    print(f"pause with {LOCKS} locks beside {skipped_keys:,} keys: {median_s:.2f} s (target: {SKIPPED_PAUSE_S} s)")
+    has_missed |= median_s > SKIPPED_PAUSE_S
+    return int(has_missed and not options.short)
 
 
 if __name__ == "__main__":

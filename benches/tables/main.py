@@ -109,7 +109,7 @@ def main() -> None:
     if unknown := set(arguments.tables) - set(TABLES):
         parser.error(f"unknown tables: {', '.join(unknown)}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    setup, names = Setup(arguments.short), arguments.tables or list(PUBLISHED)
+    setup, names = Setup(arguments.short), arguments.tables or list(TABLES if arguments.short else PUBLISHED)
     # One directory for each binary, so that a table can be measured again, but two builds never meet on the page.
     digest = hashlib.sha256(BINARY.read_bytes()).hexdigest()[:12]
     results = ROOT / "bench-results" / (digest + "-short" * setup.is_short)

@@ -84,20 +84,20 @@ def resident_mb(pid: int) -> float:
     return total
 
 
-def fill(server: Server, backlog: Backlog) -> int:
+def fill(server: Server, backlog: Backlog, data_mb: int) -> int:
     """Returns the number of jobs."""
     count = 0
     with server.connect(TIMEOUT_S) as connection:
-        while info(server, "used_memory") < DATA_MB * MB:
+        while info(server, "used_memory") < data_mb * MB:
             connection.ask_all([backlog.add(number) for number in range(count, count + 1000)])
             count += 1000
     return count
 
 
-def peak_mb(binary: Path, backlog: Backlog, action: Callable[[Server], None]) -> tuple[float, int]:
+def peak_mb(binary: Path, backlog: Backlog, action: Callable[[Server], None], data_mb: int) -> tuple[float, int]:
     """Also returns the number of refused requests. The server is new, because an allocator keeps freed memory."""
     with Server(*OPTIONS, "--repl-diskless-sync-delay", 0, binary=binary) as server, ThreadPoolExecutor() as pool:
-        count = fill(server, backlog)
+        count = fill(server, backlog, data_mb)
         pid = server.process.pid
         # Resets the peak, so that it does not come from filling the server.
         Path(f"/proc/{pid}/clear_refs").write_text("5")
@@ -119,10 +119,10 @@ def peak_mb(binary: Path, backlog: Backlog, action: Callable[[Server], None]) ->
 
 
 def measure(setup: Setup) -> str:
-    rows = []
+    rows, data_mb = [], setup.count(DATA_MB)
     for (name, backlog), (purpose, action) in itertools.product(
             BACKLOGS.items(), {"backup": back_up, "compaction": compact}.items()):
-        (own, refused), (other, _) = (peak_mb(binary, backlog, action) for binary in (BINARY, setup.new_redis))
+        (own, refused), (other, _) = (peak_mb(binary, backlog, action, data_mb) for binary in (BINARY, setup.new_redis))
         shown = f"{own:.0f}", f"{other:.0f}"
         rows.append([f"{name}: {purpose}", *shown, ratio(*shown), str(refused)])
 
