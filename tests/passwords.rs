@@ -95,11 +95,11 @@ fn complete_set_can_be_changed_and_stays_until_the_users_are_restored_again() {
     wait_for_login(&cluster, "orders pw");
     administer(&cluster, "old", "SET key value");
     administer(&cluster, "old", "WAIT 2 0");
-    restart(&mut cluster, "--requirepass old");
+    restart(&mut cluster, "--requirepass old --user orders on >pw +ping");
     administer(&cluster, "old", "ACL SETUSER later on >pw +ping");
     wait_for_login(&cluster, "later pw");
     wait_for_login(&cluster, "orders pw");
-    assert_refuses_to_start(&mut cluster, "--requirepass new");
+    assert_refuses_to_start(&mut cluster, "--requirepass new --user orders on >pw +ping");
 
     restart(&mut cluster, "--requirepass new --restore-users");
     wait_for_login(&cluster, "new");
