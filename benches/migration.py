@@ -19,7 +19,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "redis-tests"))
 
-from lib.downloads import Downloads
+from lib.downloads import install
 from lib.nodes import Cluster
 from lib.processes import free_port, listens, running
 from lib.server import Server
@@ -122,10 +122,11 @@ def cpu_us(pid: int, port: int, requests: int) -> float:
 
 
 def cpu_ratio(rounds: int, requests: int) -> float:
+    install("haproxy")
     with single() as move:
         port, config = free_port(), move.redis.directory / "haproxy.cfg"
         config.write_text(HAPROXY.format(port=port, address=move.redis.address))
-        with running([Downloads("migrate").debian("haproxy"), "-db", "-f", config]) as haproxy:
+        with running(["haproxy", "-db", "-f", config]) as haproxy:
             wait_until("HAProxy listens", lambda: listens(port))
             proxies = [(move.proxy.process.pid, move.proxy.port), (haproxy.pid, port)]
             pairs = [[cpu_us(*proxy, requests) for proxy in proxies] for _ in range(rounds)]
