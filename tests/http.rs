@@ -60,7 +60,7 @@ fn the_page_and_the_metrics_name_the_holder_of_a_slow_lock() {
         assert!(list.contains(part), "{part} in {list}");
     }
     assert!(get(port, "/lock?key=lock:%3cb%3e%221").contains(r#""waiting":[{"owner":"token-b""#));
-    let slow = r#"holdfast_slow_lock_seconds{what="hold",key="lock:<sha256:47e36a72>",db="0",owner="digest:"#;
+    let slow = r#"holdfast_slow_lock_seconds{what="hold",key="lock:<sha256:529fc66b>",db="0",owner="digest:"#;
     for patience in (0..100).rev() {
         let metrics = get(port, "/metrics");
         assert!(metrics.contains("\nholdfast_locks 1\n"), "{metrics}");

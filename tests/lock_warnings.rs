@@ -62,7 +62,7 @@ fn the_log_has_stuck_locks_but_neither_tokens_nor_healthy_holds() {
     }
 
     let log = log_with(&dir, "It may be stuck: it never expires", 1);
-    assert!(log.contains("Lock \"session:*\" has been held for"), "{log}");
+    assert!(log.contains("Lock \"session:<sha256:6f8cff7a>\" has been held for"), "{log}");
     assert!(["secret", "pwreset", "healthy:lock"].iter().all(|word| !log.contains(word)), "{log}");
 }
 
@@ -138,7 +138,8 @@ fn session_id_in_a_key_reaches_neither_the_log_nor_a_metric() {
     }
 
     let log = log_with(&dir, "had an overlap", 2);
-    assert!(log.contains("Lock \"listed:<sha256:") && !log.contains("x7Qz9k") && !log.contains(ID), "{log}");
+    assert!(log.contains("Lock \"cart:<sha256:") && !log.contains(ID), "{log}");
+    assert!(log.contains("Lock \"listed:x7Qz9kVb2JwX4pLm8RtY\""), "the operator has listed this key: {log}");
 }
 
 #[test]

@@ -4,13 +4,18 @@
 //! complete, so this module knows only what a programmer writes, which is words and small numbers. It shows a key as
 //! far as that goes, and hides all the rest, because a later part of a secret can look like a word.
 //!
+//! A hash of the whole key stands for the hidden part, so that an operator can still find the lock.
+//!
 //! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
+use super::limits::LOGGED_KEY_START_BYTES_MAX;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Java serializes a string as this mark, its length and its text. Spring's `RedisTemplate` does so to keys by default.
 pub(crate) const JAVA_STRING_MARK: &[u8] = b"\xac\xed\x00\x05t";
+/// How the hash in a logged key begins.
+pub(crate) const HASH_MARK: &str = "<sha256:";
 /// The digits in one segment. This is enough for a date, but not for the number of a phone or a card.
 const DIGITS_MAX: usize = 8;
 
@@ -22,9 +27,14 @@ pub(crate) fn hide_all_user_data(hides: bool) {
     HIDES_ALL.store(hides, Ordering::Relaxed);
 }
 
-/// A key for the log: its harmless start, and a hash such as `<sha256:1a2b3c4d>` for the rest.
+/// A key for the log: its harmless start, and a hash such as `<sha256:1a2b3c4d>` in place of the rest.
 pub(crate) fn hash_secrets(key: &[u8]) -> Vec<u8> {
-    hash_from(key, shown_start(key).len())
+    hash_after(key, harmless_start(key).len())
+}
+
+/// Like [`hash_secrets`], for a caller who knows that the first `harmless_len` bytes are no secret.
+pub(crate) fn hash_after(key: &[u8], harmless_len: usize) -> Vec<u8> {
+    hash_from(key, if HIDES_ALL.load(Ordering::Relaxed) { 0 } else { harmless_len })
 }
 
 /// The start of `key` that the log may show.
@@ -43,21 +53,36 @@ pub(crate) fn hash_unless_host_name(name: &[u8]) -> Vec<u8> {
     if is_host_name && !HIDES_ALL.load(Ordering::Relaxed) { name.to_vec() } else { hash_secrets(name) }
 }
 
-/// The hash has no salt, so that a series of a metric continues after a failover, and an operator who knows the key can
-/// find its lines.
-fn hash_from(key: &[u8], at: usize) -> Vec<u8> {
-    let (shown, hidden) = key.split_at(at);
-    if hidden.is_empty() {
-        return shown.to_vec();
-    }
-    let start = Sha256::digest(hidden)[..4].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
-    [shown, format!("<sha256:{start:08x}>").as_bytes()].concat()
+/// Keeps at most `len` bytes of `key`. A line or a label would cut a long text and alter a binary one, after which
+/// nobody could look the key up, so the hash also stands for those parts.
+fn hash_from(key: &[u8], len: usize) -> Vec<u8> {
+    let header = java_header_len(key);
+    let text = key[header..].utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let text = text.split(char::is_control).next().unwrap_or_default();
+    let ends = text.char_indices().map(|(at, char)| at + char.len_utf8());
+    let legible_len = header + ends.take_while(|end| *end <= LOGGED_KEY_START_BYTES_MAX).last().unwrap_or(0);
+
+    let shown = &key[..len.min(legible_len)];
+    if shown == key { key.to_vec() } else { [shown, hash_of(key).as_bytes()].concat() }
+}
+
+/// The hash of a whole key, as the log shows it. It has no salt and covers only the text of a Java string, so that a
+/// series of a metric continues after a failover, and an operator can compute it for a known key with `sha256sum`.
+pub(crate) fn hash_of(key: &[u8]) -> String {
+    let digest = Sha256::digest(&key[java_header_len(key)..]);
+    let start = digest[..4].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
+    format!("{HASH_MARK}{start:08x}>")
+}
+
+/// The bytes before the text of a Java string; 0 for any other key.
+fn java_header_len(key: &[u8]) -> usize {
+    if key.starts_with(JAVA_STRING_MARK) { key.len().min(JAVA_STRING_MARK.len() + size_of::<u16>()) } else { 0 }
 }
 
 /// The longest start of `key` that has only words and small numbers.
-fn harmless_start(key: &[u8]) -> &[u8] {
-    let header = if key.starts_with(JAVA_STRING_MARK) { JAVA_STRING_MARK.len() + size_of::<u16>() } else { 0 };
-    let mut at = header.min(key.len());
+pub(crate) fn harmless_start(key: &[u8]) -> &[u8] {
+    let header = java_header_len(key);
+    let mut at = header;
     while at < key.len() {
         // What follows the scheme of a URL is neither chosen by a programmer nor free of logins.
         if key[..at].ends_with(b":") && key[at..].starts_with(b"//") {
@@ -200,8 +225,9 @@ mod tests {
     }
 
     #[test]
-    fn hash_is_the_start_of_the_sha256_of_the_rest() {
-        assert_eq!(hash_secrets(b"a:b777fcab1e8a5c0369565a0aae"), b"a:<sha256:8c5c3297>");
+    fn hash_is_the_start_of_the_sha256_of_the_whole_text() {
+        assert_eq!(hash_secrets(b"a:b777fcab1e8a5c0369565a0aae"), b"a:<sha256:034b7421>");
+        assert_eq!(hash_of(b"\xac\xed\x00\x05t\x00\x1ca:b777fcab1e8a5c0369565a0aae"), "<sha256:034b7421>");
     }
 
     #[test]

@@ -57,9 +57,9 @@ impl LeaseInfo {
         std::mem::replace(self, Self::from_bits(if origin == SCRIPTED { 0 } else { origin }))
     }
 
-    /// Continues another hold: takes over its beginning and its client.
+    /// Continues another hold: takes over its beginning, its client and the length of its lease.
     pub(crate) fn inherit(&mut self, other: Self) {
-        const INHERITED: u64 = CLIENT | u64::MAX << SINCE_SHIFT;
+        const INHERITED: u64 = CLIENT | LEASE | u64::MAX << SINCE_SHIFT;
         *self = Self::from_bits(self.bits() & !INHERITED | other.bits() & INHERITED);
     }
 

@@ -93,6 +93,7 @@ pub(crate) mod invariants;
 pub(crate) mod learned;
 pub(crate) mod lease_info;
 pub(crate) mod libraries;
+pub(crate) mod logged_key;
 pub(crate) mod marks;
 mod names;
 pub(crate) mod naming;

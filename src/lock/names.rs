@@ -123,7 +123,7 @@ impl LockNames {
     }
 
     /// Whether a pattern other than `*lock*` matches `key`.
-    fn lists(&self, key: &[u8]) -> bool {
+    pub(super) fn lists(&self, key: &[u8]) -> bool {
         self.matches(key, || false)
     }
 

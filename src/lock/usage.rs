@@ -8,7 +8,6 @@
 
 use super::naming::shorten_key;
 use crate::base::limits::LOCK_RELEASES_MIN;
-use crate::base::secrets::hash_secrets;
 use std::borrow::Cow;
 
 /// When a count reaches this, all are halved, so that the verdict follows a change of the application.
@@ -96,11 +95,6 @@ impl Evidence {
     /// The key as the audit shows it, except in a proved overlap.
     pub(crate) fn shown_key(self, key: &[u8]) -> Cow<'_, [u8]> {
         if self == Self::Declared { key.into() } else { shorten_key(key).into_vec().into() }
-    }
-
-    /// The key as the log and the labels of metrics show it, except in a proved overlap.
-    pub(crate) fn logged_key(self, key: &[u8]) -> Vec<u8> {
-        hash_secrets(&self.shown_key(key))
     }
 }
 

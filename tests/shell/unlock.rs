@@ -62,6 +62,28 @@ fn each_listed_lock_is_released_by_the_name_that_is_shown() {
 }
 
 #[test]
+fn key_with_a_hash_leads_to_its_lock_and_then_to_its_history() {
+    const KEY: &str = "order:0b6c4f0e-8d0a-4a57-9c39-3f1f6f0f4a11";
+    const HASHED: &str = "order:<sha256:b3134c1c>";
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    let holdfast = |words: &str| run(&mut client(server.port, words));
+    for key in [KEY, "order:123456789"] {
+        assert!(admin.ask(&format!("LOCK {key} a SESSION")).starts_with(':'));
+    }
+
+    let shown = holdfast(&format!("locks {HASHED}")).output;
+    assert!(shown.contains(KEY) && shown.contains("session") && !shown.contains("ago"), "{shown}");
+    holdfast(&format!("unlock {HASHED}")).assert_failure(64, &format!("stands for {KEY} in database 0"));
+    holdfast("unlock order:<sha256:00000000> --yes").assert_failure(1, "is not held");
+    assert!(holdfast(&format!("unlock {HASHED} --yes")).output.contains(KEY));
+    assert_eq!(admin.ask("KEYS *"), "[\"order:123456789\"]");
+
+    holdfast(&format!("unlock {HASHED} --yes")).assert_failure(1, &format!("{KEY} is not held"));
+    assert_eq!(holdfast(&format!("locks {HASHED} --history --json")).json()[0]["key"], KEY);
+}
+
+#[test]
 fn revocation_of_a_reader_says_nothing_of_the_next_owner() {
     let server = Server::start(&[]);
     let mut admin = server.connect();

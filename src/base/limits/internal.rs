@@ -69,6 +69,8 @@ pub(crate) const CONTENDERS_MAX: usize = 50_000;
 /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name of a
 /// disconnected client in `LOCKS`. The rest is cut, so that logs and metrics stay small.
 pub(crate) const SHOWN_NAME_BYTES_MAX: usize = 256;
+/// The bytes of a key that the log shows before its hash, which must fit into [`SHOWN_NAME_BYTES_MAX`] too.
+pub(crate) const LOGGED_KEY_START_BYTES_MAX: usize = 200;
 /// The memory of a collection that `LOCKS` shows because of its name. A larger one counts as data.
 pub(crate) const NAMED_LOCK_BYTES_MAX: usize = 8 * KB;
 /// The holders of one lock, and the waiters of one fair lock, that `LOCKS` reads. It does not count the others, because

@@ -1,11 +1,13 @@
 //! [`DeadlockLog`]: what the [search](crate::lock::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
 
 use crate::base::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
-use crate::base::secrets::hash_secrets;
 use crate::base::time::Millis;
+use crate::lock::LockNames;
 use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::{Cycle, Edge, describe};
+use crate::lock::logged_key::logged_key;
 use crate::lock::quoting::logged_owner;
+use crate::lock::usage::Evidence;
 use crate::protocol::request::ClientId;
 use std::collections::VecDeque;
 
@@ -45,7 +47,7 @@ pub(crate) struct DeadlockLog {
 impl DeadlockLog {
     /// Replaces the probable cycles. Logs one when each of its owners has asked again since it was found: a `tryLock()`
     /// that has given up looks like a wait until then.
-    pub(crate) fn update(&mut self, cycles: Vec<(&Cycle, Deadlock)>) {
+    pub(crate) fn update(&mut self, cycles: Vec<(&Cycle, Deadlock)>, names: &LockNames) {
         let known = std::mem::take(&mut self.probable);
         for (cycle, mut found) in cycles {
             if let Some(known) = known.iter().find(|known| known.is_same(&found)) {
@@ -55,7 +57,7 @@ impl DeadlockLog {
             if !found.is_logged && cycle.iter().all(|edge| edge.wait.asked > found.at) {
                 found.is_logged = true;
                 self.total += 1;
-                tracing::warn!(limited = true, "Probable deadlock: {}", describe_for_log(cycle));
+                tracing::warn!(limited = true, "Probable deadlock: {}", describe_for_log(cycle, names));
             }
             self.probable.push(found);
         }
@@ -63,9 +65,9 @@ impl DeadlockLog {
     }
 
     /// The first wait of the cycle has got the error DEADLOCK.
-    pub(crate) fn add_refused(&mut self, cycle: &Cycle, found: Deadlock) {
+    pub(crate) fn add_refused(&mut self, cycle: &Cycle, found: Deadlock, names: &LockNames) {
         self.total += 1;
-        tracing::warn!(limited = true, "Deadlock, the first request is refused: {}", describe_for_log(cycle));
+        tracing::warn!(limited = true, "Deadlock, the first request is refused: {}", describe_for_log(cycle, names));
         self.refused.truncate(DEADLOCKS_MAX - 1);
         self.refused.push_front(found);
     }
@@ -88,12 +90,12 @@ impl DeadlockLog {
     }
 }
 
-fn describe_for_log(cycle: &Cycle) -> String {
+fn describe_for_log(cycle: &Cycle, names: &LockNames) -> String {
     let mut cycle = cycle.clone();
     for name in cycle.iter_mut().flat_map(|edge| [&mut edge.owner, &mut edge.holder]) {
         *name = logged_owner(name).as_slice().into();
     }
-    describe(&cycle, |key| Some(hash_secrets(key)))
+    describe(&cycle, |key| Some(logged_key(key, Evidence::Declared, names)))
 }
 
 /// For the metrics. Only logged deadlocks count.

@@ -7,6 +7,7 @@ use crate::base::time::Millis;
 use crate::lock::clients::ClientLabel;
 use crate::lock::marks::HoldNote;
 use crate::lock::overlap::LateHolder;
+use crate::lock::revocation::placeholder;
 use crate::lock::watchdog::ExpiryReason;
 use crate::protocol::request::ClientId;
 use std::cmp::Reverse;
@@ -54,6 +55,13 @@ pub(crate) struct EndedHold {
     pub(crate) ended_by: ClientId,
 }
 
+impl EndedHold {
+    /// Its place in the history. Later holds have greater ones.
+    pub(crate) fn position(&self) -> (Millis, u64) {
+        (self.ended, self.order)
+    }
+}
+
 /// The client of a grant that may be part of an overlap.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Grantee {
@@ -89,12 +97,15 @@ pub(crate) struct Details {
     pub(crate) participants: Option<Box<Participants>>,
     /// Set if the holder has returned after its lease.
     pub(crate) late: Option<Box<LateReport>>,
+    /// For a revoked hold, until when its placeholder keeps the lock taken.
+    pub(crate) blocked_until: Option<Millis>,
 }
 
 /// A hold in the history.
 pub(crate) type PastHold<'a> = Remembered<'a, Details>;
 
-const OF_FAST_HOLD: &Details = &Details { outcome: Outcome::Released, waited_ms: 0, participants: None, late: None };
+const OF_FAST_HOLD: &Details =
+    &Details { outcome: Outcome::Released, waited_ms: 0, participants: None, late: None, blocked_until: None };
 
 /// A hold for [`History::add`].
 pub(crate) struct NewEntry<'a> {
@@ -146,7 +157,19 @@ impl History {
             Outcome::Released if note.is_some() => &mut self.contended,
             Outcome::Released => return self.add_fast(key, owner, hold),
         };
-        ring.add(key, owner, hold, Details { outcome, waited_ms: entry.waited_ms(), participants, late: None });
+        let waited_ms = entry.waited_ms();
+        ring.add(key, owner, hold, Details { outcome, waited_ms, participants, late: None, blocked_until: None });
+    }
+
+    /// `owner` is that of a revoked hold, or of its placeholder.
+    pub(super) fn set_blocked_until(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
+        let owner = placeholder(owner);
+        let is_same = |it: PastHold<'_>| {
+            (it.data.outcome, it.hold.db, it.key) == (Outcome::Revoked, db, key) && placeholder(it.owner) == owner
+        };
+        if let Some(details) = self.forced.find_mut(is_same) {
+            details.blocked_until = Some(until);
+        }
     }
 
     pub(super) fn add_late(&mut self, db: usize, key: &[u8], report: LateReport) {
@@ -158,11 +181,22 @@ impl History {
         let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client.id, ended_by: 0 };
         let ring = if report.late.successor.is_some() { &mut self.overlaps } else { &mut self.outlived };
         let late = Some(Box::new(report));
-        ring.add(key, &grant.owner, hold, Details { outcome, waited_ms, participants: None, late });
+        let details = Details { outcome, waited_ms, participants: None, late, blocked_until: None };
+        ring.add(key, &grant.owner, hold, details);
     }
 
     pub(super) fn without_fast_holds(self) -> Self {
         Self { fast: Ring::default(), ..self }
+    }
+
+    /// The end of the last hold that it has forgotten.
+    pub(super) fn forgotten_until(&self, only_overlaps: bool) -> Millis {
+        let of_overlaps = self.overlaps.forgotten_until;
+        if only_overlaps {
+            return of_overlaps;
+        }
+        let others = [&self.contended, &self.long, &self.abandoned, &self.forced, &self.outlived];
+        others.iter().map(|ring| ring.forgotten_until).fold(of_overlaps.max(self.fast.forgotten_until), Millis::max)
     }
 
     /// At most `count` holds, newest first.
@@ -172,20 +206,21 @@ impl History {
         only_overlaps: bool,
         is_wanted: impl Fn(&PastHold<'_>) -> bool,
     ) -> Vec<PastHold<'_>> {
-        if only_overlaps {
-            return self.overlaps.iter().filter(is_wanted).take(count).collect();
+        // The late holds are in the order in which their holders returned, so any of them may be the newest.
+        let mut found: Vec<_> = self.overlaps.iter().filter(&is_wanted).collect();
+        if !only_overlaps {
+            found.extend(self.outlived.iter().filter(&is_wanted));
+
+            let fast = self.fast.iter();
+            let fast =
+                fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
+            found.extend(fast.filter(&is_wanted).take(count));
+            for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {
+                found.extend(ring.iter().filter(&is_wanted).take(count));
+            }
         }
 
-        let fast = self.fast.iter();
-        let fast = fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
-        let mut found: Vec<_> = fast.filter(&is_wanted).take(count).collect();
-        for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {
-            found.extend(ring.iter().filter(&is_wanted).take(count));
-        }
-        // These are in the order in which their holders returned.
-        found.extend(self.outlived.iter().chain(self.overlaps.iter()).filter(&is_wanted));
-
-        found.sort_unstable_by_key(|found| Reverse((found.hold.ended, found.hold.order)));
+        found.sort_unstable_by_key(|found| Reverse(found.hold.position()));
         found.truncate(count);
         found
     }

@@ -3,11 +3,14 @@
 
 use super::history::EndedHold;
 use crate::base::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
+use crate::base::time::Millis;
 
 /// At least the newest half of [`HISTORY_HOLDS_MAX`] holds, unless their names are long. Each has further data `T`.
 pub(super) struct Ring<T> {
     newer: Generation<T>,
     older: Generation<T>,
+    /// The end of the last hold that it has forgotten.
+    pub(super) forgotten_until: Millis,
 }
 
 struct Generation<T> {
@@ -37,7 +40,7 @@ const _: () = assert!(NAME_BYTES_MAX <= u16::MAX as usize, "a record stores the 
 impl<T> Default for Ring<T> {
     fn default() -> Self {
         let empty = || Generation { holds: Vec::new(), names: Vec::new() };
-        Self { newer: empty(), older: empty() }
+        Self { newer: empty(), older: empty(), forgotten_until: Millis::default() }
     }
 }
 
@@ -64,6 +67,9 @@ impl<T> Ring<T> {
     /// The next holds use the memory of the forgotten ones.
     #[cold]
     fn forget_older(&mut self) {
+        if let Some(last) = self.older.holds.last() {
+            self.forgotten_until = self.forgotten_until.max(last.hold.ended);
+        }
         std::mem::swap(&mut self.newer, &mut self.older);
         self.newer.holds.clear();
         self.newer.names.clear();
@@ -74,12 +80,21 @@ impl<T> Ring<T> {
         [&self.newer, &self.older].into_iter().flat_map(|it| it.holds.iter().rev().map(|record| it.read(record)))
     }
 
+    /// The data of the newest hold that `is_wanted`. O(number of newer holds).
+    pub(super) fn find_mut(&mut self, is_wanted: impl Fn(Remembered<'_, T>) -> bool) -> Option<&mut T> {
+        self.locate(is_wanted).map(|(holds, at)| &mut holds[at].data)
+    }
+
     /// Removes the newest hold that `is_wanted`. O(number of newer holds).
     pub(super) fn remove(&mut self, is_wanted: impl Fn(Remembered<'_, T>) -> bool) -> Option<(EndedHold, T)> {
+        let Record { hold, data, .. } = self.locate(is_wanted).map(|(holds, at)| holds.remove(at))?;
+        Some((hold, data))
+    }
+
+    fn locate(&mut self, is_wanted: impl Fn(Remembered<'_, T>) -> bool) -> Option<(&mut Vec<Record<T>>, usize)> {
         [&mut self.newer, &mut self.older].into_iter().find_map(|generation| {
             let at = generation.holds.iter().rposition(|record| is_wanted(generation.read(record)))?;
-            let Record { hold, data, .. } = generation.holds.remove(at);
-            Some((hold, data))
+            Some((&mut generation.holds, at))
         })
     }
 }
@@ -94,7 +109,6 @@ impl<T> Generation<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Millis;
 
     #[test]
     fn the_newest_holds_are_kept_within_both_limits() {

@@ -48,6 +48,8 @@ pub(crate) struct SlowEntry {
     pub(crate) kind: SlowKind,
     pub(crate) db: usize,
     pub(crate) key: Box<[u8]>,
+    /// See [`logged_key`](crate::lock::logged_key::logged_key).
+    pub(crate) logged_key: Vec<u8>,
     pub(crate) owner: Owner,
     pub(crate) evidence: Evidence,
     /// Set once a scan has found the hold stuck, so that waiters that come and go cause only one warning.
@@ -72,8 +74,7 @@ impl SlowEntry {
     /// The key, the owner and the client, quoted for a log line; `None` for a guess, which is never logged.
     fn quoted_names(&self) -> Option<(String, String, String)> {
         let client = self.client.as_ref().map_or(String::new(), |client| format!(", {client}"));
-        let key = self.evidence.is_certain().then(|| self.evidence.logged_key(&self.key))?;
-        Some((quoted(&key), quoted(&self.owner.redacted()), client))
+        self.evidence.is_certain().then(|| (quoted(&self.logged_key), quoted(&self.owner.redacted()), client))
     }
 
     /// Logs that the lease of a lock has expired.

@@ -146,7 +146,7 @@ pub(super) struct LocksArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct UnlockArguments {
-    /// The key of the lock. The URL selects the database
+    /// The key of the lock, also as an alert or the log shows it. The URL selects the database
     #[arg(value_name = "KEY")]
     pub(super) lock: OsString,
     /// The owner that loses the lock [default: the only holder]

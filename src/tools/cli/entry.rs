@@ -50,6 +50,7 @@ impl<'a> Entry<'a> {
     pub(super) fn owner(self) -> Option<String> {
         let owner = self.text("owner")?;
         Some(match self.number("owners") {
+            Some(count @ 2..) if self.field("next-from").is_some() => format!("{owner} (+{} or more)", count - 1),
             Some(count @ 2..) => format!("{owner} (+{})", count - 1),
             _ => owner,
         })
@@ -99,7 +100,7 @@ pub(super) fn meanings_of(text: &[u8]) -> Vec<Vec<u8>> {
     names
 }
 
-/// The opposite of [`decode`] with [`printable`]; `None` if they do not write such a text.
+/// The opposite of [`decode`] with [`printable`], and of the quoting in the log; `None` if neither writes such a text.
 fn unescape(mut text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some((plain, escape)) = text.split_once('\\') {
@@ -116,7 +117,7 @@ fn unescape(mut text: &str) -> Option<Vec<u8>> {
                 rest
             }
             _ => {
-                bytes.push(b"\\\n\r\t\0"["\\nrt0".find(kind)?]);
+                bytes.push(b"\\\n\r\t\0\"'"["\\nrt0\"'".find(kind)?]);
                 rest
             }
         };

@@ -19,7 +19,8 @@ groups:
           description: >-
             Client {{ $labels.client }} holds the lock {{ $labels.key }} (database {{ $labels.db }} of
             {{ $labels.instance }}). It has waiters, has no TTL, or has refused callers, so check whether this client
-            hangs. `holdfast locks --match KEY` shows the lock, and `holdfast unlock KEY` ends the hold.
+            hangs. `holdfast locks 'KEY'` shows the lock, and `holdfast unlock 'KEY'` ends the hold. Both accept the key
+            as it stands here, also with a hash.
             If it is held on purpose, as by a leader with standbys, add it to the server's option `lock-names-exclude`.
 
       - alert: LockWaitedTooLong

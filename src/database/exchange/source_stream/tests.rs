@@ -57,7 +57,8 @@ fn error_shows_no_part_of_a_secret_where_it_cuts_a_long_key() {
     let prefix = ":".repeat(crate::database::command::CLIPPED_MAX - 19);
     let command = format!("NOSUCH {prefix}b777fcab1e8a5c0369565a0aae");
     let error = decoder().decode(&encode(&[&command]), 0).expect_err("an unknown command");
-    assert_eq!(error, format!("the command NOSUCH '{prefix}<sha256:8c5c3297>' is not supported"));
+    let hash = crate::base::secrets::hash_of(command.trim_start_matches("NOSUCH ").as_bytes());
+    assert_eq!(error, format!("the command NOSUCH '{prefix}{hash}' is not supported"));
 }
 
 #[test]

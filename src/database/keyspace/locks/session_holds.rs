@@ -55,6 +55,11 @@ impl State {
         self.dbs[db].tokens.get(handle).filter(|token| token.session).map(|_| HoldId::new(db, handle))
     }
 
+    /// Whether a session keeps `key`. After a restart, a session lock has only a lease until its owner takes it again.
+    pub(crate) fn has_session(&self, db: usize, key: &[u8], now: Millis) -> bool {
+        self.session_hold(db, key).is_some_and(|hold| self.sessions.keeps(hold, now))
+    }
+
     /// Like [`State::session_hold`], if the lock still has this token.
     fn same_hold(&self, db: usize, key: &[u8], token: u64) -> Option<HoldId> {
         self.session_hold(db, key).filter(|_| self.token(db, key).is_some_and(|held| held.number == token))

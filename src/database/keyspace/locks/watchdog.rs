@@ -23,6 +23,7 @@ use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::format::named_owners;
+use crate::lock::logged_key::logged_key;
 use crate::lock::naming::shorten_key;
 use crate::lock::values::may_identify_holder;
 use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
@@ -328,7 +329,12 @@ impl DbHandle<'_> {
         self.recorder.observed_mut().extension_ended(&name, end);
 
         if end == ExtensionEnd::MaximumReached {
-            let key = if evidence.is_certain() { quoted(&evidence.logged_key(key)) } else { quoted(pattern) };
+            let key = if evidence.is_certain() {
+                logged_key(key, evidence, &self.recorder.locks.names)
+            } else {
+                pattern.to_vec()
+            };
+            let key = quoted(&key);
             let after_crash = match rule.follows_connection {
                 true => "",
                 false => {

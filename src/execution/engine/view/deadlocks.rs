@@ -15,13 +15,13 @@ impl ViewMut<'_> {
 
         let lasting = cycles.iter().filter(|cycle| cycle.iter().all(still_waits));
         let found = lasting.map(|cycle| (cycle, self.read().deadlock_of(cycle))).collect();
-        self.own.deadlocks.update(found);
+        self.own.deadlocks.update(found, &self.known.names);
     }
 
     /// The first wait of the cycle has got the error DEADLOCK.
     pub(in crate::execution::engine) fn deadlock_refused(&mut self, cycle: &Cycle) {
         let found = self.read().deadlock_of(cycle);
-        self.own.deadlocks.add_refused(cycle, found);
+        self.own.deadlocks.add_refused(cycle, found, &self.known.names);
     }
 }
 

@@ -10,7 +10,9 @@ use crate::execution::engine::Call;
 use crate::execution::session::ip_of;
 use crate::lock::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::format::removed_owner;
+use crate::lock::logged_key::logged_key;
 use crate::lock::marks::HoldNote;
+use crate::lock::revocation::placeholder;
 use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
@@ -108,9 +110,12 @@ impl ViewMut<'_> {
         }
         self.note_slow_ending(&ending);
         let Ending { key, owner, .. } = ending;
-        if is_revoked(owner) && outcome != Outcome::Forced {
+        if is_revoked(owner) {
             // The hold has got its entry when it was revoked.
-            return;
+            self.observation.placeholder_lasts(hold.db, key, owner, hold.ended);
+            if outcome != Outcome::Forced {
+                return;
+            }
         }
         let is_awaited = || self.observation.attempts.of(hold.db, key).next().is_some();
         let note = match stored {
@@ -124,6 +129,11 @@ impl ViewMut<'_> {
         let entry = NewEntry { key, owner, hold, note, outcome };
         let participants = (!entry.is_routine()).then(|| Box::new(self.read().participants(&hold)));
         self.observation.outcome_decided(entry, participants);
+        if outcome == Outcome::Revoked
+            && let Some(lease_end) = self.state.revocable_lease(hold.db, key, &placeholder(owner))
+        {
+            self.observation.placeholder_lasts(hold.db, key, owner, lease_end.at);
+        }
     }
 
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
@@ -142,6 +152,7 @@ impl ViewMut<'_> {
             kind: SlowKind::Hold,
             db: hold.db,
             key: ending.key.into(),
+            logged_key: logged_key(ending.key, ending.details.evidence, &self.known.names),
             owner: ending.owner(),
             evidence: ending.details.evidence,
             stuck: None,
@@ -174,7 +185,7 @@ impl ViewMut<'_> {
             let evidence = Evidence::of(is_declared, self.known.learned.usage(&key));
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, evidence, self.watchdog);
+            report.log(&key, evidence, &self.known.names, self.watchdog);
             self.observation.late_holder_confirmed(db, &key, report);
         }
     }
@@ -195,7 +206,7 @@ impl ViewMut<'_> {
         }
 
         let seconds = ending.details.hold.held_ms as f64 / 1000.0;
-        let key = quoted(&evidence.logged_key(ending.key));
+        let key = quoted(&logged_key(ending.key, evidence, &self.known.names));
         let owner = quoted(&ending.owner().redacted());
         let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
         let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));

@@ -14,6 +14,7 @@ use crate::base::time::{Clock, Millis};
 use crate::database::keyspace::{HeldLock, LockCursor};
 use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
 use crate::lock::format::Lock;
+use crate::lock::logged_key::logged_key;
 use crate::lock::usage::Evidence;
 use crate::lock::view::attempts::Attempts;
 use crate::lock::view::fair_order::fair_order;
@@ -172,13 +173,15 @@ impl<'a> LockView<'a> {
     }
 
     pub(super) fn ongoing_wait(self, key: &[u8], owner: &[u8], attempts: &Attempts) -> SlowEntry {
+        // A request that names an owner, and not a value, says itself that it wants a lock.
+        let evidence = if attempts.owner_is_value { self.evidence(attempts.db, key) } else { Evidence::Declared };
         SlowEntry {
             kind: SlowKind::Wait,
             db: attempts.db,
             key: key.into(),
+            logged_key: logged_key(key, evidence, &self.known.names),
             owner: Owner::waiting(owner, attempts),
-            // A request that names an owner, and not a value, says itself that it wants a lock.
-            evidence: if attempts.owner_is_value { self.evidence(attempts.db, key) } else { Evidence::Declared },
+            evidence,
             stuck: None,
             began: attempts.first,
             end: None,
@@ -193,12 +196,14 @@ impl<'a> LockView<'a> {
         let oldest = lock.holds().into_iter().next();
         let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));
 
+        let evidence = self.evidence(db, key);
         (item.lease.age_ms(lock.now) >= self.slow_ms()).then(|| SlowEntry {
             kind: SlowKind::Hold,
             db,
             key: key.into(),
+            logged_key: logged_key(key, evidence, &self.known.names),
             owner: Owner { name, source: OwnerSource::of(lock) },
-            evidence: self.evidence(db, key),
+            evidence,
             stuck: self.stuck(lock, oldest.as_ref()),
             began: Millis(lock.now.0 - item.lease.age_ms(lock.now)),
             end: None,

@@ -1,5 +1,6 @@
-//! [`ListCursor`]: where the next page of LOCKS LIST .. CURSOR begins. The server keeps nothing between two pages.
+//! Where the next page of LOCKS LIST or LOCKS HISTORY begins. The server keeps nothing between two pages.
 
+use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::keyspace::LockCursor;
 
@@ -32,5 +33,29 @@ impl ListCursor {
             _ => None,
         };
         parse().ok_or(CommandError::Text("ERR invalid cursor, or the leader has changed. Begin again with 0"))
+    }
+}
+
+/// The [position](crate::lock::view::history::EndedHold::position) of the last hold of the previous page. All nodes
+/// have one server time, so it stays valid after a failover.
+#[derive(Clone, Copy)]
+pub(super) struct HistoryCursor(pub(super) (Millis, u64));
+
+impl HistoryCursor {
+    pub(super) fn to_text(self) -> String {
+        let Self((ended, order)) = self;
+        format!("{}-{order}", ended.0)
+    }
+
+    /// # Errors
+    /// No server has made this text.
+    pub(super) fn parse(text: &[u8]) -> Result<Self, CommandError> {
+        let parse = || match str::from_utf8(text).ok()? {
+            NO_CURSOR => Some((Millis(i64::MAX), 0)),
+            text => {
+                text.split_once('-').and_then(|(ended, order)| Some((Millis(ended.parse().ok()?), order.parse().ok()?)))
+            }
+        };
+        parse().map(Self).ok_or(CommandError::Text("ERR invalid cursor. Begin with 0"))
     }
 }

@@ -1,27 +1,48 @@
 //! The reply of LOCKS HISTORY: the holds that have ended.
 
+use super::cursor::{HistoryCursor, NO_CURSOR};
 use super::fields::{client_fields, map, text};
 use super::search::Search;
+use crate::base::time::Millis;
 use crate::execution::engine::LockView;
 use crate::lock::clients::ClientLabel;
 use crate::lock::view::history::{LateReport, Participants, PastHold};
 use crate::lock::watchdog::COSTS;
 use crate::protocol::reply::Reply;
 
-/// The newest `count` holds that match the search and whose key the user `may_read`, newest first.
-pub(super) fn reply(
-    view: LockView<'_>,
-    count: usize,
-    search: &Search,
-    only_overlaps: bool,
-    may_read: impl Fn(&[u8]) -> bool,
-) -> Reply {
+/// The options of LOCKS HISTORY.
+#[derive(Default)]
+pub(super) struct HistoryOptions {
+    pub(super) search: Search,
+    pub(super) count: usize,
+    pub(super) only_overlaps: bool,
+    pub(super) cursor: Option<HistoryCursor>,
+}
+
+/// The newest holds that match the options and whose key the user `may_read`, newest first.
+pub(super) fn reply(view: LockView<'_>, options: &HistoryOptions, may_read: impl Fn(&[u8]) -> bool) -> Reply {
+    let HistoryOptions { ref search, count, only_overlaps, cursor } = *options;
     let found = view.observation.past_holds(count, only_overlaps, |found| {
-        search.matches_key(found.key)
+        cursor.is_none_or(|cursor| found.hold.position() < cursor.0)
+            && search.matches_key(found.key)
             && may_read(found.key)
             && search.matches_holder(found.owner, || participants(found, view).holder)
     });
-    Reply::Array(found.iter().map(|found| describe(found, view)).collect())
+    let entries = Reply::Array(found.iter().map(|found| describe(found, view)).collect());
+    if cursor.is_none() {
+        return entries;
+    }
+
+    let next = found.get(count - 1).map(|last| HistoryCursor(last.hold.position()).to_text());
+    map(vec![
+        ("since", unix_time(view.observation.history_complete_since(only_overlaps), view)),
+        ("cursor", text(next.as_deref().unwrap_or(NO_CURSOR))),
+        ("found", entries),
+    ])
+}
+
+fn unix_time(time: Millis, view: LockView<'_>) -> Reply {
+    Reply::Int(time.0.saturating_add(view.state.wall_offset_ms()))
 }
 
 fn participants(found: &PastHold<'_>, view: LockView<'_>) -> Participants {
@@ -50,6 +71,7 @@ fn describe(found: &PastHold<'_>, view: LockView<'_>) -> Reply {
     let user = ended_by.as_ref().map_or(Vec::new(), |client| client.user_name().to_vec());
     let ClientLabel { addr, name, .. } = ended_by.unwrap_or_default();
     fields.extend([("by-user", Reply::Bulk(user)), ("by-addr", text(&addr)), ("by-name", Reply::Bulk(name))]);
+    fields.extend(data.blocked_until.map(|until| ("blocked-until", unix_time(until, view))));
     fields.extend(data.late.iter().flat_map(|report| report.fields(key, view)));
     map(fields)
 }
@@ -58,12 +80,11 @@ impl LateReport {
     /// The fields that LOCKS HISTORY adds to the expired hold.
     fn fields(&self, key: &[u8], view: LockView<'_>) -> Vec<(&'static str, Reply)> {
         let late = &self.late;
-        let wall_offset_ms = view.state.wall_offset_ms();
         let mut fields = vec![
             ("late", text(if late.successor.is_some() { "overlap" } else { "outlived-lease" })),
             ("lease-ms", Reply::Int(late.hold.lease_ms)),
             ("took-ms", Reply::Int(late.took_ms())),
-            ("returned-at", Reply::Int(late.returned_at.0.saturating_add(wall_offset_ms))),
+            ("returned-at", unix_time(late.returned_at, view)),
             ("remedy", text(&self.remedy())),
         ];
         if let Some((next, overlap_ms)) = late.successor.as_ref().zip(late.overlap_ms()) {

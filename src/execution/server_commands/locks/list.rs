@@ -12,7 +12,7 @@ use super::search::Search;
 use crate::base::time::Millis;
 use crate::database::keyspace::{HeldLock, LockCursor};
 use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
-use crate::execution::engine::{Engine, LockView, Observer, WaitId};
+use crate::execution::engine::{Engine, LockView, Observer, WaitId, Waiter};
 use crate::execution::session::Session;
 use crate::lock::LockName;
 use crate::lock::format::Keys;
@@ -42,6 +42,8 @@ pub(super) struct ListOptions {
     /// Adds the readable strings that `SET .. NX` created and that are no locks.
     pub(super) with_nx: bool,
     pub(super) with_totals: bool,
+    /// The search also compares the waiters.
+    pub(super) with_waiters: bool,
 }
 
 impl ListOptions {
@@ -53,6 +55,15 @@ impl ListOptions {
                 [] => matches(b"", lock),
                 holds => holds.iter().any(|hold| matches(&held.shown_owner(hold), hold.item)),
             })
+    }
+
+    /// As in LOCKS GET, only a user who may read a key learns who waits for it.
+    fn matches_waiter(&self, engine: &Engine, db: usize, key: &[u8]) -> bool {
+        let matches = |waiter: Waiter| self.search.matches_holder(&waiter.owner, || waiter.client);
+        self.with_waiters
+            && engine.view().count_named_waiters(db, key) > 0
+            && self.readable.filter(engine)(key)
+            && engine.view().waiters(db, key).into_iter().any(matches)
     }
 }
 
@@ -135,7 +146,8 @@ impl Scan {
         let visit = |lock: HeldLock<'_>| {
             if options.search.matches_key(lock.key)
                 && (lock.lease.is_lock() || is_added(lock))
-                && options.matches_holder(view, lock, &shows_owner)
+                && (options.matches_holder(view, lock, &shows_owner)
+                    || options.matches_waiter(engine, lock.db, lock.key))
             {
                 let rank = match options.selection {
                     Selection::Oldest | Selection::Page(_) => view.read(lock).age_ms(),
@@ -159,7 +171,8 @@ impl Scan {
             let matches = |lock| options.matches_holder(view, lock, &shows_owner);
             options.search.matches_key(key)
                 && (ranks_again || view.state.lock(*db, key).is_none())
-                && view.state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
+                && (view.state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
+                    || options.matches_waiter(engine, *db, key))
         });
 
         let found = std::mem::replace(&mut self.found, TopLocks::new(0));

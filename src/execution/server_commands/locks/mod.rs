@@ -27,7 +27,8 @@ use crate::database::command::args::{self, is};
 use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::execution::engine::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Reply, Sink};
-use cursor::ListCursor;
+use cursor::{HistoryCursor, ListCursor};
+use history::HistoryOptions;
 use list::{ListOptions, ListRequest, Selection};
 use readable::ReadableKeys;
 use search::Search;
@@ -60,10 +61,11 @@ const LOCKS: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Lists the locks that are held longest, or that have the most waiters, or with CURSOR all \
-                          in pages. OWNER and CLIENT select them by a holder. WITHNX adds all strings that SET NX \
-                          created, and WITHTOTALS the numbers of all locks and waiters.",
+                          in pages. OWNER and CLIENT select them by a holder, or with WITHWAITERS by a waiter too. \
+                          WITHNX adds all strings that SET NX created, and WITHTOTALS the numbers of all locks and \
+                          waiters.",
                 syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] [CURSOR cursor] \
-                         [COUNT count] [WITHNX] [WITHTOTALS]",
+                         [COUNT count] [WITHNX] [WITHTOTALS] [WITHWAITERS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("list", -2, Group::Server, ADMIN_BLOCKING)
             },
@@ -75,7 +77,7 @@ const LOCKS: ServerCommand = Command {
                 since: "7.2.4",
                 summary: "Lists the holds that have ended, newest first, of the keys that the user may read. \
                           OVERLAPS selects those that had not been released when the next holder entered.",
-                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count] [OVERLAPS]",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [CURSOR cursor] [COUNT count] [OVERLAPS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("history", -2, Group::Server, ADMIN)
             },
@@ -149,6 +151,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             _ if is(word, "count") => max_count = count(value()?)?,
             _ if is(word, "withnx") => options.with_nx = true,
             _ if is(word, "withtotals") => options.with_totals = true,
+            _ if is(word, "withwaiters") => options.with_waiters = true,
             _ => options.search.set(word, value()?)?,
         }
     }
@@ -206,20 +209,20 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (mut search, mut max_count, mut only_overlaps) = (Search::default(), DEFAULT_COUNT, false);
+    let mut options = HistoryOptions { count: DEFAULT_COUNT, ..HistoryOptions::default() };
     let mut words = cx.args[2..].iter().copied();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(CommandError::Syntax);
         match word {
-            _ if is(word, "count") => max_count = count(value()?)?,
-            _ if is(word, "overlaps") => only_overlaps = true,
-            _ => search.set(word, value()?)?,
+            _ if is(word, "count") => options.count = count(value()?)?,
+            _ if is(word, "cursor") => options.cursor = Some(HistoryCursor::parse(value()?)?),
+            _ if is(word, "overlaps") => options.only_overlaps = true,
+            _ => options.search.set(word, value()?)?,
         }
     }
     cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|history");
-    let reply = history::reply(cx.engine.view(), max_count, &search, only_overlaps, readable.filter(cx.engine));
-    reply.replay(out);
+    history::reply(cx.engine.view(), &options, readable.filter(cx.engine)).replay(out);
     Ok(Flow::Next)
 }
 

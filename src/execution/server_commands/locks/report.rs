@@ -73,9 +73,14 @@ impl LockView<'_> {
                 "holders",
                 Reply::Array(held.as_ref().map_or(Vec::new(), |held| self.holders(held, skipped, issuer))),
             ));
-            let next = held.as_ref().and_then(|held| held.lock.next_page(skipped));
-            pairs.extend(next.map(|next| ("next-from", Reply::Int(next as i64))));
         }
+        let skipped = holders_from.map_or(0, |(skipped, _)| skipped);
+        let next = held.as_ref().and_then(|held| held.lock.next_page(skipped));
+        pairs.extend(next.map(|next| ("next-from", Reply::Int(next as i64))));
+
+        // What one reader is says nothing about the lease of the whole lock, unless all are alike.
+        let common = holds.iter().map(|hold| self.mark(hold)).reduce(|one, other| one.filter(|_| one == other));
+        pairs.extend(common.flatten().map(|mark| (mark, Reply::Int(1))));
 
         if self.is_unconfirmed(db, key) {
             pairs.push(("unconfirmed", Reply::Int(1)));
@@ -122,8 +127,16 @@ impl LockView<'_> {
         let identity = state.identity(hold).map(|number| issuer.identity(number));
         pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
         pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
-        pairs.extend(is_revoked(&hold.owner).then_some(("revoked", Reply::Int(1))));
+        pairs.extend(self.mark(hold).map(|mark| (mark, Reply::Int(1))));
         map(pairs)
+    }
+
+    /// The field for a hold that has no ordinary lease.
+    fn mark(self, hold: &Hold<'_>) -> Option<&'static str> {
+        if is_revoked(&hold.owner) {
+            return Some("revoked");
+        }
+        self.state.has_session(hold.item.db, hold.item.key, self.now).then_some("session")
     }
 }
 

@@ -5,11 +5,15 @@ use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::clients::ClientLabel;
+use crate::lock::logged_key::HashedKey;
+use crate::lock::naming::{JAVA_REMARK, readable};
 
 /// Patterns that must all match. A missing one matches everything.
 #[derive(Default)]
 pub(super) struct Search {
     key: Option<Vec<u8>>,
+    /// `key`, if it is from the log or a metric and has a hash.
+    hashed_key: Option<HashedKey>,
     owner: Option<Vec<u8>>,
     client: Option<Vec<u8>>,
 }
@@ -26,6 +30,7 @@ impl Search {
             return Err(CommandError::Text("ERR the pattern is longer than 4096 bytes"));
         }
         *option = Some(pattern.to_vec());
+        self.hashed_key = self.key.as_deref().and_then(HashedKey::parse);
         Ok(())
     }
 
@@ -38,9 +43,15 @@ impl Search {
         self.owner.is_some() || self.client.is_some()
     }
 
-    /// A reply never contains longer keys than [`NAME_BYTES_MAX`].
+    /// A key also matches what the log and the metrics show for it. A reply never contains longer keys than
+    /// [`NAME_BYTES_MAX`].
     pub(super) fn matches_key(&self, key: &[u8]) -> bool {
-        key.len() <= NAME_BYTES_MAX && self.key.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+        let matches = |pattern: &Vec<u8>| {
+            glob::matches(pattern, key)
+                || pattern.ends_with(JAVA_REMARK) && glob::matches(pattern, &readable(key))
+                || self.hashed_key.as_ref().is_some_and(|hashed| hashed.stands_for(key) || hashed.is_label_of(key))
+        };
+        key.len() <= NAME_BYTES_MAX && self.key.as_ref().is_none_or(matches)
     }
 
     /// A client matches by its name or by its address. An unknown one matches no pattern.

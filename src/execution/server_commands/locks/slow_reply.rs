@@ -30,7 +30,7 @@ pub(super) fn reply(
 
     // The search compares only what the reply may show. Otherwise patterns would reveal the rest.
     let found = entries.filter_map(|slow| {
-        let key = if redacts { slow.evidence.logged_key(&slow.key) } else { slow.key.to_vec() };
+        let key = if redacts { slow.logged_key.clone() } else { slow.key.to_vec() };
         let is_hidden = redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
         let owner = if is_hidden { slow.owner.redacted() } else { slow.owner.name.clone() };
         let mut client = slow.client.clone();

@@ -122,6 +122,11 @@ impl Observation {
         self.history.add(entry, participants);
     }
 
+    /// The revoked hold of `owner` keeps its lock taken, or has kept it, `until` this time.
+    pub(crate) fn placeholder_lasts(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
+        self.history.set_blocked_until(db, key, owner, until);
+    }
+
     /// Somebody other than its holder has ended a hold of `key`, which is certainly a lock.
     pub(crate) fn hold_forced(&mut self, key: &[u8], now: Millis) {
         self.stats.count_forced(key, 1, now);
@@ -208,6 +213,12 @@ impl Observation {
 
     pub(crate) fn label_ages_s(&self) -> BTreeMap<String, i64> {
         self.stats.label_ages_s()
+    }
+
+    /// The time after which no hold is missing from [`Observation::past_holds`].
+    pub(crate) fn history_complete_since(&self, only_overlaps: bool) -> Millis {
+        // The statistics begin when this server starts, and again when it begins to lead.
+        self.history.forgotten_until(only_overlaps).max(self.stats.since())
     }
 
     /// At most `count` holds that have ended, newest first.

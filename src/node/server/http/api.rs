@@ -13,6 +13,9 @@ use serde_json::Value;
 
 /// The fields of a query that are options of the same name, if they are given.
 const SEARCH: &[&str] = &["match", "owner", "client"];
+const HISTORY_SEARCH: &[&str] = &["match", "owner", "client", "cursor"];
+/// The fields of `/locks` that add an option if they are 1.
+const LIST_FLAGS: [(&str, &[u8]); 2] = [("nx", b"WITHNX"), ("waiters", b"WITHWAITERS")];
 
 /// Runs the command of a request, and returns its reply.
 pub(super) async fn call(request: Request<Incoming>, client: &mut CommandClient) -> Result<Value, HttpResponse> {
@@ -33,15 +36,13 @@ fn not_found() -> HttpResponse {
 async fn read(path: &str, query: Query<'_>, client: &mut CommandClient) -> Result<Value, HttpResponse> {
     let (count, key) = (query.get("count", b"100"), query.get("key", b""));
     let (order, minutes) = (query.get("by", b"age"), query.get("minutes", b"60"));
-    let with_nx = query.get("nx", b"0") == b"1";
 
     let (words, optional): (&[&[u8]], &[&str]) = match path {
-        "/locks" if with_nx => (&[b"LIST", b"BY", &order, b"COUNT", &count, b"WITHTOTALS", b"WITHNX"], SEARCH),
         "/locks" => (&[b"LIST", b"BY", &order, b"COUNT", &count, b"WITHTOTALS"], SEARCH),
         "/slow" => (&[b"SLOW", b"COUNT", &count, b"WITHTOTALS"], SEARCH),
         "/stats" => (&[b"STATS", b"MINUTES", &minutes, b"COUNT", &count, b"WITHMINUTES"], &["match"]),
-        "/history" => (&[b"HISTORY", b"COUNT", &count], SEARCH),
-        "/overlaps" => (&[b"HISTORY", b"OVERLAPS", b"COUNT", &count], SEARCH),
+        "/history" => (&[b"HISTORY", b"COUNT", &count], HISTORY_SEARCH),
+        "/overlaps" => (&[b"HISTORY", b"OVERLAPS", b"COUNT", &count], HISTORY_SEARCH),
         "/deadlocks" => (&[b"DEADLOCKS", b"COUNT", &count], &[]),
         "/lock" => {
             client.call(&[b"SELECT", &query.get("db", b"0")]).await?;
@@ -54,6 +55,8 @@ async fn read(path: &str, query: Query<'_>, client: &mut CommandClient) -> Resul
     let given = options.iter().filter(|(_, value)| !value.is_empty());
     let mut argv: Vec<&[u8]> = vec![b"LOCKS"];
     argv.extend(words.iter().copied().chain(given.flat_map(|(name, value)| [*name, &value[..]])));
+    let flags = LIST_FLAGS.into_iter().filter(|(name, _)| path == "/locks" && query.get(name, b"") == b"1");
+    argv.extend(flags.map(|(_, option)| option));
     Ok(client.call(&argv).await?)
 }
 

@@ -5,8 +5,10 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 
 const LOG_IN: &str = "Log in with the name and the password of a holdfast user. With requirepass, the name is default.";
+const NO_REPLY: &str = "The server sent no complete reply. It may be stopping, or changing its leader.";
 
 pub(super) type HttpResponse = Response<Full<Bytes>>;
 
@@ -26,7 +28,11 @@ impl From<CallError> for HttpResponse {
     fn from(error: CallError) -> Self {
         let text = match error {
             CallError::Refused(text) => text,
-            CallError::Closed(error) => return plain(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            CallError::Closed(error) => {
+                let has_closed = matches!(error.kind(), UnexpectedEof | BrokenPipe | ConnectionReset);
+                let text = if has_closed { NO_REPLY.to_owned() } else { error.to_string() };
+                return plain(StatusCode::SERVICE_UNAVAILABLE, text);
+            }
         };
         match text.split(' ').next() {
             Some(code @ ("NOAUTH" | "WRONGPASS")) => {

@@ -1,10 +1,14 @@
 //! Finds one lock. If the server lists none, finds out whether the key is missing: many libraries store their locks
 //! under names that the server cannot tell from data.
 
+use crate::base::limits::LOCKS_COUNT_MAX;
+use crate::lock::logged_key::HashedKey;
 use crate::tools::cli::client::{Client, ClientError, Timing};
+use crate::tools::cli::console;
 use crate::tools::cli::entry::{Entry, duration, meanings_of, shown};
 use crate::tools::cli::outcome::{Exit, Outcome};
 use redis_protocol::resp2::types::OwnedFrame;
+use std::collections::BTreeSet;
 
 /// How often a key must exist while the server lists no lock. A busy lock may be taken between the two requests.
 const CONFIRMATIONS: usize = 5;
@@ -21,6 +25,34 @@ pub(super) enum Found {
     },
     /// One of the last two, but the server has refused to say which, with this error.
     Unknown(String),
+}
+
+/// The key for which `name` stands, if that is from the log or an alert and has a hash; otherwise `name` itself. Tells
+/// the user which key it has found.
+///
+/// # Errors
+/// Several keys have this hash, or the user may not list the locks.
+pub(super) async fn reveal(client: &mut Client, name: &[u8]) -> Result<Vec<u8>, Outcome> {
+    let Some(hashed) = HashedKey::parse(name) else { return Ok(name.to_vec()) };
+    let count = LOCKS_COUNT_MAX.to_string();
+
+    let sources: [&[&[u8]]; 2] = [&[b"LOCKS", b"LIST", b"WITHNX"], &[b"LOCKS", b"HISTORY"]];
+    for source in sources {
+        let reply = ask(client, &[source, &[b"MATCH", name, b"COUNT", count.as_bytes()]].concat()).await?;
+        let OwnedFrame::Array(rows) = &reply else { continue };
+        let places = Entry::all(rows).into_iter().filter_map(|row| row.bytes("key").zip(row.number("db")));
+        let places: BTreeSet<_> = places.filter(|(key, _)| *key == name || hashed.stands_for(key)).collect();
+        let Some((key, _)) = places.first() else { continue };
+
+        let all: Vec<_> = places.iter().map(|(key, db)| format!("{} in database {db}", shown(key))).collect();
+        let finding = format!("{} stands for {}", shown(name), all.join(", and for "));
+        if places.iter().any(|(other, _)| other != key) {
+            return Err(Exit::Usage.because(format_args!("{finding}, so give the whole key")));
+        }
+        console::note(finding);
+        return Ok(key.to_vec());
+    }
+    Ok(name.to_vec())
 }
 
 /// `name` is a key, or what the tables show for one.
@@ -91,7 +123,10 @@ impl Found {
         let key = shown(key);
         Err(Exit::NOT_DONE.because(match self {
             Self::Lock(fields) => return Ok(Entry(fields)),
-            Self::Missing => format!("{key} is not held in database {db}. `holdfast locks` lists all databases"),
+            Self::Missing => format!(
+                "{key} is not held in database {db}. `holdfast locks` lists all databases, and a URL such as \
+                 redis://HOST/1 selects another one"
+            ),
             Self::Other { type_name, ttl_ms } => format!(
                 "{key} exists in database {db}, as a {type_name} {}, but does not count as a lock. If it is one, add a \
                  pattern for its name to the option lock-names. Only small keys count as locks",

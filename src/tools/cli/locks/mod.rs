@@ -31,15 +31,19 @@ pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
 }
 
 async fn show(arguments: &LocksArguments) -> Result<Outcome, Outcome> {
-    let client = checked_client(&arguments.servers, Some(LOCKS_CLIENT_NAME)).await?;
+    let mut client = checked_client(&arguments.servers, Some(LOCKS_CLIENT_NAME)).await?;
     if arguments.stats {
         return stats::show(client, arguments).await;
     }
-    let mut query = Query { client, arguments, key: arguments.lock.as_ref().map(|key| likely_key(key.as_bytes())) };
+    let key = match &arguments.lock {
+        Some(name) => Some(lookup::reveal(&mut client, name.as_bytes()).await?),
+        None => None,
+    };
+    let mut query = Query { client, arguments, key: key.as_deref().map(likely_key) };
     let is_past = arguments.history || arguments.overlaps;
     let is_search = is_past || arguments.owner.is_some() || arguments.client.is_some();
-    if let Some(key) = arguments.lock.as_ref().filter(|_| !is_search) {
-        return query.show_lock(key.as_bytes()).await;
+    if let Some(key) = key.filter(|_| !is_search) {
+        return query.show_lock(&key).await;
     }
     let count = arguments.count.unwrap_or(LOCKS_COUNT_MAX);
     let (rows, table): (_, fn(&[Entry<'_>]) -> String) = if arguments.deadlocks {

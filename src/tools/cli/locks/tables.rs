@@ -14,9 +14,12 @@ const KIND: Column = ("KIND", Left, |row| row.text("kind"));
 const OWNER: Column = ("OWNER", Left, |row| row.owner());
 const TOKEN: Column = ("TOKEN", Right, |row| Some(row.number("token")?.to_string()));
 const HELD: Column = ("HELD", Right, |row| time_of_hold(row, "held-ms"));
-const RENEWED: Column = ("RENEWED", Right, |row| Some(time_of_hold(row, "renewed-ms")? + " ago"));
-const LEFT: Column =
-    ("LEFT", Right, |row| row.number("watchdog-left-ms").map(duration).or(time_of_hold(row, "left-ms")));
+const RENEWED: Column =
+    ("RENEWED", Right, |row| row.number("session").is_none().then_some(time_of_hold(row, "renewed-ms")? + " ago"));
+const LEFT: Column = ("LEFT", Right, |row| match row.number("session") {
+    Some(_) => Some("session".to_owned()),
+    None => row.number("watchdog-left-ms").map(duration).or(time_of_hold(row, "left-ms")),
+});
 const HOLD_COUNT: Column = ("HOLD-COUNT", Right, |row| Some(row.number("holds")?.to_string()));
 const WAITERS: Column = ("WAITERS", Right, |row| Some(row.number("waiters")?.to_string()));
 const WAITED: Column = ("WAITED", Right, |row| row.number("waited-ms").map(duration));

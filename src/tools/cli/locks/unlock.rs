@@ -17,8 +17,9 @@ use std::os::unix::ffi::OsStrExt;
 
 pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Outcome, Outcome> {
     let mut client = checked_client(&arguments.servers, Some(UNLOCK_CLIENT_NAME)).await?;
-    let found = lookup::find(&mut client, arguments.lock.as_bytes()).await?;
-    let lock = found.lock(arguments.lock.as_bytes(), client.db())?;
+    let name = lookup::reveal(&mut client, arguments.lock.as_bytes()).await?;
+    let found = lookup::find(&mut client, &name).await?;
+    let lock = found.lock(&name, client.db())?;
     if !arguments.yes {
         console::write(&format!("{}\n", tables::details(Some(lock), &[])));
     }

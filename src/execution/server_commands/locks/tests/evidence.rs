@@ -28,7 +28,7 @@ fn releases_that_compare_an_owner_make_a_lock_certain_but_its_key_is_shortened()
         let mut stage = after_releases(release, OWNER);
         assert!(!ask(&mut stage, "A", "LOCKS LIST").contains("likely"), "{release}");
         assert_eq!(listed(&mut stage, "LOCKS LIST"), ["reset:20"]);
-        assert!(ask(&mut stage, "A", "LOCKS SLOW REDACT").contains(r#""key", "reset:*""#), "{release}");
+        assert!(ask(&mut stage, "A", "LOCKS SLOW REDACT").contains(r#""key", "reset:<sha256:"#), "{release}");
         assert_eq!(labels(&mut stage), ["reset:*", "other"]);
     }
 }

@@ -88,6 +88,64 @@ fn frequent_holds_do_not_replace_rare_ones() {
 }
 
 #[test]
+fn pages_have_each_hold_once_and_say_since_when_none_is_missing() {
+    let mut stage = Stage::new();
+    for nth in 0..10 {
+        let end = if nth % 3 == 0 { format!("DEL k{nth}") } else { format!("UNLOCK k{nth} a") };
+        stage.play(&format!("A: LOCK k{nth} a PX 9000\nA~ :\nB: {end}\nB= :1\nadvance {}", nth % 2));
+    }
+    let (mut cursor, mut pages) = ("0".to_owned(), Vec::new());
+    while pages.is_empty() || cursor != "0" {
+        let request = format!("LOCKS HISTORY CURSOR {cursor} COUNT 3");
+        pages.push(listed(&mut stage, &request).join(" "));
+        cursor = ask(&mut stage, "A", &request).split('"').nth(5).expect("a cursor").to_owned();
+        stage.play("A: LOCK newer a PX 9000\nA~ :\nA: UNLOCK newer a\nA= :1");
+    }
+    assert_eq!(pages, ["k7 k8 k9", "k4 k5 k6", "k1 k2 k3", "k0"]);
+
+    let flood = format!("for i = 0, {HISTORY_HOLDS_MAX} do redis.call('SETNX', 'x', 1) redis.call('DEL', 'x') end");
+    stage.play(&format!(
+        r#"
+        A: LOCKS HISTORY CURSOR 0 MATCH none
+        A= ["since", :1700000000000, "cursor", "0", "found", []]
+        advance 995
+        A: EVAL "{flood}" 0
+        A= nil
+        A: LOCKS HISTORY CURSOR 0 MATCH none
+        A= ["since", :1700000001000, "cursor", "0", "found", []]
+        A: LOCKS HISTORY CURSOR 0 OVERLAPS
+        A= ["since", :1700000000000, "cursor", "0", "found", []]
+        A: LOCKS HISTORY CURSOR x
+        A~ -ERR invalid cursor
+        "#
+    ));
+}
+
+#[test]
+fn revocation_is_no_renewal_and_keeps_the_lock_taken_until_its_placeholder_ends() {
+    for mode in ["", "SHARED"] {
+        check(&format!(
+            r#"
+            A: LOCK k a PX 8192 {mode}
+            A~ :
+            advance 1600
+            B: LOCKREVOKE k a
+            B= :6592
+            B: LOCKS LIST
+            B~ [[.*"held-ms", :1600, "renewed-ms", :1600, "left-ms", :6592, .*"revoked", :1]]
+            B: LOCKS HISTORY
+            B~ [[.*"ended-at", :1700000001600, .*"end", "revoked", .*"blocked-until", :1700000008192]]
+            advance 400
+            B: DEL k
+            B= :1
+            B: LOCKS HISTORY OWNER a
+            B~ [[.*"end", "revoked", .*"blocked-until", :1700000002000]]
+            "#
+        ));
+    }
+}
+
+#[test]
 fn readers_and_writers_of_redisson_have_one_entry_each() {
     let script = |calls: &[&str], owner: &str| {
         let calls: Vec<_> = calls.iter().map(|call| format!("redis.call({call})")).collect();

@@ -95,6 +95,22 @@ fn locks_of_redisson_and_strings_are_shown() {
 }
 
 #[test]
+fn only_a_hold_that_a_session_keeps_is_marked() {
+    check(
+        r#"
+        A: LOCK k a SESSION SHARED
+        A~ :
+        B: LOCKS LIST
+        B~ [[.*"waiters", :0, "session", :1]]
+        B: LOCK k b PX 60000 SHARED
+        B~ :
+        B: LOCKS GET k
+        B~ .*"holders", [["owner", "a", .*"session", :1], ["owner", "b", .*"hold", .*"]]]
+        "#,
+    );
+}
+
+#[test]
 fn arguments_are_checked() {
     check(
         r#"

@@ -28,6 +28,42 @@ fn each_holder_is_found_by_its_owner_and_its_client() {
 }
 
 #[test]
+fn waiters_are_found_on_request_by_those_who_may_read_the_key() {
+    let mut stage = Stage::new();
+    send(&mut stage, "B", &["LOCK a w1 PX 9000", "LOCK b w1 PX 9000", "LOCK c w2 PX 9000"]);
+    send(&mut stage, "C", &["CLIENT SETNAME shipping"]);
+    stage.play("C: LOCK a w2 PX 9000 BLOCK 0");
+    for command in ["LIST", "LIST BY WAITERS", "LIST CURSOR 0"] {
+        assert_eq!(listed(&mut stage, &format!("LOCKS {command} OWNER w2 WITHWAITERS")), ["a", "c"]);
+        assert_eq!(listed(&mut stage, &format!("LOCKS {command} CLIENT ship* WITHWAITERS")), ["a"]);
+    }
+    send(&mut stage, "A", &["ACL SETUSER u on nopass ~c +locks", "AUTH u x"]);
+    assert_eq!(listed(&mut stage, "LOCKS LIST OWNER w2 WITHWAITERS"), ["c"]);
+}
+
+#[test]
+fn key_of_a_metric_finds_its_lock_and_no_other() {
+    let long = "orders:".repeat(50);
+    let keys = ["order:123456789", "order:0b6c4f0e-8d0a-4a57-9c39-3f1f6f0f4a11", "listed:x7Qz9kVb2J", &long];
+    for key in keys.into_iter().chain([r"\xac\xed\x00\x05t\x00\x0forder:123456789", r"listed:a\xff"]) {
+        let mut stage = Stage::new();
+        send(&mut stage, "A", &["CONFIG SET lock-names listed:*", &format!("LOCK \"{key}\" a PX 90000")]);
+        stage.play(&format!("advance 20000\nA: LOCK \"{key}0\" bystander PX 90000\nA~ :"));
+        let slow = ask(&mut stage, "A", "LOCKS SLOW REDACT");
+        let label = slow.split('"').nth(7).expect("a key");
+        assert_eq!(label.contains("<sha256:"), key != "listed:x7Qz9kVb2J", "{label}");
+
+        for command in ["LIST", "SLOW", "HISTORY"] {
+            if command == "HISTORY" {
+                send(&mut stage, "A", &[&format!("DEL \"{key}\" \"{key}0\"")]);
+            }
+            let found = ask(&mut stage, "A", &format!("LOCKS {command} MATCH \"{label}\""));
+            assert!(found.contains(r#""owner", "a""#) && !found.contains("bystander"), "{command} {label}: {found}");
+        }
+    }
+}
+
+#[test]
 fn pages_have_each_lock_and_each_awaited_key_once() {
     let mut stage = Stage::new();
     for nth in 0..20 {

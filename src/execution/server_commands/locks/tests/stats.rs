@@ -128,7 +128,7 @@ fn a_revoked_lock_keeps_its_client_and_its_age() {
 }
 
 #[test]
-fn binary_names_that_look_alike_share_a_label() {
+fn binary_names_that_look_alike_have_labels_of_their_own() {
     let mut stage = Stage::new();
     send(&mut stage, "A", &[r#"LOCK "k\xc2\x80:1" a PX 9"#, r#"LOCK "k\xc2\x81:1" a PX 9"#]);
     for key in [b"k\xc2\x80:1", b"k\xc2\x81:1"].repeat(9) {
@@ -137,7 +137,10 @@ fn binary_names_that_look_alike_share_a_label() {
     let observation = stage.engine.view_mut().observation;
     let labels: Vec<_> =
         observation.totals_by_label(stage.clock.now()).into_iter().map(|(it, n)| (it, n.granted)).collect();
-    assert_eq!(labels, [("k\u{fffd}:*".to_owned(), 20), ("other".to_owned(), 0)]);
+    assert_eq!(
+        labels,
+        [("k<sha256:55970d7f>", 10), ("k<sha256:dfbecb4f>", 10), ("other", 0)].map(|(it, n)| (it.to_owned(), n))
+    );
 }
 
 #[test]
