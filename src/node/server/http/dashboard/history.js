@@ -164,6 +164,8 @@ function aboutEnd(hold) {
         return isOverlap(hold) ? ['with ', owner(secondHolder(hold).owner), `, ${returned}`] : returned;
     }
 
+    if (hold.end === 'forgotten') return 'by its thread in a crash or a stall, so it ended with its own lease';
+
     const { 'by-user': user, 'blocked-until': blockedUntil } = hold;
     return ['forced', 'revoked'].includes(hold.end) && commas(
         user && `by the user ${shortened(user)} (${client(hold['by-name'], hold['by-addr'])})`,

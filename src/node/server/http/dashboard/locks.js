@@ -123,6 +123,10 @@ function lease(lock) {
         ];
     }
 
+    if (lock['reentered-ms'] !== undefined) {
+        const ago = duration(lock['reentered-ms']);
+        return [h('span', 'warning', 'only reentered'), note(`its own lease ended ${ago} ago`)];
+    }
     if (lock.session) return ['no expiry', note('ends with its session')];
     if (lock.revoked) return [timeLeft(lock['left-ms']), note('revoked, so it cannot be renewed')];
 

@@ -147,7 +147,8 @@ function lockLine(group, state, signs) {
 function stuckCard(groups) {
     const lines = groups.map(group => {
         const [lock] = group.items;
-        const signs = commas(lock.likely && LIKELY, lock['left-ms'] < 0 && 'never expires', holdCount(lock));
+        const signs = commas(lock.likely && LIKELY, lock['left-ms'] < 0 && 'never expires',
+            'reentered-ms' in lock && 'only reentered', holdCount(lock));
         return lockLine(group, `held for ${duration(lock['held-ms'])}`, signs);
     });
     return listCard('Possibly stuck', 'stuck', lines, '#waiters');

@@ -65,6 +65,14 @@ function advice({ lock, holder, seenAt }) {
             `“Release now” ${effect}, before the holder finds out. ${OVERLAP}`,
         ];
     }
+    if (lock['reentered-ms'] !== undefined) {
+        return [
+            `The lease of this hold ended ${duration(lock['reentered-ms'])} ago, and only reentries have kept it. `
+                + 'Unless a long job relies on that, its thread has forgotten it.',
+            'The holder is not notified. If its thread is using the lock at this moment, two clients may do the same '
+                + 'work at the same time.',
+        ];
+    }
     return [
         lock.owners === 0 && 'The server does not know this format, so a release deletes the whole key.',
         `The holder of this kind of lock is not notified, so stop it first. ${OVERLAP}`,

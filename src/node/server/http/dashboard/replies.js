@@ -14,7 +14,7 @@
  *     kind: string, owners: number, holds: number, token: number | null, waiters: number,
  *     'held-ms': number, 'renewed-ms': number, 'left-ms': number,
  *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1, session?: 1, revoked?: 1,
- *     'next-from'?: number,
+ *     'reentered-ms'?: number, 'next-from'?: number,
  * }} Lock
  */
 /**
