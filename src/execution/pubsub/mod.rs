@@ -276,6 +276,10 @@ impl<S> PubSub<S> {
         &self.awaited
     }
 
+    pub(crate) fn awaited_mut(&mut self) -> &mut AwaitedChannels {
+        &mut self.awaited
+    }
+
     /// Whether a client may wait for a lock on a channel.
     #[inline]
     pub(crate) fn has_lock_channels(&self) -> bool {

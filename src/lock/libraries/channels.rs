@@ -1,8 +1,8 @@
 //! The client libraries that wait for a lock by subscribing to a channel, and how they name these channels.
 
 use crate::lock::Name;
-use crate::lock::format::redisson::{key_of_name, redisson_keys, redisson_name, without_owner};
-use std::collections::BTreeMap;
+use crate::lock::format::redisson::{key_of_name, redisson_keys, redisson_name, split_owner, without_owner};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What the subscribers of a channel wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,6 +111,12 @@ pub(in crate::lock) fn keys_of_plain_lock(channel: &[u8]) -> impl Iterator<Item 
     awaited.into_iter().flat_map(|(_, name)| redisson_keys(name))
 }
 
+/// The name of the fair lock in the channel of one of its waiters, and that waiter.
+pub(super) fn fair_waiter_of_channel(channel: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (_, name) = Awaited::of_subscription(channel, false).filter(|(awaited, _)| *awaited == Awaited::Lock)?;
+    split_owner(name)
+}
+
 fn is_of_lock(channel: &[u8]) -> bool {
     awaited_key_kind(channel).is_some_and(|awaited| Awaited::LOCKS.contains(&awaited))
 }
@@ -122,6 +128,8 @@ pub(crate) struct AwaitedChannels {
     names: BTreeMap<Name, u8>,
     /// The sum of the counts of the channels of locks.
     lock_count: usize,
+    /// The channels of the waiters of fair locks that were opened since somebody has last taken them.
+    opened_fair: BTreeSet<Name>,
 }
 
 impl AwaitedChannels {
@@ -130,7 +138,13 @@ impl AwaitedChannels {
         if awaited_key_kind(name).is_some() {
             *self.names.entry(Name::clone(name)).or_default() += 1;
             self.lock_count += usize::from(is_of_lock(name));
+            self.opened_fair.extend(fair_waiter_of_channel(name).map(|_| Name::clone(name)));
         }
+    }
+
+    /// The channels of the waiters of fair locks that were opened since the last call. Some may be closed again.
+    pub(crate) fn take_opened_fair(&mut self) -> BTreeSet<Name> {
+        std::mem::take(&mut self.opened_fair)
     }
 
     /// Event: it has lost its last one.

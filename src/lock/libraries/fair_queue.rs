@@ -1,7 +1,7 @@
 //! The waiters of Redisson's fair lock. They are in a list beside the lock, and each listens on a channel of its own.
 //!
-//! Only the first in the list can take the free lock. One whose process has died keeps its place for five minutes, but
-//! the server sees at once that it is *absent*: nobody listens for it.
+//! Only the first in the list can take the free lock. Redisson lets one whose process has died keep its place for five
+//! minutes, but the server sees at once that it is *absent*: nobody listens for it.
 
 use super::channels::{Awaited, AwaitedChannels};
 use crate::base::limits::LOCK_OWNERS_MAX;
@@ -25,6 +25,11 @@ impl<'a> FairQueue<'a> {
             _ => None,
         };
         Self { key, list, channels }
+    }
+
+    /// Whether the list was found.
+    pub(super) fn is_stored(self) -> bool {
+        self.list.is_some()
     }
 
     pub(crate) fn len(self) -> usize {

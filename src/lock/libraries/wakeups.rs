@@ -12,7 +12,9 @@ use super::channels::{Awaited, AwaitedChannels};
 use super::fair_queue::listeners;
 use crate::base::limits::{LOCK_OWNERS_MAX, SEMAPHORE_MESSAGES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
-use crate::lock::format::redisson::{PERMITS_SUFFIX, fair_queue, fair_timeouts, redisson_keys, without_owner};
+use crate::lock::format::redisson::{
+    PERMITS_SUFFIX, fair_queue, fair_timeouts, redisson_keys, split_owner, without_owner,
+};
 use crate::lock::format::{Format, Sharing};
 use crate::lock::{LockName, NAME_BYTES_MAX};
 use indexmap::IndexSet;
@@ -131,7 +133,7 @@ pub(crate) fn missed_message<'a>(
     };
     Some(match awaited {
         // One client tries again. When it releases the lock, it notifies the next one itself.
-        Awaited::Lock => (b"0", may_be_taken()),
+        Awaited::Lock => (b"0", may_be_taken().max(lacks_place(name, &peek).into())),
         // All clients try again, because several can read.
         Awaited::ReadWriteLock => (b"1", may_be_taken()),
         // The message of one released permit, for each free permit.
@@ -140,6 +142,14 @@ pub(crate) fn missed_message<'a>(
         // would ask for the count in a loop without a pause.
         Awaited::Latch => (if peek(name).is_some() { b"1" } else { b"0" }, 1),
         Awaited::Registry => return None,
+    })
+}
+
+/// Whether the channel with this name belongs to a waiter of a fair lock that is not in its queue. It may have been
+/// removed as [dead](super::dead_waiters). No release would wake it then, and only another attempt gives it a place.
+fn lacks_place<'a>(name: &[u8], peek: impl Fn(&[u8]) -> Option<&'a Value>) -> bool {
+    split_owner(name).is_some_and(|(name, owner)| {
+        !matches!(peek(&fair_timeouts(name)), Some(Value::SortedSet(places)) if places.score(owner).is_some())
     })
 }
 

@@ -22,6 +22,7 @@ use crate::config::OutputLimits;
 use crate::execution::pubsub::{Kind, PubSub};
 use crate::execution::session::{Registry, Session, SessionFlags, WatchedKey};
 use crate::execution::tracking::Tracking;
+use crate::lock::libraries::channels::AwaitedChannels;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::Position;
 use ahash::AHashMap;
@@ -103,6 +104,10 @@ impl Clients {
 
     pub(crate) fn pubsub(&self) -> &PubSub<Arc<Session>> {
         &self.pubsub
+    }
+
+    pub(crate) fn awaited_channels_mut(&mut self) -> &mut AwaitedChannels {
+        self.pubsub.awaited_mut()
     }
 
     pub(crate) fn tracking(&self) -> &Tracking {

@@ -19,7 +19,7 @@ use super::local::environment::Environment;
 use super::local::settings::Settings;
 use super::local::shared_atomics::SharedAtomics;
 use super::local::stats::Stats;
-use super::lock::Sweep;
+use super::lock::{DeadWaiterSearch, Sweep};
 use super::persistence::Persistence;
 use super::quota::Quota;
 use super::quota::defragmentation::Defragmentation;
@@ -82,6 +82,7 @@ pub(super) struct Local {
     pub(super) clients: Clients,
     pub(super) links: Links,
     pub(super) waiters: Waiters,
+    pub(super) dead_waiters: DeadWaiterSearch,
     pub(super) view: View,
     pub(super) sweep: Sweep,
     /// The number of the newest [identity of a hold](lock::identity). It outlasts State, so that none is used twice.
@@ -130,6 +131,7 @@ impl Local {
             random,
             clients: Clients::new(sessions, Arc::clone(&atomics)),
             waiters: Waiters::default(),
+            dead_waiters: DeadWaiterSearch::default(),
             view: View::default(),
             sweep: Sweep::default(),
             last_hold_identity: 0,

@@ -3,10 +3,11 @@
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
 //! QUEUE, `revoke.rs` has LOCKREVOKE, `forced.rs` has the releases of operators, and `check.rs` has the commands that
 //! only read. `turns.rs` orders the attempts on a hot lock of Redisson, `sweep.rs` judges all keys again, and
-//! `breaks.rs` reports when requests or replies may have been lost.
+//! `breaks.rs` reports when requests or replies may have been lost. `dead_waiters.rs` tends fair locks.
 
 mod breaks;
 mod check;
+mod dead_waiters;
 mod deadlocks;
 mod driver;
 mod forced;
@@ -25,6 +26,7 @@ mod watchdog;
 
 pub(crate) use breaks::Breaks;
 pub(super) use check::check_queued_locks;
+pub(super) use dead_waiters::DeadWaiterSearch;
 pub(super) use deadlocks::DeadlockSearch;
 pub(super) use sweep::Sweep;
 pub(crate) use sweep::{SCAN_PAUSE_MS, scan_slice};

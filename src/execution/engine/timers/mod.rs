@@ -180,6 +180,7 @@ impl Engine {
             self.limit_tracking_table();
             self.tend_links();
             self.tend_watchdog();
+            self.pass_dead_waiters();
             self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.replica.now);
             self.log_time_if_idle();
         }

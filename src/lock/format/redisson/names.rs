@@ -50,9 +50,14 @@ pub(in crate::lock) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]>
 /// A name without the owner at its end, as in the channel of a fair lock or in a hold key; `None` for other names. In a
 /// transaction, an owner has its id as a third part.
 pub(in crate::lock) fn without_owner(name: &[u8]) -> Option<&[u8]> {
+    split_owner(name).map(|(name, _)| name)
+}
+
+/// The result of [`without_owner`], and that owner.
+pub(in crate::lock) fn split_owner(name: &[u8]) -> Option<(&[u8], &[u8])> {
     let is_owner = |end: &[u8]| is_redisson_owner(end) && !end.contains(&b'}');
     let colon = memchr::memrchr_iter(b':', name).skip(1).take(2).find(|colon| is_owner(&name[colon + 1..]))?;
-    Some(&name[..colon])
+    Some((&name[..colon], &name[colon + 1..]))
 }
 
 /// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.

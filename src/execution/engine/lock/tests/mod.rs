@@ -1,6 +1,7 @@
 //! Transcripts of LOCK and UNLOCK.
 
 mod check;
+mod dead_waiters;
 mod deadlocks;
 mod forgotten;
 mod model;

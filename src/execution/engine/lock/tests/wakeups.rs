@@ -52,8 +52,12 @@ fn subscribers_of_a_held_lock_try_again_only_if_they_can_share_it() {
     for (take, channel, message) in [
         ("HSET l OWNER 1", "redisson_lock__channel:{l}", None),
         ("HSET {l} OWNER 1", "redisson_lock__channel:{l}", None),
-        ("HSET l OWNER 1", "redisson_lock__channel:{l}:OWNER", None),
-        ("HSET {a}:b OWNER 1", "redisson_lock__channel:{a}:b:OWNER", None),
+        ("ZADD redisson_lock_timeout:{l} 1 OWNER\nA= :1\nA: HSET l OWNER 1", "redisson_lock__channel:{l}:OWNER", None),
+        (
+            "ZADD redisson_lock_timeout:{a}:b 1 OWNER\nA= :1\nA: HSET {a}:b OWNER 1",
+            "redisson_lock__channel:{a}:b:OWNER",
+            None,
+        ),
         ("HSET a OWNER 1", "redisson_lock__channel:{a}:b:c", Some(0)),
         ("LOCK l a PX 100", "redisson_lock__channel:{l}", None),
         ("LOCK l a PX 100", "redisson_rwlock:{l}", None),

@@ -304,7 +304,7 @@ fn neither_the_wall_clock_nor_swapdb_moves_the_maximum() {
 #[test]
 fn end_of_an_extended_fair_lock_wakes_waiters_that_have_left_the_queue() {
     let mut stage = after(&script("r('hset', 'k', ARGV[1], 1) r('pexpire', 'k', 2000)"));
-    stage.play(&format!("B: SUBSCRIBE redisson_lock__channel:{{k}}:{OWNER}1\nB~ [\"subscribe\""));
+    stage.play(&format!("B: SUBSCRIBE redisson_lock__channel:{{k}}:{OWNER}1\nB~ [\"subscribe\"\nB~ [\"message"));
     stage.play("advance 5000\nB! nothing\nA: DEL k\nB~ [\"message\", .*\"0\"]");
 }
 
