@@ -318,7 +318,7 @@ fn sigterm_under_load_loses_no_acknowledged_write() {
                     let mut acknowledged = number(&mut before, &format!("INCR writer{writer}"));
                     std::thread::spawn(move || {
                         while connection.try_send_raw(format!("INCR writer{writer}\r\n").as_bytes())
-                            && connection.reply_within(SOON).is_some()
+                            && connection.reply_within(SOON).is_some_and(|reply| reply.starts_with(':'))
                         {
                             acknowledged += 1;
                         }

@@ -39,6 +39,7 @@ mod redis_files;
 mod reference;
 mod saving;
 mod shell;
+mod shutdown;
 mod status;
 mod systemd;
 #[path = "../src/testing/transcript/text.rs"]

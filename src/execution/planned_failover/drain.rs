@@ -1,4 +1,4 @@
-//! On the leader: brings a connection to rest before it closes, because its node or its agent stops.
+//! On the leader: brings a connection to rest before it closes, because its node, its agent or a single server stops.
 //!
 //! A request that is on its way while the connection closes gets no reply. So a connection closes when its client sends
 //! nothing: right after a reply, or after a time of silence. The flags of its session say how far it has come.

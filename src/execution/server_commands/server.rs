@@ -143,8 +143,7 @@ fn shutdown(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult 
             "ERR This node forwards your commands to the leader. To stop this node, send SHUTDOWN to its Sentinel port",
         ));
     }
-    cx.shut_down(options)?;
-    Ok(Flow::Close)
+    cx.shut_down(options)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
 //!   `channel_ports.rs` gives the channel of an agent its address, and `silence.rs` notices a vanished client.
-//!   `spare.rs` lets an operator in at `maxclients`.
+//!   `spare.rs` lets an operator in at `maxclients`, and `drain.rs` closes all connections before a stop.
 //! - The engine: `engine_lock.rs` locks it, and `timer.rs` wakes it. `commit_watch.rs` follows its journal, and sends
 //!   the replies that have waited for a commit.
 
@@ -19,6 +19,7 @@ mod checked_stream;
 mod commit_watch;
 mod connection;
 pub(crate) mod dispatcher;
+mod drain;
 pub(crate) mod endpoint;
 mod engine_lock;
 pub(crate) mod event_loop;

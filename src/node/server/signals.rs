@@ -1,7 +1,7 @@
 //! Shutdown by the command SHUTDOWN, SIGTERM or SIGINT.
 
 use super::listener::ListenerHandle;
-use crate::execution::engine::{ShutdownResult, unfinished_image};
+use crate::execution::engine::{Engine, ShutdownResult, unfinished_image};
 use crate::node::cluster::Cluster;
 use crate::node::net::SharedServer;
 use crate::node::net::threads::run_thread;
@@ -102,7 +102,7 @@ async fn shut_down(
     // On another thread, because saving may take long and this one must receive a second SIGINT.
     let (listeners, cluster) = (Arc::clone(&signals.listeners), signals.cluster.clone());
     let mut shutdown = signals.thread.spawn(async move {
-        let Some(cluster) = &cluster else { return shut_down_engine(&own, is_term) };
+        let Some(cluster) = &cluster else { return stop_single_server(&own, &listeners, is_term).await };
         listeners.set_stopping(true);
         let schedule = || {
             // Stays like this if a slow script holds the engine. The transfer then waits for its end.
@@ -112,7 +112,7 @@ async fn shut_down(
         };
         let mut result = None;
         let shut_down = || {
-            result = shut_down_engine(&own, is_term);
+            result = shut_down_engine(&own, is_term, Engine::run_scheduled_shutdown);
             result == Some(ShutdownResult::Done)
         };
         cluster.stop(&own, schedule, shut_down).await;
@@ -148,14 +148,37 @@ async fn shut_down(
             );
             Outcome::KeepRunning
         }
-        Ok(Some(ShutdownResult::Aborted | ShutdownResult::Retry)) => Outcome::KeepRunning,
+        Ok(Some(ShutdownResult::Aborted | ShutdownResult::Retry | ShutdownResult::MustDrain)) => Outcome::KeepRunning,
         Err(_) => Outcome::Exit(1),
     }
 }
 
-/// Asks the engine to shut down until it has done so, has failed, or SHUTDOWN ABORT has cancelled it. `None` if a slow
-/// script cannot be killed and the server need not save its data.
-fn shut_down_engine(shared: &SharedServer, is_term: bool) -> Option<ShutdownResult> {
+async fn stop_single_server(
+    shared: &SharedServer,
+    listeners: &ListenerHandle,
+    is_term: bool,
+) -> Option<ShutdownResult> {
+    let prepared = shut_down_engine(shared, is_term, Engine::prepare_scheduled_shutdown)?;
+    if prepared != ShutdownResult::MustDrain {
+        return Some(prepared);
+    }
+
+    listeners.set_stopping(true);
+    shared.drain_all().await;
+    let result = shut_down_engine(shared, is_term, Engine::run_scheduled_shutdown)?;
+    if result != ShutdownResult::Done {
+        listeners.set_stopping(false);
+    }
+    Some(result)
+}
+
+/// Repeats a `step` of the shutdown until it has a result, or SHUTDOWN ABORT has cancelled it. `None` if a slow script
+/// cannot be killed and the server need not save its data.
+fn shut_down_engine(
+    shared: &SharedServer,
+    is_term: bool,
+    step: fn(&mut Engine) -> ShutdownResult,
+) -> Option<ShutdownResult> {
     let (mut scheduled, mut kills, mut result) = (false, 0, ShutdownResult::Retry);
     loop {
         if !shared.atomics.shutting_down.load(Ordering::Relaxed) {
@@ -166,7 +189,7 @@ fn shut_down_engine(shared: &SharedServer, is_term: bool) -> Option<ShutdownResu
             if !std::mem::replace(&mut scheduled, true) {
                 engine.schedule_shutdown(is_term);
             }
-            result = engine.run_scheduled_shutdown();
+            result = step(engine);
         });
         if !called && !shared.atomics.saves_on_shutdown[usize::from(is_term)].load(Ordering::Relaxed) {
             // Only the engine can replace a log that was deleted meanwhile.

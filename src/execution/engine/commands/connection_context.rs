@@ -3,7 +3,8 @@
 //! Redis flags them `allow_busy`: they run even while a slow script holds the engine. So they work with a
 //! [`ConnectionContext`], which both the engine and the [busy handler](crate::execution::engine::BusyHandler) provide.
 
-use super::{Context, Flow, ServerResult};
+use super::shutdown::{SHUTDOWN_FAILED, ShutdownResult};
+use super::{Context, Flow, ServerContext, ServerResult};
 use crate::config::ShutdownOptions;
 use crate::database::command::{CommandError, Flags};
 use crate::execution::acl::{Origin, Users};
@@ -96,16 +97,20 @@ impl ConnectionContext<'_> {
     }
 
     /// SHUTDOWN. While a slow script holds the engine, only SHUTDOWN NOSAVE is possible.
-    pub(crate) fn shut_down(&mut self, options: ShutdownOptions) -> Result<(), CommandError> {
+    pub(crate) fn shut_down(&mut self, options: ShutdownOptions) -> ServerResult {
         match &mut self.runner {
             Runner::Engine(engine) => {
                 tracing::warn!("User requested shutdown...");
-                let ended = engine.shut_down_on_request(options);
-                ended.then_some(()).ok_or(CommandError::Text("ERR Errors trying to SHUTDOWN. Check logs."))
+                let (client, args, context) = (&mut *self.client, self.args, self.context);
+                match engine.shut_down_on_request(options) {
+                    ShutdownResult::Done => Ok(Flow::Close),
+                    ShutdownResult::MustDrain => Ok(ServerContext { engine, client, args, context }.await_shutdown()),
+                    _ => Err(CommandError::Text(SHUTDOWN_FAILED)),
+                }
             }
             Runner::BusyHandler(handler, _) if options.contains(ShutdownOptions::NOSAVE) => {
                 handler.env.shut_down(0);
-                Ok(())
+                Ok(Flow::Close)
             }
             Runner::BusyHandler(_, running) => Err(running.busy()),
         }

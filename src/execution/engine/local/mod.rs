@@ -12,6 +12,7 @@ use super::busy::handler::BusyHandler;
 use super::clients::Clients;
 use super::commands::Commands;
 use super::commands::observer::{Family, Observers};
+use super::commands::shutdown::ScheduledShutdown;
 use super::following::Following;
 use super::leadership::cluster_settings::NodeSettings;
 use super::leadership::planned_failover::Handovers;
@@ -30,7 +31,7 @@ use super::timers::state::Timer;
 use super::view::View;
 use super::waiters::Waiters;
 use crate::base::time::{Clock, Millis};
-use crate::config::{Config, ShutdownOptions};
+use crate::config::Config;
 use crate::database::keyspace::State;
 use crate::database::replica::Replica;
 use crate::execution::planned_failover::drain::Drains;
@@ -106,7 +107,7 @@ pub(super) struct Local {
     pub(super) handovers: Handovers,
     pub(super) drains: Drains,
     /// A signal or SHUTDOWN has requested a shutdown.
-    pub(super) scheduled_shutdown: Option<ShutdownOptions>,
+    pub(super) scheduled_shutdown: Option<ScheduledShutdown>,
 
     /// Other threads use these two without the engine's lock.
     pub(super) busy_handler: Arc<BusyHandler>,

@@ -33,7 +33,7 @@ impl<'a> Breaks<'a> {
         }
     }
 
-    /// This server stops on purpose. Must be its last entry.
+    /// This server stops on purpose, and no client waits for it. No request may run afterwards.
     pub(in crate::execution::engine) fn stop_serving(&mut self) {
         if self.0.replica.state.has_reentrant_holds() {
             self.record(0, Break::CleanStop);

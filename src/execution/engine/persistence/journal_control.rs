@@ -20,7 +20,6 @@ use crate::config::Config;
 use crate::database::replica::Role;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::local::Local;
-use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::{Engine, ServerResult, WaitId};
 use crate::protocol::reply::{Reply, Sink};
 use crate::storage::journal::{Callback, Journal, Memory, Wal, WriteClass};
@@ -405,12 +404,8 @@ impl Engine {
     /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
     /// directories stay locked.
     pub(crate) fn close_journal(&mut self) -> Result<(), String> {
-        let has_led = self.leads();
         self.replica.halt();
         self.log_time();
-        if has_led {
-            Breaks::of(self).stop_serving();
-        }
         self.local.persistence.journal_start = None;
         self.journal.close()?;
         self.journal = Box::new(Memory::refusing(self.journal.last().epoch, "the server ends".to_owned()));

@@ -2,9 +2,8 @@
 
 use super::failover::parse_id;
 use crate::database::command::CommandError;
-use crate::execution::planned_failover::drain::Progress;
 use crate::execution::planned_failover::stop::{Host, Step, Stop};
-use crate::execution::planned_failover::timeline::{DRAIN_PAUSE_MS, duration};
+use crate::execution::planned_failover::timeline::duration;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, Request, Running, encode_error};
 use crate::node::cluster::silence::forwarded_by;
@@ -101,18 +100,7 @@ pub(in crate::node::cluster) fn drain(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let Request { cluster, shared, args } = request;
         let node = parse_id(args[0]).ok_or(CommandError::Syntax)?;
-        let start = shared.clock.now();
-        loop {
-            // During a slow script each request gets BUSY.
-            let mut progress = Progress::Done;
-            let links = if node == cluster.node { shared.links() } else { forwarded_by(node, shared) };
-            let connections = links.into_iter().map(|link| (Arc::clone(&link.session), link.has_output()));
-            shared.with_engine(|engine| progress = engine.drain(connections, start));
-            match progress {
-                Progress::Running => sleep(duration(DRAIN_PAUSE_MS)).await,
-                Progress::Done => return Ok(OK.to_vec()),
-                Progress::LeaderChanges => return Err(CHANGING),
-            }
-        }
+        let links = || if node == cluster.node { shared.links() } else { forwarded_by(node, shared) };
+        shared.drain(links).await.then(|| OK.to_vec()).ok_or(CHANGING)
     })
 }

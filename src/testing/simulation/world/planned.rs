@@ -6,6 +6,7 @@ use super::{Event, Server, World};
 use crate::base::limits::FAILOVER_TIMEOUT;
 use crate::base::time::Millis;
 use crate::config::ShutdownOptions;
+use crate::execution::engine::ShutdownResult;
 use crate::execution::planned_failover::candidate::{Candidate, Readiness};
 use crate::execution::planned_failover::drain::Progress;
 use crate::execution::planned_failover::stop::{self, AnnouncedStops, Stop};
@@ -181,7 +182,10 @@ impl World {
             (Step::Transfer(_) | Step::Announce(_), None) | (Step::Transfer(_), Some(_)) => (0, false),
             (Step::Drain(ms), Some(leader)) => return self.drain(id, leader, None, after(now, ms)),
             (Step::Drain(_), None) => (0, true),
-            (Step::ShutDown, _) => (0, self.server(id).stage.engine.save_and_shut_down(ShutdownOptions::default())),
+            (Step::ShutDown, _) => (
+                0,
+                self.server(id).stage.engine.try_shut_down(ShutdownOptions::default(), false) == ShutdownResult::Done,
+            ),
             (Step::Announce(_), Some(leader)) => {
                 let Server { planned, stage, .. } = self.server(leader);
                 planned.announced_stops.note(id, stage.clock.now());

@@ -13,7 +13,7 @@ pub(in crate::execution::engine) const NODE_STOPS: CommandError =
     CommandError::Text("LOADING This node stops, and has not executed the request. Send it again to another node");
 
 impl Engine {
-    /// Takes the next step with the connections of a node whose drain has begun at `start`. Each comes with whether it
+    /// Takes the next step with the connections of a server whose drain has begun at `start`. Each comes with whether it
     /// has unsent output. The caller repeats this every few milliseconds. The clients keep their session locks.
     pub(crate) fn drain(&mut self, connections: impl Iterator<Item = (Arc<Session>, bool)>, start: Millis) -> Progress {
         // A handover may contain the connections.
@@ -23,11 +23,14 @@ impl Engine {
         self.replica.read_clock();
         let mut progress = Progress::Done;
         for (session, has_output) in connections.filter(|(it, _)| !it.has(SessionFlags::CLOSE_AFTER_REPLY)) {
+            if self.awaits_shutdown(session.id) {
+                continue;
+            }
             progress = Progress::Running;
             if !session.is_link() {
                 self.drain_client(&session, start, has_output);
-            } else if !self.move_link(&session) && session.try_fix() {
-                // The agent restores the connection through another node.
+            } else if !(self.replica.term() > 0 && self.move_link(&session)) && session.try_fix() {
+                // The agent restores the connection through another node, or after the restart of a single server.
                 self.close_after_replies(&session);
             }
         }

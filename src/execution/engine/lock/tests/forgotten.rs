@@ -56,6 +56,7 @@ impl Server {
     }
 
     fn stop_for(&mut self, down_ms: i64) -> &mut Self {
+        Breaks::of(&mut self.stage.engine).stop_serving();
         self.stage.engine.close_journal().expect("a sound journal");
         self.journal.commit_all();
         self.start_after(down_ms)

@@ -438,7 +438,9 @@ fn cancelled_background_save_does_not_replace_a_newer_image() {
         }
     }
     let saves: [fn(&mut Stage); 2] = [
-        |stage| assert!(stage.engine.save_and_shut_down(crate::config::ShutdownOptions::SAVE)),
+        |stage| {
+            assert_eq!(stage.engine.try_shut_down(crate::config::ShutdownOptions::SAVE, false), ShutdownResult::Done)
+        },
         |stage| stage.engine.reload_image(&[]).expect("a sound image"),
     ];
     for save in saves {
