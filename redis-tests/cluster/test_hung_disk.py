@@ -2,17 +2,23 @@
 
 import contextlib
 import os
+import re
+import subprocess
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
 from cluster.clocks import build
 from cluster.sentinel import leader_of
+from lib import BINARY
 from lib.nodes import Cluster
+from lib.processes import free_port
 from lib.resp import Connection, encode
 from lib.server import Server
-from lib.waiting import wait_until
+from lib.waiting import LIMIT_S, wait_until
 
 
 def test_hung_disk():
@@ -63,3 +69,40 @@ def test_import_to_hung_disk():
             client.socket.settimeout(60)
             client.socket.sendall(requests)
             assert client.ask("CLIENT", "REPLY", "ON") == b"OK" and client.ask("GET", "count") == b"1000"
+
+
+@pytest.mark.parametrize("appendfsync", [pytest.param("always", marks=pytest.mark.gate), "everysec"])
+def test_single_server_reports_its_hung_disk(tmp_path, appendfsync):
+    mark, http_port = tmp_path / "hangs", free_port()
+    server = Server("--appendonly", "yes", "--appendfsync", appendfsync, "--http-port", http_port)
+    server.environment = {"LD_PRELOAD": str(build(tmp_path, "hung_disk")), "HUNG_DISK": str(mark)}
+
+    def get(path):
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://127.0.0.1:{http_port}{path}", timeout=LIMIT_S) as response:
+            return response.read().decode()
+
+    def metric(name):
+        return float(re.search(rf"(?m)^holdfast_{name} (\S+)", get("/metrics"))[1])
+
+    def status():
+        return subprocess.run([BINARY, "status", "--url", server.address], capture_output=True, text=True, check=False)
+
+    with server, server.connect() as patient:
+        mark.touch()
+        patient.send("LOCK", "job", "a", "PX", 600_000)
+        for number in range(20):
+            with server.connect() as impatient:
+                impatient.send("LOCK", number, "a", "PX", 600_000)
+
+        wait_until("the log names the disk", lambda: "The disk hangs" in server.log())
+        report = status()
+        assert (report.returncode, "stalled" in report.stdout, "The disk hangs" in report.stdout) == (1, True, True)
+        assert "The disk hangs" in get("/nodes")
+        assert metric("node_sync_seconds") >= 2
+        assert get("/healthz").strip() == "ok"
+        wait_until("the clients that have left are gone", lambda: metric("clients") == 1)
+
+        mark.unlink()
+        assert patient.reply() > 0
+        wait_until("the server is healthy", lambda: status().returncode == 0 and "keeps up again" in server.log())

@@ -4,9 +4,11 @@
 //! It measures nothing: `node/cluster/reports.rs` fills it.
 
 mod certificate;
+mod disk;
 mod source;
 
 pub(crate) use certificate::CertificateExpiry;
+pub(crate) use disk::{DiskSample, DiskWatch};
 pub(crate) use source::SourceStatus;
 
 use crate::base::limits::NODE_LAG_ENTRIES_MAX;
@@ -26,7 +28,7 @@ pub(crate) const CLUSTER_ID_PREFIX: &str = "cluster:";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
     Healthy,
-    /// A node leads, but another one is unreachable or lags.
+    /// A node leads, but another one is unreachable or lags. Or the disk of a single server hangs.
     Degraded,
     NoLeader,
 }
@@ -52,6 +54,8 @@ pub(crate) struct NodeStatus {
     pub(crate) is_reachable: bool,
     /// Whether it loads its data.
     pub(crate) is_loading: bool,
+    /// Whether it is a single server whose disk hangs.
+    pub(crate) is_stalled: bool,
     pub(crate) version: Option<String>,
     /// The highest feature level that its program supports.
     pub(crate) feature_level: Option<u16>,
@@ -75,6 +79,9 @@ pub(crate) struct OwnStatus {
     /// See [`ClusterStatus::node_warnings`]. A report has them in another place.
     #[borsh(skip)]
     pub(crate) warnings: Vec<String>,
+    /// Only a single server with a journal has it.
+    #[borsh(skip)]
+    pub(crate) disk: Option<DiskWatch>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -116,12 +123,14 @@ impl Role {
 impl NodeStatus {
     const ONLINE: &str = "online";
     const LOADING: &str = "loading";
+    const STALLED: &str = "stalled";
     const UNREACHABLE: &str = "unreachable";
 
     pub(crate) fn state(&self) -> &'static str {
         match self {
             Self { is_reachable: false, .. } => Self::UNREACHABLE,
             Self { is_loading: true, .. } => Self::LOADING,
+            Self { is_stalled: true, .. } => Self::STALLED,
             Self { lag: Some(lag), .. } if *lag > NODE_LAG_ENTRIES_MAX => "lagging",
             _ => Self::ONLINE,
         }
@@ -154,6 +163,7 @@ impl NodeStatus {
             role: [Role::Leader, Role::Follower, Role::Learner].into_iter().find(|known| known.name() == role)?,
             is_reachable: state != Self::UNREACHABLE,
             is_loading: state == Self::LOADING,
+            is_stalled: state == Self::STALLED,
             version: text("version"),
             feature_level: fields.get("feature_level").and_then(|level| level.parse().ok()),
             lag: fields.get("lag").and_then(|lag| lag.parse().ok()),
@@ -175,9 +185,14 @@ impl ClusterStatus {
     }
 
     /// Adds the present state of the node that describes the cluster. It must be the leader.
-    pub(crate) fn with_own(mut self, OwnStatus { certificate, source, warnings }: OwnStatus) -> Self {
+    pub(crate) fn with_own(mut self, OwnStatus { certificate, source, warnings, disk }: OwnStatus) -> Self {
         self.node_warnings.extend(warnings);
-        self.nodes.iter_mut().filter(|node| node.id == self.seen_by).for_each(|node| node.certificate = certificate);
+        for node in self.nodes.iter_mut().filter(|node| node.id == self.seen_by) {
+            node.certificate = certificate;
+            if let Some(disk) = disk {
+                (node.sync_us, node.is_stalled) = (Some(disk.sync_us()), disk.hangs());
+            }
+        }
         Self { source, ..self }
     }
 

@@ -175,6 +175,7 @@ impl Cluster {
                 role: if leader == Some(node) { Role::Leader } else { role },
                 is_reachable: node == self.node || contact.answers && follower.is_none_or(|it| it.is_online),
                 is_loading: report_of(node).is_some_and(|report| report.is_loading),
+                is_stalled: false,
                 certificate: contact.report.as_ref().and_then(|report| report.own.certificate),
                 version: contact.report.map(|report| report.version),
                 feature_level: contact.level.map(|level| level.0),

@@ -349,6 +349,7 @@ impl Connection {
                 }
                 Poll::Ready(Ok(0)) => {
                     self.note_given_up_request();
+                    self.link.has_input_ended.store(true, Ordering::Relaxed);
                     self.closing = self.has_delayed_replies();
                     return Poll::Ready(self.closing);
                 }

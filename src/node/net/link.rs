@@ -26,6 +26,8 @@ pub(crate) struct Link {
     /// The connection must continue the flush: the send buffer of the socket was full, and the connection does not wait
     /// for space yet, or it is sending the image for SYNC.
     pub(crate) full: AtomicBool,
+    /// The client has closed the connection, or only its sending side. Only a reply would tell which.
+    pub(super) has_input_ended: AtomicBool,
     waker: OnceLock<Waker>,
     /// Dropped after `writer`, because the socket takes a file descriptor until then.
     pub(super) permit: ClientPermit,
@@ -44,7 +46,7 @@ pub(crate) enum Flushed {
 
 impl Link {
     pub(crate) fn new(session: Arc<Session>, writer: WriteHalf, permit: ClientPermit) -> Self {
-        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), permit }
+        Self { session, writer, full: false.into(), has_input_ended: false.into(), waker: OnceLock::new(), permit }
     }
 
     /// Waits until no other thread uses a link that the server has removed.
@@ -142,6 +144,11 @@ impl Link {
     /// Whether the client can receive output that is not sent yet. False for a client that does not read.
     pub(crate) fn owes_output(&self) -> bool {
         !self.full.load(Ordering::Relaxed) && !self.session.has(SessionFlags::KILLED) && self.has_output()
+    }
+
+    /// Whether the connection would be closed if its last replies did not wait for the journal.
+    pub(crate) fn only_waits_for_journal(&self) -> bool {
+        self.has_input_ended.load(Ordering::Relaxed) && self.session.outbox.lock().has_delayed()
     }
 
     /// From now on the connection closes if the machine of the client has not answered for `lock-session-timeout`.

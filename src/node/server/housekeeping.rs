@@ -114,8 +114,8 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 }
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
-/// output buffer limit, have not finished their TLS handshake in time, or have vanished. Frees the output buffers of
-/// idle clients.
+/// output buffer limit, have not finished their TLS handshake in time, have vanished, or have left while the disk hangs.
+/// Frees the output buffers of idle clients.
 async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -139,6 +139,8 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                 cluster.follow_saves(engine);
                 cluster.follow_settings(engine.config());
                 cluster.set_own_status(own_status(engine));
+            } else {
+                engine.watch_disk();
             }
         });
         let Some(limits) = limits else { continue };
@@ -149,6 +151,10 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                 shared.check_silence(&link);
                 if breaks_limit(&shared, &link, &limits, now, stood_still) {
                     link.session.interrupt();
+                    link.wake();
+                } else if shared.atomics.disk_hangs.load(Ordering::Relaxed) && link.only_waits_for_journal() {
+                    // Clients that time out and reconnect would otherwise use up `maxclients`.
+                    link.session.set_flags(SessionFlags::KILLED);
                     link.wake();
                 } else if now.since(link.session.last_active()) > IDLE_BUFFER_MS {
                     link.session.outbox.lock().shrink(MAX_IDLE_BUFFER_BYTES);

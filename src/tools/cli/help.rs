@@ -49,7 +49,8 @@ pub(super) const BACKUP: &str = "ACL permissions: +replconf +sync.";
 pub(super) const STATUS: &str = "\
 Columns:
   ROLE        leader, follower, or learner for a new member that does not vote yet
-  STATE       online, lagging (by more than 1,000 entries), loading its data, or unreachable (for about two seconds)
+  STATE       online, lagging (by more than 1,000 entries), loading its data, unreachable (for about two seconds),
+              or stalled (a single server whose disk hangs)
   VERSION     the version of its binary, as last seen
   LEVEL       the highest feature level that this version supports
   LAG         how many entries it is behind the leader, or without one behind the most advanced reachable node

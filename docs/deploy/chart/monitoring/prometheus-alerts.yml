@@ -166,8 +166,8 @@ groups:
         annotations:
           summary: 'An fsync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}'
           description: >-
-            If the quorum depends on this node, every lock takes at least that long. Check the I/O limits of its disk,
-            and whether other programs are using it.
+            On a single server, or if the quorum depends on this node, every lock takes at least that long. Check the
+            I/O limits of its disk, and whether other programs are using it.
 
       - alert: HoldfastNodeLags
         expr: holdfast_peer_lag_entries > 1000 and holdfast_peer_reachable == 1

@@ -1,6 +1,7 @@
 //! [`Local`]: the parts of the engine that belong to this process. The journal does not contain them.
 
 pub(super) mod config_check;
+mod disk;
 pub(super) mod environment;
 mod inspection;
 pub(super) mod settings;
@@ -36,6 +37,7 @@ use crate::database::keyspace::State;
 use crate::database::replica::Replica;
 use crate::execution::planned_failover::drain::Drains;
 use crate::execution::session::Registry;
+use crate::execution::status::DiskWatch;
 use crate::lock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -108,6 +110,8 @@ pub(super) struct Local {
     pub(super) drains: Drains,
     /// A signal or SHUTDOWN has requested a shutdown.
     pub(super) scheduled_shutdown: Option<ScheduledShutdown>,
+    /// `None` unless this is a single server with a journal.
+    pub(super) disk: Option<DiskWatch>,
 
     /// Other threads use these two without the engine's lock.
     pub(super) busy_handler: Arc<BusyHandler>,
@@ -151,6 +155,7 @@ impl Local {
             handovers: Handovers::default(),
             drains: Drains::default(),
             scheduled_shutdown: None,
+            disk: None,
             busy_handler: Arc::new(BusyHandler::new(commands, Arc::clone(&env), &atomics, &permissions.users, &config)),
             env,
             permissions,

@@ -35,6 +35,8 @@ pub(crate) struct SharedAtomics {
     pub(crate) protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.
     pub(crate) shutting_down: AtomicBool,
+    /// The disk of this single server hangs.
+    pub(crate) disk_hangs: AtomicBool,
     /// Whether the server saves all data after SIGINT and after SIGTERM.
     pub(crate) saves_on_shutdown: [AtomicBool; 2],
     /// Whether a leader ends after SIGINT and after SIGTERM without a transfer of its leadership.

@@ -51,7 +51,9 @@ pub(crate) fn own_status(engine: &mut Engine) -> OwnStatus {
     let certificate = engine.atomics().certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s });
     let mut warnings = engine.quota_warnings();
     warnings.extend(engine.password_warning().map(str::to_owned));
-    OwnStatus { certificate, source: source_status(engine), warnings }
+    let disk = engine.disk_watch();
+    warnings.extend(disk.and_then(|disk| disk.warning()));
+    OwnStatus { certificate, source: source_status(engine), warnings, disk }
 }
 
 /// The function of a command that works only with `cluster-enabled yes`.

@@ -157,8 +157,7 @@ impl Writer<'_> {
         let help = "Shortest of the last ten round-trip times from this node to the peer";
         self.peers("peer_round_trip_seconds", help, cluster, |peer| peer.round_trip_us.map(seconds))?;
         let own = cluster.nodes.iter().find(|node| node.id == cluster.seen_by).and_then(|node| node.sync_us);
-        let help = "Duration of recent fsyncs on this node, or the age of the current fsync if that is longer; 0 on a \
-            single server";
+        let help = "Duration of recent fsyncs on this node, or the age of the current fsync if that is longer";
         self.write("node_sync_seconds", help, &ConstGauge::new(own.map_or(0.0, seconds)))?;
         let help = "Number of entries by which the peer lags behind the leader; reported only by the leader";
         self.peers("peer_lag_entries", help, cluster, |peer| Some(peer.lag.filter(|_| server.leader)? as i64))

@@ -74,7 +74,7 @@ async fn route(
 
     let mut client = log_in(request.headers(), peer, acceptor).await?;
     check_host(request.headers(), user_has_password(request.headers(), &acceptor.shared))?;
-    let reply = api::call(request, &mut client).await?;
+    let reply = unless_disk_hangs(api::call(request, &mut client), &acceptor.shared).await?;
     Ok(typed(StatusCode::OK, "application/json", reply.to_string()))
 }
 
@@ -111,6 +111,24 @@ fn if_available<T>(result: Result<T, HttpResponse>) -> Result<Option<T>, HttpRes
     }
 }
 
+/// Gives up a command whose reply waits for a disk that hangs, so that the reports of that disk are not held up.
+async fn unless_disk_hangs<T>(
+    call: impl Future<Output = Result<T, HttpResponse>>,
+    shared: &SharedServer,
+) -> Result<T, HttpResponse> {
+    const PATIENCE: Duration = Duration::from_millis(250);
+    let mut call = std::pin::pin!(call);
+    loop {
+        match tokio::time::timeout(PATIENCE, &mut call).await {
+            Ok(result) => return result,
+            Err(_) if shared.atomics.disk_hangs.load(std::sync::atomic::Ordering::Relaxed) => {
+                return Err(plain(StatusCode::SERVICE_UNAVAILABLE, "The server is waiting for its disk"));
+            }
+            Err(_) => {}
+        }
+    }
+}
+
 /// The metrics of this node. A follower runs no commands, and metrics are needed most while there is no leader.
 async fn metrics(
     headers: &HeaderMap,
@@ -123,7 +141,7 @@ async fn metrics(
     acceptor.with_engine(|engine| leads = engine.leads());
     let ask = async { Ok(log_in(headers, peer, acceptor).await?.call(request).await?) };
     // The node may lose its leadership meanwhile.
-    let slow = if leads { if_available(ask.await)? } else { None };
+    let slow = if leads { if_available(unless_disk_hangs(ask, &acceptor.shared).await)? } else { None };
     if slow.is_none() {
         check_permission_to_metrics(headers, peer, &acceptor.shared)?;
     }

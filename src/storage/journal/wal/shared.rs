@@ -402,6 +402,7 @@ impl WalShared {
             snapshot_bytes,
             syncs: self.syncs.load(Ordering::Relaxed),
             sync_us: self.sync_us.load(Ordering::Relaxed),
+            durable: self.durable(),
             unsynced: queue.last > self.durable(),
             queued_bytes: queue.record_bytes(),
             write_error,

@@ -13,6 +13,8 @@ pub(crate) struct WalStatus {
     pub(crate) syncs: u64,
     /// The total time of these syncs.
     pub(crate) sync_us: u64,
+    /// The index of the newest record that is on disk.
+    pub(crate) durable: u64,
     /// Whether something written has not been synced.
     pub(crate) unsynced: bool,
     /// Bytes that wait to be written.
