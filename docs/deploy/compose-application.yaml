@@ -25,6 +25,10 @@ services:
     network_mode: service:network
     environment:
       HOLDFAST_URL: holdfast-1,holdfast-2,holdfast-3
+      # The application's client needs a longer timeout, and session locks need `lock-session-timeout 15` on
+      # the nodes. See docs/guides/redisson.md.
+      HOLDFAST_AGENT_REQUEST_TIMEOUT: "15"
+      HOLDFAST_AGENT_CONNECTION_TIMEOUT: "15"
     depends_on: [network, holdfast-1, holdfast-2, holdfast-3]
     healthcheck:
       test: [CMD, curl, -fsS, "http://127.0.0.1:9121/readyz"]

@@ -1,7 +1,6 @@
 """The settings for production of docs/guides/redisson.md, as the page has them."""
 
 import contextlib
-import hashlib
 import os
 import re
 import subprocess
@@ -9,6 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 from lib import BINARY, ROOT, releases
 from lib.agent import Agent
 from lib.jvm import OLD_REDISSON, OPTIONS, REDISSON, with_redisson
@@ -16,29 +16,21 @@ from lib.processes import dialogue
 from lib.secure import SecureCluster
 from lib.server import Server
 from lib.waiting import wait_until
+from redisson.guide import ADDRESS, AGENT_TIMEOUTS, APPLICATION_YML, JAVA, PASSWORD, server_options
 
-PAGE = (ROOT / "docs/guides/redisson.md").read_text()
-SECTION = re.search(r"(?ms)^## Settings for production\n.*?^## ", PAGE)[0]
-CONFIG_FILE, AGENT_COMMAND, JAVA = re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", SECTION)
 PROGRAM = Path(__file__).with_name("Production.java")
-PASSWORD, OUTAGE_S = "secret-7", 10
-
-
-def server_options(without=None):
-    lines = CONFIG_FILE.replace("DIGEST", hashlib.sha256(PASSWORD.encode()).hexdigest()).splitlines()
-    return [word for line in lines if line.split()[0] != without for word in f"--{line}".split()]
+OUTAGE_S = 10
 
 
 def agent_of(cluster, has_timeouts=True):
     """The command of the page, with the addresses and the CA of `cluster`."""
-    timeouts = re.fullmatch(r"holdfast agent --url rediss://\S+ --cacert ca.crt (.*)\n", AGENT_COMMAND)[1].split()
     return Agent([f"rediss://{node.address}" for node in cluster.nodes], "--cacert", cluster.certificates.ca,
-                 *timeouts * has_timeouts)
+                 *AGENT_TIMEOUTS * has_timeouts)
 
 
 def application(folder, name, version, entrance, settings=JAVA):
     source = folder / f"{name}.java"
-    source.write_text(PROGRAM.read_text().replace("// SETTINGS", settings.replace("127.0.0.1:6379", entrance.address)))
+    source.write_text(PROGRAM.read_text().replace("// SETTINGS", settings.replace(ADDRESS, entrance.address)))
     return dialogue([*with_redisson(version), *OPTIONS[:2], source, name],
                     env={**os.environ, "REDIS_PASSWORD": PASSWORD})
 
@@ -46,6 +38,22 @@ def application(folder, name, version, entrance, settings=JAVA):
 def wait_for_orders(tell):
     goal = int(tell("fewest-orders")) + 2
     wait_until("each thread has had its lock", lambda: int(tell("fewest-orders")) >= goal, pause_s=0.2)
+
+
+@pytest.mark.gate
+def test_application_yml_has_the_settings_of_the_java_code():
+    settings = yaml.safe_load(yaml.safe_load(APPLICATION_YML)["spring.redis.redisson.config"])["singleServerConfig"]
+    setters = {name[0].lower() + name[1:]: value for name, value in re.findall(r"\.set(\w+)\((.*)\)", JAVA)}
+    assert settings.keys() == setters.keys()
+    assert all(settings[name] == int(value) for name, value in setters.items() if value[0].isdigit())
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("file", ["operating/production.md", "deploy/compose-application.yaml",
+                                  "deploy/kubernetes-application.yaml"])
+def test_deployments_have_the_timeouts_of_the_agent(file):
+    found = re.findall(r"HOLDFAST_AGENT_(\w+)_TIMEOUT\D+(\d+)", (ROOT / "docs" / file).read_text())
+    assert [word for name, seconds in found for word in (f"--{name.lower()}-timeout", seconds)] == AGENT_TIMEOUTS
 
 
 def test_ten_seconds_without_a_quorum_leave_no_lock_held(tmp_path):
@@ -57,8 +65,8 @@ def test_ten_seconds_without_a_quorum_leave_no_lock_held(tmp_path):
         agent, default_agent = (stack.enter_context(agent_of(cluster, has_timeouts)) for has_timeouts in (True, False))
         advised = {name: stack.enter_context(application(tmp_path, name, version, agent))
                    for name, version in {"old": OLD_REDISSON, "new": REDISSON}.items()}
-        default = stack.enter_context(
-            application(tmp_path, "default", REDISSON, default_agent, re.sub(r"\.set(Timeout|Retry).*\)", "", JAVA)))
+        impatient = re.sub(r"\.set(Timeout|Subscription|Retry).*\)", "", JAVA)
+        default = stack.enter_context(application(tmp_path, "default", REDISSON, default_agent, impatient))
         for tell in *advised.values(), default:
             assert tell("start") == "ok"
             wait_for_orders(tell)

@@ -1,0 +1,19 @@
+"""The settings for production, as docs/guides/redisson.md has them."""
+
+import hashlib
+import re
+
+from lib import ROOT
+
+PAGE = (ROOT / "docs/guides/redisson.md").read_text()
+SECTION = re.search(r"(?ms)^## Settings for production\n.*?^##+ ", PAGE)[0]
+CONFIG_FILE, AGENT_COMMAND, JAVA, APPLICATION_YML = re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", SECTION)
+AGENT_TIMEOUTS = re.fullmatch(r"holdfast agent --url rediss://\S+ --cacert ca.crt (.*)\n", AGENT_COMMAND)[1].split()
+# The first example of the page, which sets only the address.
+DEFAULT_JAVA = re.search(r"(?m)^Config config.*\n.*\n", PAGE)[0]
+ADDRESS, PASSWORD = "127.0.0.1:6379", "secret-7"
+
+
+def server_options(without=None):
+    lines = CONFIG_FILE.replace("DIGEST", hashlib.sha256(PASSWORD.encode()).hexdigest()).splitlines()
+    return [word for line in lines if line.split()[0] != without for word in f"--{line}".split()]

@@ -1,0 +1,85 @@
+"""A shop with unmodified Redisson meets faults during a burst of orders, with and without the recipe of the guide."""
+
+import time
+
+import pytest
+from lib import IS_SHORT
+from lib.jvm import OLD_REDISSON, REDISSON
+from redisson.shop import Shop
+
+SERVER_FAULTS = {1: [Shop.crash, Shop.restart, Shop.stall_disk], 3: [Shop.crash_leader, Shop.lose_quorum]}
+SETUPS = pytest.mark.parametrize(("nodes", "has_agents"), [(1, False), (1, True), (3, False), (3, True)],
+                                 ids=["server", "server_and_agents", "one_address", "nodes_and_agents"])
+VERSIONS = pytest.mark.parametrize("version", [REDISSON, OLD_REDISSON])
+
+
+def survive(shop, fault):
+    """No update is lost, each product is sold again, and the jobs keep their locks.
+
+    The server cannot prove each forgotten hold. One fault of a test may leave such holds, if the view names them.
+    """
+    fault(shop)
+    start = time.monotonic()
+    stuck = shop.stuck_products()
+    print(f"  {fault.__name__}: {stuck or 'nothing'} stuck after {time.monotonic() - start:.0f} s", flush=True)
+
+    if stuck:
+        views = [shop.ask("LOCKS", "GET", f"orders:{product}") for product in stuck]
+        print(views, flush=True)
+        # Threads that wait for a stuck lock sell no other product of its kind either.
+        named = {product[:-1] for product, view in zip(stuck, views, strict=True) if "reentered-ms" in str(view)}
+        assert named == {product[:-1] for product in stuck}
+        shop.release(stuck)
+        assert shop.releases == 1, "too many faults have left a stuck lock"
+
+    # Before Redisson 3.44, the watchdog stops after a renewal has failed.
+    if shop.has_recipe or shop.version != OLD_REDISSON:
+        assert [instance.tell("has-job") for instance in shop.instances] == ["true", "true"]
+
+
+def assert_no_errors(instances):
+    assert [instance.tell("errors") for instance in instances] == ["[]"] * len(instances)
+
+
+@SETUPS
+@VERSIONS
+def test_defaults(tmp_path, nodes, has_agents, version):
+    with Shop(tmp_path, nodes=nodes, has_agents=has_agents, has_recipe=False, version=version) as shop:
+        for fault in *SERVER_FAULTS[nodes], Shop.kill_agent if has_agents else Shop.kill_jvm:
+            survive(shop, fault)
+
+
+@SETUPS
+@VERSIONS
+def test_recipe(tmp_path, nodes, has_agents, version):
+    with Shop(tmp_path, nodes=nodes, has_agents=has_agents, has_recipe=True, version=version) as shop:
+        for fault in *SERVER_FAULTS[nodes], Shop.pause_jvm, Shop.kill_jvm:
+            survive(shop, fault)
+            if has_agents:
+                assert_no_errors(shop.instances)
+
+        if has_agents:
+            survive(shop, Shop.kill_agent)
+            assert_no_errors(shop.instances[1:])
+
+
+@pytest.mark.gate
+def test_recipe_hides_restarts_of_a_server(tmp_path):
+    with Shop(tmp_path, nodes=1, has_agents=True, has_recipe=True) as shop:
+        survive(shop, Shop.crash)
+        survive(shop, Shop.restart)
+        assert_no_errors(shop.instances)
+
+
+def test_pause_loses_an_update_without_the_recipe(tmp_path):
+    """Shows that the ledgers find a second holder."""
+    with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False) as shop:
+        shop.pause_jvm()
+        with pytest.raises(AssertionError, match="but written after"):
+            shop.stuck_products()
+
+
+def test_crashes_rarely_leave_a_stuck_lock(tmp_path):
+    with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False) as shop:
+        for _ in range(3 if IS_SHORT else 20):
+            survive(shop, Shop.crash)
