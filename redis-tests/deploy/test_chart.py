@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -86,11 +87,22 @@ def test_chart_refuses(values):
 
 
 def test_maxmemory_follows_the_memory_limit_and_the_volume_unless_it_is_set():
-    for limit, expected in {"256Mi": "160mb", "1Gi": "513mb", "2Gi": "768mb", "8G": "3558mb"}.items():
+    for limit, expected in {"256Mi": "160mb", "1Gi": "513mb", "2Gi": "513mb", "8G": "513mb"}.items():
         assert options(f"resources.limits.memory={limit}")["HOLDFAST_MAXMEMORY"] == expected, limit
-    for size, expected in {"100Mi": "256mb", "7Gi": "736mb", "1Ti": "736mb"}.items():
+    for size, expected in {"500Mi": "16mb", "7Gi": "736mb", "1Ti": "736mb"}.items():
         assert options(f"storage.size={size}")["HOLDFAST_MAXMEMORY"] == expected, size
     assert options("config.maxmemory=300mb")["HOLDFAST_MAXMEMORY"] == "300mb"
+
+
+def test_installed_release_keeps_its_maxmemory_if_the_memory_allows_it(tmp_path):
+    """`lookup` needs a Kubernetes, so a copy of the chart finds the installed nodes in a file."""
+    chart = shutil.copytree(DEPLOY / "chart", tmp_path / "chart")
+    (chart / "installed.yaml").write_text(yaml.safe_dump(first("StatefulSet", "config.maxmemory=1792mb")))
+    template, lookup = chart / "templates/nodes.yaml", 'lookup "apps/v1" "StatefulSet" .Release.Namespace $name'
+    template.write_text(template.read_text().replace(lookup, '.Files.Get "installed.yaml" | fromYaml'))
+    for limit, expected in {"4Gi": "1792mb", "1Gi": "736mb"}.items():
+        rendered = output("helm", "template", "holdfast", chart, f"--set={IMAGE},resources.limits.memory={limit}")
+        assert re.search(rf'HOLDFAST_MAXMEMORY\s+value: "{expected}"', rendered), limit
 
 
 def test_declared_cache_turns_eviction_on():

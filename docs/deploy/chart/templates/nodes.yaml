@@ -32,11 +32,18 @@ metadata:
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled -}}
 {{- $limit := div (include "holdfast.bytes" .Values.resources.limits.memory) 1048576 -}}
 {{- $volume := div (include "holdfast.bytes" .Values.storage.size) 1048576 -}}
-{{- /* The most data that the sizing guide allows for the memory and for the volume, which also takes the copy for a backup. */ -}}
-{{- $withCopyOnDisk := min (sub (div (mul $limit 3) 4) 32) (div (sub $volume 500) 9) -}}
-{{- /* If the volume is too small for that copy, the server keeps it in memory. */ -}}
-{{- $withCopyInMemory := max (div $limit 4) (div (sub $limit 512) 2) -}}
-{{- $derived := dict "maxmemory" (printf "%dmb" (max $withCopyOnDisk $withCopyInMemory)) "maxmemory-clients" (printf "%dmb" (div $limit 10)) "cluster-rejoin" true -}}
+{{- /* The most data that the sizing guide allows for the memory, and for the volume. */ -}}
+{{- $fitsMemory := sub (div (mul $limit 3) 4) 32 -}}
+{{- $fitsVolume := max (div (sub $volume 500) 9) 16 -}}
+{{- /* An installed release keeps a higher value, because its data may need it, and its claims may have been enlarged. */ -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- range (first .spec.template.spec.containers).env -}}
+{{- if and (eq .name "HOLDFAST_MAXMEMORY") (regexMatch "^[0-9]+mb$" (toString .value)) -}}
+{{- $fitsVolume = max $fitsVolume (trimSuffix "mb" .value | atoi) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- $derived := dict "maxmemory" (printf "%dmb" (min $fitsMemory $fitsVolume)) "maxmemory-clients" (printf "%dmb" (div $limit 10)) "cluster-rejoin" true -}}
 {{- with .Values.cacheNames -}}
 {{- $derived = merge $derived (dict "cache-names" . "maxmemory-policy" "allkeys-lru") -}}
 {{- end -}}
