@@ -6,6 +6,7 @@ use crate::harness::{Connection, Scratch, Server, info, process_status, wait_for
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
+use std::process::Stdio;
 
 fn node_dir(cluster: &Cluster, node: usize) -> PathBuf {
     let dir = cluster.dir.path().join(node.to_string());
@@ -53,7 +54,27 @@ fn download(mut client: Connection) -> Vec<u8> {
 }
 
 fn has_users(image: &[u8]) -> bool {
-    image.windows(13).any(|bytes| bytes == b"holdfast-user")
+    contains(image, b"holdfast-user")
+}
+
+fn contains(image: &[u8], part: &[u8]) -> bool {
+    image.windows(part.len()).any(|bytes| bytes == part)
+}
+
+#[test]
+fn backup_says_when_it_lacks_the_users() {
+    let cluster = Cluster::start("backup-warning", Vec::new());
+    for (rules, lacks_users) in [("on >secret +replconf +sync", true), ("+acl|list +config|get", false)] {
+        assert_eq!(cluster.connect_to_leader().ask(&format!("ACL SETUSER backup {rules}")), "+OK");
+        let url = format!("backup:secret@127.0.0.1:{}", cluster.ports[cluster.leader()].0);
+        for target in [cluster.dir.path().join("backup.rdb"), "-".into()] {
+            let mut backup = crate::harness::command();
+            backup.arg("backup").arg(target).args(["--url", &url]).stdout(Stdio::null()).stderr(Stdio::piped());
+            let output = backup.output().expect("it runs");
+            assert!(output.status.success());
+            assert_eq!(contains(&output.stderr, b"lacks the users"), lacks_users);
+        }
+    }
 }
 
 #[test]
@@ -62,6 +83,8 @@ fn a_cluster_starts_from_an_export() {
     let leader = node_dir(&old, old.leader());
     let options = ["--appendonly", "yes", "--dir", leader.to_str().expect("a plain name")];
     let (done, output) = export(&new.dir, "0/appendonlydir", &options);
+    assert!(!done && output.contains("may lack the newest locks") && output.contains("`--allow-stale`"), "{output}");
+    let (done, output) = export(&new.dir, "0/appendonlydir", &[&options[..], &["--allow-stale"]].concat());
     assert!(done, "{output}");
     assert_restores(new, &token);
 }
@@ -131,7 +154,8 @@ fn users_reach_neither_a_client_without_permissions_nor_a_single_server() {
     assert_eq!(client.ask("SAVE"), "+OK");
     assert!(has_users(&fs::read(&saved).expect("an image")));
     assert_eq!(client.ask("AUTH app secret"), "+OK");
-    assert!(!has_users(&download(client)));
+    let image = download(client);
+    assert!(!has_users(&image) && contains(&image, b"maxmemory 209715200"));
     let dir = Scratch::new("backup-single");
     fs::copy(saved, dir.path().join("dump.rdb")).expect("copied");
     let single = Server::start(&["--dir", dir.text()]);

@@ -12,7 +12,7 @@ fn write(dir: &Scratch, name: &str, text: &str) -> String {
 }
 
 /// The exit status, standard output and standard error of `--check-config`.
-fn check(args: &[&str]) -> (Option<i32>, String, String) {
+pub(crate) fn check(args: &[&str]) -> (Option<i32>, String, String) {
     let output = command().stdout(Stdio::piped()).stderr(Stdio::piped()).args(args).arg("--check-config").output();
     let output = output.expect("the binary runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
@@ -29,6 +29,30 @@ fn check_changes_no_file_and_opens_no_port() {
     let report = "These settings are accepted but have no effect: array-slice-size\nThe settings are valid\n";
     assert_eq!(check(&[&file]), (Some(0), report.to_owned(), String::new()));
     assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 1);
+}
+
+#[test]
+fn check_refuses_what_a_restart_would_refuse_while_the_server_runs() {
+    let dir = Scratch::new("check-restart");
+    let server = Server::with_defaults(&["--dir", dir.text()]);
+    assert_eq!(server.connect().ask("SET lock owner"), "+OK");
+    let check_with = |options: &[&str]| check(&[&["--dir", dir.text()], options].concat());
+    assert_eq!(check_with(&[]).0, Some(0));
+    for (options, expected) in [
+        (&["--save", "60 1"][..], "holds a journal, which this server would ignore"),
+        (&["--databases", "10001"], "`databases` must be at most"),
+        (&["--tls-port", "1", "--tls-cert-file", "a", "--tls-key-file", "a"], "Failed to configure TLS"),
+    ] {
+        let (status, _, errors) = check_with(options);
+        assert!(status == Some(1) && errors.contains(expected), "{errors}");
+    }
+
+    drop(server);
+    write(&dir, "nodes.conf", "of another program");
+    assert!(check_with(&["--cluster-nodes", "127.0.0.1"]).2.contains("nodes.conf is damaged"));
+    write(&dir, "appendonlydir/holdfast.manifest", "damaged");
+    assert!(check_with(&[]).2.contains("holdfast.manifest is damaged"));
+    assert_eq!(check_with(&["--repair"]).0, Some(0));
 }
 
 #[test]
@@ -107,7 +131,7 @@ fn protection_that_would_be_missing_stops_the_start() {
         ("--requirepass a --masterauth b", None),
         ("--requirepass a --masterauth-alternate nopass", None),
         ("--tls-replication yes", Some("needs `tls-cluster yes`")),
-        ("--tls-replication yes --tls-cluster yes", None),
+        ("--tls-replication yes --tls-cluster yes", Some("No tls-cert-file configured")),
         ("--tls-ciphers HIGH", Some("cannot restrict its ciphers")),
         ("--tls-ciphersuites TLS_AES_256_GCM_SHA384", Some("cannot restrict its ciphers")),
         ("--cluster-enabled yes", None),

@@ -33,6 +33,10 @@ fn end(mut server: Server, signal: Signal) {
 fn back_up(key: &str, file: &Path) {
     let server = Server::start(&[]);
     take(&server, key);
+    download(&server, file);
+}
+
+pub(crate) fn download(server: &Server, file: &Path) {
     let status = command().arg("backup").arg(file).args(["--url", &format!("127.0.0.1:{}", server.port)]).status();
     assert!(status.expect("it runs").success());
 }
@@ -70,11 +74,10 @@ fn backup_is_restored_once_and_then_stops_no_start() {
     let backup = fs::read(&dump).expect("a backup");
     assert_eq!(start(&dir, &[]).connect().ask("DBSIZE"), ":1");
 
-    // The journal has the data now, also without a write, and a newer dump changes nothing.
+    // The journal has the data now, also without a write.
     assert_eq!(fs::read(&dump).expect("a backup"), backup);
-    back_up("later", &dump);
     let server = start(&dir, &[]);
-    assert!(is_held(&server, "restored") && !is_held(&server, "later"));
+    assert!(is_held(&server, "restored"));
     assert_eq!(server.connect().ask("FLUSHALL"), "+OK");
     drop(server);
     assert_eq!(start(&dir, &[]).connect().ask("DBSIZE"), ":0");
@@ -88,22 +91,36 @@ fn damaged_dump_stops_each_start_until_it_is_replaced() {
     let backup = fs::read(&dump).expect("a backup");
     fs::write(&dump, &backup[..backup.len() - 12]).expect("written");
     for appendonly in ["yes", "yes", "no"] {
-        assert!(refusal(&["--dir", dir.text(), "--appendonly", appendonly]).contains("dump.rdb: "));
+        let text = refusal(&["--dir", dir.text(), "--appendonly", appendonly]);
+        assert!(text.contains("dump.rdb: ") && text.contains("To start without the dump, run `mv "), "{text}");
     }
     fs::write(&dump, backup).expect("written");
     assert!(is_held(&start(&dir, &[]), "job"));
 }
 
 #[test]
-fn append_only_file_comes_before_a_dump_unless_the_server_saves_to_that() {
-    let dir = Scratch::new("defaults-both");
-    let commands = redis::pipe().set("from-aof", 1).get_packed_pipeline();
-    fs::write(dir.path().join("appendonly.aof"), commands).expect("a file");
-    let keys = |options: &[&str]| start(&dir, options).connect().ask("KEYS *");
-    assert_eq!(keys(&["--save", ""]), r#"["from-aof"]"#);
-    back_up("from-dump", &dir.path().join("dump.rdb"));
-    assert_eq!(keys(&["--appendonly", "no"]), r#"["from-dump"]"#);
-    assert_eq!(keys(&[]), r#"["from-aof"]"#);
+fn tokens_of_redisson_grow_after_a_restore_but_not_after_a_restart() {
+    let draw = |server: &Server, lock: &str| {
+        server.connect().ask(&format!("INCR redisson_lock_token:{{{lock}}}"))[1..].parse::<u64>().expect("a token")
+    };
+    for (name, options) in [("journal", &["--appendonly", "yes", "--save", "9 1"][..]), ("dump", &["--save", "9 1"])] {
+        let [old, new] = ["old", "new"].map(|age| Scratch::new(&format!("defaults-tokens-{name}-{age}")));
+        end(start(&old, options), Signal::SIGTERM);
+        let server = start(&old, options);
+        assert_eq!(draw(&server, "saved"), 1);
+        end(server, Signal::SIGTERM);
+
+        let server = start(&old, options);
+        download(&server, &new.path().join("dump.rdb"));
+        assert_eq!([draw(&server, "saved"), draw(&server, "later")], [2, 1]);
+
+        // The second start has only what the first one has stored.
+        let restored = start(&new, options);
+        assert_eq!(restored.connect().ask("PING"), "+PONG");
+        end(restored, Signal::SIGTERM);
+        let restored = start(&new, options);
+        assert!(draw(&restored, "saved") > 1 << 50 && draw(&restored, "later") > 1 << 50, "{name}");
+    }
 }
 
 #[test]
@@ -160,9 +177,10 @@ fn after_mount(mount: &str, dir: &Scratch, port: u16) -> Option<std::process::Co
 fn advice_for_a_read_only_directory_works() {
     let (dir, port) = (Scratch::new("defaults-read-only"), free_port());
     let server = || after_mount(r#"mount -t tmpfs -o ro tmpfs "$0""#, &dir, port);
-    for options in [&[][..], &["--appendonly", "no"]] {
+    for options in [&[][..], &["--appendonly", "no"], &["--check-config"]] {
         let Some(mut refused) = server() else { return };
         let output = refused.args(options).stderr(Stdio::piped()).output().expect("it ends");
+        assert_eq!(output.status.code(), Some(1));
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(text.contains("Read-only") && text.contains("`--dir`") && text.contains(r#"--save """#), "{text}");
     }
@@ -193,6 +211,27 @@ fn server_in_a_container_refuses_data_before_the_kernel_kills_it() {
     assert!(log.contains("uses 16mb") && log.contains("64mb"), "{log}");
 
     assert_eq!([client.ask("CONFIG SET maxmemory 0"), client.ask(&format!("SET more {value}"))], ["+OK", "+OK"]);
+}
+
+#[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
+fn small_volume_in_memory_is_named_and_counts_against_the_limit() {
+    let (dir, port) = (Scratch::new("defaults-tmpfs"), free_port());
+    fs::create_dir_all(dir.path().join("groups/memory")).expect("a directory");
+    fs::write(dir.path().join("groups/memory/memory.stat"), format!("hierarchical_memory_limit {}\n", 256 << 20))
+        .and_then(|()| fs::write(dir.path().join("membership"), "4:memory:/task/container\n"))
+        .expect("written");
+    let mount = r#"mount --bind "$0/groups" /sys/fs/cgroup && mount --bind "$0/membership" /proc/$$/cgroup &&
+        mount -t tmpfs -o size=48m tmpfs "$0""#;
+    let Some(mut check) = after_mount(mount, &dir, port) else { return };
+    let output = check.arg("--check-config").stdout(Stdio::piped()).output().expect("it ends");
+    let report = String::from_utf8_lossy(&output.stdout);
+    for part in ["has only 48 MB", "(tmpfs)", "at most 124mb", r#"--save """#] {
+        assert!(report.contains(part), "{report}");
+    }
+
+    let server = Server::spawn(port, &mut after_mount(mount, &dir, port).expect("it worked before"));
+    assert_eq!(info(&mut server.connect(), "maxmemory"), (124 << 20).to_string());
 }
 
 #[test]

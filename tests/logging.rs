@@ -184,11 +184,13 @@ fn long_message_of_a_script_is_shortened() {
 fn file_that_is_not_loaded_is_logged() {
     let dir = Scratch::new("not-loaded");
     let options = ["--dir", dir.text(), "--logfile", "log", "--appendonly", "yes"];
-    assert_eq!(Server::start(&options).connect().ask("SET key value"), "+OK");
+    std::fs::write(dir.path().join("appendonly.aof"), "").expect("a file");
+    let server = Server::start(&options);
+    assert_eq!([server.connect().ask("SAVE"), server.connect().ask("SET key value")], ["+OK", "+OK"]);
+    drop(server);
+
+    assert_eq!(Server::start(&options).connect().ask("GET key"), "\"value\"");
     for name in ["dump.rdb", "appendonly.aof"] {
-        std::fs::write(dir.path().join(name), "").expect("a file");
-        let server = Server::start(&options);
-        assert_eq!(server.connect().ask("GET key"), "\"value\"");
-        log_with(&dir, &format!("{name} is not loaded"));
+        log_with(&dir, &format!("{name} is not loaded, because the server has a journal. To start from that file"));
     }
 }

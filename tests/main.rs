@@ -41,6 +41,7 @@ mod saving;
 mod shell;
 mod shutdown;
 mod status;
+mod stored_data;
 mod systemd;
 #[path = "../src/testing/transcript/text.rs"]
 mod text;

@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 from cluster.load import Load
+from lib import BINARY
 from lib.waiting import LIMIT_S, wait_until
 
 
@@ -76,7 +77,9 @@ def restore(cluster):
     """The steps of docs/operating/backup.md."""
     leader, backup = cluster.leader(), Path(cluster.folder, "backup", "appendonlydir")
     assert leader.ask("LOCK", "restored", "first", "PX", 3_600_000)
-    subprocess.run([leader.binary, "export-aof", backup, "--appendonly", "yes", "--dir", leader.directory],
+    # The last release has no such flag.
+    flags = ["--allow-stale"] if leader.binary == BINARY else []
+    subprocess.run([leader.binary, "export-aof", backup, "--appendonly", "yes", "--dir", leader.directory, *flags],
                    check=True, stdout=subprocess.DEVNULL)
     for node in cluster.nodes:
         node.kill()

@@ -1,11 +1,12 @@
 """A server keeps its data with the settings that users have: none, or the config file of Redis."""
 
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
 from lib import BINARY, ROOT, releases
-from lib.server import ConfiguredServer
+from lib.server import ConfiguredServer, StartFailed
 from lib.waiting import wait_until
 
 LOCKS = [f"lock:{number}" for number in range(100)]
@@ -78,3 +79,27 @@ def test_default_server_rolls_back_as_the_manual_says(empty_file):
 
         server.binary, server.options = BINARY, []
         assert server.start().ask("LOCK", "later", "b", "PX", 1000) is None
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("write", ["SAVE", "backup"])
+def test_upgrade_and_rollback_refuse_no_dump_of_the_same_server(empty_file, write):
+    dump = empty_file.with_name("dump.rdb")
+    with ConfiguredServer("redis-server", empty_file) as redis:
+        redis.ask("SET", "starts", 0)
+        redis.terminate()
+    of_redis = dump.read_bytes()
+
+    for count, binary in enumerate([releases.program(), BINARY] * 2 + [BINARY], start=1):
+        with ConfiguredServer(binary, empty_file) as server:
+            if count > 1 and write == "SAVE":
+                server.ask("SAVE")
+            elif count > 1:
+                subprocess.run([binary, "backup", dump, "--url", server.address], check=True, capture_output=True)
+            assert server.ask("INCR", "starts") == count
+            server.kill()
+
+    # The journal no longer accepts any dump.
+    dump.write_bytes(of_redis)
+    with pytest.raises(StartFailed, match="is not from the journal"), ConfiguredServer(BINARY, empty_file):
+        pass

@@ -16,7 +16,7 @@ import pytest
 from lib import BINARY, SEED
 from lib.payloads import sealed
 from lib.resp import Status, TypedConnection
-from lib.server import Server
+from lib.server import ConfiguredServer, Server
 from rdb.data import OK, REDIS, Data, carry, compare, connect, content, image_of, is_error
 
 pytestmark = pytest.mark.gate
@@ -173,3 +173,25 @@ def test_old_formats(redis, server):
         answers = [connect(each).ask("RESTORE", f"old{at}", 0, sealed(body, 9)) for each in (redis, server)]
         assert answers == [OK] * 2, f"old format {at}"
     compare("values of old servers", content(redis), content(server))
+
+
+def test_redis_that_has_written_both_files_is_imported_with_no_option(tmp_path):
+    """Its dump and its append-only file must count as equal, although it writes them in different ways."""
+    file, data = tmp_path / "empty.conf", Data(SEED)
+    file.touch()
+    with ConfiguredServer(REDIS, file, "--appendonly", "yes") as redis:
+        client = connect(redis)
+        for _ in range(3 * COMMANDS):
+            client.ask(*data.command())
+        for request in ("PFADD visitors a b c", "PFCOUNT visitors", "GEOADD places 13.36 38.11 Palermo",
+                        "INCRBYFLOAT price 0.1", "SETEX lease 600 owner", "XADD jobs * a 1", "XGROUP CREATE jobs all 0",
+                        "XREADGROUP GROUP all worker STREAMS jobs >"):
+            assert not is_error(client.ask(*request.split())), request
+        client.ask("FUNCTION", "LOAD", "#!lua name=library\nredis.register_function('f', function() end)")
+        expected = content(redis)
+        client.ask("SET", "expires", "soon", "PX", 30)
+        redis.terminate()
+    time.sleep(0.03)
+    assert (tmp_path / "dump.rdb").exists()
+    with ConfiguredServer(BINARY, file) as loaded:
+        compare(f"seed {SEED}: both files of redis-server", expected, content(loaded))

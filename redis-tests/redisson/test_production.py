@@ -90,7 +90,7 @@ def test_ten_seconds_without_a_quorum_leave_no_lock_held(tmp_path):
 @pytest.mark.parametrize(("version", "without"), [
     pytest.param(REDISSON, None, marks=pytest.mark.gate), (OLD_REDISSON, None), (REDISSON, "lock-shared-tokens")])
 def test_tokens_grow_through_a_restore_and_a_loss_of_all_data(tmp_path, version, without):
-    """Without the option of the page, both set them back."""
+    """Without the option of the page, the loss of all data sets them back."""
     restored, empty = tmp_path / "restored", tmp_path / "empty"
     with Server(*server_options(without)) as server, application(tmp_path, "stock", version, server) as tell:
         def token_after_start_in(directory):
@@ -108,6 +108,6 @@ def test_tokens_grow_through_a_restore_and_a_loss_of_all_data(tmp_path, version,
         after_restore, after_loss = token_after_start_in(restored), token_after_start_in(empty)
 
     if without:
-        assert (saved, highest, after_restore, after_loss) == (1, 11, 2, 1)
+        assert (saved, highest, after_loss) == (1, 11, 1) and after_restore > highest
     else:
         assert saved < highest < after_restore < after_loss

@@ -88,11 +88,11 @@ def test_lock_follows_its_connection_behind_a_proxy(cluster, agent, way):
         wait_until("the renewal has ended the doubt", lambda: observer.ask("EXISTS", "job:2") == 0)
 
 
-def test_check_config_warns_of_lost_rules(tmp_path):
+def test_rules_on_several_lines_and_with_commas_all_apply(tmp_path):
     file = tmp_path / "holdfast.conf"
     file.write_text("lock-watchdog orders:* 5m\nlock-watchdog cart:*,stock:* 30s\n")
-    output = subprocess.check_output([BINARY, file, "--check-config"], text=True, stderr=subprocess.STDOUT)
-    assert "`orders:*` no longer applies" in output and "its comma" in output
+    with Server("--include", file) as server:
+        assert server.ask("CONFIG", "GET", "lock-watchdog")[1] == b"orders:* 5m cart:* 30s stock:* 30s"
 
 
 def test_way_back_to_redis_finds_extended_locks():

@@ -2,12 +2,15 @@
 //! redis-server 7.0.15 does; also `--name=value`. Options override the file, standard input and the variables.
 
 use std::ffi::OsString;
-use std::io::Read;
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use nix::unistd::{AccessFlags, access};
+
 use super::error::reason;
-use super::source::{Loader, Source, in_quotes, split_words};
+use super::source::{Loader, Source};
+use super::text::{in_quotes, split_words};
 use super::{Config, ConfigError, Variable};
 
 /// Finds the errors that this module cannot, because it does not know the commands.
@@ -23,8 +26,8 @@ pub(crate) enum Invocation {
     /// Start the server with these settings.
     Serve(Box<Config>),
     /// `export-aof DIR`: write the data of a server with these settings into the directory (an absolute path), as an
-    /// append-only file of redis-server.
-    ExportAof(Box<Config>, PathBuf),
+    /// append-only file of redis-server. `--allow-stale` accepts the files of a node of a cluster.
+    ExportAof { config: Box<Config>, dir: PathBuf, allows_stale: bool },
 }
 
 impl Invocation {
@@ -42,7 +45,7 @@ impl Invocation {
         variables: &[Variable],
         check: Check,
     ) -> Result<Self, ConfigError> {
-        let mut settings = |args| {
+        let mut settings = |args: &[OsString]| {
             let config = Config::read(args, stdin, variables, check)?;
             config.check_logfile(true).map(|()| Box::new(config))
         };
@@ -54,14 +57,16 @@ impl Invocation {
                 return Err(ConfigError::Other(format!("{name} is not supported by holdfast")));
             }
             Some(b"export-aof") => {
-                let named = args[1..].split_first().filter(|(dir, _)| !dir.as_bytes().starts_with(b"-"));
+                let mut args = args[1..].to_vec();
+                let allows_stale = args.extract_if(.., |arg| arg == "--allow-stale").count() > 0;
+                let named = args.split_first().filter(|(dir, _)| !dir.as_bytes().starts_with(b"-"));
                 let Some((dir, rest)) = named else {
                     return Err(ConfigError::Other("export-aof needs a directory to write to".to_owned()));
                 };
                 let config = settings(rest)?;
                 let dir = std::path::absolute(dir);
                 let dir = dir.map_err(|error| ConfigError::Other(format!("export-aof: {}", reason(&error))))?;
-                return Ok(Self::ExportAof(config, dir));
+                return Ok(Self::ExportAof { config, dir, allows_stale });
             }
             _ => {}
         }
@@ -105,8 +110,10 @@ impl Config {
             read.map_err(|error| ConfigError::Other(format!("Can't read standard input: {}", reason(&error))))?;
             loader.load(&Source::StandardInput, &text);
         }
+        loader.config.note_stated_appendonly();
         loader.load_variables(variables, &options.lines);
         loader.load(&Source::CommandLine, &options.lines);
+        loader.config.note_stated_appendonly();
         let mut errors = loader.finish();
         errors.extend(config.check_logfile(false).err());
         config.imply_journal();
@@ -114,6 +121,23 @@ impl Config {
         config.imply_save_points();
         errors.extend(check(&config).into_iter().map(ConfigError::Other));
         ConfigError::all(errors).map_or(Ok(config), Err)
+    }
+
+    /// Fails if the log file cannot be opened. Creates a missing one only with `creates`.
+    fn check_logfile(&self, creates: bool) -> Result<(), ConfigError> {
+        let Some(path) = &self.logfile else {
+            return Ok(());
+        };
+        let path = self.dir.join(path);
+        let checked = match (std::fs::OpenOptions::new().append(true).create(creates).open(&path), path.parent()) {
+            (Err(error), Some(dir)) if error.kind() == io::ErrorKind::NotFound && !creates => {
+                access(dir, AccessFlags::W_OK).map_err(io::Error::from)
+            }
+            (opened, _) => opened.map(drop),
+        };
+        checked.map_err(|error| {
+            ConfigError::Other(format!("Can't open the log file {}: {}", path.display(), reason(&error)))
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Errors in settings, with their exact texts.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// An invalid setting. `Display` gives the complete text: the line on standard error at the start, or the reply to
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ConfigError {
     /// A line of a file or of standard input, or an option of the command line.
-    #[error("{}: '{}': {}", line.place, shortened(&line.text), shortened(why))]
+    #[error("{}: '{}': {}", line, shortened(&line.text), shortened(why))]
     Line {
         /// The line.
         line: SourceLine,
@@ -41,10 +42,20 @@ pub(crate) enum ConfigError {
 /// A line of settings and its source. An option of the command line has the form of a line in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SourceLine {
-    /// File and line number, or the name of another source.
-    pub(super) place: String,
+    /// The file, or the name of another source.
+    pub(super) source: String,
+    /// `None` for an option or a variable.
+    pub(super) number: Option<usize>,
     /// The line, trimmed.
     pub(super) text: String,
+}
+
+/// Where the line is.
+impl fmt::Display for SourceLine {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.source)?;
+        self.number.map_or(Ok(()), |number| write!(out, ", line {number}"))
+    }
 }
 
 impl SourceLine {

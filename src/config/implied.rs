@@ -8,7 +8,7 @@
 //!
 //! `memory_limit` has the rule for `maxmemory`.
 
-use super::Config;
+use super::{Config, table};
 
 /// The default of `save` in Redis 7.0.
 const REDIS_SAVE_POINTS: &[u8] = b"3600 1 300 100 60 10000";
@@ -31,6 +31,19 @@ impl Given {
 }
 
 impl Config {
+    /// `appendonly` as a config file or the command line has given it. It then says which file of Redis has the data. A
+    /// variable does not, because the image sets one.
+    pub(crate) fn stated_appendonly(&self) -> Option<bool> {
+        self.stated_appendonly
+    }
+
+    /// Must be called before and after the sources that follow the files, because a variable overrides those.
+    pub(super) fn note_stated_appendonly(&mut self) {
+        if self.given.contains(Given::APPENDONLY) && !self.external.contains(&table::index_of("appendonly")) {
+            self.stated_appendonly = Some(self.appendonly);
+        }
+    }
+
     /// At the end of a load: `save` without `appendonly` means what it means in Redis. CONFIG SET must not call this,
     /// because a change of `save` never stops a journal.
     pub(super) fn imply_journal(&mut self) {

@@ -6,8 +6,8 @@
 use super::Config;
 use super::implied::Given;
 use crate::base::limits::{
-    LOCK_RESERVE_DIVISOR, MARGIN_DIVISOR, MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES, SCRIPT_MEMORY_BYTES_MAX,
-    UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_MIN,
+    JOURNAL_BYTES_PER_DATA_BYTE, JOURNAL_FIXED_BYTES, LOCK_RESERVE_DIVISOR, MARGIN_DIVISOR, MEMORY_LEVEL_BYTES,
+    MEMORY_LIMIT_RESERVE_BYTES, SCRIPT_MEMORY_BYTES_MAX, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_MIN,
 };
 
 const LIMIT: &str = "the memory limit of this container or service (cgroup)";
@@ -18,19 +18,38 @@ fn safe_maxmemory(limit_bytes: u64) -> u64 {
     (3 * quarter).saturating_sub(MEMORY_LIMIT_RESERVE_BYTES).max(quarter)
 }
 
+/// The part of `limit_bytes` that a journal in memory can take if the data fill the rest. It is less on a small volume.
+fn journal_share(limit_bytes: u64, volume_bytes: u64) -> u64 {
+    // Each byte of data needs 4/3 in the process, and further bytes in the files.
+    let fixed_bytes = JOURNAL_FIXED_BYTES + MEMORY_LIMIT_RESERVE_BYTES * 4 / 3;
+    let data_bytes = limit_bytes.saturating_sub(fixed_bytes) / (4 + 3 * JOURNAL_BYTES_PER_DATA_BYTE) * 3;
+    let needed_bytes = JOURNAL_FIXED_BYTES + JOURNAL_BYTES_PER_DATA_BYTE * data_bytes;
+
+    // Under a low limit, the process still keeps enough for a few locks.
+    let process_bytes_min = (limit_bytes / 4).min(2 * MEMORY_LIMIT_RESERVE_BYTES);
+    needed_bytes.min(volume_bytes).min(limit_bytes - process_bytes_min)
+}
+
 impl Config {
     /// The kernel kills this process if it uses more memory than this.
     pub(crate) fn set_memory_limit(&mut self, limit_bytes: Option<u64>) {
         self.memory_limit_bytes = limit_bytes;
     }
 
+    /// The journal is on a volume of this size in memory, whose files count against the limit. Must be called after
+    /// [`Config::set_memory_limit`].
+    pub(crate) fn set_journal_in_memory(&mut self, volume_bytes: u64) {
+        self.journal_memory_bytes = self.memory_limit_bytes.map_or(0, |limit| journal_share(limit, volume_bytes));
+    }
+
     /// `maxmemory`, or a safe value if it is not given or the process could never use that much. 0 means no limit.
     #[inline]
     pub(crate) fn effective_maxmemory_bytes(&self) -> u64 {
         match self.memory_limit_bytes {
-            Some(limit_bytes) if !self.given.contains(Given::MAXMEMORY) || self.maxmemory_bytes >= limit_bytes => {
-                safe_maxmemory(limit_bytes)
+            Some(limit_bytes) if !self.given.contains(Given::MAXMEMORY) => {
+                safe_maxmemory(limit_bytes - self.journal_memory_bytes)
             }
+            Some(limit_bytes) if self.maxmemory_bytes >= limit_bytes => safe_maxmemory(limit_bytes),
             _ => self.maxmemory_bytes,
         }
     }
@@ -38,7 +57,9 @@ impl Config {
     /// The step between the levels of the quota. Workers can add data up to the third level above `maxmemory`, so the
     /// kernel must not kill the process before that.
     pub(crate) fn memory_level_bytes(&self) -> u64 {
-        let room_bytes = self.memory_limit_bytes.unwrap_or(u64::MAX).saturating_sub(self.effective_maxmemory_bytes());
+        let journal_bytes = if self.given.contains(Given::MAXMEMORY) { 0 } else { self.journal_memory_bytes };
+        let limit_bytes = self.memory_limit_bytes.unwrap_or(u64::MAX) - journal_bytes;
+        let room_bytes = limit_bytes.saturating_sub(self.effective_maxmemory_bytes());
         (room_bytes / 3).clamp(1 << 20, MEMORY_LEVEL_BYTES)
     }
 
@@ -82,8 +103,20 @@ impl Config {
     /// What the log says if the server has chosen its `maxmemory` itself.
     pub(crate) fn memory_notice(&self) -> Option<String> {
         let limit_bytes = self.memory_limit_bytes.filter(|_| !self.given.contains(Given::MAXMEMORY))?;
-        let (limit, safe) = (limit_bytes >> 20, safe_maxmemory(limit_bytes) >> 20);
+        let (limit, safe) = (limit_bytes >> 20, self.effective_maxmemory_bytes() >> 20);
         Some(format!("`maxmemory` is not set, so this server uses {safe}mb, which fits into {LIMIT}, {limit}mb"))
+    }
+
+    /// A warning if the files of the journal count against the memory limit.
+    pub(crate) fn journal_memory_warning(&self) -> Option<String> {
+        let limit_bytes = self.memory_limit_bytes.filter(|_| self.journal_memory_bytes > 0)?;
+        let (limit, safe) = (limit_bytes >> 20, safe_maxmemory(limit_bytes - self.journal_memory_bytes) >> 20);
+        let in_memory = ", or for a test, turn the journal off with `--save \"\" --appendonly no`";
+        Some(format!(
+            "The journal is in memory (tmpfs), so it counts against {LIMIT}, {limit}mb. That leaves at most {safe}mb \
+             for data. Put `dir` on a disk{}",
+            if self.is_clustered() { "" } else { in_memory }
+        ))
     }
 
     /// A warning if the given `maxmemory` does not fit the memory limit.
@@ -116,6 +149,22 @@ mod tests {
             config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
             config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
             assert_eq!(config.memory_level_bytes(), step_mb << 20, "{maxmemory} of {limit_mb:?}");
+        }
+    }
+
+    #[test]
+    fn journal_in_memory_lowers_only_the_automatic_maxmemory() {
+        for (limit_mb, volume_mb, maxmemory_mb) in
+            [(64, 9999, 4), (256, 9999, 16), (1024, 9999, 99), (4096, 9999, 518), (1024, 256, 544)]
+        {
+            let mut config = Config::default();
+            config.set_memory_limit(Some(limit_mb << 20));
+            config.set_journal_in_memory(volume_mb << 20);
+            assert_eq!(config.effective_maxmemory_bytes() >> 20, maxmemory_mb, "{limit_mb} MB");
+            assert!(config.journal_memory_warning().is_some_and(|text| text.contains(&format!(" {maxmemory_mb}mb "))));
+
+            config.set(&[(b"maxmemory", b"60mb")], false).expect("a size");
+            assert_eq!(config.effective_maxmemory_bytes(), 60 << 20);
         }
     }
 

@@ -3,10 +3,10 @@
 //! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `other_versions`
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
-//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` has the
-//! eviction policy, `implied` chooses the persistence, `memory_limit` fits `maxmemory` to a container, `command_line`
-//! reads arguments, `rewrite` writes files, `title` makes the title of the process. In tests, `reference` generates the
-//! reference of the manual.
+//! file, `source` reads files, `wildcards` finds included ones, `lists` combines their lines, `variables` reads the
+//! environment, `secrets` files with one secret, `eviction` has the eviction policy, `implied` chooses the persistence,
+//! `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes files, `title`
+//! makes the title of the process. In tests, `reference` generates the reference of the manual.
 //! A new setting needs a row in `effective/` and a field in `settings.rs`.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
@@ -23,6 +23,7 @@ mod following;
 mod implied;
 mod inert;
 mod leadership;
+mod lists;
 mod memory_limit;
 mod other_versions;
 #[cfg(test)]
@@ -42,6 +43,7 @@ mod transition;
 mod value;
 mod variables;
 mod watchdog;
+mod wildcards;
 
 use crate::protocol::reply::{before_nul, quoting};
 use std::collections::BTreeSet;
@@ -81,17 +83,20 @@ pub(crate) struct Config {
     external: BTreeSet<usize>,
     variables: VariableReport,
     given: Given,
+    stated_appendonly: Option<bool>,
     /// The settings of other versions that were given, and have no effect.
     ignored: BTreeSet<&'static str>,
     /// The line with an eviction policy, if that has no effect either.
     ignored_eviction: Option<SourceLine>,
-    /// A warning for each line that has replaced rules of `lock-watchdog`.
-    lost_watchdog_rules: Vec<String>,
+    /// A warning for each line that has dropped items of a list.
+    lost_items: Vec<String>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
     /// The memory limit of the process, which is no setting.
     memory_limit_bytes: Option<u64>,
+    /// The part of that limit which a journal on tmpfs can take.
+    journal_memory_bytes: u64,
 }
 
 impl Deref for Config {
@@ -123,13 +128,15 @@ impl Default for Config {
             external: BTreeSet::new(),
             variables: VariableReport::default(),
             given: Given::empty(),
+            stated_appendonly: None,
             ignored: BTreeSet::new(),
             ignored_eviction: None,
-            lost_watchdog_rules: Vec::new(),
+            lost_items: Vec::new(),
             renames: Vec::new(),
             users: Vec::new(),
             file: None,
             memory_limit_bytes: None,
+            journal_memory_bytes: 0,
         }
     }
 }
@@ -197,12 +204,11 @@ impl Config {
         let rows = self.settable(pairs, client_is_local)?;
         let mut next = self.clone();
         for ((index, row, name), (_, text)) in rows.iter().zip(pairs) {
-            if matches!(row.kind, Kind::Save) {
-                next.values[*index] = Value::Ints(Vec::new());
-            }
+            next.forget_save_points(*index, row);
             next.set_at_run_time.insert(*index);
             // Redis stores all texts except these two as C strings, which end at the first zero byte.
-            let is_whole = !matches!(row.kind, Kind::Text(_)) || matches!(row.name, "requirepass" | "masterauth");
+            let is_whole = !matches!(row.kind, Kind::Text(_) | Kind::Patterns | Kind::Names)
+                || matches!(row.name, "requirepass" | "masterauth");
             let text = if is_whole { text } else { before_nul(text) };
             next.assign(*index, row, &row.kind.words(text))
                 .map_err(|why| ConfigError::Set { name: (*name).to_owned(), why: why.into_owned() })?;
@@ -273,6 +279,13 @@ impl Config {
         let given = self.given;
         self.assign(index, row, &row.kind.words(value)).expect("a value of the setting");
         self.given = given;
+    }
+
+    /// If the setting is `save`, lets its next value replace the present one. A line adds to it, as in Redis.
+    fn forget_save_points(&mut self, index: usize, row: &SettingSpec) {
+        if matches!(row.kind, Kind::Save) {
+            self.values[index] = Value::Ints(Vec::new());
+        }
     }
 
     fn assign(&mut self, index: usize, row: &SettingSpec, words: &[&[u8]]) -> Result<(), Reason> {

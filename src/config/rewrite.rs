@@ -11,9 +11,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use super::error::reason;
-use super::source::{quoted, split_words, trim};
 use super::table::{self, SettingSpec};
-use super::text::{normalize, with_line_ends_of};
+use super::text::{normalize, quoted, split_words, trim, with_line_ends_of};
 use super::value::{Kind, Value};
 use super::{Config, LIMIT_CLASSES};
 
@@ -132,11 +131,9 @@ impl Config {
         if matches!(row.kind, Kind::Save | Kind::OutputLimits | Kind::Dir) {
             return false;
         }
-        let words: Vec<&[u8]> = match words {
-            [alone] if row.kind.is_multi() => row.kind.words(alone),
-            _ => words.iter().map(Vec::as_slice).collect(),
-        };
-        row.kind.parse(&words, &self.values[index]).is_ok_and(|value| value == self.values[index])
+        row.kind
+            .parse(&row.kind.words_of_line(words), &self.values[index])
+            .is_ok_and(|value| value == self.values[index])
     }
 
     fn push_setting(&self, into: &mut Vec<u8>, index: usize, row: &SettingSpec, has_includes: bool) {
@@ -167,6 +164,7 @@ impl Config {
                     })
                     .collect()
             }
+            Value::Text(text) => vec![line(quoted(text))],
             value if row.kind.is_multi() => {
                 let text = row.kind.format(value);
                 vec![line(if text.is_empty() { b"\"\"".to_vec() } else { text })]

@@ -149,6 +149,6 @@ impl Config {
     }
 
     pub(super) fn has_external_password(&self) -> bool {
-        table::find(b"requirepass").is_some_and(|(index, ..)| self.external.contains(&index))
+        self.external.contains(&table::index_of("requirepass"))
     }
 }

@@ -2,29 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
-use nix::unistd::{AccessFlags, access};
-
-use super::error::{SourceLine, reason};
+use super::error::SourceLine;
 use super::secrets::{self, SecretFile};
 use super::settings::{Rename, UserLine};
-use super::value::{Kind, Reason, Value};
+use super::table::SettingSpec;
+use super::text::{split_words, trim};
+use super::value::Reason;
+use super::wildcards::{expand, has_wildcard};
 use super::{Config, ConfigError, eviction, other_versions, table, text};
 use crate::base::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
-use crate::protocol::resp::{quote, split_quoted};
 
 /// Loads text into a config. It skips invalid lines, and collects their errors.
 pub(super) struct Loader<'a> {
     pub(super) config: &'a mut Config,
-    /// The first `save` replaces the default, later ones add to it, as in Redis 7.0.
-    pub(super) save_seen: bool,
-    /// The last line `cluster-nodes`. Another one in the same source adds to it.
-    nodes_line: Option<SourceLine>,
-    /// The last line `maxmemory-policy`.
-    eviction_line: Option<SourceLine>,
+    /// The line that has last given each setting a value, by the index of the setting.
+    last_lines: BTreeMap<usize, SourceLine>,
     /// By the index of their setting.
     pub(super) secret_files: BTreeMap<usize, SecretFile>,
     depth: usize,
@@ -50,17 +45,9 @@ impl Source<'_> {
     }
 
     fn line(&self, number: usize, text: &[u8]) -> SourceLine {
-        let place = match self {
-            Self::CommandLine => self.name(),
-            _ => format!("{}, line {number}", self.name()),
-        };
-        SourceLine { place, text: secrets::shown_line(&String::from_utf8_lossy(text)) }
+        let number = (!matches!(self, Self::CommandLine)).then_some(number);
+        SourceLine { source: self.name(), number, text: secrets::shown_line(&String::from_utf8_lossy(text)) }
     }
-}
-
-/// The place of a line without its number.
-fn source_name(line: &SourceLine) -> &str {
-    line.place.trim_end_matches(|letter: char| letter.is_ascii_digit())
 }
 
 /// Why a line could not be loaded.
@@ -79,9 +66,7 @@ impl<'a> Loader<'a> {
     pub(super) fn new(config: &'a mut Config) -> Self {
         Self {
             config,
-            save_seen: false,
-            nodes_line: None,
-            eviction_line: None,
+            last_lines: BTreeMap::new(),
             secret_files: BTreeMap::new(),
             depth: 0,
             errors: Vec::new(),
@@ -93,7 +78,7 @@ impl<'a> Loader<'a> {
     pub(super) fn finish(mut self) -> Vec<ConfigError> {
         self.load_secret_files();
         self.check_ignored_password();
-        self.config.ignore_idle_policy(self.eviction_line.take());
+        self.config.ignore_idle_policy(self.last_lines.remove(&table::index_of(eviction::POLICY)));
         self.errors
     }
 
@@ -108,29 +93,30 @@ impl<'a> Loader<'a> {
             if self.has_stopped || text.is_empty() || text.starts_with(b"#") {
                 continue;
             }
-            let line = source.line(at + 1, text);
-            let Some(words) = split_words(text) else {
-                self.refuse(line.refused("Unbalanced quotes in configuration line"));
-                continue;
-            };
-            let why = match (self.load_line(&words, &line), source) {
-                (Ok(()), _) => continue,
-                (Err(LineError::Invalid(reason)), _) => reason,
-                (Err(LineError::UnknownName), Source::CommandLine) => {
-                    self.refuse(unknown_option(text));
-                    continue;
-                }
-                (Err(LineError::UnknownName), _) => {
-                    let name = words.first().filter(|_| text::likely_cause(&words).is_none());
-                    let hint = name.map(|name| suggestion("", &String::from_utf8_lossy(name))).unwrap_or_default();
-                    format!("there is no such setting{hint}").into()
-                }
-            };
-            self.refuse(match text::likely_cause(&words) {
-                Some(cause) => line.refused(&format!("{}. {cause}", why.trim_end_matches('.'))),
-                None => line.refused(&why),
-            });
+            if let Err(error) = self.load_line(source, &source.line(at + 1, text), text) {
+                self.refuse(error);
+            }
         }
+    }
+
+    fn load_line(&mut self, source: &Source<'_>, line: &SourceLine, text: &[u8]) -> Result<(), ConfigError> {
+        let words = split_words(text).ok_or_else(|| line.refused("Unbalanced quotes in configuration line"))?;
+        let Err(error) = self.load_words(&words, line) else { return Ok(()) };
+
+        let cause = text::likely_cause(&words);
+        let why = match (error, source) {
+            (LineError::Invalid(reason), _) => reason,
+            (LineError::UnknownName, Source::CommandLine) => return Err(unknown_option(text)),
+            (LineError::UnknownName, _) => {
+                let name = words.first().filter(|_| cause.is_none());
+                let hint = name.map(|name| suggestion("", &String::from_utf8_lossy(name))).unwrap_or_default();
+                format!("there is no such setting{hint}").into()
+            }
+        };
+        Err(match cause {
+            Some(cause) => line.refused(&format!("{}. {cause}", why.trim_end_matches('.'))),
+            None => line.refused(&why),
+        })
     }
 
     pub(super) fn refuse(&mut self, error: ConfigError) {
@@ -141,16 +127,20 @@ impl<'a> Loader<'a> {
         self.errors.push(if self.has_stopped { ConfigError::Other("More errors follow".to_owned()) } else { error });
     }
 
-    fn load_line(&mut self, words: &[Vec<u8>], line: &SourceLine) -> Result<(), LineError> {
+    fn load_words(&mut self, words: &[Vec<u8>], line: &SourceLine) -> Result<(), LineError> {
         let Some((name, args)) = words.split_first() else {
             return Ok(());
         };
         if let Some((index, row, _)) = table::find(name) {
+            // Any word is a valid pattern, so a comment or a `=` would become a part of the list.
+            if row.kind.takes_any_words() && args.len() > 1 && text::likely_cause(words).is_some() {
+                return Err("wrong number of arguments".into());
+            }
             return self.load_setting(index, row, args, line).map_err(LineError::Invalid);
         }
         if let Some((index, row)) = secrets::of_file_option(name) {
             let [path] = args else { return Err("wrong number of arguments".into()) };
-            self.note_secret_file(index, row, path, line.place.clone());
+            self.note_secret_file(index, row, path, line.to_string());
             return Ok(());
         }
         let lower = name.to_ascii_lowercase();
@@ -165,7 +155,7 @@ impl<'a> Loader<'a> {
             }
             (b"user", [user, rules @ ..]) => {
                 // CONFIG REWRITE also writes the users of included files and of the command line into the main file.
-                self.config.users.retain(|other| other.name != *user || source_name(&other.line) == source_name(line));
+                self.config.users.retain(|other| other.name != *user || other.line.source == line.source);
                 self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line: line.clone() });
             }
             (b"loadmodule", [_, ..]) => return Err("modules are not supported".into()),
@@ -184,34 +174,19 @@ impl<'a> Loader<'a> {
     pub(super) fn load_setting(
         &mut self,
         index: usize,
-        row: &'static table::SettingSpec,
+        row: &'static SettingSpec,
         args: &[Vec<u8>],
         line: &SourceLine,
     ) -> Result<(), Reason> {
         self.secret_files.remove(&index);
         self.config.external.remove(&index);
-        let mut words: Vec<&[u8]> = match args {
-            [alone] if row.kind.is_multi() => row.kind.words(alone),
-            _ => args.iter().map(Vec::as_slice).collect(),
-        };
-        if matches!(row.kind, Kind::Save) && !std::mem::replace(&mut self.save_seen, true) {
-            self.config.values[index] = Value::Ints(Vec::new());
+        let before = self.config.values[index].clone();
+        self.config.assign(index, row, &row.kind.words_of_line(args))?;
+
+        if let Some(earlier) = self.last_lines.insert(index, line.clone()) {
+            self.config.combine_lines((index, row), (&earlier, &before), line);
         }
-        if row.name == eviction::POLICY {
-            self.eviction_line = Some(line.clone());
-        }
-        let listed;
-        if matches!(row.kind, Kind::Nodes)
-            && self.nodes_line.replace(line.clone()).is_some_and(|last| source_name(&last) == source_name(line))
-            && !words.is_empty()
-        {
-            listed = self.config.cluster.nodes.join(",");
-            words.insert(0, listed.as_bytes());
-        }
-        if matches!(row.kind, Kind::Watchdog) {
-            self.config.note_watchdog_line(&words, line);
-        }
-        self.config.assign(index, row, &words)
+        Ok(())
     }
 
     /// Loads a config file. A path with wildcards loads all matching files, possibly none. Relative paths start at
@@ -235,25 +210,6 @@ impl<'a> Loader<'a> {
     }
 }
 
-impl Config {
-    /// Fails if the log file cannot be opened. Creates a missing one only with `creates`.
-    pub(super) fn check_logfile(&self, creates: bool) -> Result<(), ConfigError> {
-        let Some(path) = &self.logfile else {
-            return Ok(());
-        };
-        let path = self.dir.join(path);
-        let checked = match (std::fs::OpenOptions::new().append(true).create(creates).open(&path), path.parent()) {
-            (Err(error), Some(dir)) if error.kind() == io::ErrorKind::NotFound && !creates => {
-                access(dir, AccessFlags::W_OK).map_err(io::Error::from)
-            }
-            (opened, _) => opened.map(drop),
-        };
-        checked.map_err(|error| {
-            ConfigError::Other(format!("Can't open the log file {}: {}", path.display(), reason(&error)))
-        })
-    }
-}
-
 /// The error for an option that is no setting. `text` is its line, in which a quoted word had no dashes.
 fn unknown_option(text: &[u8]) -> ConfigError {
     let dashes = if text.starts_with(b"\"") { "" } else { "--" };
@@ -268,67 +224,4 @@ fn unknown_option(text: &[u8]) -> ConfigError {
 /// The end of the error for an unknown name; empty if no setting is similar.
 fn suggestion(dashes: &str, name: &str) -> String {
     table::nearest(name).map(|known| format!(". Did you mean `{dashes}{known}`?")).unwrap_or_default()
-}
-
-fn has_wildcard(name: &OsStr) -> bool {
-    name.as_bytes().iter().any(|b| matches!(b, b'*' | b'?' | b'['))
-}
-
-/// The existing paths that a pattern matches, sorted. A wildcard matches neither `/` nor a leading dot.
-fn expand(pattern: &Path, base: &Path) -> Vec<PathBuf> {
-    let mut found = vec![PathBuf::new()];
-    for part in pattern.components() {
-        match part {
-            Component::Normal(name) if has_wildcard(name) => {
-                found = found.iter().flat_map(|parent| children(parent, name.as_bytes(), base)).collect();
-            }
-            _ => found.iter_mut().for_each(|path| path.push(part)),
-        }
-    }
-    found.retain(|path| base.join(path).exists());
-    found.sort();
-    found
-}
-
-fn children(parent: &Path, pattern: &[u8], base: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = std::fs::read_dir(base.join(parent)) else {
-        return Vec::new();
-    };
-    let names = entries.filter_map(|entry| Some(entry.ok()?.file_name()));
-    let wanted = names.filter(|name| {
-        let name = name.as_bytes();
-        (!name.starts_with(b".") || pattern.starts_with(b".")) && crate::base::glob::matches(pattern, name)
-    });
-    wanted.map(|name| parent.join(name)).collect()
-}
-
-pub(super) fn trim(mut line: &[u8]) -> &[u8] {
-    while let [b' ' | b'\t' | b'\r' | b'\n', rest @ ..] | [rest @ .., b' ' | b'\t' | b'\r' | b'\n'] = line {
-        line = rest;
-    }
-    line
-}
-
-/// Splits a line into words. Double quotes allow the escapes `\n \r \t \a \b \xHH`, and `\` before any other byte;
-/// single quotes allow `\'`. `None` if a quote is not closed, or if its word continues after it.
-pub(super) fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (mut bytes, mut ranges) = (Vec::new(), Vec::new());
-    let closed = split_quoted(line, &mut bytes, &mut ranges);
-    closed.then(|| ranges.into_iter().map(|range| bytes[range].to_vec()).collect())
-}
-
-/// The word for a config file: in double quotes if it contains special characters or is empty.
-pub(super) fn quoted(word: &[u8]) -> Vec<u8> {
-    let plain = |byte: &u8| matches!(byte, b'!'..=b'~') && !matches!(byte, b'"' | b'\'' | b'\\' | b'#');
-    if !word.is_empty() && word.iter().all(plain) {
-        return word.to_vec();
-    }
-    in_quotes(word)
-}
-
-/// The word in double quotes, with the escapes of [`split_words`].
-pub(super) fn in_quotes(word: &[u8]) -> Vec<u8> {
-    let mut text = String::new();
-    quote(word, &mut text);
-    text.into_bytes()
 }

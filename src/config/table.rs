@@ -174,6 +174,11 @@ pub(super) fn find(name: &[u8]) -> Option<(usize, &'static SettingSpec, &'static
     })
 }
 
+/// The index of a setting that exists.
+pub(super) fn index_of(name: &str) -> usize {
+    find(name.as_bytes()).expect("a setting").0
+}
+
 /// The setting that a user may have meant by this unknown name.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
     const MISTAKES_MAX: usize = 2;

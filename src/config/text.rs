@@ -1,5 +1,6 @@
-//! The text of config and ACL files as editors save it, and the usual causes of an invalid line.
+//! The text of config and ACL files as editors save it, the words of a line, and the usual causes of an invalid line.
 
+use crate::protocol::resp::{quote, split_quoted};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use std::io::Read;
 
@@ -55,10 +56,62 @@ pub(super) fn likely_cause(words: &[Vec<u8>]) -> Option<String> {
         "Only a space separates a name from its value"
     } else if name.starts_with(b"--") {
         "Only the command line has dashes before a name"
-    } else if values.iter().any(|value| value == b"#") {
+    } else if values.iter().enumerate().any(|(at, value)| value == b"#" || at > 0 && value.starts_with(b"#")) {
         "A comment needs a line of its own"
     } else {
         return None;
     };
     Some(cause.to_owned())
+}
+
+pub(super) fn trim(mut line: &[u8]) -> &[u8] {
+    while let [b' ' | b'\t' | b'\r' | b'\n', rest @ ..] | [rest @ .., b' ' | b'\t' | b'\r' | b'\n'] = line {
+        line = rest;
+    }
+    line
+}
+
+/// Splits a line into words. Double quotes allow the escapes `\n \r \t \a \b \xHH`, and `\` before any other byte;
+/// single quotes allow `\'`. `None` if a quote is not closed, or if its word continues after it.
+pub(super) fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut bytes, mut ranges) = (Vec::new(), Vec::new());
+    let closed = split_quoted(line, &mut bytes, &mut ranges);
+    closed.then(|| ranges.into_iter().map(|range| bytes[range].to_vec()).collect())
+}
+
+/// The word for a config file: in double quotes if it contains special characters or is empty.
+pub(super) fn quoted(word: &[u8]) -> Vec<u8> {
+    let plain = |byte: &u8| matches!(byte, b'!'..=b'~') && !matches!(byte, b'"' | b'\'' | b'\\' | b'#');
+    if !word.is_empty() && word.iter().all(plain) {
+        return word.to_vec();
+    }
+    in_quotes(word)
+}
+
+/// The word in double quotes, with the escapes of [`split_words`].
+pub(super) fn in_quotes(word: &[u8]) -> Vec<u8> {
+    let mut text = String::new();
+    quote(word, &mut text);
+    text.into_bytes()
+}
+
+/// Splits a list at spaces and commas. A comma is part of a key pattern after `\`, and inside `[..]` or `{..}`.
+pub(super) fn split_list<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let words = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace));
+    words.flat_map(split_at_commas).filter(|item| !item.is_empty()).collect()
+}
+
+fn split_at_commas(word: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (mut depth, mut is_escaped) = (0_usize, false);
+    word.split(move |byte| {
+        match byte {
+            _ if std::mem::take(&mut is_escaped) => {}
+            b'\\' => is_escaped = true,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            b',' => return depth == 0,
+            _ => {}
+        }
+        false
+    })
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::cluster::NodeAddress;
 use super::error::reason;
 use super::settings::{OutputLimit, OutputLimits};
+use super::text::split_list;
 use crate::base::event::EventClasses;
 use crate::base::limits::BIND_ADDRESSES_MAX;
 
@@ -55,6 +56,10 @@ pub(super) enum Kind {
     OneOf(&'static [&'static str]),
     ShutdownOptions,
     Text(fn(&[u8]) -> Result<(), &'static str>),
+    /// Key patterns. The value is one text, with a space between them.
+    Patterns,
+    /// Other names, in the same form.
+    Names,
     Dir,
     Bind,
     /// Addresses of nodes, separated by commas or spaces. A repeated address counts once.
@@ -77,10 +82,24 @@ impl Kind {
     /// Whether a value may be several words.
     pub(super) fn is_multi(&self) -> bool {
         use Kind::*;
-        matches!(
-            self,
-            ShutdownOptions | Bind | Nodes | ReplicaOf | Save | OutputLimits | OomScores | Percentiles | Watchdog
-        )
+        self.takes_any_words()
+            || matches!(
+                self,
+                ShutdownOptions | Bind | Nodes | ReplicaOf | Save | OutputLimits | OomScores | Percentiles
+            )
+    }
+
+    /// Whether a value may be several words that have no fixed form.
+    pub(super) fn takes_any_words(&self) -> bool {
+        matches!(self, Kind::Patterns | Kind::Names | Kind::Watchdog)
+    }
+
+    /// The words of a value in a line, where one quoted word can contain all of them.
+    pub(super) fn words_of_line<'a>(&self, args: &'a [Vec<u8>]) -> Vec<&'a [u8]> {
+        match args {
+            [alone] => self.words(alone),
+            _ => args.iter().map(Vec::as_slice).collect(),
+        }
     }
 
     /// The words of a value that was given as one: multi-word kinds split at each single space, as CONFIG SET does.
@@ -96,7 +115,8 @@ impl Kind {
 
     /// Reads words into a value. `current` is what the setting holds now: some kinds change it only in part.
     pub(super) fn parse(&self, words: &[&[u8]], current: &Value) -> Result<Value, Reason> {
-        match self {
+        let parsed = match self {
+            Kind::Patterns | Kind::Names => Ok(Value::Text(split_list(words).join(&b' '))),
             Kind::ShutdownOptions => parse_shutdown_options(words),
             Kind::Bind => parse_bind(words),
             Kind::Nodes => parse_nodes(words),
@@ -110,7 +130,13 @@ impl Kind {
                 [word] => self.parse_one(word, current),
                 _ => Err("wrong number of arguments".into()),
             },
-        }
+        };
+
+        let has_commas = self.is_multi() && !matches!(self, Kind::Nodes) && words.iter().any(|it| it.contains(&b','));
+        parsed.map_err(|why| {
+            let remedy = "Separate values with spaces, not with commas";
+            if has_commas { format!("{}. {remedy}", why.trim_end_matches('.')).into() } else { why }
+        })
     }
 
     fn parse_one(&self, word: &[u8], current: &Value) -> Result<Value, Reason> {
@@ -352,17 +378,17 @@ fn parse_dir(word: &[u8], current: &Value) -> Result<Value, Reason> {
 }
 
 fn parse_bind(words: &[&[u8]]) -> Result<Value, Reason> {
-    match words {
-        [] | [b""] => Ok(Value::Words(Vec::new())),
-        _ if words.len() > BIND_ADDRESSES_MAX => Err("Too many bind addresses specified.".into()),
-        _ => Ok(Value::Words(words.iter().map(|word| word.to_vec()).collect())),
+    let addresses = split_list(words);
+    if addresses.len() > BIND_ADDRESSES_MAX {
+        return Err("Too many bind addresses specified.".into());
     }
+    Ok(Value::Words(addresses.into_iter().map(Vec::from).collect()))
 }
 
 fn parse_nodes(words: &[&[u8]]) -> Result<Value, Reason> {
     let mut nodes: Vec<&[u8]> = Vec::new();
-    for node in words.iter().flat_map(|word| word.split(|b| *b == b',')) {
-        if !node.is_empty() && !nodes.contains(&node) {
+    for node in split_list(words) {
+        if !nodes.contains(&node) {
             nodes.push(node);
         }
     }

@@ -8,8 +8,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use super::error::SourceLine;
-use super::source::{Loader, split_words, trim};
+use super::source::Loader;
 use super::table::{self, SettingSpec};
+use super::text::{split_words, trim};
 use super::{Config, ConfigError, other_versions, secrets};
 
 /// The name and the value of an environment variable.
@@ -105,9 +106,9 @@ impl Loader<'_> {
         if text.is_empty() && (row.sensitive || NEVER_EMPTY.contains(&row.name)) {
             return Err("it is empty. Give it a value, or remove it".to_owned());
         }
+        let source = format!("Variable {PREFIX}{}", name.to_ascii_uppercase().replace('-', "_"));
         if secrets::of_file_option(name.as_bytes()).is_some() {
-            let place = format!("Variable {PREFIX}{}", name.to_ascii_uppercase().replace('-', "_"));
-            self.note_secret_file(index, row, text, place);
+            self.note_secret_file(index, row, text, source);
             return Ok(());
         }
         let words: Vec<Vec<u8>> = if row.sensitive {
@@ -117,9 +118,8 @@ impl Loader<'_> {
         } else {
             vec![text.to_vec()]
         };
-        // The value replaces that of the files, also for settings whose lines add up.
-        self.save_seen = false;
-        let loaded = self.load_setting(index, row, &words, &SourceLine { place: name.to_owned(), text: String::new() });
+        self.config.forget_save_points(index, row);
+        let loaded = self.load_setting(index, row, &words, &SourceLine { source, number: None, text: String::new() });
         self.config.external.insert(index);
         // A secret can have any value, so this shows none.
         loaded.map_err(|why| format!("'{}': {why}", String::from_utf8_lossy(text)))

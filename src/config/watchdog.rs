@@ -1,8 +1,8 @@
 //! The value of `lock-watchdog`: key patterns, each followed by a time and optionally by `connection`.
 
 use super::Config;
-use super::error::SourceLine;
 use super::settings::WatchdogRule;
+use super::text::split_list;
 use super::value::{Reason, Value};
 use crate::base::number::parse_duration_ms;
 
@@ -11,32 +11,50 @@ const EXPECTED: &str = "expected `off`, or key patterns, each followed by a time
                         m, h or d, and optionally by `connection`, for example 'orders:* 5m stock:* 30s'";
 const DAY_MS: i64 = 86_400_000;
 
-/// Checks the words of the option, each of which may itself contain several.
+/// Checks the words of the option, each of which may itself contain several. Patterns with commas between them share
+/// their time.
 pub(super) fn parse(words: &[&[u8]]) -> Result<Value, Reason> {
     let parts = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace));
+    let parts = parts.map(|part| part.strip_suffix(b",").filter(|rest| !rest.ends_with(b"\\")).unwrap_or(part));
     let mut words: Vec<_> = parts.filter(|part| !part.is_empty()).map(Vec::from).collect();
     if matches!(&words[..], [word] if word.eq_ignore_ascii_case(b"off") || word.eq_ignore_ascii_case(b"no")) {
         // Each version can read the empty value.
         words.clear();
     }
 
-    let value = Value::Words(words);
-    if rules(&value).is_some() { Ok(value) } else { Err(EXPECTED.into()) }
+    let mut expanded = Vec::new();
+    for rule in split_rules(&words).ok_or(EXPECTED)? {
+        for pattern in split_list(&[&rule[0]]) {
+            expanded.push(pattern.to_vec());
+            expanded.extend_from_slice(&rule[1..]);
+        }
+    }
+    Ok(Value::Words(expanded))
+}
+
+/// The two or three words of each rule; `None` if there are others.
+fn split_rules(mut rest: &[Vec<u8>]) -> Option<Vec<&[Vec<u8>]>> {
+    let mut rules = Vec::new();
+    while let [_, time, after @ ..] = rest {
+        milliseconds(time)?;
+        // Before a time, `connection` is the pattern of the next rule.
+        let follows_connection = after.first().is_some_and(|word| word.eq_ignore_ascii_case(b"connection"))
+            && after.get(1).is_none_or(|word| milliseconds(word).is_none());
+        rules.extend(rest.split_off(..2 + usize::from(follows_connection)));
+    }
+    rest.is_empty().then_some(rules)
 }
 
 /// `None` if the value is invalid.
 pub(super) fn rules(value: &Value) -> Option<Vec<WatchdogRule>> {
     let Value::Words(words) = value else { return None };
-    let mut rest = &words[..];
-    let mut rules = Vec::new();
-    while let [pattern, time, after @ ..] = rest {
-        // Before a time, `connection` is the pattern of the next rule.
-        let follows_connection = after.first().is_some_and(|word| word.eq_ignore_ascii_case(b"connection"))
-            && after.get(1).is_none_or(|word| milliseconds(word).is_none());
-        rules.push((pattern.clone(), milliseconds(time)?, follows_connection));
-        rest = &after[usize::from(follows_connection)..];
-    }
-    rest.is_empty().then_some(rules)
+    split_rules(words)?.iter().map(|rule| Some((rule[0].clone(), milliseconds(&rule[1])?, rule.len() > 2))).collect()
+}
+
+/// Each of the [`rules`] as it was written.
+pub(super) fn rule_texts(value: &Value) -> Option<Vec<Vec<u8>>> {
+    let Value::Words(words) = value else { return None };
+    Some(split_rules(words)?.iter().map(|rule| rule.join(&b' ')).collect())
 }
 
 /// The unit is required, because other options count in seconds or in milliseconds.
@@ -46,35 +64,12 @@ fn milliseconds(word: &[u8]) -> Option<i64> {
 }
 
 impl Config {
-    /// Must be called before `line` gives the option these words. Notes the patterns that it removes.
-    pub(super) fn note_watchdog_line(&mut self, words: &[&[u8]], line: &SourceLine) {
-        let Some(new) = parse(words).ok().as_ref().and_then(rules) else { return };
-        let old = self.lock_watchdog.iter().map(|(pattern, ..)| pattern);
-        let lost = old.filter(|old| new.iter().all(|(pattern, ..)| pattern != *old));
-        let lost: Vec<_> = lost.map(|pattern| format!("`{}`", String::from_utf8_lossy(pattern))).collect();
-
-        if !lost.is_empty() && !new.is_empty() {
-            self.lost_watchdog_rules.push(format!(
-                "{}: `{NAME}` replaces its earlier value, so {} no longer applies. Put all rules into one line",
-                line.place,
-                lost.join(" and ")
-            ));
-        }
-    }
-
-    /// The warnings about rules that a later line has replaced, and those of [`Config::watchdog_pattern_warnings`].
-    pub(crate) fn watchdog_warnings(&self) -> impl Iterator<Item = String> {
-        self.lost_watchdog_rules.iter().cloned().chain(self.watchdog_pattern_warnings())
-    }
-
     /// A warning for each pattern that is valid, but probably matches no key.
     pub(crate) fn watchdog_pattern_warnings(&self) -> impl Iterator<Item = String> {
         self.lock_watchdog.iter().filter_map(|(pattern, ..)| {
             let pattern = String::from_utf8_lossy(pattern);
             let (what, remedy) = if pattern.contains(['‘', '’', '“', '”', '„']) {
                 ("its curly quotes", "Remove them")
-            } else if pattern.contains(',') {
-                ("its comma", "Separate rules with spaces, and give each pattern its own time")
             } else if pattern.starts_with('#') {
                 ("its `#`", "Put a comment on a line of its own")
             } else {
@@ -95,7 +90,7 @@ mod tests {
 
     fn warnings(file: &str) -> Vec<String> {
         let config = Config::read(&["-".into()], &mut file.as_bytes(), &[], |_| Vec::new());
-        config.expect("it is valid").watchdog_warnings().collect()
+        config.expect("it is valid").watchdog_pattern_warnings().collect()
     }
 
     #[test]
@@ -115,15 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn rule_that_would_get_lost_has_a_warning() {
+    fn pattern_that_matches_no_key_has_a_warning() {
         for (file, expected) in [
-            (
-                "lock-watchdog a:* 1s\nlock-watchdog b:* 1s",
-                "line 2: `lock-watchdog` replaces its earlier value, so `a:*`",
-            ),
-            ("lock-watchdog a:*,b:* 1s", "`a:*,b:*` of `lock-watchdog` matches only keys that contain its comma"),
             ("lock-watchdog “a:*” 1s", "curly quotes"),
-            ("lock-watchdog a:* 5m # 10m", "The pattern `#` of `lock-watchdog` matches only keys that contain its `#`"),
+            (
+                "lock-watchdog 'a:* 5m # 10m'",
+                "The pattern `#` of `lock-watchdog` matches only keys that contain its `#`",
+            ),
         ] {
             assert!(matches!(&warnings(file)[..], [warning] if warning.contains(expected)), "{:?}", warnings(file));
         }

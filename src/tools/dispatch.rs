@@ -28,7 +28,7 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
        holdfast audit [OPTIONS]
        holdfast migrate [OPTIONS] proxy --from URL | switch | forget NAME
        holdfast agent [--listen ADDRESS] --url URL,URL,...
-       holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
+       holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...] [--allow-stale]
 
   CONFIG_FILE       a config file in the format of redis.conf
   --NAME VALUE      set any option of the config file, such as --port 6380, --bind 127.0.0.1 or
@@ -36,8 +36,8 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   --requirepass-file PATH, --masterauth-file PATH, ...
                     read a secret from a file, so that it does not appear on the command line
   -                 read the config file from standard input
-  --check-config    check the configuration and the ACL file, print all errors and the options that have no effect,
-                    and exit without changing anything
+  --check-config    check the configuration, the ACL file and the data directory as a start would, print all errors
+                    and warnings, and exit without changing anything. The server may be running
   --repair          start even if the journal is damaged. All data after the damage is lost: the damaged file is
                     truncated, and later files get the suffix .lost. Back up the data directory first
   --restore-users   regain access to a cluster in which no user may run ACL: replace the users of all nodes with those
@@ -53,8 +53,7 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   audit             find unsafe locks in the traffic of a Redis, Valkey or holdfast server
   migrate           move a running application from Redis, with its keys, locks and connections
   agent             run a local proxy that keeps connections open through a failover
-  export-aof DIR    export the data of the server with this configuration to DIR, as an append-only file for
-                    redis-server 7. DIR must not contain one yet. The server's own files are not changed
+  export-aof        export the data of a server as an append-only file for redis-server 7
   completions SHELL print the completion script for bash, zsh, fish, elvish or powershell
   help [SUBCOMMAND] print this help, or the options and exit codes of a subcommand
 
@@ -85,8 +84,25 @@ Examples:
   holdfast
   holdfast /etc/holdfast.conf --port 7777
   holdfast lock -n nightly-backup -- ./backup.sh
-  holdfast export-aof /var/lib/redis/appendonlydir /etc/holdfast.conf
   echo 'maxclients 100' | holdfast -
+";
+
+const EXPORT_HELP: &str = "\
+Export the data of a server to DIR, as an append-only file for redis-server 7
+
+Usage: holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...] [--allow-stale]
+
+  DIR               the directory for the export. It must not contain an append-only file yet
+  CONFIG_FILE, --NAME VALUE
+                    the configuration of the server, of which --dir is usually enough
+  --allow-stale     also export the files of a cluster node, which lack the newest changes unless it is the leader
+
+The server may be running, and its own files are not changed.
+
+The exit code is 0 on success, and otherwise 1.
+
+Example:
+  holdfast export-aof /var/lib/redis/appendonlydir /etc/holdfast.conf
 ";
 
 /// Does what the arguments of this process ask for, and returns its exit status.
@@ -94,7 +110,11 @@ pub fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
     let asks_about_export =
         [["help", "export-aof"], ["export-aof", "-h"], ["export-aof", "--help"]].iter().any(|words| args == words);
-    if args == ["help"] && !Path::new("help").is_file() || asks_about_export {
+    if asks_about_export {
+        print!("{EXPORT_HELP}");
+        return ExitCode::SUCCESS;
+    }
+    if args == ["help"] && !Path::new("help").is_file() {
         args = vec!["--help".into()];
     }
     if args == ["version"] && !Path::new("version").is_file() {
@@ -126,16 +146,18 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Invocation::Serve(config)) => serve(*config),
-        Ok(Invocation::ExportAof(config, dir)) => match server::export_aof(&config, &dir) {
-            Ok(keys) => {
-                println!("{keys} keys written to {}", dir.display());
-                ExitCode::SUCCESS
+        Ok(Invocation::ExportAof { config, dir, allows_stale }) => {
+            match server::export_aof(&config, &dir, allows_stale) {
+                Ok(keys) => {
+                    println!("{keys} keys written to {}", dir.display());
+                    ExitCode::SUCCESS
+                }
+                Err(error) => {
+                    eprintln!("{error}");
+                    ExitCode::FAILURE
+                }
             }
-            Err(error) => {
-                eprintln!("{error}");
-                ExitCode::FAILURE
-            }
-        },
+        }
         Err(error) => {
             eprintln!("{error}");
             ExitCode::FAILURE

@@ -59,6 +59,9 @@ fn password_and_user_are_checked() {
     let login = |login: &str| format!("--url redis://{login}@127.0.0.1:{}", server.port);
     run(echo(&format!("{} jobs:a", login("cron"))).env("REDISCLI_AUTH", "p@ss")).assert_is(0, "ran\n");
     run(&mut echo(&format!("{} jobs:a", login("cron:p%40ss")))).assert_is(0, "ran\n");
+    run(&mut echo(&format!("{} k", login("secret")))).assert_is(0, "ran\n");
+    run(&mut echo(&format!("{} k", login("mistyped")))).assert_failure(77, "WRONGPASS");
+    assert!(!admin.ask("ACL LOG").contains("mistyped"));
     run(&mut echo(&format!("{} other", login("cron:p%40ss")))).assert_failure(77, "NOPERM");
     run(&mut client(server.port, &format!("locks {}", login("cron:p%40ss")))).assert_failure(77, "NOPERM");
     assert_eq!(admin.ask("CONFIG SET requirepass \"\""), "+OK");

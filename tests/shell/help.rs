@@ -22,7 +22,7 @@ fn short_flag_is_help_only_when_it_stands_alone() {
 fn export_aof_has_help() {
     for words in ["help export-aof", "export-aof -h", "export-aof --help"] {
         let help = run(&mut client(free_port(), words));
-        assert!(help.code == 0 && help.output.contains("holdfast export-aof DIR"), "{words}: {help:?}");
+        assert!(help.code == 0 && help.output.contains("Usage: holdfast export-aof DIR"), "{words}: {help:?}");
     }
 }
 
@@ -31,6 +31,7 @@ fn help_of_each_subcommand_has_its_exit_codes() {
     for name in ["lock", "locks", "unlock", "status", "members", "failover", "backup", "audit", "migrate", "agent"] {
         let help = run(&mut client(free_port(), &format!("help {name}"))).output;
         assert!(help.to_lowercase().contains("exit code") && help.contains("  64 "), "{name}: {help}");
+        assert_eq!(help.contains("the backup cannot be written"), name == "backup", "{name}");
     }
 }
 

@@ -229,9 +229,9 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
     // `server` has the log, and the protocol of systemd.
     ("agent", &["platform", "time", "config", "agent_protocol", "planned_failover", "net", "server"]),
-    // `net` reads certificates, and `config` has the texts of system errors. `rdb` checks a backup, and `lock` has
-    // conventions that clients share with the server. The audit reads the table of commands. The proxy of `migrate`
-    // parses requests, compares keyspace events, hides secrets in keys, and has the log of `server`.
+    // `net` reads certificates, and `config` has the texts of system errors. `rdb` and `exchange` check a backup, and
+    // `lock` has conventions that clients share with the server. The audit reads the table of commands. The proxy of
+    // `migrate` parses requests, compares keyspace events, hides secrets in keys, and has the log of `server`.
     (
         "cli",
         &[
@@ -250,6 +250,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "lock",
             "agent_protocol",
             "command",
+            "exchange",
             "status",
             "engine",
             "server_commands",

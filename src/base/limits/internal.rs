@@ -496,3 +496,10 @@ pub(crate) const LATENCY_SAMPLES_MAX: usize = 160;
 pub(crate) const ERROR_CODES_MAX: usize = 128;
 /// Replaces `LOG_QUEUE_BYTES_MAX` for error messages. It is larger because they may explain a crash.
 pub(crate) const LOG_ERROR_QUEUE_BYTES_MAX: usize = 16 * LOG_QUEUE_BYTES_MAX;
+
+/// The journal of an empty server allocates 86 MB, and needs a little more to compact itself.
+pub(crate) const JOURNAL_VOLUME_BYTES_MIN: u64 = 90 << 20;
+/// With its reserve, a journal on a large volume takes this much, and [`JOURNAL_BYTES_PER_DATA_BYTE`] times its data.
+pub(crate) const JOURNAL_FIXED_BYTES: u64 = 250 << 20;
+/// See [`JOURNAL_FIXED_BYTES`].
+pub(crate) const JOURNAL_BYTES_PER_DATA_BYTE: u64 = 6;

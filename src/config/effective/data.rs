@@ -3,13 +3,13 @@
 use crate::base::glob::split_patterns;
 use crate::config::eviction::{EvictionPolicy, NO_EVICTION, POLICIES, POLICY};
 use crate::config::settings::{ClientShare, Settings};
-use crate::config::table::{I32, I64, SettingSpec, int, memory, one_of, row, text, yes_no};
+use crate::config::table::{I32, I64, SettingSpec, int, memory, one_of, row, yes_no};
 use crate::config::value::{Kind, Value};
 
 pub(super) const DATA: &[SettingSpec] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
-        "The [memory limit](../operating/sizing.md#memory) for data; 0: none, except under the limit of a \
-         container. Above it, keys are evicted or writes fail with `OOM`, but clients can still take, renew and \
+        "The [memory limit](../operating/sizing.md#memory) for data; 0: none. If it is not set, it follows the limit of \
+         a container. Above it, keys are evicted or writes fail with `OOM`, but clients can still take, renew and \
          release locks.",
     ),
     one_of(POLICY, NO_EVICTION, POLICIES)
@@ -19,7 +19,7 @@ pub(super) const DATA: &[SettingSpec] = &[
             "Whether the server [evicts cache entries](../operating/sizing.md#a-shared-cache) above `maxmemory`. All \
              policies evict by idle time, and `volatile-*` only keys with a TTL.",
         ),
-    text("cache-names", "").replicated().effect(|s, v| s.cache_names = split_patterns(v.text())).about(
+    row("cache-names", "", Kind::Patterns).replicated().effect(|s, v| s.cache_names = split_patterns(v.text())).about(
         "Case-sensitive key patterns, separated by spaces, that [declare a \
          cache](../operating/sizing.md#declare-a-cache). A matching key can be evicted whatever its type, even a \
          lock from `SET NX` that does not match `lock-names`.",

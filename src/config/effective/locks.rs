@@ -1,7 +1,7 @@
 //! The settings for locks, and the observation of locks and commands.
 
 use crate::config::settings::Settings;
-use crate::config::table::{SettingSpec, int, row, text, yes_no};
+use crate::config::table::{SettingSpec, int, row, yes_no};
 use crate::config::value::{Kind, Value};
 use crate::config::watchdog;
 
@@ -40,7 +40,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep \
-         growing even after a restore. Your storage then needs 64 bits for a token.",
+         growing even after the loss of all data. Your storage then needs 64 bits for a token.",
     ),
 ];
 
@@ -54,13 +54,13 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
         .effect(|s, v| s.latency_monitor_threshold_ms = v.int() as u64),
     yes_no("latency-tracking", "yes").replicated().effect(|s, v| s.latency_tracking = v.bool()),
     row("latency-tracking-info-percentiles", "50 99 99.9", Kind::Percentiles).replicated().effect(set_percentiles),
-    text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
+    row("lock-names", "*lock*", Kind::Patterns).replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
         "Case-insensitive key patterns, separated by spaces. A small matching key [counts as a \
          lock](../operating/inspect-locks.md#which-keys-count-as-locks), and is never evicted. `*lock*` matches \
          `redlock`, but not `clock`, `block` or `unlock`. For collections and a plain `SET`, it matches only `lock` as \
          a whole word. The keys of other patterns appear whole in the log.",
     ),
-    text("lock-names-exclude", "")
+    row("lock-names-exclude", "", Kind::Patterns)
         .replicated()
         .effect(|s, v| s.lock_names_exclude = v.text().to_vec())
         .about("Such patterns for keys that only look like locks. They are left out of lists, statistics and alerts."),

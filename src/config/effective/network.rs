@@ -75,10 +75,12 @@ pub(super) const TLS: &[SettingSpec] = &[
          sends one.",
     ),
     yes_no("tls-session-caching", "yes").effect(|s, v| s.tls.forgets_sessions = !v.bool()),
-    text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()).about(
-        "The allowed TLS versions. The default is `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 \
-         and AES-GCM, the server closes a connection after about 16 million replies.",
-    ),
+    row("tls-protocols", "", Kind::Names)
+        .effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned())
+        .about(
+            "The allowed TLS versions. The default is `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS \
+             1.2 and AES-GCM, the server closes a connection after about 16 million replies.",
+        ),
 ];
 
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";

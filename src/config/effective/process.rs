@@ -30,8 +30,8 @@ pub(super) const PROCESS: &[SettingSpec] = &[
     checked("proc-title-template", "{title} {listen-addr} {server-mode}", title::check)
         .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned()),
     int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize).about(
-        "The number of databases. More than 1,000 slow down key expiry. A cluster keeps the number that it was \
-         bootstrapped with.",
+        "The number of databases, at most 10,000. More than 1,000 slow down key expiry. A cluster keeps the number \
+         that it was bootstrapped with.",
     ),
     row("shutdown-on-sigint", "default", Kind::ShutdownOptions)
         .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v)),

@@ -81,7 +81,7 @@ fn help_and_version_are_recognised() {
 fn export_aof_takes_a_directory_and_settings() {
     let args = |words: &[&str]| words.iter().map(Into::into).collect::<Vec<std::ffi::OsString>>();
     let parsed = Invocation::parse(&args(&["export-aof", "out", "--dbfilename", "x.rdb"]), &mut std::io::empty());
-    let Ok(Invocation::ExportAof(config, dir)) = parsed else { panic!("{parsed:?}") };
+    let Ok(Invocation::ExportAof { config, dir, allows_stale: false }) = parsed else { panic!("{parsed:?}") };
     assert_eq!((value_of(&config, "dbfilename").as_str(), dir), ("x.rdb", config.dir.join("out")));
     for words in [&["export-aof"][..], &["export-aof", "--help"]] {
         let refused = Invocation::parse(&args(words), &mut std::io::empty()).expect_err("no directory");

@@ -5,6 +5,7 @@ mod command_lines;
 mod config_set;
 mod files;
 mod implied;
+mod lists;
 mod other_versions;
 mod rewrite;
 mod spelling;
@@ -69,6 +70,12 @@ fn invalid_line(args: &[&str]) -> (String, String) {
 
 mod table_rows {
     use super::*;
+
+    /// Each backup contains the settings that a cluster stores.
+    #[test]
+    fn cluster_stores_no_secret() {
+        assert!(table::rows().all(|(_, row)| !row.replicated || !row.sensitive));
+    }
 
     #[test]
     fn no_name_occurs_twice() {
@@ -183,7 +190,7 @@ mod table_rows {
                 choices.iter().find(|choice| *choice != now).expect("two choices").to_string()
             }
             (Kind::Text(_), _) if row.name == "proc-title-template" => "{port} a".to_owned(),
-            (Kind::Text(_), _) => "other".to_owned(),
+            (Kind::Text(_) | Kind::Patterns | Kind::Names, _) => "other".to_owned(),
             (Kind::Hz | Kind::Seconds, _) => "100".to_owned(),
             (Kind::MemoryOrPercent, _) => "5%".to_owned(),
             (Kind::Watchdog, _) => "orders:* 5m".to_owned(),

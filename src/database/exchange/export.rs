@@ -2,7 +2,9 @@
 //! manifest and a base. The deadlines of hash fields follow that base as commands.
 
 use super::field_deadlines::{LEASES_NOTE, leases_note, write_commands};
-use super::{CLOCK_NOTE, DATE_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note};
+use super::{
+    CLOCK_NOTE, DATE_NOTE, LINEAGE_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note,
+};
 use crate::base::time::{ClockAnchor, Deadline};
 use crate::data_types::rdb::{Format, ImageOptions, ImageWriter};
 use crate::data_types::value::Value;
@@ -164,6 +166,11 @@ impl<W: Write> ImageFile<W> {
     pub(crate) fn clock(&mut self, anchor: ClockAnchor) -> io::Result<()> {
         let anchor = ClockAnchor { ahead_us: anchor.ahead_us + self.wall_offset_ms * 1000, ..anchor };
         self.image.note(CLOCK_NOTE, clock_note(anchor).as_bytes())
+    }
+
+    /// Notes which journal the data come from. Must be among the first notes, because a start reads only those.
+    pub(crate) fn lineage(&mut self, lineage: Option<&impl ToString>) -> io::Result<()> {
+        lineage.map_or(Ok(()), |lineage| self.image.note(LINEAGE_NOTE, lineage.to_string().as_bytes()))
     }
 
     /// Notes the largest fencing token, so that tokens grow even if the wall clock was set back.

@@ -5,8 +5,10 @@
 
 mod aof;
 mod commands;
+mod comparison;
 mod export;
 mod field_deadlines;
+mod file_head;
 mod libraries;
 mod progress;
 mod settings;
@@ -19,7 +21,8 @@ mod unsupported;
 pub(crate) use aof::Loaded;
 pub(crate) use export::{ImageFile, export_aof};
 pub(crate) use export::{image_format, keep_foreign_image};
-pub(crate) use settings::SettingNotes;
+pub(crate) use file_head::{FileHead, Writer};
+pub(crate) use settings::{OMITTED_USERS_NOTE, SettingNotes};
 pub(crate) use source_batch::{SourceBatch, SourceChanges, SourceMessage};
 pub(crate) use source_image::{SourceImageError, read_source_image};
 pub(crate) use source_stream::StreamDecoder;
@@ -68,6 +71,8 @@ pub(crate) enum ImportError {
 /// The name of the note in an image that says how server time runs: the boot, and the image's Unix time minus the
 /// monotonic clock in microseconds.
 const CLOCK_NOTE: &[u8] = b"holdfast-clock";
+/// The name of the note in an image that says which journal its data come from.
+const LINEAGE_NOTE: &[u8] = b"holdfast-lineage";
 /// The name of the note in an image that contains the largest fencing token.
 const TOKEN_NOTE: &[u8] = b"holdfast-token";
 /// The name of the note before a key whose deadline was given as a date. It follows the wall clock.
@@ -244,6 +249,9 @@ impl<'a> Import<'a> {
         }
         if let Some(change) = settings::parse_note(name, value) {
             self.state.cluster_settings.change(&mut Recorder::applying(), change);
+        }
+        if name == OMITTED_USERS_NOTE {
+            tracing::warn!("This backup lacks the users that its cluster had stored. Create them with ACL SETUSER");
         }
         if name == field_deadlines::LEASES_NOTE {
             self.field_leases = Some(value.to_vec());

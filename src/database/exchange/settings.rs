@@ -7,6 +7,8 @@ const SETTING_NOTE: &[u8] = b"holdfast-setting";
 const USER_NOTE: &[u8] = b"holdfast-user";
 /// Like these, but without rules for a deleted user.
 const OVERRIDE_NOTE: &[u8] = b"holdfast-user-override";
+/// Says that the cluster stores users, but that the user who has asked for this image may not read them.
+pub(crate) const OMITTED_USERS_NOTE: &[u8] = b"holdfast-omitted-users";
 
 /// The names and values of the notes. They contain the hashes of passwords.
 pub(crate) struct SettingNotes(pub(super) Vec<(&'static [u8], Vec<u8>)>);
@@ -20,6 +22,13 @@ impl SettingNotes {
         for (name, rules) in &settings.overrides {
             notes.push((OVERRIDE_NOTE, [&**name, rules.as_deref().unwrap_or_default()].join(&b' ')));
         }
+        Self(notes)
+    }
+
+    /// Only the settings, none of which is a secret, and [`OMITTED_USERS_NOTE`] if there are users.
+    pub(crate) fn without_users(&self) -> Self {
+        let (mut notes, users): (Vec<_>, Vec<_>) = self.0.iter().cloned().partition(|(name, _)| *name == SETTING_NOTE);
+        notes.extend((!users.is_empty()).then(|| (OMITTED_USERS_NOTE, Vec::new())));
         Self(notes)
     }
 }

@@ -69,7 +69,8 @@ pub(crate) use local::environment::{
 };
 pub(crate) use local::shared_atomics::SharedAtomics;
 pub(crate) use persistence::{
-    DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_journal, unfinished_image,
+    DataSource, DirectoryGuard, DirectoryLocks, EarlierData, StoredData, open_journal, open_member_journal,
+    unfinished_image,
 };
 
 pub(crate) use clients::redirection;

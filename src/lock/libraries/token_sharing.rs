@@ -6,7 +6,8 @@
 //! - If it does not, LOCK leaves nothing behind. So once the server has issued any token, a new counter starts from the
 //!   server's next one.
 //!
-//! Other counters count by one, so a server that only Redisson uses has the tokens of Redis.
+//! Other counters count by one, so a server that only Redisson uses has the tokens of Redis, until a restore raises
+//! them all to the server's next token.
 
 use crate::base::limits::SHARED_TOKEN_MAX;
 

@@ -14,6 +14,6 @@ pub(super) fn import(config: &Config, guard: &DirectoryGuard) -> Result<(), Stri
     let (journal, time) = open_journal(config, guard)?;
     let clock = Arc::new(Clock::resume(Machine::Real, time));
     let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)?;
-    engine.import_backup().map_err(|error| format!("Cannot load the data: {error}"))?;
+    engine.import_backup()?;
     engine.close_journal()
 }

@@ -70,6 +70,7 @@ pub(crate) use catching_up::StartPhase;
 pub(crate) use connection_kind::{ClientOrigin, ConnectionKind};
 pub(crate) use leadership::Leadership;
 pub(crate) use node_file::{check_directory, has_node_log};
+pub(crate) use opening::check_node_files;
 pub(crate) use planned_failover::route_leaving;
 
 use crate::base::limits::PEER_HANDSHAKES_MAX;

@@ -92,19 +92,25 @@ impl NodeFile {
     /// # Errors
     /// The file cannot be read or written. The text is complete.
     pub(super) fn open(config: &Config) -> Result<Self, String> {
+        if let Some(file) = Self::find(config)? {
+            return Ok(file);
+        }
+        let file = Self::new(config.dir.join(&config.cluster.config_file), new_id()?);
+        file.write().map(|()| file)
+    }
+
+    /// Like [`NodeFile::open`], but `None` before the first start.
+    pub(super) fn find(config: &Config) -> Result<Option<Self>, String> {
         let path = config.dir.join(&config.cluster.config_file);
         match std::fs::read_to_string(&path) {
-            Ok(text) => Self::read(&text, path.clone()).ok_or_else(|| {
+            Ok(text) => Self::read(&text, path.clone()).map(Some).ok_or_else(|| {
                 format!(
                     "{} is damaged, or belongs to another program, such as Redis. If it belongs to another program, \
                      choose another `dir`. To replace the node, {HOW_TO_REPLACE}",
                     path.display()
                 )
             }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let file = Self::new(path, new_id()?);
-                file.write().map(|()| file)
-            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(format!("Cannot read {}: {error}", path.display())),
         }
     }

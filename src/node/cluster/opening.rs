@@ -1,17 +1,58 @@
 //! Opens the log of this node: at the start of the server, or when the node has become a member.
 
+use super::node_file::NodeFile;
 use super::retirement::HOW_TO_REPLACE;
 use super::{Cluster, backup, node_file};
 use crate::base::allocator::release_free_memory;
 use crate::base::time::LoggedTime;
 use crate::config::Config;
-use crate::execution::engine::{DirectoryGuard, EarlierData, open_member_journal};
+use crate::execution::engine::{DataSource, DirectoryGuard, EarlierData, StoredData, open_member_journal};
 use crate::execution::planned_failover::timeline::duration;
+use crate::node::net::tls::PeerTls;
 use crate::storage::journal::{Journal, Memory, Wal};
 use crate::storage::replication::{Membership, RaftOptions};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::sync::Arc;
+
+/// For `--check-config`: fails if a node would refuse to start with its files. Changes none of them.
+pub(crate) fn check_node_files(config: &Config) -> Result<(), String> {
+    if !config.is_clustered() {
+        return Ok(());
+    }
+    match NodeFile::find(config)? {
+        Some(NodeFile { retirement: Some(_), .. }) if config.rejoins_cluster() => {}
+        Some(NodeFile { retirement: Some(retirement), .. }) => return Err(retirement.explain(false)),
+        Some(file) if file.membership.is_some() => check_log_exists(config, &file)?,
+        _ => check_no_node_log(config)?,
+    }
+    PeerTls::new(config).map(drop)
+}
+
+/// For a node that is no member yet.
+fn check_no_node_log(config: &Config) -> Result<(), String> {
+    if node_file::has_node_log(config) {
+        return Err(format!(
+            "The journal in {} belongs to a node, but {} is not the file of that node. Restore the file, or \
+             replace the node: {HOW_TO_REPLACE}",
+            config.journal_dir().display(),
+            config.dir.join(&config.cluster.config_file).display()
+        ));
+    }
+    Ok(())
+}
+
+fn check_log_exists(config: &Config, file: &NodeFile) -> Result<(), String> {
+    if file.has_log && !Wal::exists(&config.journal_dir()) {
+        let dir = config.journal_dir();
+        return Err(format!(
+            "The journal of this node is missing in {}. Without it, the node may have forgotten its Raft vote. \
+             Restore it, or replace the node: {HOW_TO_REPLACE}",
+            dir.display()
+        ));
+    }
+    Ok(())
+}
 
 impl Cluster {
     /// The journal at the start of the server: the log of this node, or nothing until the cluster is bootstrapped.
@@ -26,20 +67,15 @@ impl Cluster {
         check_data: fn(&Config) -> Result<(), String>,
     ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
         if self.member.statement.lock().membership.is_none() {
-            if node_file::has_node_log(config) {
-                return Err(format!(
-                    "The journal in {} belongs to a node, but {} is not the file of that node. Restore the file, or \
-                     replace the node: {HOW_TO_REPLACE}",
-                    config.journal_dir().display(),
-                    config.dir.join(&config.cluster.config_file).display()
-                ));
-            }
-            if EarlierData::is_backup(config) {
-                backup::import(config, guard)?;
-                self.member.statement.lock().data = EarlierData::Journal;
-            } else if self.member.statement.lock().data == EarlierData::Journal {
+            check_no_node_log(config)?;
+            match StoredData::find(config).choose()? {
+                DataSource::Nothing if self.member.statement.lock().data != EarlierData::Journal => {}
                 // Load it first: after the bootstrap no single server can use it, and `databases` cannot change.
-                check_data(config)?;
+                DataSource::Nothing | DataSource::Journal => check_data(config)?,
+                _ => {
+                    backup::import(config, guard)?;
+                    self.member.statement.lock().data = EarlierData::Journal;
+                }
             }
             // The threads that start next would keep the memory of these data, and the node loads them once more.
             release_free_memory();
@@ -56,14 +92,7 @@ impl Cluster {
     /// Opens the log of this node. [`Cluster::connect_members`] must follow.
     pub(super) fn open_log(self: &Arc<Self>, config: &Config, guard: &DirectoryGuard) -> Result<Wal, String> {
         let mut file = self.member.file.lock();
-        if file.has_log && !Wal::exists(&config.journal_dir()) {
-            let dir = config.journal_dir();
-            return Err(format!(
-                "The journal of this node is missing in {}. Without it, the node may have forgotten its Raft vote. \
-                 Restore it, or replace the node: {HOW_TO_REPLACE}",
-                dir.display()
-            ));
-        }
+        check_log_exists(config, &file)?;
 
         let cluster = Arc::downgrade(self);
         let send = move |node, message| {

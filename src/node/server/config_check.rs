@@ -1,8 +1,13 @@
 //! Checks all settings before the server starts, and for `--check-config`.
 
+use super::directory_check::check_restart;
+use super::listener::load_tls;
+use super::process::{StartError, enter_dir, fit_to_machine};
+use super::with_large_stack;
 use crate::config::{Config, ConfigError, Invocation, Variable};
 use crate::execution::engine;
 use crate::execution::server_commands::FAMILIES;
+use crate::node::cluster;
 use std::ffi::OsString;
 use std::io::Read;
 
@@ -26,16 +31,27 @@ fn variables() -> Vec<Variable> {
     std::env::vars_os().collect()
 }
 
-/// `--check-config`: the report on valid settings, or all their errors. It changes no file and opens no port. `None` if
-/// the arguments lack this option.
+/// `--check-config`: the report on valid settings, or all their errors, or why a start would refuse its files. It
+/// changes no file and opens no port. `None` if the arguments lack this option.
 pub(crate) fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
     let others: Vec<_> = args.iter().filter(|arg| *arg != "--check-config").cloned().collect();
     (others.len() < args.len()).then(|| {
-        let config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
+        let mut config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
+        with_large_stack(|| check_files(&config)).map_err(|error| ConfigError::Other(error.to_string()))?;
+
         let mut lines: Vec<_> = config.variables_line().into_iter().chain(config_warnings(&config)).collect();
+        lines.extend(fit_to_machine(&mut config));
         lines.push("The settings are valid".to_owned());
         Ok(lines.join("\n"))
     })
+}
+
+fn check_files(config: &Config) -> Result<(), StartError> {
+    // The paths of certificates can be relative.
+    enter_dir(config)?;
+    check_restart(config).map_err(StartError::Other)?;
+    cluster::check_node_files(config).map_err(StartError::Other)?;
+    load_tls(config).map(drop)
 }
 
 /// What the administrator must know about valid settings. The server logs each line at its start.
@@ -57,6 +73,7 @@ pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
         .variable_warnings()
         .into_iter()
         .chain(warnings.into_iter().flatten())
-        .chain(config.watchdog_warnings())
+        .chain(config.list_warnings())
+        .chain(config.watchdog_pattern_warnings())
         .collect()
 }

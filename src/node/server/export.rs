@@ -1,11 +1,13 @@
 //! `holdfast export-aof`: converts the data of a server on disk for redis-server. It opens no port and changes only the
 //! directory that it writes to.
 
+use super::directory_check::READINGS_MAX;
 use super::process::StartError;
 use crate::base::time::{Clock, Machine};
 use crate::config::Config;
-use crate::execution::engine::{DirectoryLocks, Engine, NoEnvironment};
+use crate::execution::engine::{DataSource, DirectoryLocks, Engine, NoEnvironment, StoredData};
 use crate::execution::server_commands::FAMILIES;
+use crate::node::cluster::has_node_log;
 use crate::storage::journal::{Journal, Memory, Wal, WalReader};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,14 +17,20 @@ use std::sync::Arc;
 /// the data at the same time.
 ///
 /// # Errors
-/// Missing or damaged data, or an error of the disk.
-pub(crate) fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
+/// Missing or damaged data, or an error of the disk. The files of a node need `allows_stale`, because they do not say
+/// whether it still leads.
+pub(crate) fn export_aof(config: &Config, dir: &Path, allows_stale: bool) -> Result<usize, StartError> {
+    if has_node_log(config) && !allows_stale {
+        return Err(StartError::Other(format!(
+            "{} belongs to a node of a cluster, which may lack the newest locks. Download the leader's data with \
+             `holdfast backup`, or add `--allow-stale` to export these files anyway",
+            config.dir.display()
+        )));
+    }
     super::with_large_stack(|| load_and_export(config, dir))
 }
 
 fn load_and_export(config: &Config, dir: &Path) -> Result<usize, StartError> {
-    /// A log that a server writes or compacts meanwhile can look damaged or incomplete for a moment.
-    const READINGS_MAX: usize = 4;
     let mut loaded = load_data(config);
     for _ in 1..READINGS_MAX {
         loaded = loaded.or_else(|_| load_data(config));
@@ -53,6 +61,10 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
         return Err(StartError::Other(text));
     }
 
+    // A member of a cluster loads nothing but its journal.
+    let stored = StoredData::find_for_restart(config);
+    let source = if has_node_log(config) { DataSource::Journal } else { stored.choose().map_err(StartError::Other)? };
+
     // The reader also notices that someone has deleted the files of a log.
     let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && journal_dir.is_dir() {
         let opened = WalReader::open(&journal_dir).and_then(|log| Ok((log.logged_time()?, log)));
@@ -65,9 +77,9 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
     let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)
         .map_err(&cannot_load)?;
 
-    // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
-    if logged_time.is_none() && !engine.import_files().map_err(&cannot_load)? && !has_log {
+    if source == DataSource::Nothing && !has_log {
         return Err(StartError::Other(format!("{} holds no data: there is nothing to export", config.dir.display())));
     }
+    engine.load_source(&stored, source).map_err(StartError::Other)?;
     Ok(engine)
 }

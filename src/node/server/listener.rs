@@ -63,8 +63,7 @@ impl BoundListeners {
     /// An address that cannot be bound, or invalid TLS settings. An address with a leading `-` may be missing on this
     /// machine.
     pub(super) fn bind(config: &Config) -> Result<Self, StartError> {
-        let refused = |why| StartError::Other(format!("Failed to configure TLS: {why}"));
-        let tls = tls_config(config).map_err(refused)?;
+        let tls = load_tls(config)?;
         let mut tcp = Vec::new();
         for address in ListenAddress::all(config) {
             let sockets = address.open()?;
@@ -119,6 +118,11 @@ impl BoundListeners {
         }
         Ok(())
     }
+}
+
+/// [`tls_config`] for a start.
+pub(super) fn load_tls(config: &Config) -> Result<Option<PortTls>, StartError> {
+    tls_config(config).map_err(|why| StartError::Other(format!("Failed to configure TLS: {why}")))
 }
 
 /// `None` without a TLS port.

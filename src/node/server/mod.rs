@@ -8,6 +8,7 @@ mod acceptor;
 mod certificate_expiry;
 mod certificate_renewal;
 mod config_check;
+mod directory_check;
 mod early_clients;
 mod environment;
 mod export;
@@ -67,7 +68,8 @@ fn with_large_stack<T: Send>(work: impl FnOnce() -> Result<T, StartError> + Send
 
 fn serve(mut config: Config) -> Result<i32, StartError> {
     let requested_maxclients = process::raise_file_limit(&mut config)?;
-    process::read_memory_limit(&mut config);
+    process::fit_to_machine(&mut config).iter().for_each(|warning| tracing::warn!("{warning}"));
+    config.memory_notice().inspect(|notice| tracing::info!("{notice}"));
     if config.set_proc_title {
         title::set_title(&config);
     }

@@ -1,18 +1,15 @@
 //! The process of the server: working directory, background, limit of open files, pid file, panics.
 
-use super::export::check_data;
+use super::directory_check::{Volume, check_directories, choose_data, unusable};
 use super::listener::BoundListeners;
-use super::with_large_stack;
-use crate::base::limits::DATABASES_MAX;
-use crate::base::platform::process::{avoid_huge_pages, daemonize};
+use crate::base::platform::process::{avoid_huge_pages, daemonize, memory_limit_bytes};
 use crate::config::{Config, Settings};
-use crate::execution::engine::{DirectoryGuard, DirectoryLocks, EarlierData};
-use crate::node::cluster;
-use nix::fcntl::{AT_FDCWD, AtFlags, FcntlArg, fcntl};
+use crate::execution::engine::{DirectoryGuard, DirectoryLocks, StoredData};
+use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{AccessFlags, close, faccessat};
+use nix::unistd::close;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -69,8 +66,7 @@ pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
     // The allocator does this only with the options in .cargo/config.toml, which `cargo install --git` does not read.
     avoid_huge_pages();
     BLOCKED_SIGNALS.into_iter().collect::<SigSet>().thread_block().map_err(io::Error::from)?;
-    std::env::set_current_dir(&config.dir)
-        .map_err(|error| StartError::Other(format!("Can't chdir to '{}': {error}", config.dir.display())))?;
+    enter_dir(config)?;
     if config.runs_in_background() {
         // Tried here, because the terminal does not show errors of the background process, which does all this again.
         let locks = claim_directories(config)?;
@@ -79,6 +75,11 @@ pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
         umask(BACKGROUND_UMASK);
     }
     Ok(())
+}
+
+pub(super) fn enter_dir(config: &Config) -> Result<(), StartError> {
+    std::env::set_current_dir(&config.dir)
+        .map_err(|error| StartError::Other(format!("Can't chdir to '{}': {error}", config.dir.display())))
 }
 
 /// Raises the limit of open files to what `maxclients` needs. If that is not possible, reduces `maxclients`. Returns
@@ -95,65 +96,27 @@ pub(super) fn raise_file_limit(config: &mut Config) -> Result<u32, StartError> {
     Ok(requested)
 }
 
-/// Tells `config` the memory limit of the container or service, and logs what that means for `maxmemory`.
-pub(super) fn read_memory_limit(config: &mut Config) {
-    config.set_memory_limit(crate::base::platform::process::memory_limit_bytes());
-    if let Some(notice) = config.memory_notice() {
-        tracing::info!("{notice}");
-    }
-    if let Some(warning) = config.memory_warning() {
-        tracing::warn!("{warning}");
-    }
-}
-
 /// Locks the directories that a server with these settings writes to, and checks that it may use the data in them.
 pub(super) fn claim_directories(config: &Config) -> Result<(DirectoryLocks, DirectoryGuard), StartError> {
-    let unusable = |error: io::Error| {
-        let in_memory = ", or keep the data only in memory with `--save \"\" --appendonly no`";
-        let alternative = if config.is_clustered() { "" } else { in_memory };
-        StartError::Other(format!("{error}. Choose another directory with `--dir`{alternative}"))
-    };
-    check_writable(config).map_err(unusable)?;
-    // Before the lock creates the directory of the journal, which would hide `dump.rdb` from this check.
-    check_databases(config).map_err(StartError::Other)?;
+    // Before the lock creates the directory of the journal, which would hide `dump.rdb` from these checks.
+    check_directories(config).map_err(StartError::Other)?;
     let mut locks = DirectoryLocks::default();
-    let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard)).map_err(unusable)?;
+    let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard));
+    let guard = guard.map_err(|error| StartError::Other(unusable(config, error)))?;
 
-    cluster::check_directory(config)
-        .and_then(|()| EarlierData::check_journal_is_used(config))
-        .map_err(StartError::Other)?;
+    choose_data(config, StoredData::find).map_err(StartError::Other)?;
     Ok((locks, guard))
 }
 
-/// Refuses too many databases, unless the server's data or its cluster may need them.
-fn check_databases(config: &Config) -> Result<(), String> {
-    let joins_cluster = || config.is_clustered() && (config.rejoins_cluster() || !config.bootstraps_cluster());
-    if config.databases <= DATABASES_MAX || joins_cluster() || may_need_more_databases(config) {
-        return Ok(());
+/// Tells `config` the memory limit of the container or service. Returns the warnings about that limit and the volume.
+pub(super) fn fit_to_machine(config: &mut Config) -> Vec<String> {
+    let volume = Volume::of_journal(config);
+    config.set_memory_limit(memory_limit_bytes());
+    if let Some(bytes) = volume.as_ref().and_then(Volume::memory_bytes) {
+        config.set_journal_in_memory(bytes);
     }
-    Err(format!("`databases` must be at most {DATABASES_MAX}, because each one takes memory and slows down key expiry"))
-}
-
-/// Whether the stored data may not open with [`DATABASES_MAX`]. They do not record their number, so this loads them
-/// once. A node takes the number from its cluster.
-fn may_need_more_databases(config: &Config) -> bool {
-    let mut limited = config.clone();
-    limited.set_databases(DATABASES_MAX);
-    // On a thread that ends, so that the real load can reuse the memory.
-    let load = || with_large_stack(|| check_data(&limited).map_err(StartError::Other));
-    EarlierData::find(config) != EarlierData::Absent && (cluster::has_node_log(config) || load().is_err())
-}
-
-/// Fails if the server could not create its journal, or its first `dump.rdb`.
-fn check_writable(config: &Config) -> io::Result<()> {
-    if !config.appendonly && config.save.is_empty() {
-        return Ok(());
-    }
-    // The directory of the journal may be a link to a place outside of `dir`.
-    let journal_dir = Some(config.journal_dir()).filter(|dir| config.appendonly && dir.is_dir());
-    let dir = journal_dir.as_ref().unwrap_or(&config.dir);
-    faccessat(AT_FDCWD, dir, AccessFlags::W_OK, AtFlags::AT_EACCESS)
-        .map_err(|error| io::Error::other(format!("Cannot write to {}: {}", dir.display(), error.desc())))
+    let of_size = volume.and_then(|volume| volume.size_warning(config));
+    [config.memory_warning(), config.journal_memory_warning(), of_size].into_iter().flatten().collect()
 }
 
 /// Makes the kernel allocate the table of open files in its final size. Otherwise the kernel doubles the table whenever

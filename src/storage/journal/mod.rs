@@ -29,7 +29,7 @@ pub(crate) use entry::{Effect, Effects, Entry};
 pub(crate) use flaky::Flaky;
 pub(crate) use memory::Memory;
 pub(crate) use wal::replicated::*;
-pub(crate) use wal::{FsyncPolicy, PeerStatus, Wal, WalError, WalOptions, WalReader, WalStatus};
+pub(crate) use wal::{FsyncPolicy, LINEAGE_FILE, PeerStatus, Wal, WalError, WalOptions, WalReader, WalStatus};
 #[cfg(test)]
 pub(crate) use wal::{Next, Simulated, Task, push_record, tests as wal_tests};
 

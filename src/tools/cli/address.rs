@@ -14,6 +14,8 @@ pub(super) struct Address {
     pub(super) socket: Socket,
     pub(super) user: Option<Vec<u8>>,
     pub(super) password: Option<Vec<u8>>,
+    /// The login has no colon.
+    pub(super) has_one_word: bool,
     pub(super) db: u32,
 }
 
@@ -28,7 +30,8 @@ impl Address {
         Ok(addresses)
     }
 
-    /// Parses `[redis[s]://][USER[:PASSWORD]@]HOST[:PORT][/DB]` or `unix://[USER[:PASSWORD]@]PATH`.
+    /// Parses `[redis[s]://][LOGIN@]HOST[:PORT][/DB]` or `unix://[LOGIN@]PATH`. The login is `USER:PASSWORD`, of which
+    /// each can be empty, or one word that [`Address::complete_login`] interprets.
     pub(super) fn parse(url: &str) -> Result<Self, &'static str> {
         Self::parse_after(url, None)
     }
@@ -43,6 +46,7 @@ impl Address {
         let with_login = rest.rsplit_once('@').filter(|_| !is_path);
         let (login, rest) = with_login.unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let has_one_word = !login.contains(':');
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
 
         let (socket, db) = match scheme {
@@ -60,7 +64,15 @@ impl Address {
         match first {
             Some(first) if first.db != db => Err("all URLs must name the same database"),
             Some(first) if with_login.is_none() && !drops_tls => Ok(Self { socket, ..first.clone() }),
-            _ => Ok(Self { socket, user: decode(user), password: decode(password), db }),
+            _ => Ok(Self { socket, user: decode(user), password: decode(password), has_one_word, db }),
+        }
+    }
+
+    /// Adds the password from a file or a variable, unless the URL has one. Without either, a login of one word is the
+    /// password, as in redis-cli. As a user name, it would appear in the server's ACL LOG.
+    pub(super) fn complete_login(&mut self, other_password: Option<&[u8]>) {
+        if self.password.is_none() {
+            self.password = other_password.map(Vec::from).or_else(|| self.user.take_if(|_| self.has_one_word));
         }
     }
 
@@ -132,7 +144,13 @@ mod tests {
             assert_eq!(Address::parse(url).expect(url).to_string(), shown);
         }
         let socket = Socket::Tcp { host: "a".to_owned(), port: 1, uses_tls: true };
-        let full = Address { socket, user: Some(b"cron".into()), password: Some(b"p@:,/?#".into()), db: 3 };
+        let full = Address {
+            socket,
+            user: Some(b"cron".into()),
+            password: Some(b"p@:,/?#".into()),
+            has_one_word: false,
+            db: 3,
+        };
         assert_eq!(Address::parse("rediss://cron:p@:%2C/?#@a:1/3"), Ok(full));
         for url in
             ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "a#1", "unix://"]
@@ -158,6 +176,21 @@ mod tests {
         }
         for list in ["a/2,b", "a,b/2", "a,", "a,b?ssl=true", "a,unix:///b?db=2"] {
             assert!(parse(list).expect_err(list).starts_with("invalid URL 2: "), "{list}");
+        }
+    }
+
+    #[test]
+    fn one_word_is_the_password_unless_there_is_another() {
+        for (url, other, login) in [
+            ("redis://word@a", None, [None, Some("word")]),
+            ("redis://word@a", Some("file"), [Some("word"), Some("file")]),
+            ("redis://word:@a", None, [Some("word"), None]),
+            ("redis://:word@a", Some("file"), [None, Some("word")]),
+            ("redis://a", None, [None, None]),
+        ] {
+            let mut address = Address::parse(url).expect(url);
+            address.complete_login(other.map(str::as_bytes));
+            assert_eq!([address.user, address.password], login.map(|word| word.map(Vec::from)), "{url}");
         }
     }
 

@@ -28,7 +28,7 @@ pub(super) enum Subcommand {
     #[command(after_help = help::with_exit_codes(help::FAILOVER))]
     Failover(FailoverArguments),
     /// Download a backup of all data to a file, and verify it
-    #[command(after_help = help::with_exit_codes(help::BACKUP))]
+    #[command(after_help = help::BACKUP)]
     Backup(BackupArguments),
     /// Find unsafe locks in the traffic of a Redis, Valkey or holdfast server, without changing anything
     #[command(after_help = super::audit::HELP)]
@@ -276,7 +276,8 @@ pub(super) enum Order {
 #[command(next_help_heading = "Connection")]
 pub(super) struct Servers {
     #[arg(help = "The server: redis://[USER@]HOST[:PORT][/DB], rediss://... for TLS, or unix://PATH. For a cluster, \
-        list the nodes with commas, as in redis://a,b,c. A database other than 0 needs the permission +select")]
+        list the nodes with commas, as in redis://a,b,c. A database other than 0 needs the permission +select. \
+        If no password is given, the word before @ is the password, so write USER:@ for a user without one")]
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
     #[arg(default_value = "redis://127.0.0.1:6379", global = true)]
     pub(super) urls: Vec<String>,

@@ -11,6 +11,7 @@ use crate::base::limits::CLI_STALL_TIMEOUT;
 use crate::config::ConfigError;
 use crate::data_types::rdb::{Item, read_any_image};
 use crate::data_types::value::EncodingLimits;
+use crate::database::exchange::OMITTED_USERS_NOTE;
 use serde_json::json;
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -41,12 +42,13 @@ async fn to_file(arguments: &BackupArguments) -> Result<Outcome, Outcome> {
     let bytes = download(&arguments.servers, &mut progress, write).await?;
 
     progress.show("checking the file");
-    let keys = count_keys(File::open(&draft.path).map_err(cannot_write)?).await.expect("the check does not panic");
-    let keys =
-        keys.map_err(|why| Exit::File.because(format_args!("the backup is damaged, and was discarded: {why}")))?;
+    let checked = check(File::open(&draft.path).map_err(cannot_write)?).await.expect("the check does not panic");
+    let contents =
+        checked.map_err(|why| Exit::File.because(format_args!("the backup is damaged, and was discarded: {why}")))?;
     draft.commit().map_err(cannot_write)?;
-    let result = json!({ "file": name.to_string(), "keys": keys, "bytes": bytes });
-    Ok(Outcome::done(arguments.json, &result, summary(&name, keys)))
+    let result =
+        json!({ "file": name.to_string(), "keys": contents.keys, "bytes": bytes, "lacks_users": contents.lacks_users });
+    Ok(contents.warn(Outcome::done(arguments.json, &result, contents.summary(&name))))
 }
 
 /// Checks the bytes as they pass, because a container may have neither a writable directory nor memory for a copy.
@@ -59,7 +61,7 @@ async fn to_standard_output(arguments: &BackupArguments) -> Result<Outcome, Outc
     }
     let cannot_write = |error| cannot_write("to standard output", &error);
     let (copy, mut to_check) = io::pipe().map_err(cannot_write)?;
-    let keys = count_keys(copy);
+    let checked = check(copy);
     let write = |bytes: &[u8]| {
         // Fails only if the check has ended, and its result says why.
         let _ = to_check.write_all(bytes);
@@ -67,17 +69,33 @@ async fn to_standard_output(arguments: &BackupArguments) -> Result<Outcome, Outc
     };
     download(&arguments.servers, &mut Progress::new(), write).await?;
     drop(to_check);
-    let keys = keys.await.expect("the check does not panic");
-    let keys = keys.map_err(|why| Exit::File.because(format_args!("the backup is damaged, so discard it: {why}")))?;
-    Ok(Outcome::silent(0).with_message(summary("the backup", keys)))
+    let checked = checked.await.expect("the check does not panic");
+    let contents =
+        checked.map_err(|why| Exit::File.because(format_args!("the backup is damaged, so discard it: {why}")))?;
+    Ok(contents.warn(Outcome::silent(0).with_message(contents.summary("the backup"))))
 }
 
 fn cannot_write(target: impl Display, error: &io::Error) -> Outcome {
     Exit::File.because(format_args!("cannot write {target}: {}", ConfigError::reason(error)))
 }
 
-fn summary(name: impl Display, keys: u64) -> String {
-    format!("{name} has {keys} {}.", if keys == 1 { "key" } else { "keys" })
+/// What the check has found in a backup.
+#[derive(Default)]
+struct Contents {
+    keys: u64,
+    lacks_users: bool,
+}
+
+impl Contents {
+    fn summary(&self, name: impl Display) -> String {
+        format!("{name} has {} {}.", self.keys, if self.keys == 1 { "key" } else { "keys" })
+    }
+
+    fn warn(&self, outcome: Outcome) -> Outcome {
+        const LACKS_USERS: &str = "the backup lacks the users that the cluster stores. To include them, with the \
+                                   hashes of their passwords, give this user the permissions +acl|list +config|get";
+        if self.lacks_users { outcome.with_message(LACKS_USERS) } else { outcome }
+    }
 }
 
 /// Passes the image to `write`, and returns its length.
@@ -117,14 +135,15 @@ async fn receive<T>(part: impl Future<Output = Result<T, Failure>>) -> Result<T,
 }
 
 /// Reads each value and the checksum, as a restore does, on another thread.
-fn count_keys(image: impl Read + Send + 'static) -> JoinHandle<Result<u64, String>> {
+fn check(image: impl Read + Send + 'static) -> JoinHandle<Result<Contents, String>> {
     spawn_blocking(|| {
-        let mut keys = 0;
+        let mut contents = Contents::default();
         let read = read_any_image(BufReader::new(image), &EncodingLimits::default(), |item| {
-            keys += u64::from(matches!(item, Ok(Item::Key { .. })));
+            contents.keys += u64::from(matches!(item, Ok(Item::Key { .. })));
+            contents.lacks_users |= matches!(item, Ok(Item::Note { name, .. }) if name == OMITTED_USERS_NOTE);
             Ok(())
         });
-        read.map(|()| keys).map_err(|error| error.to_string())
+        read.map(|()| contents).map_err(|error| error.to_string())
     })
 }
 

@@ -113,9 +113,7 @@ impl Client {
     pub(super) fn new(servers: &Servers) -> Result<Self, Outcome> {
         let mut addresses = Address::parse_list(&servers.urls).map_err(|why| Exit::Usage.because(why))?;
         let password = super::password::find(servers)?;
-        for address in addresses.iter_mut().filter(|address| address.password.is_none()) {
-            address.password.clone_from(&password);
-        }
+        addresses.iter_mut().for_each(|address| address.complete_login(password.as_deref()));
         if (servers.cacert.is_some() || servers.cert.is_some()) && !addresses.iter().all(Address::uses_tls) {
             return Err(Exit::Usage.because("with --cacert or --cert, each URL must begin with rediss://"));
         }

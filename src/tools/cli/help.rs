@@ -44,7 +44,16 @@ The command also connects to the Sentinel port. If you use a password with redis
 
 ACL permissions: +info +failover.";
 
-pub(super) const BACKUP: &str = "ACL permissions: +replconf +sync.";
+pub(super) const BACKUP: &str = "\
+ACL permissions: +replconf +sync. To include the users that a cluster stores, also +acl|list +config|get.
+
+Exit codes:
+  0   success
+  1   the request was refused
+  64  invalid arguments, or the URLs belong to different clusters
+  69  no server has answered in time, or the cluster has no leader
+  74  the backup cannot be written, or is damaged
+  77  wrong password, or permission denied";
 
 pub(super) const STATUS: &str = "\
 Columns:
@@ -82,7 +91,6 @@ Exit codes:
   1   the lock, holder or node does not exist, the request was refused, or you answered no
   64  invalid arguments, or the URLs belong to different clusters
   69  no server has answered in time, or the cluster has no leader
-  74  the backup cannot be written, or is damaged
   77  wrong password, or permission denied"
     )
 }

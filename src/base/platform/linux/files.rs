@@ -1,7 +1,9 @@
 //! The space and the cache of files, and the kinds of file systems.
 
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
-use rustix::fs::{AtFlags, CWD, IFlags, StatxFlags, fstatfs, ioctl_getflags, ioctl_setflags, makedev, statx};
+use rustix::fs::{
+    AtFlags, CWD, IFlags, StatxFlags, fstatfs, ioctl_getflags, ioctl_setflags, major, makedev, minor, statx,
+};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd;
@@ -72,6 +74,20 @@ pub(crate) fn is_on_btrfs(file: &File) -> bool {
 
 pub(crate) fn is_on_xfs(file: &File) -> bool {
     has_file_system(file, u32::from_be_bytes(*b"XFSB"))
+}
+
+/// Whether the file is on tmpfs or ramfs, and so counts against the memory limit of the process that writes it.
+pub(crate) fn is_in_memory(file: &File) -> bool {
+    has_file_system(file, 0x0102_1994) || has_file_system(file, 0x8584_58f6)
+}
+
+/// The type of the file system of `path`, as `mount` shows it.
+pub(crate) fn file_system_name(path: &Path) -> Option<String> {
+    let device = fs::metadata(path).ok()?.dev();
+    let device = format!("{}:{}", major(device), minor(device));
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(&device))?;
+    Some(mount.split_once(" - ")?.1.split(' ').next()?.to_owned())
 }
 
 /// `magic` is a number of statfs(2). The crates lack some of them for musl.

@@ -82,6 +82,15 @@ pub(crate) fn is_on_xfs(_: &File) -> bool {
     false
 }
 
+/// Only Linux has a memory limit for which it matters.
+pub(crate) fn is_in_memory(_: &File) -> bool {
+    false
+}
+
+pub(crate) fn file_system_name(_: &Path) -> Option<String> {
+    None
+}
+
 pub(crate) fn disable_copy_on_write(_: &File) {}
 
 pub(crate) fn btrfs_copies_on_write(_: &File) -> bool {

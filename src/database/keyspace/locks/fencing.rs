@@ -3,7 +3,7 @@
 use crate::base::event::EventClasses;
 use crate::base::time::Millis;
 use crate::data_types::value::{StringValue, Value};
-use crate::database::keyspace::{DbHandle, Event, NewDeadline, State, Token};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline, Recorder, State, Token};
 use crate::lock::HoldId;
 use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::format::redisson::{is_token_counter, token_counter};
@@ -26,6 +26,22 @@ impl State {
     /// The token for the next lock: greater than all before, and at least the Unix time in microseconds.
     pub(crate) fn next_token(&self, now: Millis) -> u64 {
         next_token(self.last_token, now.0.saturating_add(self.wall_offset_ms()))
+    }
+
+    /// After a restore: lets each counter of Redisson continue from the next token, because the server of the backup
+    /// may have counted further. So does a counter that the backup lacks, now that there is a token. Logs nothing.
+    pub(crate) fn raise_token_counters(&mut self, now: Millis) {
+        let token = self.next_token(now);
+        self.raise_last_token(token);
+
+        let counters = self.all().filter(|(_, key, ..)| is_token_counter(key));
+        for (db, counter) in Vec::from_iter(counters.map(|(db, key, ..)| (db, key.to_vec()))) {
+            let mut recorder = Recorder::applying();
+            let mut keys = self.db_handle(&mut recorder, db, now);
+            if keys.count_of(&counter).is_some_and(|count| count < token.cast_signed()) {
+                keys.set_token_counter(&counter, token);
+            }
+        }
     }
 
     /// The token of a key; `None` if the key is not a lock that LOCK took.

@@ -297,6 +297,7 @@ impl Storage<'_> {
         let format = image_format(&self.replica.state);
         let mut image = ImageFile::create_as(format, &image_path(config), temporary, image_options(config), offset_ms)?;
         image.clock(self.replica.clock_anchor())?;
+        image.lineage(self.own.lineage.as_ref())?;
         image.last_token(self.replica.state.last_token())?;
         image.settings(&SettingNotes::of(&self.replica.state.cluster_settings))?;
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
@@ -332,6 +333,7 @@ impl Storage<'_> {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             image.clock(anchor)?;
+            image.lineage(stream.lineage.as_ref())?;
             image.last_token(stream.last_token)?;
             image.settings(&stream.settings)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;

@@ -13,8 +13,9 @@
 
 use super::compaction::Situation;
 use super::directory::{DirectoryGuard, DirectoryLocks};
+use super::lineage::Lineage;
 use super::opening::{fsync_policy, open_wal, warn_of_early_replies};
-use super::{Persistence, SnapshotKind};
+use super::{Persistence, SnapshotKind, StoredData};
 use crate::base::time::Millis;
 use crate::config::Config;
 use crate::database::replica::Role;
@@ -22,7 +23,7 @@ use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::local::Local;
 use crate::execution::engine::{Engine, ServerResult, WaitId};
 use crate::protocol::reply::{Reply, Sink};
-use crate::storage::journal::{Callback, Journal, Memory, Wal, WriteClass};
+use crate::storage::journal::{Callback, Journal, Memory, Progress, Wal, WriteClass};
 use std::io;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
@@ -88,17 +89,23 @@ impl Engine {
     fn open_journal_in_background(&mut self) {
         let replaces_deleted = self.local.persistence.journal_is_deleted;
         let Local { persistence, config, env, .. } = &mut self.local;
-        let Persistence { journal_start: Some(start), journal_opener, directory_guard, .. } = persistence else {
+        let Persistence { journal_start: Some(start), journal_opener, directory_guard, lineage, .. } = persistence
+        else {
             return;
         };
         let Phase::Waiting = start.phase else { return };
         let Some(opener) = journal_opener.try_lock_arc() else { return };
         let (config, guard, epoch) = (Config::clone(config), directory_guard.clone(), self.journal.last().epoch + 1);
-        let (sender, opened) = channel();
+        let (lineage, (sender, opened)) = (lineage.clone(), channel());
         let spawned = env.run_in_background(Box::new(move || {
             let _opener = opener;
+            let journal = open_wal(&config, &guard, epoch, replaces_deleted);
+            if let Some(lineage) = lineage.filter(|_| journal.is_ok()) {
+                // The data in memory replace all files that are there now.
+                StoredData::with_journal(&config, true).replaced_by(lineage).store(&config);
+            }
             // An error means that the start was cancelled; then this closes the journal again.
-            let _ = sender.send(open_wal(&config, &guard, epoch, replaces_deleted));
+            let _ = sender.send(journal);
         }));
         if let Err(error) = spawned {
             // `continue_journal_start` sees the closed channel and ends the start.
@@ -163,7 +170,23 @@ impl Engine {
             }
             let epoch = self.journal.last().epoch + 1;
             let journal = refusal.map_or_else(|| Memory::of_epoch(epoch), |error| Memory::refusing(epoch, error));
-            drop(self.replace_journal(Box::new(journal)));
+            let before = self.replace_journal(Box::new(journal));
+            self.close_outdated_journal(before);
+        }
+    }
+
+    /// Notes where `journal` ends, so that the next start can tell that a later dump is newer.
+    fn close_outdated_journal(&mut self, mut journal: Box<dyn Journal>) {
+        // Its thread has logged an error.
+        let _ = journal.close();
+        let lineage = self.local.persistence.lineage.as_mut().filter(|_| journal.records());
+        let Some(Lineage { journal_end, .. }) = lineage else { return };
+
+        // If the journal still lacks its first snapshot, a restart finds the one before it, whose end is known.
+        match journal.progress() {
+            Progress::Good { durable, .. } if durable.epoch < journal.last().epoch => {}
+            Progress::Good { durable, .. } => *journal_end = Some(durable.index),
+            Progress::Lost { after } => *journal_end = journal_end.or(Some(after.index)),
         }
     }
 
@@ -200,6 +223,7 @@ impl Engine {
             _ if !self.writes_first_snapshot() => {}
             Ok(()) => {
                 self.local.persistence.journal_is_deleted = false;
+                self.local.persistence.lineage.iter_mut().for_each(|lineage| lineage.journal_end = None);
                 let was_paused = self.extend_delayed_leases();
                 self.end_journal_start(&Reply::Status("OK".to_owned()));
                 if was_paused {

@@ -1,9 +1,10 @@
-//! Loads the data: at the start of the server, from a backup or the files of redis-server, and for DEBUG RELOAD.
+//! Loads the data at the start of the server, and for DEBUG RELOAD.
 
 use super::image::image_path;
-use super::opening::{aof_files, may_exist, setting, stray_aof_file};
+use super::opening::setting;
+use super::stored_data::DataSource;
 use crate::database::command::{CommandError, args, snapshot};
-use crate::database::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
+use crate::database::exchange::{Import, ImportError, KeyCount, Unsupported, export_aof};
 use crate::database::keyspace::{ClusterSettings, LibraryChange};
 use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
@@ -18,8 +19,8 @@ use std::path::Path;
 const EXPIRIES_AT_START_MAX: usize = 10_000;
 
 impl Engine {
-    /// Completes the start, after [`Engine::new`] has replayed the journal. Imports other files if the journal
-    /// is empty, extends leases, and deletes expired keys.
+    /// Completes the start, after [`Engine::new`] has replayed the journal. Imports other files if they are
+    /// newer, extends leases, and deletes expired keys.
     /// `replay_us` is the duration of the replay.
     ///
     /// # Errors
@@ -27,22 +28,18 @@ impl Engine {
     pub(crate) fn finish_startup(&mut self, replay_us: i64) -> Result<(), String> {
         if self.local.config.is_clustered() {
             // The leader decides about the data, and it has no other source than the journal.
+            let dump = image_path(&self.local.config);
+            if self.journal.status().is_some() && dump.exists() {
+                tracing::info!("{} is not loaded. To restore it, empty the `dir` of all nodes first", dump.display());
+            }
             return Ok(());
         }
-        let has_journal =
-            self.journal.last().index > 0 || self.journal.status().is_some_and(|journal| journal.snapshot_bytes > 0);
+        let has_journal = self.open_stored_data()? == DataSource::Journal;
         let stopped_at = has_journal.then_some(self.replica.newest_entry);
         let is_seamless = !has_journal || Breaks::of(self).follows_short_stop();
         if has_journal {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
-            let image = image_path(&self.local.config);
-            if image.exists() {
-                tracing::info!("{} is not loaded, because the server has a journal", image.display());
-            }
-            self.warn_of_aof("holdfast has its own journal. Any later changes by redis-server are missing");
-        } else {
-            self.import_files().map_err(|error| format!("Cannot load the data: {error}"))?;
         }
 
         self.replica.read_clock();
@@ -108,13 +105,6 @@ impl Engine {
         }
     }
 
-    /// Warns if the server starts without the data in an append-only file of redis-server.
-    fn warn_of_aof(&self, reason: &str) {
-        for file in aof_files(&self.local.config).iter().filter(|file| file.exists()) {
-            tracing::warn!("{} is not loaded, because {reason}", file.display());
-        }
-    }
-
     /// DEBUG RELOAD: saves all data and loads them again, as a restart does. Sends no notifications about changed keys.
     ///
     /// # Errors
@@ -162,103 +152,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Imports the append-only file of redis-server in `dir`/`appenddirname`, if it exists, and writes the data into
-    /// the journal. The journal must be empty, and no client may be connected yet. Does not change the files of
-    /// redis-server.
-    ///
-    /// # Errors
-    /// The file that cannot be loaded, or the error of the journal. The server must not start without these data.
-    pub(crate) fn import_aof(&mut self) -> Result<Option<Loaded>, String> {
-        self.replica.read_clock();
-        // Only the snapshot logs a new offset: after a failed import the journal must be empty, so that the next start
-        // tries again.
-        let logged_offset_ms = self.replica.state.wall_offset_ms();
-        self.replica.state.set_wall_offset(self.replica.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
-        let dir = self.local.config.journal_dir();
-        let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
-        let name = setting(&self.local.config, b"appendfilename");
-        let loaded = self.begin_import().aof(&dir, &name, may_be_torn).map_err(|error| error.to_string())?;
-        if let Some(Loaded { files, commands, torn }) = loaded {
-            self.drop_settings_if_single();
-            Libraries::of(self).reload();
-            self.journal_state()?;
-            let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
-            let keys = self.replica.state.key_count();
-            tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
-        } else {
-            self.replica.state.set_wall_offset(logged_offset_ms);
-        }
-        Ok(loaded)
-    }
-
-    /// Loads the append-only file of redis-server, or else `dump.rdb`, and writes the data into the journal. Returns
-    /// whether there is such a file. The conditions and the errors are those of [`Engine::import_aof`].
-    pub(crate) fn import_files(&mut self) -> Result<bool, String> {
-        let has_image = may_exist(&image_path(&self.local.config));
-        // Without a journal, the server saves its changes to the image. So that has priority, as in Redis.
-        if has_image && !self.local.config.appendonly {
-            self.load_image().map_err(|error| error.to_string())?;
-            self.warn_of_aof("`appendonly` is no");
-            return Ok(true);
-        }
-
-        if self.import_aof()?.is_some() {
-            return Ok(true);
-        }
-        if let Some(file) = stray_aof_file(&self.local.config) {
-            return Err(format!(
-                "{} belongs to an append-only file whose manifest is missing. Set `appendfilename` as in Redis, \
-                 restore the manifest, or remove these files",
-                file.display()
-            ));
-        }
-
-        if has_image {
-            // As for an append-only file, only the snapshot logs the offset.
-            if let Some(offset_ms) = self.replica.stepped_wall_offset_ms() {
-                self.replica.state.set_wall_offset(offset_ms);
-            }
-            self.load_image().map_err(|error| error.to_string())?;
-            self.journal_state()?;
-        }
-        Ok(has_image)
-    }
-
-    /// Imports the backup from which a new cluster starts, like [`Engine::import_files`].
-    pub(crate) fn import_backup(&mut self) -> Result<(), String> {
-        self.import_files()?;
-        let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
-        let (users, settings) = (stored.users.len() + stored.overrides.len(), stored.values.len());
-        tracing::info!("Loaded a backup for a new cluster: {keys} keys, {users} users, {settings} settings");
-        Ok(())
-    }
-
     /// A single server uses only its files. If it kept the users of a backup, they would return unexpectedly when it
     /// bootstraps a cluster.
-    fn drop_settings_if_single(&mut self) {
+    pub(super) fn drop_settings_if_single(&mut self) {
         let stored = &mut self.replica.state.cluster_settings;
         if !self.local.config.is_clustered() && std::mem::take(stored) != ClusterSettings::default() {
             tracing::warn!("The backup has users or settings of a cluster. Only a node with `cluster-nodes` uses them");
         }
-    }
-
-    /// Writes State into the journal as a snapshot, or as one entry if the journal supports no snapshots.
-    fn journal_state(&mut self) -> Result<(), String> {
-        let Some(mut journal_snapshot) = self.journal.begin_snapshot() else {
-            self.log_state();
-            self.finish_command();
-            return Ok(());
-        };
-        tracing::info!("Writing {} imported keys into the journal", self.replica.state.key_count());
-        let mut outcome = Ok(());
-        self.storage().begin_packer().add_all(&self.replica.state, |entry| {
-            if outcome.is_ok() {
-                outcome = journal_snapshot.push(&entry);
-            }
-        });
-        outcome
-            .and_then(|()| journal_snapshot.finish())
-            .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))
     }
 
     /// Writes all data into the directory `dir` as an append-only file of redis-server. Returns the number of keys.
@@ -276,7 +176,7 @@ impl Engine {
         Unsupported::new(self.local.config.import_skip_unsupported)
     }
 
-    fn begin_import(&mut self) -> Import<'_> {
+    pub(super) fn begin_import(&mut self) -> Import<'_> {
         let unsupported = self.unsupported_data();
         let Replica { state, limits, now, .. } = &mut self.replica;
         Import::new(state, *now, limits, unsupported)
@@ -295,7 +195,7 @@ impl Engine {
     }
 
     /// Logs the complete State as one entry, because it has changed without entries.
-    fn log_state(&mut self) {
+    pub(super) fn log_state(&mut self) {
         if !self.replica.recorder.is_recording() {
             return;
         }

@@ -2,20 +2,23 @@
 //! snapshots, and locks directories.
 //!
 //! Its work needs State and the journal, so it runs on a [`Storage`], which borrows those and cannot reach a client or
-//! a script. Three files use the whole engine: `load.rs` replaces the data, `journal_control.rs` the journal, and
-//! `follower_saves.rs` blocks clients.
+//! a script. Four files use the whole engine: `load.rs` and `import.rs` replace the data, `journal_control.rs` the
+//! journal, and `follower_saves.rs` blocks clients.
 
 mod backpressure;
 pub(crate) mod compaction;
 mod directory;
 pub(crate) mod follower_saves;
 pub(crate) mod image;
+mod import;
 mod journal_control;
 mod leases;
+mod lineage;
 mod load;
 mod omitted_keys;
 mod opening;
 mod snapshot;
+mod stored_data;
 mod stream;
 
 pub(crate) use directory::{DirectoryGuard, DirectoryLocks};
@@ -25,6 +28,7 @@ pub(super) use snapshot::WriteSnapshot;
 
 pub(super) use snapshot::SLICE_US;
 pub(crate) use snapshot::SnapshotKind;
+pub(crate) use stored_data::{DataSource, StoredData};
 pub(crate) use stream::SnapshotStream;
 
 use super::Environment;
@@ -40,6 +44,7 @@ use compaction::Compactions;
 use follower_saves::FollowerSaves;
 use image::Saves;
 use journal_control::JournalStart;
+use lineage::Lineage;
 use omitted_keys::LastOmission;
 use snapshot::RunningSnapshot;
 use std::cell::Cell;
@@ -60,6 +65,8 @@ pub(crate) struct Persistence {
     journal_opener: Arc<parking_lot::Mutex<()>>,
     /// Someone has deleted files of the journal, and the server still tries to write a new journal with all data.
     journal_is_deleted: bool,
+    /// `None` in a cluster, whose members never load a dump.
+    lineage: Option<Lineage>,
     /// When and how the engine has recently extended leases.
     lease_extensions: Vec<(Millis, leases::Extension)>,
     directory_locks: DirectoryLocks,
@@ -98,6 +105,7 @@ impl Persistence {
             journal_start: None,
             journal_opener: Arc::default(),
             journal_is_deleted: false,
+            lineage: None,
             lease_extensions: Vec::new(),
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),

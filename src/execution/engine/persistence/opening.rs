@@ -1,7 +1,7 @@
 //! Finds the files of a server, and opens its journal: the journal on disk, or with `appendonly no` [`Memory`], which
 //! keeps nothing.
 
-use super::directory::{DirectoryGuard, DirectoryLocks, FILE as LOCK_FILE};
+use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
 use super::image::image_path;
 use crate::base::time::LoggedTime;
 use crate::config::{Config, Fsync};
@@ -100,30 +100,6 @@ impl EarlierData {
         }
         Ok(files)
     }
-
-    /// Whether the only data are an append-only file or `dump.rdb`.
-    pub(crate) fn is_backup(config: &Config) -> bool {
-        has_backup_file(config) && !has_data_in_journal(config)
-    }
-
-    /// Refuses to start a server without a journal beside a journal. It would grant the locks in that journal again.
-    ///
-    /// # Errors
-    /// The text is complete.
-    pub(crate) fn check_journal_is_used(config: &Config) -> Result<(), String> {
-        let dir = config.journal_dir();
-        // The journal of a running server is not lost, and a server in memory may run in the same directory.
-        let is_in_use = || DirectoryLocks::default().lock(&dir).is_err();
-        if config.appendonly || !has_data_in_journal(config) || is_in_use() {
-            return Ok(());
-        }
-        Err(format!(
-            "{} holds a journal, which this server would ignore, because its settings have `appendonly no`, or `save` \
-             without `appendonly yes`. Start it with `--appendonly yes` to keep these data, or with another `--dir`. \
-             If the journal is outdated, delete that directory",
-            dir.display()
-        ))
-    }
 }
 
 /// Also true if that is unknown, so that reading the file reports the error.
@@ -135,13 +111,13 @@ fn has_backup_file(config: &Config) -> bool {
     may_exist(&image_path(config)) || aof_files(config).iter().any(|file| may_exist(file))
 }
 
-fn has_data_in_journal(config: &Config) -> bool {
+pub(super) fn has_data_in_journal(config: &Config) -> bool {
     Wal::exists(&config.journal_dir()) && !is_journal_empty(&config.journal_dir())
 }
 
 /// A failed import leaves an empty journal.
 fn is_journal_empty(dir: &Path) -> bool {
-    WalReader::open(dir).and_then(|journal| journal.logged_time()).is_ok_and(|time| time.is_none())
+    WalReader::open(dir).is_ok_and(|journal| journal.is_empty())
 }
 
 /// The value of a setting as CONFIG GET returns it.
@@ -160,13 +136,6 @@ pub(super) fn aof_files(config: &Config) -> [PathBuf; 2] {
 fn has_journal_files(config: &Config) -> bool {
     let is_journal = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() != LOCK_FILE);
     std::fs::read_dir(config.journal_dir()).is_ok_and(|mut files| files.any(is_journal))
-}
-
-/// A file in the directory of the journal that has the name of a base or an increment of redis-server.
-pub(super) fn stray_aof_file(config: &Config) -> Option<PathBuf> {
-    let is_part = |name: &str| [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|suffix| name.ends_with(suffix));
-    let files = std::fs::read_dir(config.journal_dir()).ok()?.flatten();
-    files.filter(|file| is_part(&file.file_name().to_string_lossy())).map(|file| file.path()).min()
 }
 
 /// Opens the journal. `epoch` is 0 at the start of the server. It is greater if the server has been running without a
@@ -208,19 +177,19 @@ mod tests {
         for name in ["appendonly.aof", "dump.rdb"] {
             let dir = Scratch::new();
             let config = config_of(&["--dir", dir.text()]);
-            let found = || (EarlierData::find(&config), EarlierData::is_backup(&config));
-            assert_eq!(found(), (EarlierData::Absent, false));
+            let found = || EarlierData::find(&config);
+            assert_eq!(found(), EarlierData::Absent);
 
             let file = std::fs::File::create(config.dir.join(name)).expect("a file");
             let now = file.metadata().and_then(|it| it.modified()).expect("a time");
             file.set_modified(now + Duration::from_secs(3600)).expect("a file");
-            assert_eq!(found(), (EarlierData::Other, true));
+            assert_eq!(found(), EarlierData::Other);
 
             let mut journal = Wal::open(&config.journal_dir(), &WalOptions::default(), 0).expect("a directory");
-            assert_eq!(found(), (EarlierData::Other, true));
+            assert_eq!(found(), EarlierData::Other);
             journal.append(&crate::storage::journal::Entry { at: Millis(1), effects: Default::default() });
             journal.close().expect("a sound disk");
-            assert_eq!(found(), (EarlierData::Journal, false));
+            assert_eq!(found(), EarlierData::Journal);
         }
     }
 }

@@ -99,7 +99,7 @@ impl Storage<'_> {
         let now = self.replica.clock.now();
         let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
         let (result, outcome) = channel();
-        let stream = SnapshotStream::new(batches, self.begin_packer(), &self.replica.state);
+        let stream = SnapshotStream::new(batches, self.begin_packer(), &self.replica.state, self.own.lineage.clone());
         self.env.run_in_background(Box::new(move || {
             // This fails if the engine has cancelled the snapshot.
             let _ = result.send(write(stream));

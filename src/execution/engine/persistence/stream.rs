@@ -1,5 +1,6 @@
 //! The receiving end of a snapshot: the thread that writes the snapshot reads the scanned keys from it.
 
+use super::lineage::Lineage;
 use super::omitted_keys::OmittedKeys;
 use crate::data_types::rdb::Format;
 use crate::database::command::Packer;
@@ -37,10 +38,11 @@ pub(crate) struct SnapshotStream {
     /// The code of all function libraries.
     pub(crate) libraries: Vec<Box<[u8]>>,
     pub(crate) settings: SettingNotes,
+    pub(crate) lineage: Option<Lineage>,
 }
 
 impl SnapshotStream {
-    pub(crate) fn new(batches: Receiver<Batch>, packer: Packer, state: &State) -> Self {
+    pub(super) fn new(batches: Receiver<Batch>, packer: Packer, state: &State, lineage: Option<Lineage>) -> Self {
         let libraries = state.libraries().values().cloned().collect();
         let (wall_offset_ms, last_token) = (state.wall_offset_ms(), state.last_token());
         Self {
@@ -51,6 +53,7 @@ impl SnapshotStream {
             last_token,
             libraries,
             settings: SettingNotes::of(&state.cluster_settings),
+            lineage,
         }
     }
 

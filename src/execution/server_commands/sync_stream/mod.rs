@@ -77,8 +77,8 @@ pub(super) struct SyncStreams {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Content {
     options: SyncOptions,
-    /// Whether the image contains the settings and users of the cluster. Only for a user who may read them.
-    has_settings: bool,
+    /// Whether the image contains the users of the cluster, with the hashes of their passwords.
+    has_users: bool,
 }
 
 /// An image that a thread writes while commands run.
@@ -121,26 +121,25 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     }
     session.set_flags(SessionFlags::SYNC_STREAM);
     let may_run = |name| cx.engine.busy_handler().check_permission(cx.client, name).is_ok();
-    let has_settings = cx.engine.term() > 0 && may_run("acl|list") && may_run("config|get");
-    if !has_settings && cx.engine.state().cluster_settings.changes().next().is_some() {
-        tracing::warn!(limited = true, "SYNC omits users and settings: its user may not run ACL LIST and CONFIG GET");
-    }
+    let has_users = cx.engine.term() > 0 && may_run("acl|list") && may_run("config|get");
     let now = cx.engine.now();
     let streams = cx.engine.observer::<SyncStreams>();
-    streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_settings }));
+    streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_users }));
     streams.next_poll = Some(now);
     cx.engine.request_timer(now);
     Ok(Flow::Next)
 }
 
 /// All data in the RDB format. Keys past their deadline are included; a server that loads the image drops them.
-fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content, spool: Spool) -> io::Result<Image> {
+fn write_image(stream: &SnapshotStream, Content { options, has_users }: Content, spool: Spool) -> io::Result<Image> {
     let mut image = ImageFile::with_writer(stream.format, spool, stream.wall_offset_ms)?;
+    image.lineage(stream.lineage.as_ref())?;
     if stream.last_token > 0 {
         image.last_token(stream.last_token)?;
     }
-    if has_settings && !options.no_keys {
-        image.settings(&stream.settings)?;
+    if !options.no_keys {
+        let public = (!has_users).then(|| stream.settings.without_users());
+        image.settings(public.as_ref().unwrap_or(&stream.settings))?;
     }
     if !options.no_functions {
         stream.libraries.iter().try_for_each(|code| image.library(code))?;

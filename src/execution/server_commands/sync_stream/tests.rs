@@ -325,7 +325,7 @@ fn changes_that_wait_for_an_image_are_limited() {
     let (_unfinished, image) = std::sync::mpsc::channel();
     stage.play("F: PING\nF= +PONG");
     let (sessions, options) = (stage.engine.open_sessions(), Default::default());
-    let content = super::Content { options, has_settings: false };
+    let content = super::Content { options, has_users: false };
     let started = super::StartedImage { sessions, content, image, changes: Vec::new() };
     stage.engine.observer::<super::SyncStreams>().started = Some(started);
     stage.engine.start_recording();

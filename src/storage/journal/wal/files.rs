@@ -18,6 +18,10 @@ pub(super) const NEXT: &str = "holdfast.next.part";
 /// The file that holds space for the next snapshot.
 pub(super) const RESERVE: &str = "holdfast.reserve";
 
+/// The file in which the server notes where the data of the log come from. It is complete, but has the name of an
+/// unfinished file, so that releases which do not maintain it remove it.
+pub(crate) const LINEAGE_FILE: &str = "holdfast.lineage.part";
+
 /// The first bytes of the padding after a snapshot.
 pub(super) const PADDING_MARK: [u8; 4] = [0xff; 4];
 
@@ -64,7 +68,7 @@ impl Files {
                 files.segments.push(first);
             } else if let Some(last) = index_of(&name, SNAPSHOT) {
                 files.snapshots.push(last);
-            } else if name.starts_with(SEGMENT.0) && name.ends_with(PART) {
+            } else if name.starts_with(SEGMENT.0) && name.ends_with(PART) && name != LINEAGE_FILE {
                 files.parts.push(name);
             }
         }

@@ -70,6 +70,7 @@ mod simulated;
 pub(crate) mod tests;
 
 pub(crate) use error::WalError;
+pub(crate) use files::LINEAGE_FILE;
 pub(crate) use options::{FsyncPolicy, WalOptions};
 pub(crate) use reader::WalReader;
 pub(crate) use status::{PeerStatus, WalStatus};

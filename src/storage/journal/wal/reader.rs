@@ -30,6 +30,21 @@ impl WalReader {
             .is_ok_and(|parts| parts.is_some_and(|parts| parts.hard_state != StoredHardState::default()))
     }
 
+    /// Whether the log is sound, and has no entry and no snapshot. Reads at most one segment.
+    pub(crate) fn is_empty(&self) -> bool {
+        let names_data = |parts: Parts| parts.ends.is_none() && (parts.last > 0 || parts.snapshot.is_some());
+        !Parts::read(&self.disk).is_ok_and(|parts| parts.is_some_and(names_data))
+            && self.logged_time().is_ok_and(|time| time.is_none())
+    }
+
+    /// The index of the last record. Reads all of the log.
+    ///
+    /// # Errors
+    /// [`WalError`]
+    pub(crate) fn last_index(&self) -> Result<u64, WalError> {
+        Ok(Contents::find(&self.disk, None)?.read_segments(&self.disk, &mut |_, _| Ok(()))?.last)
+    }
+
     /// The server time that a restart, or in a cluster a new leader, would continue; `None` if the log has no entry and
     /// no snapshot. Reads all of the log.
     ///

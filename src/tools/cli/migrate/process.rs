@@ -92,10 +92,12 @@ impl ProxyArguments {
         if source.to_string() == self.listen.to_string() {
             return Err(usage("--from is the address of the proxy: set it to the address of Redis"));
         }
-        if let Some(path) = self.from_password_file.as_ref().filter(|_| source.password.is_none()) {
-            let unreadable = |why| usage(format_args!("cannot read a password from {}: {why}", path.display()));
-            source.password = Some(read_secret(path).map_err(unreadable)?);
-        }
+        let read = |path: &PathBuf| {
+            read_secret(path)
+                .map_err(|why| usage(format_args!("cannot read a password from {}: {why}", path.display())))
+        };
+        let password = self.from_password_file.as_ref().filter(|_| source.password.is_none()).map(read).transpose()?;
+        source.complete_login(password.as_deref());
 
         if (self.from_cacert.is_some() || self.from_cert.is_some()) && !source.uses_tls() {
             return Err(usage("with --from-cacert or --from-cert, --from must begin with rediss://"));

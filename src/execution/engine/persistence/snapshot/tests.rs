@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::time::{Clock, LoggedTime, Machine};
 use crate::config::{Config, Invocation};
-use crate::database::exchange::Loaded;
+use crate::execution::engine::DataSource;
 use crate::execution::engine::ShutdownResult;
 use crate::storage::journal::{Memory, Wal, WalOptions, WalReader};
 use crate::testing::transcript::{BEGINNING, Scratch, Stage, state_of};
@@ -304,12 +304,11 @@ fn imported_append_only_file_is_written_to_the_journal() {
     std::fs::write(files.join("appendonly.aof.manifest"), "file one seq 1 type i\n").expect("written");
     std::fs::write(files.join("one"), "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*1\r\n").expect("written");
     let mut stage = recording_stage_in(&dir);
-    let loaded = stage.engine.import_aof().expect("sound files");
-    assert_eq!(loaded, Some(Loaded { files: 1, commands: 1, torn: true }));
+    assert_eq!(stage.engine.open_stored_data(), Ok(DataSource::Aof));
     stage.play("A: GET k\nA= \"v\"\nA: SET l w\nA= +OK");
     stage.assert_replays();
     let other = Scratch::new();
-    assert_eq!(recording_stage_in(&other).engine.import_aof(), Ok(None));
+    assert_eq!(recording_stage_in(&other).engine.open_stored_data(), Ok(DataSource::Nothing));
 }
 
 #[test]
