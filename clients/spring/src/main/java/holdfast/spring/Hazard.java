@@ -7,10 +7,14 @@ enum Hazard {
             + " isolation = READ_COMMITTED there, or propagation = REQUIRES_NEW here"),
     UNKNOWN_SNAPSHOT("the database did not tell whether its caller's transaction has a snapshot (%s). Take all keys on"
             + " the outermost @Transactional method, or declare isolation = READ_COMMITTED there"),
-    STALE_CHANGE("an entity %s was changed before the lock, but another transaction has changed its row since it was"
-            + " loaded. Take the lock before you change the entity"),
+    STALE_CHANGE("an entity %s was changed before the lock, but another transaction has also changed its attribute"
+            + " %s since it was loaded. Take the lock before you change the entity"),
+    DELETED_ROW("a change to an entity %s from before the lock cannot be saved, because another transaction has deleted"
+            + " or hidden its row, or that of its parent. Load the entity under the lock"),
+    UNREADABLE_ENTITY("an entity %s from before the lock cannot be loaded by its id, so it keeps its old values. Load"
+            + " it under the lock, or detach it first"),
     UNFLUSHED_CHANGES("the JPA session has changes from before the lock, and no transaction that can write them, so"
-            + " its entities cannot be refreshed. Take the lock before you change them, or save them first"),
+            + " its collections cannot be refreshed. Take the lock before you change an entity, or save it first"),
     REPLACED_VALUE("a value of an entity %s was changed through a reference from before the lock, but another"
             + " transaction had replaced that value, so the change cannot be saved. Call the getter under the lock"),
     EARLY_RELEASE("%s was released before the commit, so its next holder can read old data. Use @DistributedLock or"
@@ -21,6 +25,11 @@ enum Hazard {
             + " transaction, or use @Transactional instead"),
     LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, so it takes no lock."
             + " Use LockTemplate in it, or move the work to an ApplicationRunner"),
+    CALL_ON_THIS("%s takes no lock and calls it on `this`, which bypasses Spring's proxy, so it runs without its lock."
+            + " Call it through another bean, or use LockTemplate in it instead of the annotation"),
+    POSSIBLE_CALL_ON_THIS("%s may call it on `this`, which bypasses Spring's proxy and takes no lock. Unless that"
+            + " caller holds the same keys, call it through another bean, or use LockTemplate"),
+    UNREADABLE_CLASS("its class cannot be searched for calls on `this`, which take no lock (%s)"),
     COLLECTION_IN_KEY("a collection is concatenated into one key, which does not exclude the keys of its elements. Use"
             + " a projection, as in \"#ids.!['articles:' + #this]\", or toString() if you mean one key"),
     UNFINISHED_RESULT("it returns a %s, whose work goes on after the call. Return a plain value"),

@@ -32,9 +32,10 @@ record KeptValues(SessionImplementor session, CallSite site, Object entity, Enti
         }
 
         Object[] fresh = persister.getValues(entity);
+        Object[] complete = new StoredValues(session, persister).withHiddenReferences(entry.getId(), old, fresh);
         for (int at = 0; at < old.length; at++) {
             Type type = persister.getPropertyTypes()[at];
-            Object kept = keep(type, old[at], fresh[at]);
+            Object kept = keep(type, persister.getPropertyNames()[at], old[at], complete[at]);
             if (kept != fresh[at]) {
                 persister.setValue(entity, at, kept);
                 // Otherwise the entity would count as changed. A read-only one has no loaded state.
@@ -46,7 +47,7 @@ record KeptValues(SessionImplementor session, CallSite site, Object entity, Enti
     }
 
     /** Returns an object with the content of {@code fresh}, which is {@code before} wherever that is safe. */
-    private Object keep(Type type, Object before, Object fresh) {
+    private Object keep(Type type, String path, Object before, Object fresh) {
         if (before == fresh || before == null || before == LazyPropertyInitializer.UNFETCHED_PROPERTY
                 || fresh == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
             return fresh;
@@ -57,11 +58,11 @@ record KeptValues(SessionImplementor session, CallSite site, Object entity, Enti
         }
 
         Object current = type instanceof ComponentType embedded && fresh != null
-                ? keepParts(embedded, before, fresh) : fresh;
+                ? keepParts(embedded, path, before, fresh) : fresh;
         if (!type.isMutable() && !type.isComponentType()) {
             return current;
         }
-        if (!type.isDirty(before, current, session)) {
+        if (!new StoredValues(session, persister).differInDatabase(type, path, before, current)) {
             return before;
         }
 
@@ -70,11 +71,11 @@ record KeptValues(SessionImplementor session, CallSite site, Object entity, Enti
         return current;
     }
 
-    private Object keepParts(ComponentType type, Object before, Object fresh) {
+    private Object keepParts(ComponentType type, String path, Object before, Object fresh) {
         Object[] oldParts = type.getPropertyValues(before);
         Object[] parts = type.getPropertyValues(fresh);
         for (int at = 0; at < type.getSubtypes().length; at++) {
-            parts[at] = keep(type.getSubtypes()[at], oldParts[at], parts[at]);
+            parts[at] = keep(type.getSubtypes()[at], path + "." + type.getPropertyNames()[at], oldParts[at], parts[at]);
         }
         return type.replacePropertyValues(fresh, parts, session);
     }
@@ -132,7 +133,7 @@ record KeptValues(SessionImplementor session, CallSite site, Object entity, Enti
 
             @Override
             public void flushStart() {
-                if (type.isDirty(copy, replaced, session)) {
+                if (new StoredValues(session, persister).differ(type, copy, replaced)) {
                     site.refuse(Hazard.REPLACED_VALUE, persister.getEntityName());
                 }
             }

@@ -1,19 +1,17 @@
 package holdfast.spring;
 
-import jakarta.persistence.CacheRetrieveMode;
-import jakarta.persistence.CacheStoreMode;
+import holdfast.spring.RowReader.State;
 import java.util.ArrayList;
+import java.util.Collections;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.stream.IntStream;
+import java.util.Set;
 import java.util.stream.Stream;
 import org.hibernate.FlushMode;
-import org.hibernate.Hibernate;
 import org.hibernate.LockMode;
-import org.hibernate.Session;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.engine.spi.Status;
 import org.hibernate.event.spi.EventSource;
 import org.hibernate.event.spi.RefreshContext;
 import org.hibernate.persister.entity.EntityPersister;
@@ -21,111 +19,128 @@ import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Reads the entities again that a Hibernate session has loaded before a lock, and keeps the caller's changes. */
-final class LoadedEntities {
-    private static final Map<String, Object> BYPASS_CACHE = Map.of(
-            "jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS,
-            "jakarta.persistence.cache.storeMode", CacheStoreMode.BYPASS);
-
-    private LoadedEntities() {}
-
-    /** An entity of a session, and the values of its row under the lock. Those are null if the row was deleted. */
-    private record Loaded(SessionImplementor session, Object entity, EntityEntry entry, Object[] row) {
-        /** Whether the caller's change would overwrite that of another transaction. */
-        boolean hasConflict() {
-            return (row == null || differsFromLoaded(row))
-                    && (entry.getStatus() == Status.DELETED || differsFromLoaded(values()));
-        }
-
-        Object[] values() {
-            return entry.getPersister().getValues(entity);
-        }
-
-        /** A read-only entity has no loaded state. Collections are not part of the row. */
-        boolean differsFromLoaded(Object[] values) {
-            EntityPersister type = entry.getPersister();
-            Object[] loaded = entry.getLoadedState();
-            int[] changed = loaded == null ? null : type.findDirty(values, loaded, entity, session);
-            return changed != null
-                    && IntStream.of(changed).anyMatch(at -> !type.getPropertyTypes()[at].isCollectionType());
-        }
-    }
-
-    /** Call it after the grant and inside the transaction of the work, whose sessions are then bound to the thread. */
-    static void refresh(CallSite site) {
+record LoadedEntities(SessionImplementor session, CallSite site) {
+    /**
+     * Call it after the grant and inside the transaction of the work, whose sessions are then bound to the thread.
+     * Returns the checks to run after the work.
+     */
+    static List<Runnable> refresh(CallSite site) {
+        List<Runnable> checks = new ArrayList<>();
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values().toArray()) {
             if (resource instanceof EntityManagerHolder holder
                     && holder.getEntityManager().getDelegate() instanceof SessionImplementor session
                     && session.isOpen()) {
-                refresh(session, site);
+                checks.addAll(new LoadedEntities(session, site).refresh());
             }
         }
+        return checks;
     }
 
-    private static void refresh(SessionImplementor session, CallSite site) {
-        List<Loaded> entities = readRows(session);
-        if (entities.isEmpty() || !saveChanges(session, entities, site)) {
-            return;
+    private List<Runnable> refresh() {
+        List<LoadedEntity> entities = read(entries()
+                .filter(each -> each.getValue().isExistsInDatabase() && !isWritten(each.getValue())).toList());
+        if (entities.isEmpty()) {
+            return List.of();
         }
 
-        // No change is pending now, so a refresh drops none. It must only not cascade to a row that is gone.
-        List<Loaded> gone = entities.stream().filter(each -> each.row == null).toList();
-        RefreshContext visited = RefreshContext.create();
-        gone.forEach(each -> visited.add(each.entity));
-        entities.removeIf(each -> each.row == null || !session.contains(each.entity));
+        entities.forEach(each -> each.checkConflicts(site));
+        boolean isSaved = saveChanges(entities);
+        entities.removeIf(each -> !session.contains(each.entity));
 
-        // A refresh can cascade to any entity of the session.
-        List<KeptValues> values = new ArrayList<>();
-        for (Map.Entry<Object, EntityEntry> each : session.getPersistenceContextInternal()
-                .reentrantSafeEntityEntries()) {
-            EntityPersister type = each.getValue().getPersister();
-            values.add(new KeptValues(session, site, each.getKey(), type, type.getValues(each.getKey())));
+        List<KeptValues> values = keepValues(entities);
+        if (isSaved) {
+            reload(entities.stream().filter(LoadedEntity::isFound).toList());
         }
-        entities.forEach(each -> ((EventSource) session).refresh(each.entry.getEntityName(), each.entity, visited));
-        gone.forEach(each -> session.detach(each.entity));
+        List<Runnable> checks = detachDeleted(entities);
         values.forEach(KeptValues::restore);
+        return checks;
     }
 
-    /** Omits the rows that the open transaction has written, because the database keeps others from changing them. */
-    private static List<Loaded> readRows(SessionImplementor session) {
-        List<Map.Entry<Object, EntityEntry>> stored =
-                Stream.of(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
-                        .filter(each -> each.getValue().isExistsInDatabase())
-                        .filter(each -> each.getValue().getLockMode() != LockMode.WRITE).toList();
-        List<Loaded> entities = new ArrayList<>();
-        if (stored.isEmpty()) {
+    private List<LoadedEntity> read(List<Map.Entry<Object, EntityEntry>> entries) {
+        List<LoadedEntity> entities = new ArrayList<>();
+        if (entries.isEmpty()) {
             return entities;
         }
 
-        // A second session on the same connection reads copies, and leaves the caller's entities as they are.
-        try (Session reader = ((Session) session).sessionWithOptions().connection().openSession()) {
-            reader.setHibernateFlushMode(FlushMode.MANUAL);
-            for (Map.Entry<Object, EntityEntry> each : stored) {
-                EntityPersister type = each.getValue().getPersister();
-                Object copy = reader.find(type.getMappedClass(), each.getValue().getId(), BYPASS_CACHE);
-                Object[] row = copy == null ? null : type.getValues(Hibernate.unproxy(copy));
-                entities.add(new Loaded(session, each.getKey(), each.getValue(), row));
+        try (RowReader rows = new RowReader(session)) {
+            for (Map.Entry<Object, EntityEntry> each : entries) {
+                EntityEntry entry = each.getValue();
+                LoadedEntity entity = new LoadedEntity(session, each.getKey(), entry, rows.read(entry));
+                if (!entity.isFound() && !entity.isGone()) {
+                    site.warn(Hazard.UNREADABLE_ENTITY, entry.getEntityName());
+                }
+                entities.add(entity);
             }
-            reader.clear();
         }
         return entities;
     }
 
     /** Returns whether the session has no pending changes afterwards. */
-    private static boolean saveChanges(SessionImplementor session, List<Loaded> entities, CallSite site) {
-        for (Loaded each : entities) {
-            if (each.hasConflict()) {
-                site.refuse(Hazard.STALE_CHANGE, each.entry.getEntityName());
+    private boolean saveChanges(List<LoadedEntity> entities) {
+        // A read-only transaction has the mode MANUAL.
+        boolean canFlush = session.isTransactionInProgress() && session.getHibernateFlushMode() != FlushMode.MANUAL;
+
+        entities.forEach(LoadedEntity::hideFalseChanges);
+        try {
+            if (canFlush) {
+                // An update writes all columns, also those that only another transaction has changed.
+                entities.stream().filter(LoadedEntity::isChanged).forEach(LoadedEntity::merge);
+                session.flush();
+            } else if (session.isDirty()) {
+                // A refresh could drop the changes, because it also reloads the entities that its query joins.
+                site.refuse(Hazard.UNFLUSHED_CHANGES);
+                entities.forEach(LoadedEntity::merge);
                 return false;
+            }
+            return true;
+        } finally {
+            entities.forEach(LoadedEntity::showFalseChanges);
+        }
+    }
+
+    /** A refresh can reach any entity of the session. */
+    private List<KeptValues> keepValues(List<LoadedEntity> entities) {
+        Map<Object, Object[]> ofCaller = new IdentityHashMap<>();
+        entities.forEach(each -> ofCaller.put(each.entity, each.valuesOfCaller()));
+        return entries().map(each -> {
+            EntityPersister type = each.getValue().getPersister();
+            Object[] values = ofCaller.computeIfAbsent(each.getKey(), type::getValues);
+            return new KeptValues(session, site, each.getKey(), type, values);
+        }).toList();
+    }
+
+    /** A refresh that finds no row fails and detaches its entity, so it must cascade to no entity except these. */
+    private void reload(List<LoadedEntity> found) {
+        Set<Object> wanted = Collections.newSetFromMap(new IdentityHashMap<>());
+        found.forEach(each -> wanted.add(each.entity));
+
+        // The caller's own change may have hidden its row.
+        List<LoadedEntity> flushed = found.stream().filter(each -> isWritten(each.entry)).toList();
+        if (!flushed.isEmpty()) {
+            try (RowReader rows = new RowReader(session)) {
+                flushed.stream().filter(each -> rows.read(each.entry).state() != State.FOUND)
+                        .forEach(each -> wanted.remove(each.entity));
             }
         }
 
-        // A read-only transaction has the mode MANUAL.
-        if (session.isTransactionInProgress() && session.getHibernateFlushMode() != FlushMode.MANUAL) {
-            session.flush();
-        } else if (session.isDirty()) {
-            site.refuse(Hazard.UNFLUSHED_CHANGES);
-            return false;
-        }
-        return true;
+        RefreshContext visited = RefreshContext.create();
+        entries().map(Map.Entry::getKey).filter(each -> !wanted.contains(each)).forEach(visited::add);
+        found.forEach(each -> ((EventSource) session).refresh(each.entry.getEntityName(), each.entity, visited));
+    }
+
+    /** The work must not find these entities again. To detach one can cascade to others. */
+    private List<Runnable> detachDeleted(List<LoadedEntity> entities) {
+        entities.stream().filter(LoadedEntity::isGone).forEach(each -> session.detach(each.entity));
+        return entities.stream().filter(each -> !session.contains(each.entity))
+                .map(each -> each.refuseLaterChanges(site)).toList();
+    }
+
+    private Stream<Map.Entry<Object, EntityEntry>> entries() {
+        return Stream.of(session.getPersistenceContextInternal().reentrantSafeEntityEntries());
+    }
+
+    /** Whether the open transaction has written the row, so that the database keeps others from changing it. */
+    private static boolean isWritten(EntityEntry entry) {
+        return entry.getLockMode() == LockMode.WRITE;
     }
 }

@@ -97,12 +97,12 @@ final class Section {
     /** Runs the application's own code, inside its transaction. */
     <T, E extends Throwable> T runBody(LockRunner.Work<T, E> body) throws E {
         check();
-        if (needsRefresh && Present.HIBERNATE) {
-            LoadedEntities.refresh(policy.site());
-            needsRefresh = false;
-        }
+        List<Runnable> entityChecks =
+                needsRefresh && Present.HIBERNATE ? LoadedEntities.refresh(policy.site()) : List.of();
+        needsRefresh = false;
 
         T result = body.run();
+        entityChecks.forEach(Runnable::run);
         Results.check(result, policy);
         return result;
     }

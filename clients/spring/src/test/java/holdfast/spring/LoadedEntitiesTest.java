@@ -1,6 +1,5 @@
 package holdfast.spring;
 
-import static holdfast.spring.PatternsContract.DATABASE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -10,8 +9,6 @@ import jakarta.persistence.Column;
 import jakarta.persistence.ElementCollection;
 import jakarta.persistence.Embeddable;
 import jakarta.persistence.Entity;
-import jakarta.persistence.EntityManager;
-import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.FetchType;
 import jakarta.persistence.Id;
 import jakarta.persistence.JoinColumn;
@@ -23,33 +20,16 @@ import jakarta.persistence.Version;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import org.hibernate.Hibernate;
-import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
-import org.springframework.context.ConfigurableApplicationContext;
-import org.springframework.jdbc.core.JdbcTemplate;
-import org.springframework.orm.jpa.EntityManagerHolder;
-import org.springframework.orm.jpa.SharedEntityManagerCreator;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Entities that a session has loaded before the lock, while another holder changes their rows. */
-class LoadedEntitiesTest extends WithServer {
-    private ConfigurableApplicationContext context;
-    private JdbcTemplate jdbc;
-    private EntityManager entities;
-    private TransactionContract.Methods methods;
-    private PatternsContract.Services services;
-
-    @EnableAutoConfiguration
-    static class Application {}
-
+class LoadedEntitiesTest extends WithEntities {
     @Embeddable
     static class Place {
         String city;
@@ -101,25 +81,13 @@ class LoadedEntitiesTest extends WithServer {
     }
 
     @BeforeAll
-    void start() {
-        context = application(Application.class, TransactionContract.Methods.class, PatternsContract.Services.class)
-                .properties("spring.sql.init.mode=always", "spring.jpa.hibernate.ddl-auto=none",
-                        "spring.sql.init.schema-locations=classpath:holdfast/fence-" + DATABASE + ".sql").run();
-        jdbc = context.getBean(JdbcTemplate.class);
-        entities = SharedEntityManagerCreator.createSharedEntityManager(context.getBean(EntityManagerFactory.class));
-        methods = context.getBean(TransactionContract.Methods.class);
-        services = context.getBean(PatternsContract.Services.class);
+    void createTables() {
         jdbc.batchUpdate("CREATE TABLE IF NOT EXISTS basket (id INT PRIMARY KEY, total INT, city VARCHAR(20))",
                 "CREATE TABLE IF NOT EXISTS item (id INT PRIMARY KEY, amount INT, basket_id INT)",
                 "CREATE TABLE IF NOT EXISTS shelf (id INT PRIMARY KEY, version INT)",
                 "CREATE TABLE IF NOT EXISTS shelf_place (shelf INT, city VARCHAR(20))",
                 "CREATE TABLE IF NOT EXISTS shelf_tag (shelf INT, tag VARCHAR(20))",
                 "CREATE TABLE IF NOT EXISTS shelf_stock (shelf INT, article VARCHAR(20), amount INT)");
-    }
-
-    @AfterAll
-    void stop() {
-        Optional.ofNullable(context).ifPresent(ConfigurableApplicationContext::close);
     }
 
     @BeforeEach
@@ -311,12 +279,93 @@ class LoadedEntitiesTest extends WithServer {
     void conflictIsFoundInAnEmbeddedValueAndInAReference() {
         for (String other : List.of("UPDATE basket SET city = 'Sion'", "UPDATE item SET basket_id = 2")) {
             assertThatThrownBy(() -> services.readCommitted(() -> {
-                basket(1).total++;
-                entities.find(Item.class, 1).amount++;
+                basket(1).place.city = "Chur";
+                entities.find(Item.class, 1).basket = null;
                 meanwhile(other);
                 methods.locked(key, NOTHING);
             })).hasMessageContaining("was changed before the lock");
         }
+    }
+
+    @Test
+    void changesToDifferentAttributesAreBothKept() {
+        services.readCommitted(() -> {
+            basket(1).total++;
+            entities.find(Item.class, 1).amount++;
+            meanwhile("UPDATE basket SET city = 'Sion'", "UPDATE item SET basket_id = 2");
+            methods.locked(key, () -> {
+                assertThat(basket(1).place.city).isEqualTo("Sion");
+                assertThat(entities.find(Item.class, 1).basket).isEqualTo(basket(2));
+            });
+        });
+        assertThat(stored("total FROM basket WHERE id = 1 AND city = 'Sion'")).isOne();
+        assertThat(stored("amount FROM item WHERE basket_id = 2")).isOne();
+    }
+
+    @Test
+    void changeToAnEmbeddedValueThatTheMergeHasReplacedIsRefused() {
+        assertThatThrownBy(() -> services.readCommitted(() -> {
+            Place place = basket(1).place;
+            basket(1).total++;
+            meanwhile("UPDATE basket SET city = 'Sion'");
+            methods.locked(key, () -> place.city = "Chur");
+        })).hasMessageContaining("Basket was changed through a reference from before the lock");
+    }
+
+    @Test
+    void referenceToAnEntityThatIsSavedLaterIsAChange() {
+        services.readCommitted(() -> {
+            Basket created = new Basket();
+            created.id = 3;
+            entities.find(Item.class, 1).basket = created;
+            entities.persist(created);
+            meanwhile("UPDATE item SET amount = 4");
+            methods.locked(key, NOTHING);
+        });
+        assertThat(stored("amount FROM item WHERE basket_id = 3")).isEqualTo(4);
+    }
+
+    @Test
+    void changeToADeletedRowIsRefusedBeforeAndUnderTheLock() {
+        for (boolean isBefore : List.of(true, false)) {
+            reset();
+            assertThatThrownBy(() -> services.readCommitted(() -> {
+                Basket basket = basket(2);
+                basket.total += isBefore ? 1 : 0;
+                meanwhile("DELETE FROM basket WHERE id = 2");
+                methods.locked(key, () -> basket.total++);
+            })).hasMessageContaining("another transaction has deleted or hidden its row");
+        }
+    }
+
+    @Test
+    void conflictThatOnlyWarnsStopsNoOtherRefresh() {
+        services.readCommitted(() -> {
+            basket(1).total = 7;
+            Basket other = basket(2);
+            meanwhile("UPDATE basket SET total = 1, city = 'Sion'");
+            lenientLocks().lock(key).run(() -> other.total++);
+        });
+        assertThat(jdbc.queryForList("SELECT CONCAT(total, city) FROM basket ORDER BY id", String.class))
+                .containsExactly("7Sion", "2Sion");
+    }
+
+    @Test
+    void unsavedChangeThatOnlyWarnsIsKeptAndStopsNoOtherRefresh() {
+        meanwhile("INSERT INTO item VALUES (2, 0, 1)");
+        openInView(() -> {
+            assertThat(basket(1).items).hasSize(2);
+            entities.find(Item.class, 1).amount = 7;
+            entities.find(Shelf.class, 1).stock.put("tea", 9);
+            meanwhile("UPDATE basket SET total = 1", "UPDATE item SET amount = 1");
+            lenientLocks().lock(key).run(() -> services.transaction(() -> {
+                basket(1).total++;
+                entities.find(Item.class, 2).amount++;
+            }));
+        });
+        assertThat(stored("total FROM basket WHERE id = 1")).isEqualTo(2);
+        assertThat(jdbc.queryForList("SELECT amount FROM item ORDER BY id", Integer.class)).containsExactly(7, 2);
+        assertThat(stored("amount FROM shelf_stock")).isEqualTo(9);
     }
 
     @Test
@@ -338,23 +387,5 @@ class LoadedEntitiesTest extends WithServer {
         item.id = id;
         item.basket = basket(1);
         return item;
-    }
-
-    private int stored(String column) {
-        return jdbc.queryForObject("SELECT " + column, Integer.class);
-    }
-
-    private void meanwhile(String... statements) {
-        inAnotherThread(() -> jdbc.batchUpdate(statements));
-    }
-
-    private void openInView(Runnable request) {
-        EntityManagerFactory factory = context.getBean(EntityManagerFactory.class);
-        try (EntityManager session = factory.createEntityManager()) {
-            TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(session));
-            request.run();
-        } finally {
-            TransactionSynchronizationManager.unbindResource(factory);
-        }
     }
 }
