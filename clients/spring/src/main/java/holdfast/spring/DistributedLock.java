@@ -12,8 +12,12 @@ import java.util.concurrent.CompletableFuture;
  * Runs a method of a bean under a lock, which outlasts the method's transaction and that of its caller. A lock that is
  * known to be lost rolls the transaction back with {@link LockException.Lost}.
  *
- * <p>{@link CurrentLock} has the token. As with {@code @Transactional}, a call on {@code this} takes no lock. An
- * interrupt ends the wait with {@link java.util.concurrent.CancellationException}.
+ * <p>{@link CurrentLock} has the token. An interrupt ends the wait with
+ * {@link java.util.concurrent.CancellationException}.
+ *
+ * <p>As with {@code @Transactional}, a call on {@code this} bypasses the proxy. The application fails to start if a
+ * method that takes no lock makes such a call, directly or through other methods and lambdas of the bean. It gets a
+ * warning if the caller may hold a lock, is an inner class, or is woven by AspectJ.
  *
  * <p>The lock is reentrant in its thread, and a key that the thread already holds keeps its lease and hold times. A
  * writer can also read, but a reader that asks to write gets {@link LockException.Deadlock}.

@@ -36,10 +36,14 @@ final class LockInterceptor implements MethodInterceptor, SmartInitializingSingl
     public void afterSingletonsInstantiated() {
         for (String name : beans.getBeanNamesForType(Object.class)) {
             Class<?> type = AutoProxyUtils.determineTargetClass(beans, name);
-            for (Method method : lockedMethods(type)) {
+            Set<Method> locked = lockedMethods(type);
+            for (Method method : locked) {
                 find(method, type).checkTable();
                 // So the client is still open when another bean calls this one while it is destroyed.
                 beans.registerDependentBean(HoldfastAutoConfiguration.RUNNER, name);
+            }
+            if (!locked.isEmpty()) {
+                SelfCalls.check(ClassUtils.getUserClass(type), locked, beans.getBean(LockRunner.class).properties);
             }
         }
     }
