@@ -5,6 +5,7 @@ import holdfast.spring.CallScanner.Call;
 import java.io.IOException;
 import java.lang.reflect.Member;
 import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -83,9 +84,13 @@ final class SelfCalls {
                 && code.isEffective(each) && targets(each, call -> true).anyMatch(entry::equals));
     }
 
-    /** A proxy cannot forward a final method, which then has the proxy as {@code this}. A private one may be unused. */
-    private static boolean runsOnTarget(Body entry) {
-        return !entry.has(Opcodes.ACC_FINAL) && (!entry.has(Opcodes.ACC_PRIVATE) || entry.code().isAnnotated);
+    /**
+     * A final method, or a default method of a repository, can have the proxy as {@code this}. A private method without
+     * an annotation may be unused.
+     */
+    private boolean runsOnTarget(Body entry) {
+        boolean mayRunOnProxy = entry.has(Opcodes.ACC_FINAL) || type.isInterface() || Proxy.isProxyClass(type);
+        return !mayRunOnProxy && (!entry.has(Opcodes.ACC_PRIVATE) || entry.code().isAnnotated);
     }
 
     /** AspectJ's advice also runs for a call on {@code this}. Its weaver leaves members with these names. */

@@ -16,6 +16,7 @@ import java.time.temporal.Temporal;
 import java.util.Calendar;
 import java.util.Date;
 import java.util.Objects;
+import java.util.function.IntPredicate;
 import org.hibernate.Session;
 import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
 import org.hibernate.engine.spi.SessionImplementor;
@@ -142,7 +143,23 @@ record StoredValues(SessionImplementor session, EntityPersister persister) {
         if (written instanceof String text && stored instanceof String padded) {
             return text.stripTrailing().equals(padded.stripTrailing()) && columnAt(path).type == Types.CHAR;
         }
-        return isFraction(written) && isFraction(stored) && columnAt(path).rounds((Number) written, (Number) stored);
+        return isFraction(written) && isFraction(stored) && isRoundedTo(path, (Number) written, (Number) stored);
+    }
+
+    /** Only the column tells whether 10.5 was rounded to 11 or changed to 11. Most changes are too large to ask. */
+    private boolean isRoundedTo(String path, Number written, Number stored) {
+        BigDecimal exact = new BigDecimal(written.toString());
+        BigDecimal found = new BigDecimal(stored.toString()).stripTrailingZeros();
+        IntPredicate isRoundedAt = scale -> exact.setScale(scale, RoundingMode.HALF_UP).compareTo(found) == 0;
+        boolean isSameFloat = written.floatValue() == stored.floatValue();
+        if (!isSameFloat && !isRoundedAt.test(Math.max(0, found.scale()))) {
+            return false;
+        }
+
+        // A decimal column without a precision keeps all digits.
+        Column column = columnAt(path);
+        boolean hasScale = (column.type == Types.DECIMAL || column.type == Types.NUMERIC) && column.precision > 0;
+        return hasScale ? isRoundedAt.test(column.scale) : column.type == Types.REAL && isSameFloat;
     }
 
     private static Temporal timeOf(Object value) {
@@ -186,15 +203,5 @@ record StoredValues(SessionImplementor session, EntityPersister persister) {
         });
     }
 
-    /** A decimal column without a precision keeps all digits. */
-    private record Column(int type, int precision, int scale) {
-        boolean rounds(Number written, Number stored) {
-            if (type == Types.REAL) {
-                return written.floatValue() == stored.floatValue();
-            }
-            return (type == Types.DECIMAL || type == Types.NUMERIC) && precision > 0
-                    && new BigDecimal(written.toString()).setScale(scale, RoundingMode.HALF_UP)
-                            .compareTo(new BigDecimal(stored.toString())) == 0;
-        }
-    }
+    private record Column(int type, int precision, int scale) {}
 }

@@ -8,11 +8,13 @@ import java.lang.annotation.RetentionPolicy;
 import java.util.List;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.aop.framework.AopContext;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.asm.ClassReader;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -237,6 +239,13 @@ class SelfCallsTest extends WithServer {
         starter().withBean(Direct.class).withPropertyValues("holdfast.strict-fencing=false")
                 .run(context -> assertThat(context).hasNotFailed());
         assertThat(output).contains("Direct.checkOut takes no lock");
+    }
+
+    /** Spring Data creates its repositories in this way. */
+    @Test
+    void defaultMethodOfAProxyWithoutATargetIsNotRefused() {
+        starter().withBean(Seller.class, () -> ProxyFactory.getProxy(Seller.class, (MethodInterceptor) call -> null))
+                .run(context -> assertThat(context).hasNotFailed());
     }
 
     /** A wrong effect on the stack would let a later instruction take more operands than there are. */
