@@ -56,8 +56,11 @@ def own_tests(_folder, lettuce=OLDEST_LETTUCE):
     for page in (SOURCES / "java" / "README.md", ROOT / "docs" / "guides" / "languages.md"):
         for example in re.findall(r"^```java\n(.*?)^```", page.read_text(), re.MULTILINE | re.DOTALL):
             assert "".join(example.split()) in tests, f"no test has this example of {page.name}:\n{example}"
-    return ["env", f"HOLDFAST_BIN={BINARY}", "MAVEN_OPTS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC", "mvn", "-B", "-q",
-            "-f", packages.java_project(), "-DforkCount=0", f"-Dlettuce.version={lettuce}", "surefire:test"]
+    # The servers of the tests must ignore the variables of an application.
+    application = ["REDIS_PASSWORD=a", "VALKEY_PASSWORD=b", "HOLDFAST_PASSWORD=c", "HOLDFAST_REQUIREPASS=d"]
+    return ["env", f"HOLDFAST_BIN={BINARY}", *application, "MAVEN_OPTS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+            "mvn", "-B", "-q", "-f", packages.java_project(), "-DforkCount=0", f"-Dlettuce.version={lettuce}",
+            "surefire:test"]
 
 
 def versions(folder):

@@ -34,8 +34,12 @@ final class ServerProcess implements AutoCloseable {
         command.addAll(options);
         // The log says when the server is ready.
         command.addAll(List.of("--logfile", "", "--loglevel", "notice"));
+
+        ProcessBuilder server = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile());
+        // These variables describe the application's real servers.
+        server.environment().keySet().removeIf(name -> name.matches("(HOLDFAST|REDIS|VALKEY)_.*"));
         try {
-            process = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile()).start();
+            process = server.start();
         } catch (IOException missing) {
             deleteDirectory();
             throw new IllegalStateException(
