@@ -21,7 +21,12 @@ ARG TARGETARCH
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends curl redis-tools \
     && rm -rf /var/lib/apt/lists/*
-RUN install -d -o 10001 -g 10001 /data
+COPY docs/deploy/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+RUN chmod 755 /usr/local/bin/docker-entrypoint.sh \
+    && ln -s docker-entrypoint.sh /usr/local/bin/redis-server \
+    && ln -s docker-entrypoint.sh /usr/local/bin/valkey-server \
+    && ln -s /usr/bin/redis-cli /usr/local/bin/valkey-cli \
+    && install -d -o 10001 -g 10001 /data
 COPY --from=files /$TARGETARCH/LICENSE /$TARGETARCH/THIRD-PARTY-LICENSES /usr/share/doc/holdfast/
 COPY --from=files /$TARGETARCH/holdfast /usr/local/bin/holdfast
 
@@ -29,9 +34,10 @@ COPY --from=files /$TARGETARCH/holdfast /usr/local/bin/holdfast
 USER 10001:10001
 WORKDIR /data
 VOLUME /data
-# The journal is the default, but `save` or `appendonly no` in a mounted redis.conf would turn it off.
+# The journal is the default, but `save` or `appendonly no` in a mounted redis.conf would turn it off. The entry
+# point withdraws this default for `--save ""`, and knows it from a user's value by the space.
 ENV HOLDFAST_DIR=/data \
-    HOLDFAST_APPENDONLY=yes \
+    HOLDFAST_APPENDONLY="yes " \
     HOLDFAST_HTTP_PORT=9121 \
     HOLDFAST_HTTP_BIND="* -::*"
 # Clients, HTTP, other nodes, and clients of Redis Sentinel.
@@ -40,4 +46,4 @@ EXPOSE 6379 9121 16379 26379
 # With `tls-port`, the HTTP port uses HTTPS.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m \
     CMD ["sh", "-c", "url=127.0.0.1:$HOLDFAST_HTTP_PORT/healthz; curl -fs http://$url || curl -fsSk https://$url"]
-ENTRYPOINT ["holdfast"]
+ENTRYPOINT ["docker-entrypoint.sh"]

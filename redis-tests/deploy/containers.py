@@ -76,12 +76,12 @@ class Container:
                         "link set {0} master bridge0 up", "-n {0} link set lo up", "-n {0} addr add {1}/24 dev eth0",
                         "-n {0} link set eth0 up"):
             ip(command.format(self.network, self.address, f"02:00:00:00:00:{number:02x}"))
-        root, programs = machine.new_folder(), machine.new_folder()
+        root, program = machine.new_folder(), image.add_scripts(machine.new_folder())
         for name in ("bin", "lib", "lib64"):
             (root / name).symlink_to(f"usr/{name}")
         (root / "proc").mkdir()
-        (programs / Path(image.program).name).touch()
-        mounts = [("/usr", "/usr", True), (programs, str(Path(image.program).parent), True),
+        program.touch()
+        mounts = [("/usr", "/usr", True), (program.parent, str(Path(image.program).parent), True),
                   (image.binary, image.program, True), ("/dev/null", "/dev/null", False),
                   ("/etc/hosts", "/etc/hosts", True), ("/etc/nsswitch.conf", "/etc/nsswitch.conf", True), *mounts]
         for source, target, _ in mounts:

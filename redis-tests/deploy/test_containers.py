@@ -105,7 +105,8 @@ def test_validators(client, image, programs):
         output(programs["hadolint"], image.path)
     with client.check("the context of the build has all sources, and Cargo.lock is current"):
         context = image.copy_context(client.folder("context"))
-        assert (context / ".cargo/config.toml").exists() and not (context / "docs/deploy").exists()
+        assert (context / ".cargo/config.toml").exists() and not (context / "docs/deploy/chart").exists()
+        assert all((context / script).exists() for script in image.scripts)
         output("cargo", "tree", "--locked", "--depth", "0", cwd=context)
         for source in {*context.glob("src/**/*.rs")} - {*context.glob("src/**/tests/*.rs")}:
             for name in re.findall(r'include_(?:str|bytes)!\("(.*?)"\)', source.read_text().split("#[cfg(test)]")[0]):

@@ -39,9 +39,7 @@ def install(client):
 def holdfast_image(files, binary):
     """Fills `files` with what the last stage of the Dockerfile adds to Debian, and returns the config of the image."""
     image = Image(ROOT / "docs/deploy/Dockerfile", binary)
-    program = files / image.program.lstrip("/")
-    program.parent.mkdir(parents=True)
-    output("strip", "--strip-debug", "-o", program, binary)
+    output("strip", "--strip-debug", "-o", image.add_scripts(files), binary)
     image.fill_volume(files / image.volume.lstrip("/"))
     return {"User": "{}:{}".format(*image.user), "WorkingDir": image.directory, "Volumes": {image.volume: {}},
             "Entrypoint": image.entrypoint, "Env": [f"{name}={value}" for name, value in image.environment.items()]}

@@ -34,14 +34,20 @@ class Image:
         self.health_check = json.loads(last["HEALTHCHECK"].split("CMD", 1)[1])
         self.built = dict(files_stage)["COPY"].split()[1]
         self.program = last["COPY"].split()[-1]
+        self.scripts = dict(words.split() for name, words in self.stage if name == "COPY" and "--from" not in words)
 
     def copy_context(self, folder):
-        """Copies the files that the build stage gets. The entries of .dockerignore must be plain names."""
+        """Copies the files that the build stage gets. The entries of .dockerignore must be plain names, or paths
+        of files after a `!`."""
         assert dict(self.build_stage)["COPY"] == ". ."
-        ignored = [line for line in (self.top / ".dockerignore").read_text().splitlines() if line[:1] != "#"]
+        entries = (self.top / ".dockerignore").read_text().splitlines()
+        ignored = [line for line in entries if line[:1] not in "#!"]
         assert all(re.fullmatch(r"[\w.-]+", name) for name in ignored), ignored
         top = str(self.top)
         shutil.copytree(top, folder, dirs_exist_ok=True, ignore=lambda at, _: ignored if at == top else [])
+        for path in (line[1:] for line in entries if line.startswith("!")):
+            (folder / path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(self.top / path, folder / path)
         return folder
 
     def build(self, context):
@@ -50,8 +56,24 @@ class Image:
         self.binary = context / Path(self.built).relative_to(stage["WORKDIR"])
         output(self.binary, "--version")
 
+    def commands(self, start):
+        """The words of each command of the last stage that begins with `start`."""
+        commands = (part.split() for name, words in self.stage if name == "RUN" for part in words.split("&&"))
+        return [words for words in commands if words[0] == start]
+
+    def add_scripts(self, root):
+        """Puts the scripts and links of the last stage below `root`, and returns the place of the binary there."""
+        program = root / self.program.lstrip("/")
+        program.parent.mkdir(parents=True)
+        for source, target in self.scripts.items():
+            shutil.copy(self.top / source, root / target.lstrip("/"))
+        for *_, target, link in self.commands("ln"):
+            (root / link.lstrip("/")).symlink_to(target)
+        return program
+
     def fill_volume(self, folder):
         """Docker gives a new volume the owner that its directory has in the image."""
-        command = next(words for name, words in self.stage if name == "RUN" and words.endswith(f" {self.volume}"))
-        output("sh", "-c", command.removesuffix(self.volume) + str(folder))
+        [(*command, volume)] = self.commands("install")
+        assert volume == self.volume
+        output(*command, folder)
         return folder

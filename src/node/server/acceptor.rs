@@ -62,11 +62,13 @@ pub(super) struct Acceptor {
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no \
                            password is set for the default user. In this mode connections are only accepted from the \
-                           loopback interface. If you want to connect from external computers, set a password, or \
-                           disable protected mode with CONFIG SET protected-mode no on the server itself.\r\n";
+                           loopback interface. If you want to connect from external computers, set a password. If \
+                           only trusted clients can reach the server, as in a test, you can instead start it with the \
+                           environment variable HOLDFAST_PROTECTED_MODE=no.\r\n";
 
 /// The same for the log.
-const IS_PROTECTED: &str = "protected-mode is on, and the default user has no password";
+const IS_PROTECTED: &str = "protected-mode is on, and the default user has no password. Set one, or set \
+                            HOLDFAST_PROTECTED_MODE=no if only trusted clients can reach the server";
 
 /// So many clients get the error of `protected-mode` over TLS at the same time. Their handshakes take the time of the
 /// thread that serves others.
