@@ -3,9 +3,9 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.util.List;
+import java.util.Objects;
 import java.util.Queue;
 import java.util.Scanner;
-import java.util.UUID;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
@@ -49,7 +49,7 @@ class Shop {
                 case "rush" -> rush();
                 case "begin-slow-orders" -> beginSlowOrders();
                 case "has-job" -> answer = String.valueOf(job.isHeldByCurrentThread());
-                default -> answer = errors.toString();
+                default -> answer = Objects.requireNonNullElse(errors.poll(), "none");
             }
             System.out.println(answer);
         }
@@ -69,8 +69,9 @@ class Shop {
         var random = ThreadLocalRandom.current();
         while (true) {
             String product = kind + random.nextInt(2);
+            boolean reads = kind.equals("readwrite") && random.nextBoolean();
             try {
-                if (kind.equals("readwrite") && random.nextBoolean()) {
+                if (reads) {
                     look(product);
                 } else {
                     order(product, () -> Thread.sleep(5));
@@ -79,7 +80,7 @@ class Shop {
                     continue;
                 }
             } catch (Exception error) {
-                errors.add(error.toString().replace('\n', ' '));
+                errors.add((reads ? "reader: " : "") + error.toString().replace('\n', ' '));
             }
 
             synchronized (customers) {

@@ -55,6 +55,9 @@ class Instance(contextlib.ExitStack):
         assert answer, f"the JVM {self.name} has ended"
         return answer
 
+    def take_errors(self):
+        return list(iter(lambda: self.tell("next-error"), "none"))
+
 
 class Shop(contextlib.ExitStack):
     """`with` starts one server or three nodes, an agent for each JVM if wanted, and the JVMs."""

@@ -10,13 +10,15 @@ from redisson.shop import Shop
 SERVER_FAULTS = {1: [Shop.crash, Shop.restart, Shop.stall_disk], 3: [Shop.crash_leader, Shop.lose_quorum]}
 SETUPS = pytest.mark.parametrize(("nodes", "has_agents"), [(1, False), (1, True), (3, False), (3, True)],
                                  ids=["server", "server_and_agents", "one_address", "nodes_and_agents"])
+# `lock-watchdog` does not extend read locks.
+LOST_READ_LOCK = "reader: java.lang.IllegalMonitorStateException"
 VERSIONS = pytest.mark.parametrize("version", [REDISSON, OLD_REDISSON])
 
 
 def survive(shop, fault):
     """No update is lost, each product is sold again, and the jobs keep their locks.
 
-    The server cannot prove each forgotten hold. One fault of a test may leave such holds, if the view names them.
+    The server cannot prove each forgotten hold, but the view must name those that stay.
     """
     fault(shop)
     start = time.monotonic()
@@ -30,15 +32,14 @@ def survive(shop, fault):
         named = {product[:-1] for product, view in zip(stuck, views, strict=True) if "reentered-ms" in str(view)}
         assert named == {product[:-1] for product in stuck}
         shop.release(stuck)
-        assert shop.releases == 1, "too many faults have left a stuck lock"
 
     # Before Redisson 3.44, the watchdog stops after a renewal has failed.
     if shop.has_recipe or shop.version != OLD_REDISSON:
         assert [instance.tell("has-job") for instance in shop.instances] == ["true", "true"]
 
 
-def assert_no_errors(instances):
-    assert [instance.tell("errors") for instance in instances] == ["[]"] * len(instances)
+def assert_no_errors(instances, expected=()):
+    assert not [error for instance in instances for error in instance.take_errors() if not error.startswith(expected)]
 
 
 @SETUPS
@@ -47,6 +48,7 @@ def test_defaults(tmp_path, nodes, has_agents, version):
     with Shop(tmp_path, nodes=nodes, has_agents=has_agents, has_recipe=False, version=version) as shop:
         for fault in *SERVER_FAULTS[nodes], Shop.kill_agent if has_agents else Shop.kill_jvm:
             survive(shop, fault)
+    assert shop.releases <= 1
 
 
 @SETUPS
@@ -56,11 +58,12 @@ def test_recipe(tmp_path, nodes, has_agents, version):
         for fault in *SERVER_FAULTS[nodes], Shop.pause_jvm, Shop.kill_jvm:
             survive(shop, fault)
             if has_agents:
-                assert_no_errors(shop.instances)
+                assert_no_errors(shop.instances, LOST_READ_LOCK if fault == Shop.pause_jvm else ())
 
         if has_agents:
             survive(shop, Shop.kill_agent)
             assert_no_errors(shop.instances[1:])
+    assert shop.releases <= 1
 
 
 @pytest.mark.gate
@@ -69,6 +72,7 @@ def test_recipe_hides_restarts_of_a_server(tmp_path):
         survive(shop, Shop.crash)
         survive(shop, Shop.restart)
         assert_no_errors(shop.instances)
+    assert not shop.releases
 
 
 def test_pause_loses_an_update_without_the_recipe(tmp_path):
@@ -83,3 +87,4 @@ def test_crashes_rarely_leave_a_stuck_lock(tmp_path):
     with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False) as shop:
         for _ in range(3 if IS_SHORT else 20):
             survive(shop, Shop.crash)
+    assert shop.releases <= 1
