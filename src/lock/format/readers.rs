@@ -16,6 +16,9 @@ use crate::lock::lease_info::NEVER;
 /// The field and value that mark a hash as a shared lock.
 pub(crate) const SHARED_MODE: [&[u8]; 2] = [MODE, b"read"];
 
+/// Up to about so many readers, each release gives the hash the deadline of the last lease.
+const EXACT_READERS_MAX: usize = 32;
+
 const COMMON: Format = Format {
     sharing: Sharing::Readers,
     living: Some(|lock, holds| holds.into_iter().filter_map(|hold| lease_of_reader(lock, hold)).collect()),
@@ -98,6 +101,14 @@ pub(super) fn delete_hold_keys<'a>(lock: Lock<'a>, owner: &'a [u8]) -> impl Iter
 pub(crate) fn leave(lock: Lock<'_>, owner: &[u8]) -> Vec<Change> {
     let others = || as_shared(lock.item.value).into_iter().flat_map(owners).filter(|(other, _)| *other != owner);
     let remove_owner = Change::RemoveFields(vec![owner.to_vec()]);
+
+    // Among many readers, finding the last lease would take long. The hash keeps its deadline, as if the owner had
+    // crashed, and the next release of Redisson corrects that. But a session would go on extending it.
+    let is_kept_by_session = lock.keys.token(lock.item.db, lock.item.key).is_some_and(|token| token.session);
+    let has_lease = |(other, count)| hold_keys(lock, other, count).next().is_some();
+    if lock.item.value.len() > EXACT_READERS_MAX && !is_kept_by_session && others().any(has_lease) {
+        return vec![remove_owner];
+    }
 
     // The hash must not expire before a hold of LOCK, and the end of the last one comes here again.
     if others().any(|(other, _)| token_of_reader(lock, other).is_some()) {

@@ -221,6 +221,21 @@ fn redisson_neither_shortens_nor_extends_a_hold() {
 }
 
 #[test]
+fn release_among_many_readers_of_redisson_keeps_the_deadline_unless_a_session_would_extend_it() {
+    for (lease, readers_ms, ttl) in [("PX 60000", 9000, 60_000), ("SESSION", 9000, 9000), ("PX 60000", 1, -2)] {
+        let mut stage = Stage::new();
+        stage.play(&format!("A: LOCK k a {lease} SHARED\nA~ :"));
+        for nth in 0..100 {
+            let reader = format!("5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{nth}");
+            stage.play(&format!("R: HSET k {reader} 1\nR: SET {{k}}:{reader}:rwlock_timeout:1 1 PX {readers_ms}"));
+        }
+        stage.advance(2);
+        let ttl = if ttl > 0 { ttl - 2 } else { ttl };
+        stage.play(&format!("A: UNLOCK k a\nA= :1\nA: PTTL k\nA= :{ttl}"));
+    }
+}
+
+#[test]
 fn sessions_keep_the_hash_as_long_as_their_holds_and_through_a_restart() {
     let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
     let play = |stage: &mut Stage, requests: &str, replies: &str| {
