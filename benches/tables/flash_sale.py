@@ -8,12 +8,18 @@ Run directly, it compares any servers under any loads, and prints one line for e
 A server is `redis`, `holdfast` or the path of a binary, followed by its options. After `3:`, Redis has two replicas,
 and holdfast has three nodes and an agent for each JVM. A load has these settings, shown with their defaults:
 
-    clients=4x25   the threads of each Redisson client; the JVMs get the clients in turn
-    pool=0         the connections of each client, which then has few threads of its own; 0 for Redisson's defaults
-    kind=plain     or fenced, or write
-    locks=1        each order picks one of so many products
-    work_ms=2      how long it holds the lock
-    pause_ms=10    the mean time between two orders of a thread
+    clients=4x25      the threads of each Redisson client; the JVMs get the clients in turn
+    pool=0            the connections of each client, which then has few threads of its own; 0 for Redisson's defaults
+    db=0              its database
+    kind=plain        or fenced, write, fair, spin, multi, semaphore or expirable-semaphore
+    locks=1           each order picks one of so many products
+    one_writer_in=1   with `write`, the other calls take the read lock; the times are still those of the writers
+    start_ms=0        when the threads begin
+    wait_ms=5000      when an order times out
+    work_ms=2         how long it holds the lock
+    pause_ms=10       the mean time between two orders of a thread
+
+After ` + `, a load has the settings of more clients, which run at the same time.
 """
 
 import argparse
@@ -57,19 +63,35 @@ class Sale:
 
     clients: tuple[int, ...] = (25,) * JVMS
     pool: int = 0
+    db: int = 0
     kind: str = "plain"
     locks: int = 1
+    one_writer_in: int = 1
+    start_ms: int = 0
+    wait_ms: int = 5000
     work_ms: int = 2
     pause_ms: int = 10
+    beside: "Sale | None" = None
 
     @staticmethod
     def parse(text: str) -> "Sale":
+        text, _, more = text.partition(" + ")
         settings = dict(setting.split("=") for setting in text.split())
-        sale = Sale(kind=settings.pop("kind", Sale.kind))
+        sale = Sale(kind=settings.pop("kind", Sale.kind), beside=Sale.parse(more) if more else None)
         if clients := settings.pop("clients", ""):
             groups = (group.rpartition("x") for group in clients.split(","))
             sale = replace(sale, clients=tuple(int(each) for count, _, each in groups for _ in range(int(count or 1))))
         return replace(sale, **{name: int(value) for name, value in settings.items()})  # type: ignore[arg-type]
+
+    def groups(self) -> list[str]:
+        """What FlashSale.java needs to know of each client."""
+        settings = (self.pool, self.db, self.kind, self.locks, self.one_writer_in, self.start_ms, self.wait_ms,
+                    self.work_ms, self.pause_ms)
+        own = [" ".join(map(str, (threads, *settings))) for threads in self.clients]
+        return own + (self.beside.groups() if self.beside else [])
+
+    def products(self) -> int:
+        return max((self.db + 1) * self.locks, self.beside.products() if self.beside else 0)
 
 
 HOT, COLD = Sale(), Sale(locks=PRODUCTS, work_ms=0, pause_ms=0)
@@ -77,7 +99,7 @@ HOT, COLD = Sale(), Sale(locks=PRODUCTS, work_ms=0, pause_ms=0)
 
 @dataclass
 class Round:
-    """The times are those of whole orders, including the ones that have timed out."""
+    """The times are those of whole orders, including the ones that have timed out. The other figures include reads."""
 
     rate: float
     median_ms: float
@@ -87,6 +109,9 @@ class Round:
     timeouts: int
     turns: int
     missed_turns: int
+    # Only of the last client.
+    last_grants: int
+    last_timeouts: int
 
 
 def counters(deployment: Deployment) -> list[int]:
@@ -113,31 +138,34 @@ class Shop(contextlib.ExitStack):
     def left(self, products: int) -> int:
         return int(sum(struct.unpack_from(f">{products}q", self.stock.read_bytes())))
 
-    def sell(self, deployment: Deployment, sale: Sale, seconds: float) -> list[str]:
-        """Returns the answer of each JVM. With 0 seconds, the clients only connect."""
-        def tell(number: int) -> str:
-            words = [deployment.addresses[number], sale.pool, seconds, sale.kind, sale.locks, sale.work_ms,
-                     sale.pause_ms, *sale.clients[number::len(self.jvms)]]
-            return str(self.jvms[number](" ".join(map(str, words))))
+    def sell(self, deployment: Deployment, sale: Sale, seconds: float) -> list[list[list[int]]]:
+        """Returns the times of the orders and of the reads of each client. With 0 seconds, the clients only connect."""
+        groups, count = sale.groups(), len(self.jvms)
 
-        answers = list(self.threads.map(tell, range(len(self.jvms))))
+        def tell(number: int) -> str:
+            words = [deployment.addresses[number], str(seconds), *groups[number::count]]
+            return str(self.jvms[number](" ".join(words)))
+
+        answers = list(self.threads.map(tell, range(count)))
         assert all(answers), "a JVM has failed"
-        return answers
+        of_jvms = [json.loads(answer) for answer in answers]
+        return [of_jvms[number % count][number // count] for number in range(len(groups))]
 
     def measure(self, deployment: Deployment, sale: Sale, seconds: float) -> Round:
-        before, stock, start = counters(deployment), self.left(sale.locks), time.monotonic()
-        answers = self.sell(deployment, sale, seconds)
+        before, stock, start = counters(deployment), self.left(sale.products()), time.monotonic()
+        clients = self.sell(deployment, sale, seconds)
         took = time.monotonic() - start
         scripts, turns, missed = (now - then for now, then in zip(counters(deployment), before, strict=True))
 
-        times = [micros for answer in answers for micros in json.loads(answer)]
-        sold = sum(micros >= 0 for micros in times)
-        assert stock - self.left(sale.locks) == sold, "an update was lost"
+        orders, reads = ([micros for client in clients for micros in client[side]] for side in (0, 1))
+        sold, done, last = (sum(micros >= 0 for micros in times) for times in (orders, orders + reads, clients[-1][0]))
+        is_exclusive = not sale.kind.endswith("semaphore")
+        assert stock - self.left(sale.products()) == sold or not is_exclusive, "an update was lost"
 
-        ms = sorted(abs(micros) / 1000 for micros in times)
+        ms = sorted(abs(micros) / 1000 for micros in orders) or [0]
         # An order needs one script to lock, and one to unlock. All others are refused attempts.
-        return Round(sold / took, ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1], scripts / sold - 2,
-                     len(times) - sold, turns, missed)
+        return Round(done / took, ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1], scripts / done - 2,
+                     len(orders + reads) - done, turns, missed, last, len(clients[-1][0]) - last)
 
     def warm_up(self, deployment: Deployment, sale: Sale, seconds: float) -> None:
         """Many locks without a pause make the JVMs compile their code soonest."""

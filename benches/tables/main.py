@@ -16,6 +16,7 @@ from pathlib import Path
 
 import agents
 import cache_cost
+import contention
 import eviction
 import failover
 import flash_sale
@@ -37,6 +38,8 @@ PAGES = (ROOT / "docs" / "reference" / "benchmarks.md", ROOT / "benches" / "READ
 # One of the pages has `<!-- begin NAME -->` and `<!-- end NAME -->` for each of these, and for `run`.
 PUBLISHED: dict[str, Callable[[Setup], str]] = {
     "redisson": flash_sale.measure,
+    "read-write": contention.measure_read_write,
+    "contention": contention.measure_others,
     "one-server": one_server.measure,
     "redis-benchmark": redis_benchmark.measure,
     "three-nodes": three_nodes.measure,

@@ -32,15 +32,12 @@ def from_conda(name: str) -> Path:
     return Path(folder, f"{name}-server")
 
 
-class Setup:
-    """Downloads what is missing. That must precede the first lab, which has no route to the outside."""
+class RedissonSetup:
+    """Downloads what a comparison with Redisson needs."""
 
     def __init__(self, is_short: bool) -> None:
         self.is_short = is_short
-        self.new_redis, self.etcd = from_conda("redis"), Path(Etcd.program())
-        peers = Path("redis-server"), self.new_redis, from_conda("valkey")
-        self.peers = {short_version(peer): peer for peer in peers}
-        self.servers = {"holdfast": BINARY, **self.peers}
+        self.new_redis = from_conda("redis")
         self.redissons = {release: redisson_class_path(release) for release in (REDISSON, OLD_REDISSON)}
 
     def rounds(self, count: int) -> range:
@@ -51,6 +48,17 @@ class Setup:
 
     def seconds(self, seconds: float) -> float:
         return seconds / 5 if self.is_short else seconds
+
+
+class Setup(RedissonSetup):
+    """Downloads what is missing. That must precede the first lab, which has no route to the outside."""
+
+    def __init__(self, is_short: bool) -> None:
+        super().__init__(is_short)
+        self.etcd = Path(Etcd.program())
+        peers = Path("redis-server"), self.new_redis, from_conda("valkey")
+        self.peers = {short_version(peer): peer for peer in peers}
+        self.servers = {"holdfast": BINARY, **self.peers}
 
 
 @contextlib.contextmanager
