@@ -83,10 +83,8 @@ fn a_client_that_ends_while_it_waits_for_a_turn_takes_no_lock_and_keeps_none() {
     token(&ending.ask("LOCK other a SESSION"));
     subscriber.ask(&format!("SUBSCRIBE {CHANNEL}"));
 
-    // Each thread is refused three times, so the lock becomes hot. Its last holder shows the server the script.
+    // Each thread is refused three times, so the lock becomes hot.
     (0..120).for_each(|nth| drop(crowd.ask(&attempt(nth % 40))));
-    assert_eq!(crowd.ask("DEL hot"), ":1");
-    crowd.ask(&attempt(1));
 
     // The server reads the release, the attempt and the end of the connection at once.
     suspend(server.pid());

@@ -23,13 +23,16 @@ class Buyers {
     /** So long that only a message wakes a waiter, and that no holder loses its lock. */
     static final long LEASE_MS = 1_800_000;
     static final int WORK_MS = 3;
+    static final int READ_MS = 20;
     static final Queue<Throwable> errors = new ConcurrentLinkedQueue<>();
 
     final RLock lock;
+    final RLock readLock;
     final Path ledger;
     final List<Thread> threads = new ArrayList<>();
     final AtomicInteger abandonedAttempts = new AtomicInteger();
     final AtomicInteger keptHolds = new AtomicInteger();
+    final AtomicInteger reads = new AtomicInteger();
     final AtomicLong longestTryNs = new AtomicLong();
     volatile boolean stops;
     Hold ownHold;
@@ -55,7 +58,12 @@ class Buyers {
 
     Buyers(RedissonClient client, String kind, Path ledger) {
         String name = "lock:" + ledger.getFileName();
-        this.lock = kind.equals("fenced") ? client.getFencedLock(name) : client.getLock(name);
+        this.lock = switch (kind) {
+            case "fenced" -> client.getFencedLock(name);
+            case "write" -> client.getReadWriteLock(name).writeLock();
+            default -> client.getLock(name);
+        };
+        this.readLock = client.getReadWriteLock(name).readLock();
         this.ledger = ledger;
     }
 
@@ -93,6 +101,12 @@ class Buyers {
             case "once" -> start(input.nextInt(), this::buy);
             case "repeat" -> start(input.nextInt(), () -> repeat(this::buy));
             case "try" -> start(input.nextInt(), () -> repeat(this::tryToBuy));
+            case "hold-read" -> readLock.lock();
+            case "release-read" -> readLock.unlock();
+            case "read" -> start(input.nextInt(), () -> repeat(this::read));
+            case "reenter" -> start(input.nextInt(), () -> repeat(() -> read(this::read)));
+            case "delegate" -> start(input.nextInt(), () -> repeat(() -> read(() -> spawn(this::read).join())));
+            case "downgrade" -> start(input.nextInt(), this::buyAndRead);
             case "impatient" -> {
                 long leaseMs = input.nextLong();
                 start(input.nextInt(), () -> repeat(() -> buyImpatiently(leaseMs)));
@@ -119,6 +133,7 @@ class Buyers {
             case "busy" -> threads.stream().filter(thread -> thread.isAlive() && !waitsForMessage(thread)).count();
             case "abandoned" -> abandonedAttempts.get();
             case "kept" -> keptHolds.get();
+            case "reads" -> reads.get();
             case "longest-try" -> longestTryNs.get();
             default -> throw new IllegalArgumentException(what);
         };
@@ -162,6 +177,33 @@ class Buyers {
             return;
         }
         work();
+    }
+
+    void read() throws Exception {
+        read(() -> { });
+    }
+
+    /** Runs {@code inner} before it leaves. */
+    void read(Step inner) throws Exception {
+        readLock.lock();
+        long size = Files.size(ledger);
+        Thread.sleep(READ_MS);
+        inner.run();
+        if (Files.size(ledger) != size) {
+            throw new IllegalStateException("a writer has held the lock beside a reader");
+        }
+        readLock.unlock();
+        reads.incrementAndGet();
+    }
+
+    /** Redisson publishes no message when the lock passes from this writer to its own reader. */
+    void buyAndRead() throws Exception {
+        lock.lock();
+        Hold hold = new Hold();
+        readLock.lock();
+        hold.end();
+        Thread.sleep(READ_MS);
+        readLock.unlock();
     }
 
     void tryToBuy() throws Exception {

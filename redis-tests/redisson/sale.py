@@ -8,8 +8,15 @@ These commands of Buyers.java start threads:
     impatient LEASE_MS COUNT    the same, but most calls are interrupted; `abandoned` counts those during a request
     keep LEASE_MS               one takes the lock, and never releases it; `kept` returns 1 from then on
 
-`hold` and `release` use the main thread, and `interrupt COUNT` interrupts the oldest threads. `running` counts the
-threads, and `busy` those of them that are not waiting for a message.
+For the kind `write`, those take the write lock, and these exist too:
+
+    read COUNT                  each takes the read lock again and again; `reads` counts that
+    reenter COUNT               the same, and each read takes it a second time
+    delegate COUNT              the same, but each read waits for the read of another thread
+    downgrade COUNT             each takes the write lock once, and goes on to read
+
+`hold`, `release`, `hold-read` and `release-read` use the main thread, and `interrupt COUNT` interrupts the oldest
+threads. `running` counts the threads, and `busy` those of them that are not waiting for a message.
 """
 
 import contextlib
@@ -28,6 +35,7 @@ from lib.waiting import LIMIT_S, wait_until
 SOURCE = Path(__file__).with_name("Buyers.java")
 # A caller must have waited for 50 ms before turns begin.
 LONG_WAIT_S = 0.06
+COUNTERS = ("lock_turns", "lock_turns_missed", "lock_reader_delays", "lock_reader_delays_failed")
 
 
 def compile_buyers(version, folder):
@@ -95,13 +103,17 @@ class Sale(contextlib.ExitStack):
     def counters(self):
         """Other servers than holdfast lack them, and can be compared up to the check that they gave turns."""
         info = dict(re.findall(r"(\w+):(\d+)", self.connection.ask("INFO", "stats").decode()))
-        return [int(info.get(name, 0)) for name in ("lock_turns", "lock_turns_missed")]
+        return [int(info.get(name, 0)) for name in COUNTERS]
 
     def turns(self):
         return self.counters()[0] - self.before[0]
 
     def missed_turns(self):
         return self.counters()[1] - self.before[1]
+
+    def reader_delays(self):
+        """How often new readers were delayed, and how often that has reached the limit."""
+        return [now - before for now, before in zip(self.counters()[2:], self.before[2:], strict=True)]
 
     def holds(self):
         """The start and the end of each hold so far, in seconds. Fails if two have overlapped."""

@@ -23,6 +23,8 @@ from redisson.sale import Jvm, Sale, compile_buyers
 
 CHECKS_SPEED = os.environ.get("CHECK_SPEED") != "no"
 TURN_S = 0.02
+# After delays that were in vain, readers get none for this time.
+READER_REST_S = 5
 # For the round trips of a handover, and for stalls of the machine.
 HANDOVER_S = 0.5 if CHECKS_SPEED else 5
 DEFAULT_POOL, WAITERS, SALES_MAX = 64, 8, 10
@@ -44,6 +46,14 @@ class Shop:
 
     def start_server(self, pool=DEFAULT_POOL):
         self.connect(self.stack.enter_context(Server()), pool)
+
+    def start_cluster(self):
+        cluster = self.stack.enter_context(Cluster())
+        cluster.wait_for_level(releases.LEVEL)
+        agent = self.stack.enter_context(Agent(cluster.nodes, *PATIENT))
+        agent.wait_until_ready()
+        self.connect(agent)
+        return cluster, agent
 
     def new_victim(self):
         """A JVM that may be killed."""
@@ -278,7 +288,7 @@ def test_crash_of_the_leader_in_a_turn_costs_only_the_failover(shop, way):
         with victim.paused():
             others[-1].tell("release")
             sale.wait_for_first_turn(2 * WAITERS)
-            turns, missed = (now - before for now, before in zip(sale.counters(), sale.before, strict=True))
+            turns, missed, *_ = (now - before for now, before in zip(sale.counters(), sale.before, strict=True))
             crash = time.monotonic()
             leader.kill()
             agent.ask("SET", "probe", 1)
@@ -295,9 +305,94 @@ def test_crash_of_the_leader_in_a_turn_costs_only_the_failover(shop, way):
         # On a busy machine, a turn can be over before this test has learned of it.
         return turns and (not missed or not CHECKS_SPEED)
 
-    cluster = shop.stack.enter_context(Cluster())
-    cluster.wait_for_level(releases.LEVEL)
-    agent = shop.stack.enter_context(Agent(cluster.nodes, *PATIENT))
-    agent.wait_until_ready()
-    shop.connect(agent)
+    cluster, agent = shop.start_cluster()
     repeat_until("the leader crashes in a turn", sell_once)
+
+
+def keep_reading(jvms, way="read", threads=WAITERS):
+    """Returns once the reads overlap, so that on Redis the lock would not be free again."""
+    for jvm in jvms:
+        jvm.tell(way, threads)
+    wait_for_reads(jvms, threads)
+
+
+def wait_for_reads(jvms, count):
+    goals = {jvm: jvm.tell("reads") + count for jvm in jvms}
+    wait_until("each JVM goes on reading", lambda: all(jvm.tell("reads") >= goal for jvm, goal in goals.items()))
+
+
+@both_versions(pytest.mark.gate)
+@pytest.mark.parametrize(("reader", "writer", "pool"), [
+    ("read", "once", DEFAULT_POOL),
+    ("read", "once", 10),
+    ("reenter", "once", DEFAULT_POOL),
+    ("read", "downgrade", DEFAULT_POOL),
+])
+def test_writers_get_in_between_overlapping_readers(shop, reader, writer, pool):
+    """If a reentry or a release were delayed, the lock could not become free before the limit."""
+    def sell_once():
+        sale = shop.sale("write")
+        keep_reading(shop.jvms, reader)
+        for jvm in shop.jvms:
+            jvm.tell(writer, 2)
+        wait_until("each writer has had the lock", lambda: len(sale.holds()) == 2 * len(shop.jvms), pause_s=0.05)
+
+        wait_for_reads(shop.jvms, WAITERS)
+        finish(sale, shop.jvms, "once")
+        delays, failed = sale.reader_delays()
+        return delays > failed and (not failed or not CHECKS_SPEED)
+
+    shop.start_server(pool)
+    repeat_until("each delay of the readers lets a writer in", sell_once)
+
+
+@both_versions()
+@pytest.mark.parametrize(("reader", "threads", "pool", "delays_max"), [
+    ("delegate", WAITERS, DEFAULT_POOL, 2),
+    ("read", 25, 10, 2),
+    ("read", WAITERS, 1, 0),
+])
+def test_readers_go_on_where_a_delay_cannot_help(shop, reader, threads, pool, delays_max):
+    """One reader stays, so each delay is in vain. The writer waits until the readers stop, as on Redis."""
+    shop.start_server(pool)
+    sale, start = shop.sale("write"), time.monotonic()
+    shop.jvms[0].tell("hold-read")
+    keep_reading(shop.jvms, reader, threads)
+
+    shop.jvms[0].tell("once", 1)
+    wait_until("the delays have failed", lambda: sale.reader_delays()[1] >= delays_max, pause_s=0.05)
+    wait_for_reads(shop.jvms, 10 * threads)
+    assert sale.reader_delays()[0] <= delays_max * (1 + (time.monotonic() - start) // READER_REST_S)
+
+    shop.jvms[0].tell("release-read")
+    for jvm in shop.jvms:
+        jvm.tell("stop")
+    finish(sale, shop.jvms, "once")
+    assert len(sale.holds()) == 1
+
+
+@both_versions(pytest.mark.gate)
+def test_crash_of_the_leader_while_readers_are_delayed_loses_no_call(shop):
+    """Each delayed attempt runs once on the new leader, which also gives the writer its turn."""
+    def sell_once():
+        cluster.wait_for_followers()
+        leader = cluster.leader()
+        sale = shop.sale("write", leader)
+        shop.jvms[0].tell("hold-read")
+        keep_reading(shop.jvms)
+
+        shop.jvms[1].tell("once", 1)
+        wait_until("readers are delayed", lambda: sale.reader_delays()[0], pause_s=0)
+        delays, failed = sale.reader_delays()
+        leader.kill()
+        wait_for_reads(shop.jvms, WAITERS)
+
+        shop.jvms[0].tell("release-read")
+        wait_until("the writer has had the lock", sale.holds, pause_s=0.05)
+        finish(sale, shop.jvms, "once")
+        assert agent.ask("KEYS", "lock:*") == [] and not agent.closed()
+        leader.start(cluster.nodes)
+        return delays > failed
+
+    cluster, agent = shop.start_cluster()
+    repeat_until("the leader crashes while readers are delayed", sell_once)

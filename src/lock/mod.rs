@@ -33,7 +33,7 @@
 //! 2. **A grant** (`queue/`) goes to a request that fits all of its locks and is first in all of their queues. All
 //!    calls of that owner get the same tokens. An owner with a contact is invited to repeat its request instead. If
 //!    *outsiders* wait too, which are clients without a place, their turn alternates with these grants
-//!    (`libraries/turns.rs`). On a hot lock, they also take turns with each other (`libraries/contention.rs`).
+//!    (`libraries/turns.rs`). On a hot lock, they also take turns with each other (`libraries/contention/`).
 //! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
 //!    request keeps its place. With a contact, it lasts as long as the owner has asked for and listens.
 //! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of

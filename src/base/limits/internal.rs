@@ -53,6 +53,14 @@ pub(crate) const RESTORED_TOKEN_MAX: u64 = 1 << 62;
 /// The longest time for which a free lock is left to clients of Redisson. They must get a message and send an attempt,
 /// which takes one round trip and no commit. So this suits three zones, with room for a short garbage collection.
 pub(crate) const TURN_MS: i64 = 20;
+/// The longest time for which new readers wait until the earlier ones have left a lock that a writer waits for. Longer
+/// reads cannot be waited out without stalling the application.
+pub(crate) const READER_DELAY_MS: i64 = 100;
+/// Turns that help nobody may take one part in so many of the time of a lock. Then it gets none for a while.
+pub(crate) const TURN_WASTE_RATIO: i64 = 50;
+/// A subscriber is passed over for at most so many turns for each subscriber of its lock. With fewer, the threads of a
+/// large process would wait much longer than those of a small one.
+pub(crate) const TURN_ROUNDS_MAX: u64 = 4;
 /// A lock of Redisson gets turns once a caller has waited so long. Shorter waits need no order, and turns would often
 /// go to a process that has just stopped waiting.
 pub(crate) const HOT_WAIT_MS: i64 = 50;

@@ -27,8 +27,8 @@ pub(super) const LOCKS: &[SettingSpec] = &[
          second.",
     ),
     yes_no("lock-turns", "yes").replicated().effect(|s, v| s.lock_turns = v.bool()).about(
-        "On a hot lock of Redisson, a release wakes only the process that has waited longest. With `no`, it wakes all, \
-         as on Redis.",
+        "On a hot lock of Redisson, waiting callers [take turns](../guides/redisson.md#turns-on-a-hot-lock). With \
+         `no`, they race, as on Redis.",
     ),
     yes_no("lock-end-forgotten", "yes")
         .replicated()

@@ -83,7 +83,7 @@ pub(crate) struct Client {
     pub(crate) no_touch: bool,
     /// The client asked for the script debugger, which does not exist.
     pub(crate) wants_debugger: bool,
-    /// The next request is an attempt to take a lock that has waited for a turn, so it must not wait again.
+    /// The next request has waited for a turn on a lock, so it must not wait again.
     pub(crate) has_waited_for_turn: bool,
     /// The options for SYNC.
     pub(crate) sync_options: SyncOptions,

@@ -105,9 +105,9 @@ pub(crate) fn awaited_key_kind(channel: &[u8]) -> Option<Awaited> {
     Awaited::of_subscription(channel, false).map(|(awaited, _)| awaited).filter(|it| *it != Awaited::Registry)
 }
 
-/// The keys for which Redisson's plain and fenced locks use this channel.
-pub(in crate::lock) fn keys_of_plain_lock(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let awaited = Awaited::of_subscription(channel, false).filter(|(awaited, _)| *awaited == Awaited::Lock);
+/// The keys for which Redisson's plain, fenced and read-write locks use this channel.
+pub(in crate::lock) fn keys_of_lock_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let awaited = Awaited::of_subscription(channel, false).filter(|(awaited, _)| Awaited::LOCKS.contains(awaited));
     awaited.into_iter().flat_map(|(_, name)| redisson_keys(name))
 }
 

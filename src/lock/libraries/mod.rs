@@ -2,7 +2,7 @@
 //!
 //! `channels.rs` and `key_names.rs` know how these libraries name things, and `fair_queue.rs` reads a queue that one of
 //! them stores. `wakeups.rs` and `announcements.rs` have the messages for waiters, `turns.rs` leaves a free lock to
-//! these clients for a moment, and `contention.rs` chooses one of them if the lock is hot. `token_sharing.rs` joins
+//! these clients for a moment, and `contention/` chooses one of them if the lock is hot. `token_sharing.rs` joins
 //! Redisson's tokens with ours, and `dead_waiters.rs` keeps its fair lock moving.
 
 pub(crate) mod announcements;

@@ -1,16 +1,17 @@
 //! A *turn*: for a moment, a free lock is left to clients of Redisson, which must first get a message.
 //!
 //! These clients have no places in the queue of `LOCK`. So all of them share a turn, which alternates with grants to
-//! the queue. On a hot lock, the turn belongs to one subscriber, which [`contention`](super::contention) chooses. A
-//! turn ends when a client takes the lock, or after [`TURN_MS`]. Whoever misses a turn gets the next one later.
+//! the queue. On a hot lock, the turn belongs to one subscriber, which [`contention`](super::contention) chooses.
+//! Whoever misses a turn gets the next one later.
 //!
-//! [`Queues`](crate::lock::queue::Queues) begins and ends the turns of all locks.
+//! A turn ends when a client takes the lock. Until then it passes through the [`Stage`]s in their order, and it can
+//! begin with any of them. [`Queues`](crate::lock::queue::Queues) begins and ends the turns of all locks.
 
-use crate::base::limits::{LOCK_PLACE_KEPT_MS, TURN_MS};
+use crate::base::limits::{LOCK_PLACE_KEPT_MS, READER_DELAY_MS, TURN_MS};
 use crate::base::time::Millis;
 use crate::protocol::request::ClientId;
 
-const _: () = assert!(2 * TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts the turn of one subscriber, and that of all");
+const _: () = assert!(READER_DELAY_MS + 2 * TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts all stages of a turn");
 
 /// At most 2^10 chances pass between two turns.
 const MISSED_MAX: u32 = 10;
@@ -42,13 +43,40 @@ impl Backoff {
     }
 }
 
-/// A running turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::lock) enum Stage {
+    /// Readers still hold the lock, and new ones wait. If they do not leave in time, no other stage follows.
+    Emptying,
+    /// The lock is free, one subscriber has got the message, and all newcomers wait.
+    Chosen(SubscriptionId),
+    /// The lock is free, and all subscribers have got the message.
+    All,
+}
+
+impl Stage {
+    pub(in crate::lock) fn chosen(self) -> Option<SubscriptionId> {
+        if let Self::Chosen(subscription) = self { Some(subscription) } else { None }
+    }
+}
+
+/// A running turn, in one of its stages.
 pub(in crate::lock) struct Turn {
-    pub(in crate::lock) end: Millis,
-    /// The subscription whose turn it is; `None` if all have got the message.
-    pub(in crate::lock) chosen: Option<SubscriptionId>,
-    /// The clients whose attempts wait until the chosen subscriber has tried.
+    pub(in crate::lock) stage: Stage,
+    pub(in crate::lock) start: Millis,
+    /// The clients whose attempts wait for its end.
     pub(in crate::lock) delayed: Vec<ClientId>,
+}
+
+impl Turn {
+    /// When the stage times out.
+    pub(in crate::lock) fn end(&self) -> Millis {
+        Millis(self.start.0 + if self.stage == Stage::Emptying { READER_DELAY_MS } else { TURN_MS })
+    }
+
+    /// Whether it prefers some outsiders to others, and not only all of them to the queue.
+    pub(in crate::lock) fn orders_outsiders(&self) -> bool {
+        self.stage != Stage::All || !self.delayed.is_empty()
+    }
 }
 
 /// The turns of one lock.
@@ -69,33 +97,22 @@ impl Turns {
         self.backoff.is_due()
     }
 
-    /// Begins a turn, and returns its end.
-    pub(in crate::lock) fn begin(&mut self, chosen: Option<SubscriptionId>, now: Millis) -> Millis {
-        debug_assert!(self.running.is_none(), "a lock has one turn at a time");
-        self.running.insert(Turn { end: Millis(now.0 + TURN_MS), chosen, delayed: Vec::new() }).end
-    }
-
     /// Event: the queue has granted the lock.
     pub(in crate::lock) fn granted(&mut self) {
         self.backoff.skipped();
     }
 
-    /// Event: a client has taken the lock without LOCK. The next grant goes to the queue. Returns the turn that ends.
-    pub(in crate::lock) fn used(&mut self) -> Option<Turn> {
+    /// Event: a client has taken the lock without LOCK. The next grant goes to the queue. Returns whether a turn runs.
+    pub(in crate::lock) fn used(&mut self) -> bool {
         if self.running.is_some() {
             self.backoff = Backoff::default();
         }
         self.backoff.skips = self.backoff.skips.max(1);
-        self.running.take()
+        self.running.is_some()
     }
 
-    /// Event: a timer for a turn that ends `at` is due. Returns that turn. No effect on a later one.
-    pub(in crate::lock) fn timed_out(&mut self, at: Millis) -> Option<Turn> {
-        let turn = self.running.take_if(|turn| turn.end == at)?;
-        // If only one subscriber has missed it, the others have not had their chance yet.
-        if turn.chosen.is_none() {
-            self.backoff.missed();
-        }
-        Some(turn)
+    /// Event: all subscribers have missed a turn.
+    pub(in crate::lock) fn missed(&mut self) {
+        self.backoff.missed();
     }
 }

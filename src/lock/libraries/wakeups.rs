@@ -21,6 +21,9 @@ use indexmap::IndexSet;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+/// The message that wakes only the first caller of a process, for each kind of Redisson's locks.
+pub(crate) const WAKE_ONE: &[u8] = b"0";
+
 /// After so many channels in one command, the server may publish a second message for a release.
 const PUBLISHED_MAX: usize = 10_000;
 

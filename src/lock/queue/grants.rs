@@ -1,10 +1,12 @@
 //! The grant rule: a request gets its locks when it fits all of them and is first in all of their queues.
 
 use super::Queues;
+use super::outsiders::End;
 use super::place::{Class, Place};
 use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::{Claim, Order};
+use crate::lock::libraries::turns::Stage;
 use crate::lock::request::{Action, LockRequest, Occupancy};
 use crate::protocol::request::ClientId;
 use std::collections::BTreeSet;
@@ -79,7 +81,11 @@ impl Queues {
         if self.is_empty() {
             return;
         }
-        request.keys.iter().for_each(|key| self.end_chosen_turn(request.db, key));
+        for key in request.keys {
+            if self.stage(request.db, key).and_then(Stage::chosen).is_some() {
+                self.end_turn((request.db, key), End::Taken);
+            }
+        }
         if let Some((order, place)) = self.place_of(request) {
             let calls = if place.is_reachable() { self.grant(order) } else { self.remove(order) };
             debug_assert!(calls.is_empty(), "only the queue grants to an owner with a call");
@@ -110,11 +116,22 @@ impl Queues {
         state: KeyState,
         surroundings: &mut impl Surroundings,
     ) -> Option<Next> {
-        let queue = self.table.queue(db, key).filter(|queue| queue.turns.running.is_none())?;
-        if state == KeyState::AwaitedByOutsiders && queue.is_turn_next() {
-            self.begin_turn(db, key, None, surroundings.now());
+        let now = surroundings.now();
+        let is_for_outsiders = state == KeyState::AwaitedByOutsiders && self.table.queue(db, key)?.is_turn_next();
+        if state != KeyState::Held && self.stage(db, key) == Some(Stage::Emptying) {
+            self.end_turn(
+                (db, key),
+                if is_for_outsiders { End::Emptied(Stage::All, now) } else { End::Abandoned(now) },
+            );
+        }
+        if self.turn(db, key).is_some() {
+            return None;
+        }
+        if is_for_outsiders {
+            self.begin_turn((db, key), Stage::All, Vec::new(), now);
             return Some(Next::Outsiders);
         }
+
         while let Some(head) = self.table.queue(db, key).and_then(|queue| queue.head()) {
             if self.end_closed_calls(head, surroundings) {
                 continue;

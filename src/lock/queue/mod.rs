@@ -8,11 +8,13 @@
 //! The caller reports each changed key. When the command has ended, it takes these locks with
 //! [`Queues::next_changed`], and calls [`Queues::serve`] for each one.
 //!
-//! *Outsiders* wait for a lock without a place, and take it with another command. `outsiders.rs` gives them turns.
+//! *Outsiders* wait for a lock without a place, and take it with another command. `outsiders.rs` gives them turns,
+//! and `attempts.rs` makes them wait for these.
 //!
 //! This file has the events, and `grants.rs` the decisions. `place.rs` has the life of a place, `invitations.rs` the
 //! waits without a call, `table.rs` the indexes, and `succession.rs` what the next leader gets.
 
+mod attempts;
 mod grants;
 #[cfg(any(test, debug_assertions))]
 mod invariants;
@@ -30,13 +32,15 @@ pub(crate) use place::{Contact, Place};
 pub(crate) use succession::HandedClaim;
 
 use super::claim::{Claim, Order};
-use super::libraries::contention::Contention;
+use super::libraries::contention::{Contention, LockThread};
 use super::request::LockRequest;
 use super::{LockName, Name};
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
+use attempts::DelayedAttempt;
+use outsiders::EndedTurns;
 use place::Presence;
 use std::collections::BTreeSet;
 use succession::Durability;
@@ -54,8 +58,8 @@ pub(crate) struct Queues {
     turn_ends: BTreeSet<(Millis, usize, Name)>,
     /// The outsiders of each lock, as far as their attempts show them.
     contention: Contention,
-    /// The clients whose attempts no longer wait for a turn, until the caller wakes them.
-    resumed: Vec<ClientId>,
+    delayed_attempts: AHashMap<LockThread, DelayedAttempt>,
+    ended_turns: EndedTurns,
     /// What the caller has not published yet.
     messages: Vec<Message>,
     durability: Durability,
@@ -141,8 +145,8 @@ impl Queues {
         }
     }
 
-    /// Time has passed: ends places, and turns of the outsiders. Returns how many turns a single subscriber has missed.
-    pub(crate) fn run_timers(&mut self, now: Millis, is_free: impl FnMut(usize, &[u8]) -> bool) -> u64 {
+    /// Time has passed: ends places, and turns of the outsiders. [`Queues::take_ended_turns`] may then have work.
+    pub(crate) fn run_timers(&mut self, now: Millis) {
         while let Some((_, order)) = self.table.next_timer().filter(|(at, _)| *at <= now) {
             match self.table.place(order).expect("each timer has a place").presence {
                 Presence::Awaited { kept_until, .. } => {
@@ -152,11 +156,10 @@ impl Queues {
                 _ => drop(self.remove(order)),
             }
         }
-        let missed_turns = self.end_missed_turns(now, is_free);
+        self.end_late_turns(now);
         self.durability.run_timer(&mut self.table, now);
         #[cfg(debug_assertions)]
         self.assert_invariants_if_few();
-        missed_turns
     }
 
     /// Changes a presence in a way that may give a lock to another place.
@@ -185,8 +188,8 @@ impl Queues {
         !self.calls.is_empty()
     }
 
-    /// Whether [`Queues::next_changed`] has a lock, or [`Queues::take_messages`] a message. A turn ends with a
-    /// change of its lock, so this also covers [`Queues::take_resumed`].
+    /// Whether [`Queues::next_changed`] has a lock, or [`Queues::take_messages`] a message. A turn that a
+    /// command ends counts as a change of its lock, so this also covers [`Queues::take_ended_turns`].
     #[inline]
     pub(crate) fn has_changes(&self) -> bool {
         self.table.has_changes() || !self.messages.is_empty()

@@ -1,19 +1,103 @@
 //! Begins and ends the [turns](crate::lock::libraries::turns) of the *outsiders*, which wait for a lock without a
-//! place.
+//! place. Each turn begins in [`Queues::begin_turn`] and ends in [`Queues::end_turn`].
 //!
-//! A lock has a queue at least while a turn runs, so each change of its key is reported. If the chosen subscriber
-//! misses its turn, the lock counts as changed: [`Queues::serve`] then treats it like any other free lock, and wakes
-//! all.
+//! A lock has a queue at least while a turn runs, so each change of its key is reported.
 
 use super::Queues;
 use crate::base::time::Millis;
-use crate::lock::libraries::channels::{Subscriptions, keys_of_plain_lock};
-use crate::lock::libraries::contention::{Attempt, Audience, Outcome};
-use crate::lock::libraries::turns::{SubscriptionId, Turn};
+use crate::lock::Name;
+use crate::lock::libraries::channels::keys_of_lock_channel;
+use crate::lock::libraries::contention::{Audience, Subscriber};
+use crate::lock::libraries::turns::{Stage, Turn};
 use crate::protocol::request::ClientId;
 use std::sync::Arc;
 
-/// Turns.
+/// Why a turn ends.
+#[derive(Clone, Copy)]
+pub(super) enum End {
+    /// A client has taken the lock.
+    Taken,
+    /// The last reader has left, and the outsiders get this stage next.
+    Emptied(Stage, Millis),
+    /// All outsiders have given up, or the queue gets the emptied lock before them.
+    Abandoned(Millis),
+    TimedOut(Millis),
+    /// The server is about to stop running requests, for which no subscriber is to blame.
+    Cancelled,
+}
+
+/// What the caller must do about the turns that have ended.
+#[derive(Default)]
+pub(crate) struct EndedTurns {
+    /// The clients whose requests can run now.
+    pub(crate) resumed: Vec<ClientId>,
+    /// The locks whose release not all subscribers have heard of. They need a message if they can still take the lock,
+    /// because it is free or has only readers.
+    pub(crate) unannounced: Vec<(usize, Name)>,
+    /// The turns that their subscriber has not used.
+    pub(crate) missed: u64,
+    /// The times that readers were delayed until the limit.
+    pub(crate) failed_reader_delays: u64,
+}
+
+/// The two ends of a turn.
+impl Queues {
+    /// The clients in `delayed` wait for this turn from the start.
+    pub(super) fn begin_turn(&mut self, (db, key): (usize, &[u8]), stage: Stage, delayed: Vec<ClientId>, now: Millis) {
+        let queue = self.table.queue_or_new(db, &key.into(), 0);
+        let turn = Turn { stage, start: now, delayed };
+        self.turn_ends.insert((turn.end(), db, Arc::clone(&queue.key)));
+
+        let earlier = queue.turns.running.replace(turn);
+        debug_assert!(earlier.is_none(), "a lock has one turn at a time");
+    }
+
+    /// Ends the running turn of a lock, if it has one.
+    ///
+    /// A delayed attempt should lose: if its thread is interrupted meanwhile, nobody would release the lock that it
+    /// takes. So it goes on to wait for the next stage, until the lock is taken or all subscribers have had a chance.
+    pub(super) fn end_turn(&mut self, (db, key): (usize, &[u8]), why: End) {
+        let Some(queue) = self.table.queue_mut(db, key) else { return };
+        let Some(turn) = queue.turns.running.take() else { return };
+        let (name, has_candidate) = (Arc::clone(&queue.key), queue.has_candidate());
+        self.turn_ends.remove(&(turn.end(), db, Arc::clone(&name)));
+
+        if let End::TimedOut(now) | End::Abandoned(now) = why
+            && turn.orders_outsiders()
+        {
+            self.contention.wasted((db, key), turn.stage, now.min(turn.end()).since(turn.start), now);
+        }
+
+        let mut next = None;
+        match (turn.stage, why) {
+            (Stage::Emptying, End::Emptied(stage, now)) => next = Some((stage, now)),
+            (Stage::Emptying, End::TimedOut(_)) => self.ended_turns.failed_reader_delays += 1,
+            (Stage::Chosen(_), End::Taken) => self.ended_turns.unannounced.push((db, Arc::clone(&name))),
+            (Stage::Chosen(_), End::TimedOut(now)) => {
+                self.ended_turns.missed += 1;
+                next = Some((Stage::All, now));
+            }
+            (Stage::All, End::TimedOut(_)) => queue.turns.missed(),
+            _ => {}
+        }
+
+        if let Some((stage, now)) = next {
+            self.ended_turns.unannounced.extend((stage == Stage::All).then_some((db, name)));
+            self.begin_turn((db, key), stage, turn.delayed, now);
+        } else {
+            self.ended_turns.resumed.extend(turn.delayed);
+        }
+
+        // Without a place, `serve` would only give the outsiders one turn for all after the other.
+        if next.is_none() && matches!(why, End::TimedOut(_)) && !has_candidate {
+            self.drop_if_empty(db, key);
+        } else {
+            self.key_changed(db, key);
+        }
+    }
+}
+
+/// Events.
 impl Queues {
     /// An owner is about to release the lock while the outsiders wait for it. They get a turn even if no owner
     /// waits. Otherwise the owner could take the lock again before they notice that it is free.
@@ -21,124 +105,89 @@ impl Queues {
         self.table.queue_or_new(db, &key.into(), 0);
     }
 
-    /// A client publishes a message to these subscriptions. If it announces the release of a hot lock, a turn begins,
-    /// and only the result gets the message. `is_free` says whether a key is missing.
+    /// A client publishes a message to these subscribers. If it announces the release of a hot lock, a turn begins, and
+    /// only the result gets a message. `is_free` says whether a key is missing.
     pub(crate) fn released_by_outsider(
         &mut self,
         (db, channel, message): (usize, &[u8], &[u8]),
-        subscriptions: impl Iterator<Item = SubscriptionId>,
+        subscribers: impl Iterator<Item = Subscriber>,
         is_free: impl Fn(&[u8]) -> bool,
         now: Millis,
     ) -> Option<Audience> {
-        let key = keys_of_plain_lock(channel).find(|key| self.contention.is_hot(db, key))?;
-        if message != b"0" || !is_free(key) || self.table.queue(db, key).is_some_and(|queue| !queue.is_turn_next()) {
+        let key = keys_of_lock_channel(channel).find(|key| self.contention.is_hot((db, key), channel, now))?;
+        let is_turn_next = self.table.queue(db, key).is_none_or(|queue| queue.is_turn_next());
+        if !matches!(message, b"0" | b"1") || !is_free(key) || !is_turn_next {
             return None;
         }
-        let audience = self.contention.choose((db, key), subscriptions)?;
-        self.begin_turn(db, key, Some(audience.chosen), now);
-        Some(audience)
-    }
 
-    pub(super) fn begin_turn(&mut self, db: usize, key: &[u8], chosen: Option<SubscriptionId>, now: Millis) {
-        let queue = self.table.queue_or_new(db, &key.into(), 0);
-        self.turn_ends.insert((queue.turns.begin(chosen, now), db, Arc::clone(&queue.key)));
+        let audience = self.contention.choose((db, key), subscribers)?;
+        let stage = Stage::Chosen(audience.chosen);
+        if self.stage(db, key) == Some(Stage::Emptying) {
+            self.end_turn((db, key), End::Emptied(stage, now));
+        } else {
+            self.begin_turn((db, key), stage, Vec::new(), now);
+        }
+        Some(audience)
     }
 
     /// A client holds the lock that did not take it with LOCK. The next grant goes to the queue.
     pub(crate) fn taken_by_other_command(&mut self, db: usize, key: &[u8]) {
-        let Some(queue) = self.table.queue_mut(db, key) else { return };
-        let Some(turn) = queue.turns.used() else { return };
-        self.turn_ends.remove(&(turn.end, db, Arc::clone(&queue.key)));
-        self.resumed.extend(turn.delayed);
-        self.drop_if_empty(db, key);
+        // While the lock empties, this is one of its readers.
+        if self.stage(db, key) == Some(Stage::Emptying) {
+            return;
+        }
+        if self.table.queue_mut(db, key).is_some_and(|queue| queue.turns.used()) {
+            self.end_turn((db, key), End::Taken);
+            self.drop_if_empty(db, key);
+        }
     }
 
-    /// Ends the turns whose time is over. Returns how many of them a single subscriber has missed.
-    pub(super) fn end_missed_turns(&mut self, now: Millis, mut is_free: impl FnMut(usize, &[u8]) -> bool) -> u64 {
-        let mut missed = 0;
-        while self.turn_ends.first().is_some_and(|(at, ..)| *at <= now)
-            && let Some((at, db, key)) = self.turn_ends.pop_first()
-        {
-            let Some(queue) = self.table.queue_mut(db, &key) else { continue };
-            let Some(turn) = queue.turns.timed_out(at) else { continue };
-
-            // After a turn for all, and without a place, `serve` would only give the outsiders one turn after the
-            // other.
-            if turn.chosen.is_some() || queue.has_candidate() {
-                self.key_changed(db, &key);
-            } else if is_free(db, &key) {
-                self.drop_if_empty(db, &key);
-            }
-            if let Some(chosen) = turn.chosen {
-                self.contention.missed(db, &key, chosen);
-                self.resumed.extend(turn.delayed);
-                missed += 1;
+    /// The last subscriber has left this channel, so no attempt needs to wait for a subscriber any more.
+    pub(crate) fn outsiders_left(&mut self, db: usize, channel: &[u8], now: Millis) {
+        for key in keys_of_lock_channel(channel) {
+            if self.contention.deserted((db, key), channel) && self.turn(db, key).is_some_and(Turn::orders_outsiders) {
+                self.end_turn((db, key), End::Abandoned(now));
             }
         }
-        missed
     }
 
-    /// Ends the turns of single subscribers early, because requests or timers are about to stop. Returns whether there
-    /// were any.
-    pub(crate) fn end_chosen_turns(&mut self) -> bool {
+    pub(super) fn end_late_turns(&mut self, now: Millis) {
+        while let Some((_, db, key)) = self.turn_ends.first().filter(|(at, ..)| *at <= now).cloned() {
+            assert!(self.stage(db, &key).is_some(), "each timer has a turn");
+            self.end_turn((db, &key), End::TimedOut(now));
+        }
+    }
+
+    /// Ends the turns that keep anything from an outsider, because requests or timers are about to stop. Returns
+    /// whether there were any.
+    pub(crate) fn cancel_turns(&mut self) -> bool {
         let count = self.turn_ends.len();
-        self.turn_ends.clone().into_iter().for_each(|(_, db, key)| self.end_chosen_turn(db, &key));
+        for (_, db, key) in self.turn_ends.clone() {
+            if self.turn(db, &key).is_some_and(Turn::orders_outsiders) {
+                self.end_turn((db, &key), End::Cancelled);
+            }
+        }
         self.turn_ends.len() < count
     }
 
-    /// Ends the turn of a single subscriber, which is not to blame for that.
-    pub(super) fn end_chosen_turn(&mut self, db: usize, key: &[u8]) {
-        let Some(queue) = self.table.queue_mut(db, key) else { return };
-        let Some(turn) = queue.turns.running.take_if(|turn| turn.chosen.is_some()) else { return };
-        self.turn_ends.remove(&(turn.end, db, Arc::clone(&queue.key)));
-        self.resumed.extend(turn.delayed);
-        self.key_changed(db, key);
-    }
-
-    /// Whether the lock of this channel is free only for the turn of one subscriber. A new subscriber then needs no
-    /// message, because it gets one if that turn is missed.
-    pub(crate) fn is_reserved(&self, db: usize, channel: &[u8]) -> bool {
-        keys_of_plain_lock(channel).any(|key| self.chosen(db, key).is_some())
-    }
-
-    fn chosen(&self, db: usize, key: &[u8]) -> Option<SubscriptionId> {
-        self.table.queue(db, key)?.turns.running.as_ref()?.chosen
+    pub(crate) fn take_ended_turns(&mut self) -> EndedTurns {
+        std::mem::take(&mut self.ended_turns)
     }
 }
 
-/// Attempts.
+/// Queries.
 impl Queues {
-    /// Returns whether an attempt must wait until [`Queues::take_resumed`] names its client. `is_idle` says whether a
-    /// connection can send a request.
-    pub(crate) fn delay(&mut self, attempt: Attempt<'_>, is_idle: impl Fn(ClientId) -> bool, now: Millis) -> bool {
-        let turn = self.table.queue_mut(attempt.db, attempt.key).and_then(|queue| queue.turns.running.as_mut());
-        let Some(Turn { chosen: Some(_), delayed, .. }) = turn else { return false };
-        let must_wait = self.contention.must_wait(attempt, is_idle, now);
-        delayed.extend(must_wait.then_some(attempt.client));
-        must_wait
+    /// Whether the lock of this channel is free only for the turn of one subscriber. A new subscriber then needs no
+    /// message, because it gets one if it can still take the lock after that turn.
+    pub(crate) fn is_reserved(&self, db: usize, channel: &[u8]) -> bool {
+        keys_of_lock_channel(channel).any(|key| matches!(self.stage(db, key), Some(Stage::Chosen(_))))
     }
 
-    /// An attempt has run, and its lock has not been served yet.
-    pub(crate) fn attempted(
-        &mut self,
-        attempt: Attempt<'_>,
-        outcome: Outcome,
-        subscriptions: &impl Subscriptions,
-        now: Millis,
-    ) {
-        match outcome {
-            Outcome::Taken => self.contention.taken(attempt, self.chosen(attempt.db, attempt.key), now),
-            Outcome::Refused => self.contention.refused(attempt, subscriptions, now),
-        }
+    pub(super) fn turn(&self, db: usize, key: &[u8]) -> Option<&Turn> {
+        self.table.queue(db, key)?.turns.running.as_ref()
     }
 
-    /// The clients whose attempts have waited for a turn that has ended.
-    pub(crate) fn take_resumed(&mut self) -> Vec<ClientId> {
-        std::mem::take(&mut self.resumed)
-    }
-
-    /// Forgets the outsiders that have given up.
-    pub(crate) fn forget_outsiders(&mut self, subscriptions: &impl Subscriptions, now: Millis) {
-        self.contention.remove_old(subscriptions, now);
+    pub(super) fn stage(&self, db: usize, key: &[u8]) -> Option<Stage> {
+        self.turn(db, key).map(|turn| turn.stage)
     }
 }

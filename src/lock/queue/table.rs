@@ -5,7 +5,7 @@ use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Order;
-use crate::lock::libraries::turns::{Turn, Turns};
+use crate::lock::libraries::turns::{Stage, Turn, Turns};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeBounds;
@@ -88,14 +88,15 @@ impl Queue {
 
     /// Whether the outsiders get the lock next, if they wait for it.
     pub(super) fn is_turn_next(&self) -> bool {
-        self.turns.running.is_none() && (!self.has_candidate() || self.turns.is_due())
+        let may_follow = self.turns.running.as_ref().is_none_or(|turn| turn.stage == Stage::Emptying);
+        may_follow && (!self.has_candidate() || self.turns.is_due())
     }
 
     /// Whether no place keeps the lock from a request with this order, and it is not the turn of the outsiders.
     pub(super) fn admits(&self, order: Order, class: Class) -> bool {
         let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
-        // The turn of one subscriber only orders the outsiders. A request that cannot wait would never get a hot lock.
-        let is_open = |turn: &Turn| turn.chosen.is_some() && !self.has_candidate();
+        // The other stages only order the outsiders. A request that cannot wait would never get a hot lock.
+        let is_open = |turn: &Turn| turn.stage != Stage::All && !self.has_candidate();
         self.turns.running.as_ref().is_none_or(is_open)
             && is_first(&self.blocking_all)
             && (class == Class::Plain || is_first(&self.blocking_non_plain))
@@ -238,9 +239,9 @@ impl Table {
         })
     }
 
-    /// Removes the queue of a free lock if no owner has a place in it.
+    /// Removes the queue of a lock if no owner has a place in it, and no turn runs.
     pub(super) fn remove_if_empty(&mut self, db: usize, key: &[u8]) -> Option<Queue> {
-        self.queue(db, key).filter(|queue| queue.by_owner.is_empty())?;
+        self.queue(db, key).filter(|queue| queue.by_owner.is_empty() && queue.turns.running.is_none())?;
         self.queue_count -= 1;
         self.queues[db].remove(key)
     }

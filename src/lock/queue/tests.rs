@@ -87,7 +87,7 @@ impl Locks {
 
     fn advance(&mut self, ms: i64) -> String {
         self.world.now += ms;
-        self.queues.run_timers(self.world.now(), |_, key| !self.world.holds.contains_key(key));
+        self.queues.run_timers(self.world.now());
         self.free("")
     }
 
@@ -204,7 +204,7 @@ fn the_next_leader_keeps_the_order_in_whatever_order_the_calls_arrive() {
 fn restored_places_block_all_for_two_seconds_and_then_only_keep_their_position() {
     let (mut old, mut stored, mut effects) = (Locks::waiting("abc"), StoredPlaces::default(), 0);
     old.queues.end_call(3, Millis(500));
-    old.queues.run_timers(Millis(1000), |_, _| false);
+    old.queues.run_timers(Millis(1000));
     old.queues.write_places(&mut stored, true, |_, _| effects += 1);
     assert_eq!(effects, 2, "c has no call");
     let mut locks = Locks::default();

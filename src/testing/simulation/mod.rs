@@ -9,7 +9,7 @@
 //! `stalls.rs` has slow links and disks, with the default election timeout.
 //! `zones.rs` checks what may happen while a commit is on its way.
 //! `watchdog.rs` has holders that work past their leases.
-//! `turns.rs` has processes that wait for one hot lock as Redisson does.
+//! `turns/` has processes that wait for hot locks as Redisson does.
 //! `forgotten.rs` has threads that lose track of their holds.
 //! `eviction.rs` turns a cache over beside idle locks.
 //! `agents/` adds clients behind `holdfast agent`.

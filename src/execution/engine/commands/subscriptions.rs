@@ -7,6 +7,7 @@ use super::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::database::command::{Access, Command, Flags, Group, KeySpec, Spec};
 use crate::execution::engine::clients::messages::Departure;
 use crate::execution::pubsub::Kind;
+use crate::lock::libraries::wakeups::WAKE_ONE;
 use crate::protocol::reply::Sink;
 
 pub(crate) const COMMANDS: &[ServerCommand] =
@@ -123,7 +124,7 @@ fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// Sends the message of a client to the subscribers of its channel, and returns their number.
 ///
 /// Redisson's waiters get the message of a release before its commit, so that their next attempt is on its way
-/// meanwhile. The reply to that attempt waits for the commit. On a hot lock, they get that message in turns.
+/// meanwhile. The reply to that attempt waits for the commit. On a hot lock, they get a message in turns.
 fn send_to_subscribers(cx: &mut ServerContext<'_>, kind: Kind) -> usize {
     let (channel, message) = (cx.args[1], cx.args[2]);
     let wakeups = cx.engine.local.waiters.wakeups_mut();
@@ -133,7 +134,7 @@ fn send_to_subscribers(cx: &mut ServerContext<'_>, kind: Kind) -> usize {
     let audience = cx.engine.begin_turn_at_release(kind, (cx.client.db, channel, message));
     let clients = &mut cx.engine.local.clients;
     match audience {
-        Some(woken) => clients.publish_to_some(kind, Departure::AtOnce, (channel, message), |id| woken.contains(id)),
+        Some(woken) => clients.publish_to_some(kind, Departure::AtOnce, (channel, WAKE_ONE), |id| woken.contains(id)),
         None => clients.publish_without_patterns(kind, departure, channel, message),
     }
 }
@@ -244,6 +245,7 @@ impl ServerContext<'_> {
         if self.args.len() > 1 {
             for name in &self.args[1..] {
                 self.engine.local.clients.unsubscribe(&self.client.session, kind, name);
+                self.engine.end_turn_without_subscribers(self.client.db, name);
                 acknowledge(verb, Some(name), self.engine.local.clients.subscription_count(kind, id), out);
             }
         } else {

@@ -52,6 +52,9 @@ pub(crate) struct Stats {
     /// The turns that single subscribers of hot locks have got, and those of them in which nobody took the lock.
     pub(crate) lock_turns: u64,
     pub(crate) lock_turns_missed: u64,
+    /// The times that new readers were delayed for a writer, and those in which the lock did not become free.
+    pub(crate) lock_reader_delays: u64,
+    pub(crate) lock_reader_delays_failed: u64,
     /// The reply of the running script contains an error.
     pub(crate) fails: bool,
     /// Requests refused by ACL rules, by [`crate::execution::acl::Reason`].

@@ -252,11 +252,10 @@ impl Engine {
         let is_paused = self.local.pause.take_has_resumed() || self.local.pause.runs(now);
         self.run_watchdog_timer(is_paused);
 
-        let replica = &mut self.replica;
-        replica.state.sessions.run_timers(now, is_paused);
-        let is_free = |db, key: &[u8]| replica.db_handle(db).peek(key).is_none();
-        self.local.stats.lock_turns_missed += self.local.waiters.locks_mut().run_timers(now, is_free);
+        self.replica.state.sessions.run_timers(now, is_paused);
+        self.local.waiters.locks_mut().run_timers(now);
         self.resume_locks();
+        self.finish_turns();
         self.continue_deadlock_search();
     }
 

@@ -6,7 +6,7 @@
 use super::permissions::{self, Denial};
 use crate::base::secrets::hash_unless_host_name;
 use crate::database::command::spec::matches_arity;
-use crate::database::command::{CLIPPED_MAX, CommandError, Flags, Group, clip_word};
+use crate::database::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::execution::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
 use crate::execution::engine::commands::connection_context::{ConnectionContext, Runner};
 use crate::execution::engine::commands::transaction::{for_each_request, queue, queued_requests};
@@ -75,7 +75,7 @@ impl Engine {
         if self.local.atomics.is_cluster_enabled() {
             self.count_cross_slot(client, row, argv);
         }
-        if self.local.clients.pubsub().has_lock_channels() && row.spec.group == Group::Scripting {
+        if self.may_concern_turns(row) {
             let flow = self.call_in_turn(client, row, argv, out);
             return (flow, (flow != Flow::Paused).then_some(row));
         }

@@ -182,6 +182,7 @@ impl Engine {
             self.tend_watchdog();
             self.pass_dead_waiters();
             self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.replica.now);
+            self.finish_turns();
             self.log_time_if_idle();
         }
     }

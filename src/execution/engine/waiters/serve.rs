@@ -123,7 +123,7 @@ impl Engine {
             }
             engine.announce_freed_locks();
             engine.local.publish_invitations();
-            engine.resume_delayed_attempts();
+            engine.finish_turns();
         });
         self.finish_changes();
         self.local.clients.serve(None);

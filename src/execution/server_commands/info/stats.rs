@@ -58,6 +58,8 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     page.line("instantaneous_eventloop_duration_usec", if rounds > 0.0 { (round_us / rounds) as u64 } else { 0 });
     page.line("lock_turns", stats.lock_turns);
     page.line("lock_turns_missed", stats.lock_turns_missed);
+    page.line("lock_reader_delays", stats.lock_reader_delays);
+    page.line("lock_reader_delays_failed", stats.lock_reader_delays_failed);
     for (reason, name) in DENIED {
         page.line(&format!("acl_access_denied_{name}"), stats.denied[*reason as usize]);
     }

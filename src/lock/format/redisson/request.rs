@@ -22,8 +22,9 @@ pub(in crate::lock) enum Kind<'a> {
     Plain,
     Fair,
     Write,
-    /// Has a lease and an owner like these, but other keys: it takes a read lock, or renews several locks.
     Read,
+    /// Has its owner in the same position as these, but other keys or arguments, like the renewal of several locks.
+    Similar,
     /// Takes these locks of a [group](super::group).
     Group(Argv<'a>),
     /// Has its owner in another position, so it takes no lock. Most releases are of this kind.
@@ -37,11 +38,12 @@ impl<'a> Request<'a> {
         let (position, owner) = args.iter().take(4).enumerate().find(|(_, arg)| is_redisson_owner(arg))?;
 
         let kind = match (position, keys) {
-            (1, _) if owner.ends_with(WRITER_SUFFIX) => Kind::Write,
+            (1, [_]) if owner.ends_with(WRITER_SUFFIX) => Kind::Write,
             (1, [_]) => Kind::Plain,
             (1, [_, counter]) if is_token_counter(counter) => Kind::Plain,
             (1, [_, queue, _]) if queue.starts_with(FAIR_QUEUE_PREFIX.as_bytes()) => Kind::Fair,
-            (1, _) => Kind::Read,
+            (1, [_, _]) if args.get(2).and_then(|it| it.strip_suffix(WRITER_SUFFIX)) == Some(owner) => Kind::Read,
+            (1, _) => Kind::Similar,
             // The lease and the time come first, in either order.
             (2, [_]) if args.len() > 3 => Kind::Group(&args[3..]),
             _ => Kind::Other,
@@ -56,6 +58,12 @@ impl<'a> Request<'a> {
         Self::of(keys, args)
     }
 
+    /// A command such as HEXISTS, with which Redisson asks whether an owner holds a lock.
+    pub(in crate::lock) fn of_query(argv: Argv<'a>) -> Option<Self> {
+        let [_command, key, owner] = *argv else { return None };
+        is_redisson_owner(owner).then_some(Self { kind: Kind::Other, key, owner })
+    }
+
     /// The owner of a command whose script was refused. A script that imitates Redisson may have an owner of another
     /// form, but has it in the same position.
     pub(in crate::lock) fn refused_owner(argv: Argv<'a>) -> Option<&'a [u8]> {
@@ -68,11 +76,17 @@ impl<'a> Request<'a> {
 
     /// Whether this may be an attempt by the thread of `owner` to take a lock of its own, for reading or for writing.
     pub(crate) fn is_attempt_of(self, owner: &[u8]) -> bool {
-        fn thread(owner: &[u8]) -> &[u8] {
-            owner.strip_suffix(WRITER_SUFFIX).unwrap_or(owner)
-        }
-        !matches!(self.kind, Kind::Group(_) | Kind::Other) && thread(self.owner) == thread(owner)
+        !matches!(self.kind, Kind::Group(_) | Kind::Other) && self.thread() == thread_of(owner)
     }
+
+    /// The same for a reader and a writer of one thread.
+    pub(in crate::lock) fn thread(self) -> &'a [u8] {
+        thread_of(self.owner)
+    }
+}
+
+fn thread_of(owner: &[u8]) -> &[u8] {
+    owner.strip_suffix(WRITER_SUFFIX).unwrap_or(owner)
 }
 
 #[inline]
@@ -96,6 +110,9 @@ mod tests {
             ("3 k redisson_lock_queue:{k} redisson_lock_timeout:{k} 30000 OWNER 300000 17", Some(Kind::Fair)),
             ("1 k 30000 OWNER:write", Some(Kind::Write)),
             ("2 k {k}:OWNER:rwlock_timeout 30000 OWNER OWNER:write", Some(Kind::Read)),
+            ("2 k {k} 30000 OWNER", Some(Kind::Similar)),
+            ("2 k other 30000 OWNER:write OWNER", Some(Kind::Similar)),
+            ("4 k channel {k}:OWNER:rwlock_timeout {k} 0 OWNER", Some(Kind::Similar)),
             ("1 k 30000 17 OWNER a b", Some(Kind::Group(&[b"a", b"b"]))),
             ("3 k channel latch 0 30000 OWNER PUBLISH 9000", Some(Kind::Other)),
             ("1 k 30000 worker-1", None),

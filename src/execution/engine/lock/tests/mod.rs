@@ -8,6 +8,7 @@ mod model;
 mod modes_model;
 mod places;
 mod queued;
+mod read_write_turns;
 mod redisson;
 mod registry;
 mod revoke;

@@ -3,9 +3,9 @@
 //! A thread is named by the letter of its process and a digit, as in `a1`, and has a connection of that name. The
 //! subscriber of that process is `A`.
 
-use crate::base::limits::{CONTENDERS_MAX, HOT_WAIT_MS, HOT_WAIT_PLACES, TURN_MS};
+use crate::base::limits::{CONTENDERS_MAX, HOT_WAIT_MS, HOT_WAIT_PLACES, TURN_MS, TURN_ROUNDS_MAX, TURN_WASTE_RATIO};
 use crate::config::Config;
-use crate::lock::libraries::contention::{Attempt, Outcome};
+use crate::lock::libraries::contention::{Attempt, Holder};
 use crate::testing::transcript::{Stage, split};
 
 const CHANNEL: &str = "redisson_lock__channel:{k}";
@@ -25,7 +25,7 @@ struct Shop {
     prefix: &'static str,
 }
 
-fn owner(thread: &str) -> String {
+pub(super) fn owner(thread: &str) -> String {
     format!("{}b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:{}", &thread[..1], &thread[1..])
 }
 
@@ -130,13 +130,40 @@ fn callers_that_have_given_up_gain_their_process_one_turn() {
 }
 
 #[test]
+fn many_callers_that_have_given_up_gain_their_process_two_turns() {
+    let mut shop = Shop::hot();
+    ["a1", "b1", "c1", "a2", "b2", "c2", "b0"].iter().for_each(|thread| shop.hand_to(thread));
+    (10..50).for_each(|nth| shop.begin_wait(&format!("a{nth}")));
+    ["b3", "b4", "b5", "b6", "a3", "a4", "a5"].iter().for_each(|thread| shop.begin_wait(thread));
+    shop.stage.advance(HOT_WAIT_MS);
+    ["a3", "b3", "a4", "b4", "b5"].iter().for_each(|thread| shop.hand_to(thread));
+
+    // A thread that has given up makes its next call.
+    assert_eq!(shop.release(), "B");
+    shop.attempt("a10", WAITS);
+}
+
+#[test]
+fn process_is_passed_over_for_a_bounded_number_of_turns() {
+    let mut shop = Shop::hot();
+    ["a1", "b1", "c1", "a2", "b2", "c2", "b0"].iter().for_each(|thread| shop.hand_to(thread));
+    shop.stage.play("C.close");
+    (10..50).for_each(|nth| shop.begin_wait(&format!("a{nth}")));
+    shop.begin_wait("b3");
+    shop.stage.advance(HOT_WAIT_MS);
+
+    (10..10 + 2 * TURN_ROUNDS_MAX).for_each(|nth| shop.hand_to(&format!("a{nth}")));
+    shop.hand_to("b3");
+}
+
+#[test]
 fn caller_that_takes_the_message_of_another_costs_its_process_no_place() {
     let mut shop = Shop::hot();
     ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
     ["a3", "a4", "c3"].iter().for_each(|thread| shop.begin_wait(thread));
     shop.stage.advance(HOT_WAIT_MS);
     shop.begin_wait("a9");
-    ["a9", "b2", "c2", "b0", "a2", "a3", "a4"].iter().for_each(|thread| shop.hand_to(thread));
+    ["a9", "b2", "a2", "c2", "b0", "a3", "a4"].iter().for_each(|thread| shop.hand_to(thread));
 }
 
 #[test]
@@ -189,7 +216,7 @@ fn only_an_attempt_for_that_lock_waits_and_never_in_a_transaction() {
     let newcomer = owner("b9");
     shop.stage.play(&format!(
         r#"
-        b9: EVAL "{RENEW}" 1 k 30000 {newcomer}
+        b9: EVAL "{RENEW}" 2 k other 30000 {newcomer} {newcomer}
         b9= :0
         b9: EVAL "{TAKE}" 1 other 30000 {newcomer}
         b9= nil
@@ -250,8 +277,90 @@ fn missed_turn_is_announced_to_all_and_lets_newcomers_try() {
 
     shop.stage.advance(1);
     assert_eq!(shop.woken(), "ABC");
+    shop.stage.advance(TURN_MS - 1);
+    shop.expect("b9", WAITS);
+
+    shop.stage.advance(1);
     shop.expect("b9", TAKEN);
     shop.stage.play("H: INFO stats\nH~ .*lock_turns:1.*lock_turns_missed:1");
+}
+
+#[test]
+fn waiting_attempt_loses_to_any_other_after_a_missed_turn() {
+    for thread in ["c1", "c9"] {
+        let mut shop = Shop::hot();
+        assert_eq!(shop.release(), "A");
+        shop.attempt("b9", WAITS);
+        shop.stage.advance(TURN_MS);
+        shop.attempt(thread, TAKEN);
+        shop.expect("b9", REFUSED);
+    }
+}
+
+#[test]
+fn later_requests_of_a_thread_do_not_overtake_its_waiting_attempt() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+
+    // The names of these connections make the stage run them first.
+    let (thread, other) = (owner("b9"), owner("b8"));
+    shop.stage.play(&format!(
+        r#"
+        1: HEXISTS k {thread}
+        2: EVAL "return redis.call('hlen', KEYS[1])" 2 k {CHANNEL} 0 30000 {thread}
+        3: HEXISTS k {other}
+        3= :0
+        3: HEXISTS other {thread}
+        3= :0
+        advance {TURN_MS}
+        1! nothing
+        advance {TURN_MS}
+        b9= nil
+        1= :1
+        2= :1
+        "#
+    ));
+}
+
+#[test]
+fn later_request_of_a_thread_runs_although_its_attempt_was_dropped() {
+    let mut shop = Shop::hot();
+    assert_eq!(shop.release(), "A");
+    shop.attempt("b9", WAITS);
+    shop.stage.play(&format!("H: HEXISTS k {}\nb9.close\nadvance 300", owner("b9")));
+    shop.stage.engine.tick();
+    shop.stage.play("advance 0\nH= :0");
+}
+
+#[test]
+fn turns_stop_for_a_while_after_three_were_missed() {
+    let mut shop = Shop::hot();
+    for (missing, thread) in [("A", "c1"), ("B", "c2"), ("C", "a1")] {
+        assert!(shop.release().ends_with(missing));
+        shop.stage.advance(TURN_MS);
+        shop.woken();
+        shop.attempt(thread, TAKEN);
+        shop.attempt("b2", REFUSED);
+    }
+    assert_eq!(shop.release(), "ABC");
+    shop.attempt("b9", TAKEN);
+    shop.stage.play("H: INFO stats\nH~ .*lock_turns:3.*lock_turns_missed:3");
+
+    shop.stage.advance(TURN_MS * TURN_WASTE_RATIO);
+    shop.release();
+    shop.stage.play("H: INFO stats\nH~ .*lock_turns:4");
+}
+
+#[test]
+fn subscriber_of_another_database_gets_each_message_but_no_turn() {
+    let mut shop = Shop::on(Stage::new());
+    shop.stage.play("A: SELECT 1\nA= +OK\nA: SET k held\nA= +OK");
+    let mut shop = shop.heated();
+    for (woken, thread) in [("AB", "b1"), ("AC", "c1"), ("AB", "b2")] {
+        assert_eq!(shop.release(), woken);
+        shop.attempt(thread, TAKEN);
+    }
 }
 
 #[test]
@@ -271,7 +380,7 @@ fn subscriber_that_keeps_missing_its_turns_costs_few_and_gets_each_message() {
         // The last of the woken processes wins, and `b2` keeps the lock hot.
         let process = woken[woken.len() - 1..].to_lowercase();
         shop.attempt(&format!("{process}{round}"), TAKEN);
-        shop.stage.advance(1);
+        shop.stage.advance(TURN_MS * TURN_WASTE_RATIO);
         shop.attempt("b2", REFUSED);
     }
     assert!(messages > 270, "{messages} messages");
@@ -365,7 +474,12 @@ fn lock_gets_no_turns_while_the_server_cannot_follow_all_of_its_callers() {
         let owner = owner(&format!("a{nth}"));
         let argv: [&[u8]; 6] = [b"EVAL", TAKE.as_bytes(), b"1", b"k", b"30000", owner.as_bytes()];
         let attempt = Attempt::of(1, 0, &argv).expect("an attempt");
-        local.waiters.locks_mut().attempted(attempt, Outcome::Refused, local.clients.pubsub(), shop.stage.clock.now());
+        local.waiters.locks_mut().attempted(
+            attempt,
+            [Holder::Other; 2],
+            local.clients.pubsub(),
+            shop.stage.clock.now(),
+        );
     }
     assert_eq!(shop.release(), "ABC");
     shop.attempt("a1", TAKEN);
