@@ -5,7 +5,7 @@ use super::format::recognition::Declarations;
 use super::format::redisson::{Request, UNLOCK_LATCH_PREFIX, is_redisson_owner};
 use super::format::{Keys, symfony};
 use super::lease_info::NEVER;
-use super::{Certainty, Shape};
+use super::{NameRule, Verdict};
 use crate::base::limits::{SMALL_WRITE_BYTES, TOKEN_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::protocol::request::Argv;
@@ -33,44 +33,41 @@ pub(crate) struct Write<'a> {
 
 impl Write<'_> {
     /// Whether the write takes a lock. A script names its lock first, so that name also counts for its other keys.
-    pub(crate) fn classify(self, declarations: Declarations<'_>) -> Certainty {
-        let shape = self.shape();
-        let first_of_script = self.script.and_then(|script| script.keys.first());
-        let names = self.argv.get(1).into_iter().chain(first_of_script);
-        names.map(|key| declarations.classify(key, shape)).max().unwrap_or_default()
-    }
-
-    fn shape(self) -> Shape {
-        let [_, key, rest @ ..] = self.argv else { return Shape::Data };
+    pub(crate) fn judge(self, declarations: Declarations<'_>) -> Verdict {
+        let [_, key, rest @ ..] = self.argv else { return Verdict::Data };
         if matches!(self.command, "lock" | "mlock") {
-            return Shape::Lock;
+            return Verdict::Declared;
         }
         let bytes: usize = self.argv.iter().map(|word| word.len()).sum();
         if bytes > SMALL_WRITE_BYTES || rest.iter().any(|word| word.len() > TOKEN_BYTES_MAX) {
-            return Shape::Data;
+            return Verdict::Data;
         }
         if self.script.is_some_and(names_known_owner) {
-            return Shape::Lock;
+            return Verdict::Declared;
         }
 
         // A script or WATCH can test the key first, so it needs no NX.
         let is_conditional = self.script.is_some() || self.is_watched;
-        let is_first_key = self.script.is_some_and(|script| script.keys.first() == Some(key));
-        match (self.command, rest) {
-            ("setnx" | "msetnx" | "getset", _) => Shape::Acquisition,
-            ("set", [_, options @ ..]) if options.iter().any(|word| word.eq_ignore_ascii_case(b"nx")) => {
-                Shape::Acquisition
-            }
-            ("set" | "setex" | "psetex", _) if is_conditional => Shape::Acquisition,
-            ("hincrby" | "hset", [owner, _]) if is_redisson_owner(owner) => Shape::Lock,
+        let first_key = self.script.and_then(|script| script.keys.first());
+        let is_first_key = first_key == Some(key);
+        let is_nx = |word: &&[u8]| word.eq_ignore_ascii_case(b"nx");
+        let unnamed = match (self.command, rest) {
+            ("setnx" | "msetnx" | "getset", _) => Verdict::Possible,
+            ("set", [_, options @ ..]) if options.iter().any(is_nx) => Verdict::Possible,
+            ("set" | "setex" | "psetex", _) if is_conditional => Verdict::Possible,
+            ("hincrby" | "hset", [owner, _]) if is_redisson_owner(owner) => return Verdict::Declared,
             // Reentrant and read-write locks count the holds of each owner.
-            ("hincrby", [_, b"1"]) | ("hset", [b"mode", b"read" | b"write"]) if is_first_key => Shape::Acquisition,
-            ("hset" | "hsetnx", [_, b"1"]) | ("zadd", [_, _]) if is_first_key => Shape::Token,
+            ("hincrby", [_, b"1"]) | ("hset", [b"mode", b"read" | b"write"]) if is_first_key => Verdict::Possible,
+            ("hset" | "hsetnx", [_, b"1"]) | ("zadd", [_, _]) if is_first_key => Verdict::Data,
             // A fenced lock first draws its token, and a fair one queues its waiters.
-            ("incr", _) | ("rpush", [_]) | ("zadd", [_, _]) if self.is_beside_lock() => Shape::Acquisition,
-            ("incr" | "incrby" | "hincrby", _) => Shape::Token,
-            _ => Shape::Data,
-        }
+            ("incr", _) | ("rpush", [_]) | ("zadd", [_, _]) if self.is_beside_lock() => Verdict::Possible,
+            ("incr" | "incrby" | "hincrby", _) => Verdict::Data,
+            // No name makes another write an acquisition.
+            _ => return Verdict::Data,
+        };
+
+        let names = [key].into_iter().chain(first_key);
+        names.map(|key| declarations.judge_name(key, NameRule::Compound)).fold(unnamed, Verdict::max)
     }
 
     /// Whether a script writes to one of its keys after the first, in a way that suggests that the first is a lock: it

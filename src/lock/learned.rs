@@ -5,15 +5,15 @@
 
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, LEARNED_NAMES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
-use crate::lock::LockNames;
-use crate::lock::format::HeldLock;
-use crate::lock::format::recognition::{is_declared, is_short_string};
+use crate::lock::format::recognition::{is_short_string, judge};
 use crate::lock::format::registry::is_registry_lock;
+use crate::lock::format::{HeldLock, Lock};
 use crate::lock::marks::HoldNote;
 use crate::lock::naming::shape_cache::ShapeCache;
 use crate::lock::naming::{name_of, shape_hash};
-use crate::lock::usage::{Evidence, Usage, Use};
+use crate::lock::usage::{Usage, Use};
 use crate::lock::values::may_identify_holder;
+use crate::lock::{LockNames, NameRule, Verdict};
 use ahash::AHashSet;
 use indexmap::IndexMap;
 use xxhash_rust::xxh3::xxh3_64;
@@ -28,11 +28,10 @@ pub(crate) struct KnownLocks {
 
 /// What clients do with candidates.
 impl KnownLocks {
-    /// A hold begins whose format and name say nothing. Returns the evidence if clients use that name as a lock.
+    /// A hold begins whose format and name say nothing. Returns what the use of that name says.
     #[inline]
-    pub(crate) fn judge_new_hold(&mut self, item: HeldLock<'_>) -> Option<Evidence> {
-        let usage = self.is_judged_by_use(item).then(|| self.learned.count(item.key, Use::Take))?;
-        usage.is_lock().then(|| Evidence::of(false, usage))
+    pub(crate) fn judge_new_hold(&mut self, item: HeldLock<'_>) -> Verdict {
+        if self.is_judged_by_use(item) { self.learned.count(item.key, Use::Take).verdict() } else { Verdict::Data }
     }
 
     /// A client is about to delete a key. A script may have compared its value, and DELIFEQ `has_compared` it.
@@ -75,35 +74,35 @@ impl KnownLocks {
 
 /// Verdicts.
 impl KnownLocks {
-    /// Whether clients use the name of this key as that of a lock. That may be a guess, so it only labels the key.
-    pub(crate) fn is_used_as_lock(&self, item: HeldLock<'_>) -> bool {
-        self.is_judged_by_use(item) && self.learned.usage(item.key).is_lock()
+    /// What the use of its name says about a candidate. Unless that is certain, it only labels the key.
+    pub(crate) fn judge_use(&self, item: HeldLock<'_>) -> Verdict {
+        let may_be_lock = item.lease.is_candidate() && is_short_string(item.value);
+        if may_be_lock { self.learned.usage(item.key).verdict() } else { Verdict::Data }
     }
 
-    /// Whether releases that compare an owner prove that the keys of this name are locks.
-    pub(crate) fn is_proven_lock(&self, item: HeldLock<'_>) -> bool {
-        item.lease.is_candidate() && is_short_string(item.value) && self.learned.usage(item.key).is_certain()
+    /// The verdict on a lock whose key may be missing.
+    pub(crate) fn judge_name(&self, key: &[u8]) -> Verdict {
+        self.names.judge(key, NameRule::Compound).max(self.learned.usage(key).verdict())
     }
 
-    /// Whether more than refusals suggests that a candidate without the name of a lock is one.
-    pub(crate) fn confirms(&self, item: HeldLock<'_>) -> bool {
-        self.is_used_as_lock(item) || is_compared_by_waiters(item)
-    }
-
-    /// The evidence for a key that the view shows.
-    pub(crate) fn evidence(&self, item: HeldLock<'_>, note: Option<HoldNote>) -> Evidence {
-        if is_declared(item, note.is_some(), &self.names) {
-            Evidence::Declared
-        } else if note.is_some() && !item.lease.is_lock() && is_compared_by_waiters(item) {
-            Evidence::Use
-        } else {
-            Evidence::of(false, self.learned.usage(item.key))
-        }
+    /// The verdict on a key that the view shows. It has a `note` if a client has tried to take it.
+    pub(crate) fn judge_shown(&self, lock: Lock<'_>, note: Option<HoldNote>) -> Verdict {
+        let (item, has_tried) = (lock.item, note.is_some());
+        let is_collection = !matches!(item.value, Value::String(_));
+        let stored = match judge(lock, |rule| self.names.judge(item.key, rule)) {
+            // A library may have removed the owner already. If the name is not why the key is shown, the format was.
+            _ if is_collection && !self.names.may_be_lock(item.key, NameRule::Word) => Verdict::Declared,
+            // It lacks a deadline, but nobody tries to take data.
+            Verdict::Likely if has_tried => self.names.judge(item.key, NameRule::Compound),
+            _ if has_tried && !item.lease.is_lock() && is_compared_by_waiters(item) => Verdict::Proven,
+            stored => stored,
+        };
+        stored.max(self.learned.usage(item.key).verdict())
     }
 }
 
 /// The script with which a registry takes a lock compares its owner.
-fn is_compared_by_waiters(item: HeldLock<'_>) -> bool {
+pub(crate) fn is_compared_by_waiters(item: HeldLock<'_>) -> bool {
     !item.is_nx() && is_registry_lock(item.key, item.value)
 }
 

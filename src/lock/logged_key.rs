@@ -1,16 +1,15 @@
 //! A key as the log, the metrics and the alerts show it, and the way from there back to its lock.
 
-use super::LockNames;
 use super::naming::{ANY, JAVA_REMARK, java_text, label_of, name_of, readable, shorten_key};
-use super::usage::Evidence;
+use super::{LockNames, NameRule, Verdict};
 use crate::base::secrets::{HASH_MARK, harmless_start, hash_after, hash_of, hash_secrets_of_label};
 
 /// The start of `key` that is no secret, and a hash in place of the rest. The more is known of a lock, the more of its
 /// key appears. An operator who has added a pattern to `lock-names` knows these keys, and needs them whole.
-pub(crate) fn logged_key(key: &[u8], evidence: Evidence, names: &LockNames) -> Vec<u8> {
-    let shown_len = match evidence {
-        _ if names.lists(key) => key.len(),
-        Evidence::Declared => harmless_start(key).len(),
+pub(crate) fn logged_key(key: &[u8], verdict: Verdict, names: &LockNames) -> Vec<u8> {
+    let shown_len = match verdict {
+        _ if names.may_be_lock(key, NameRule::OwnPattern) => key.len(),
+        Verdict::Declared => harmless_start(key).len(),
         _ => harmless_start(key).len().min(len_in_label(key)),
     };
     hash_after(key, shown_len)
@@ -68,8 +67,8 @@ mod tests {
             (b"listed:a\nb", "listed:a#", "listed:a#"),
             (b"\xac\xed\0\x05t\0\x0dpay:123456789", "pay:# (Java-serialized)", "pay:# (Java-serialized)"),
         ] {
-            for (evidence, expected) in [(Evidence::Declared, declared), (Evidence::Use, by_use)] {
-                let shown = readable(&logged_key(key, evidence, &names)).into_owned();
+            for (verdict, expected) in [(Verdict::Declared, declared), (Verdict::Proven, by_use)] {
+                let shown = readable(&logged_key(key, verdict, &names)).into_owned();
                 assert_eq!(String::from_utf8_lossy(&shown), expected.replace('#', &hash_of(key)));
 
                 let leads_to = |key: &[u8]| HashedKey::parse(&shown).map_or(shown == key, |it| it.stands_for(key));

@@ -61,9 +61,9 @@
 //!
 //! # Other libraries, and the view
 //!
-//! `format/` describes what each library stores, and `libraries/` how its clients wait. `names.rs` says which keys are
-//! locks by their names, `learned.rs` by what clients do with them, and `acquisition.rs` which writes take one.
-//! `overlap.rs` proves that a lock had two holders, and `identity.rs` lets an operator end exactly one hold.
+//! `format/` describes what each library stores, and `libraries/` how its clients wait. Whether a key is a lock is a
+//! verdict on one scale (`verdict.rs`). `overlap.rs` proves that a lock had two holders, and `identity.rs` lets an
+//! operator end exactly one hold.
 //!
 //! `view/` has the tables of the view, and no other part of this module imports it. The keyspace and the commands
 //! report their events to `view/observation/`, which returns nothing to them. It has one effect on the rules: a holder
@@ -77,7 +77,8 @@
 //! 3. If it has keys beside the lock, add their names to `libraries/key_names.rs`, so that they are neither listed nor
 //!    evicted. If its clients wait on a channel, add a row to `libraries/channels.rs`. If its first write does not look
 //!    like taking a lock, tell `acquisition.rs`, so that it may use the reserve.
-//! 4. Add its cases to `execution/server_commands/locks/tests/releases.rs`, and a test with the real library.
+//! 4. Add its cases to `execution/server_commands/locks/tests/releases.rs` and `verdicts.rs`, and a test with the real
+//!    library.
 //!
 //! Outside of this module, only the dashboard needs a label. `tests/tidy/libraries.rs` checks that.
 
@@ -110,6 +111,7 @@ mod spelling;
 pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod values;
+mod verdict;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
@@ -118,12 +120,13 @@ pub(crate) use names::LockNames;
 pub(crate) use quoting::shorten_owner;
 
 pub(crate) use format::native::{exclusive_owner, fields, has_fields_of, is_valid_owner};
-pub(crate) use names::{Certainty, Shape, belongs_to_lock, is_auxiliary_string};
+pub(crate) use names::{NameRule, belongs_to_lock, is_auxiliary_string};
 pub(crate) use origin::StringOrigin;
 pub(crate) use quoting::quoted;
 pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
 pub(crate) use spelling::{has_default_name, has_word_lock};
+pub(crate) use verdict::Verdict;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
 pub(crate) const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;

@@ -1,53 +1,34 @@
-//! [`LockNames::classify`] says whether a key is certainly a lock, possibly one, or none. The quota, eviction and the
-//! reports all ask it.
+//! [`LockNames`]: what the setting `lock-names` says about a key.
 //!
-//! Most libraries store a lock as an ordinary string, so the server combines two hints: the [`Shape`] of the value, and
-//! whether the key matches the setting `lock-names`. With `lock-names *lock* orders:*`, the answers are:
+//! Most libraries store a lock as an ordinary string, so its name must tell it from data. The less its value resembles
+//! a lock, the stricter is the [`NameRule`]. With `lock-names *lock* orders:*`, these keys match:
 //!
-//! | shape | `orders:1` | `lock:1` | `redlock:1` | `clock:1` |
+//! | rule | `orders:1` | `lock:1` | `redlock:1` | `clock:1` |
 //! |---|---|---|---|---|
-//! | `Lock` | certain | certain | certain | certain |
-//! | `Acquisition` | certain | certain | certain | possible |
-//! | `Token` | certain | certain | certain | no |
-//! | `Small` | certain | certain | no | no |
-//! | `Unproven` | certain | no | no | no |
-//! | `Data` | no | no | no | no |
+//! | `Compound` | yes | yes | yes | no |
+//! | `Word` | yes | yes | no | no |
+//! | `OwnPattern` | yes | no | no | no |
 //!
 //! The default pattern `*lock*` is no plain glob, because it must not match `clock`. `spelling.rs` has its rules.
 //!
 //! The answer never depends on what the server has learned from earlier requests, so it may decide a reply.
 
+use super::Verdict;
 use super::format::hold_key::{is_hold_key, is_nth_hold_key};
 use super::format::redisson::{UNLOCK_LATCH_PREFIX, is_token_counter};
 use super::libraries::key_names::{is_auxiliary, is_library_lock};
 use super::spelling::{has_word_lock, mentions_lock, mentions_lock_outside_ids};
 use crate::base::glob;
 
-/// How sure the server is that a key is a lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(crate) enum Certainty {
-    #[default]
-    NoLock,
-    /// Throttles and idempotency keys look the same.
-    Possible,
-    Certain,
-}
-
-/// How much the value of a key, or the write that creates it, resembles a lock. The strongest resemblance comes first.
+/// Which keys the default pattern `*lock*` matches. Other patterns are the same under each rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
-    /// A format that only locks have, such as the hash of LOCK or Redisson.
-    Lock,
-    /// A write with which libraries acquire a lock, such as `SET .. NX`.
-    Acquisition,
-    /// A short string or a counter.
-    Token,
-    /// A small collection, or a short string from a plain SET.
-    Small,
-    /// Nothing suggests a lock, but an operator may declare it one with a pattern other than `*lock*`.
-    Unproven,
-    /// A value that cannot be a lock.
-    Data,
+pub(crate) enum NameRule {
+    /// Also those in which `lock` is a part of a word.
+    Compound,
+    /// Those with the whole word.
+    Word,
+    /// None.
+    OwnPattern,
 }
 
 /// The setting `lock-names`: patterns for the keys of locks. They ignore the case of ASCII letters.
@@ -95,36 +76,25 @@ impl LockNames {
         self.excluded.iter().any(|pattern| glob::matches_nocase(pattern, key))
     }
 
-    /// Whether `key` is a lock if it has this shape.
-    pub(crate) fn classify(&self, key: &[u8], shape: Shape) -> Certainty {
+    /// What the name alone says about a key.
+    pub(crate) fn judge(&self, key: &[u8], rule: NameRule) -> Verdict {
         // A key in which `lock` is only part of a random id, as in `reset:x7Lock9qTz`, may be a secret token.
-        let is_declared = || self.matches(key, || mentions_lock_outside_ids(key) || is_library_lock(key));
-        match shape {
-            Shape::Lock => Certainty::Certain,
-            Shape::Acquisition => self.classify(key, Shape::Token).max(Certainty::Possible),
-            _ if !self.may_be_lock(key, shape) => Certainty::NoLock,
-            _ if is_declared() => Certainty::Certain,
-            _ => Certainty::Possible,
+        match self.may_be_lock(key, rule) {
+            true if self.matches(key, || mentions_lock_outside_ids(key) || is_library_lock(key)) => Verdict::Declared,
+            true => Verdict::Likely,
+            false => Verdict::Data,
         }
     }
 
-    /// Whether [`LockNames::classify`] finds at least a possible lock. Each write with a TTL asks this, and the search
-    /// for ids, which only certainty needs, is slow.
+    /// Whether [`LockNames::judge`] finds at least a likely lock. Each write with a TTL asks this, and the search for
+    /// ids, which only certainty needs, is slow.
     #[inline(always)]
-    pub(crate) fn may_be_lock(&self, key: &[u8], shape: Shape) -> bool {
-        match shape {
-            Shape::Lock | Shape::Acquisition => true,
-            Shape::Token | Shape::Small => self.matches(key, || {
-                mentions_lock(key) && (shape == Shape::Token || has_word_lock(key)) || is_library_lock(key)
-            }),
-            Shape::Unproven => self.lists(key),
-            Shape::Data => false,
-        }
-    }
-
-    /// Whether a pattern other than `*lock*` matches `key`.
-    pub(super) fn lists(&self, key: &[u8]) -> bool {
-        self.matches(key, || false)
+    pub(crate) fn may_be_lock(&self, key: &[u8], rule: NameRule) -> bool {
+        self.matches(key, || match rule {
+            NameRule::Compound => mentions_lock(key) || is_library_lock(key),
+            NameRule::Word => mentions_lock(key) && has_word_lock(key) || is_library_lock(key),
+            NameRule::OwnPattern => false,
+        })
     }
 
     /// Whether any pattern is not `*lock*`.
@@ -139,7 +109,7 @@ impl LockNames {
         mentions_lock(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
     }
 
-    /// Whether any pattern matches `key`. The rule for `*lock*` depends on the shape, so the caller passes it.
+    /// Whether any pattern matches `key`. The rule for `*lock*` depends on the value, so the caller passes it.
     ///
     /// An [auxiliary string](is_auxiliary_string) never matches, although its key contains that of its lock.
     #[inline]
@@ -170,7 +140,7 @@ mod tests {
     #[test]
     fn the_default_covers_compounds_of_lock_but_no_other_words() {
         let names = LockNames::new(LockNames::DEFAULT.as_bytes());
-        let declares = |key: &str| names.classify(key.as_bytes(), Shape::Token) == Certainty::Certain;
+        let declares = |key: &str| names.judge(key.as_bytes(), NameRule::Compound).is_certain();
         for key in "redlock:1 shedlock:a LOCKS:1 lock4j:a orderLock42 DBLock joblock clock:lock a_1_lock_2".split(' ') {
             assert!(declares(key), "{key}");
         }
@@ -186,18 +156,18 @@ mod tests {
     }
 
     #[test]
-    fn the_less_the_shape_says_the_more_the_name_must_say() {
-        use Certainty::{Certain, NoLock, Possible};
+    fn a_stricter_rule_matches_fewer_names() {
+        use Verdict::{Data, Declared, Likely};
         let names = LockNames::new(b"*lock* orders:*").excluding(b"orders:*");
-        let shapes = [Shape::Lock, Shape::Acquisition, Shape::Token, Shape::Small, Shape::Unproven, Shape::Data];
+        let rules = [NameRule::Compound, NameRule::Word, NameRule::OwnPattern];
         for (key, expected) in [
-            ("orders:1", [Certain, Certain, Certain, Certain, Certain, NoLock]),
-            ("lock:1", [Certain, Certain, Certain, Certain, NoLock, NoLock]),
-            ("redlock:1", [Certain, Certain, Certain, NoLock, NoLock, NoLock]),
-            ("reset:x7Lock9qTz", [Certain, Possible, Possible, Possible, NoLock, NoLock]),
-            ("clock:1", [Certain, Possible, NoLock, NoLock, NoLock, NoLock]),
+            ("orders:1", [Declared, Declared, Declared]),
+            ("lock:1", [Declared, Declared, Data]),
+            ("redlock:1", [Declared, Data, Data]),
+            ("reset:x7Lock9qTz", [Likely, Likely, Data]),
+            ("clock:1", [Data, Data, Data]),
         ] {
-            assert_eq!(shapes.map(|shape| names.classify(key.as_bytes(), shape)), expected, "{key}");
+            assert_eq!(rules.map(|rule| names.judge(key.as_bytes(), rule)), expected, "{key}");
         }
     }
 }

@@ -6,9 +6,8 @@
 //!
 //! Such a release is DELIFEQ, `DELEX .. IFEQ`, or a script that gets both the key and its value.
 
-use super::naming::shorten_key;
+use super::Verdict;
 use crate::base::limits::LOCK_RELEASES_MIN;
-use std::borrow::Cow;
 
 /// When a count reaches this, all are halved, so that the verdict follows a change of the application.
 const HALVING_COUNT: u32 = 1 << 16;
@@ -65,36 +64,14 @@ impl Usage {
         let [_, unchecked, checked, _] = self.0;
         checked >= LOCK_RELEASES_MIN && checked >= unchecked && self.is_lock()
     }
-}
 
-/// Why a key counts as a lock, weakest first. This decides what a report may say about the key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Evidence {
-    /// It behaves like a lock, but so do some caches and tokens.
-    Guess,
-    /// The releases of its name compare an owner. The key may still contain a secret.
-    Use,
-    /// It has the format of a lock, or matches `lock-names`.
-    Declared,
-}
-
-impl Evidence {
-    pub(crate) fn of(is_declared: bool, usage: Usage) -> Self {
-        match is_declared {
-            true => Self::Declared,
-            false if usage.is_certain() => Self::Use,
-            false => Self::Guess,
+    #[inline]
+    pub(crate) fn verdict(self) -> Verdict {
+        match self.is_lock() {
+            true if self.is_certain() => Verdict::Proven,
+            true => Verdict::Likely,
+            false => Verdict::Data,
         }
-    }
-
-    /// Whether the lock may reach a log, a metric label, an alert or an exit code.
-    pub(crate) fn is_certain(self) -> bool {
-        self != Self::Guess
-    }
-
-    /// The key as the audit shows it, except in a proved overlap.
-    pub(crate) fn shown_key(self, key: &[u8]) -> Cow<'_, [u8]> {
-        if self == Self::Declared { key.into() } else { shorten_key(key).into_vec().into() }
     }
 }
 
@@ -106,14 +83,14 @@ mod tests {
     #[test]
     fn only_releases_that_compare_an_owner_make_a_lock_certain() {
         for (uses, expected) in [
-            (&[Take, Release][..], Evidence::Guess),
-            (&[Take, CheckedRelease], Evidence::Use),
-            (&[Take, CheckedRelease, Take, Release, Take, Release], Evidence::Guess),
-            (&[Take, Take, Take, CheckedRelease], Evidence::Guess),
+            (&[Take, Release][..], Verdict::Likely),
+            (&[Take, CheckedRelease], Verdict::Proven),
+            (&[Take, CheckedRelease, Take, Release, Take, Release], Verdict::Likely),
+            (&[Take, Take, Take, CheckedRelease], Verdict::Data),
         ] {
             let mut usage = Usage::default();
             uses.repeat(10).into_iter().for_each(|what| usage.count(what));
-            assert_eq!(Evidence::of(false, usage), expected, "{uses:?}");
+            assert_eq!(usage.verdict(), expected, "{uses:?}");
         }
     }
 

@@ -211,7 +211,7 @@ impl DbHandle<'_> {
         let is_declared = rule.cache_names.iter().any(|pattern| glob::matches(pattern, key));
         (is_declared || self.is_cached_string(db, handle))
             && key.len() <= LONG_KEY_BYTES
-            && !self.is_known_lock(db, handle)
+            && !self.state.is_kept(db, handle, &self.recorder.locks, self.now)
     }
 
     /// Whether an item is a string that was written as caches do, and that counts nothing.
@@ -226,16 +226,6 @@ impl DbHandle<'_> {
             || is_decimal(bytes)
             || !is_known && bytes.len() > TOKEN_BYTES_MAX && may_be_bitmap(bytes, item.has_deadline());
         item.may_be_cache_entry() && !is_counter
-    }
-
-    /// Whether an item is certainly a lock, or belongs to one. That the view lists it says too little.
-    fn is_known_lock(&self, db: usize, handle: u32) -> bool {
-        let database = &self.state.dbs[db];
-        let item = database.as_lock(db, handle);
-        database.tokens.get(handle).is_some()
-            || database.announced_locks.contains(handle)
-            || self.state.declarations(&self.recorder.locks.names).protect(item.key, item.value)
-            || self.recorder.locks.is_proven_lock(item)
     }
 
     /// Deletes an item and logs that. Returns its size.

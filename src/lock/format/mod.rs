@@ -136,11 +136,14 @@ impl Format {
     /// [`Format::of_known_value`], corrected by what else the keyspace knows.
     #[inline]
     fn known(lock: Lock<'_>) -> Option<&'static Self> {
-        match Self::of_known_value(lock.item.value)? {
-            _ if string::is_counter(lock) => Some(&string::COUNTER),
-            format if std::ptr::eq(format, &readers::SHARED) && !readers::has_first_hold_key(lock) => None,
-            format => Some(format),
-        }
+        let format = Self::of_known_value(lock.item.value)?;
+        if string::is_counter(lock) { Some(&string::COUNTER) } else { format.is_confirmed(lock).then_some(format) }
+    }
+
+    /// Whether the keys beside a value of this format agree.
+    #[inline]
+    fn is_confirmed(&self, lock: Lock<'_>) -> bool {
+        !std::ptr::eq(self, &readers::SHARED) || readers::has_first_hold_key(lock)
     }
 
     #[inline]

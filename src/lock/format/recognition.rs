@@ -1,40 +1,70 @@
-//! Which keys count as locks, for the view, for the reserve of memory and for eviction.
+//! Which keys are locks. [`judge`] has the only table, and each [`Verdict`] says what it is enough for.
 //!
-//! The view may guess, because a wrong label harms nobody. The reserve and eviction must not: they go only by the
-//! format of a key, by the names that an operator has listed, and by releases that compare an owner.
+//! The table knows only the key, its value and the settings, so its answer may decide a reply.
 
 use super::redisson::{PERMITS_SUFFIX, is_token_counter};
 use super::registry::is_registry_lock;
 use super::unknown::is_small;
-use super::{Content, Format, HeldLock, Lock, string, symfony};
-use crate::base::limits::{NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
+use super::{Content, Format, HeldLock, Lock, string};
+use crate::base::limits::{STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
 use crate::lock::lease_info::NEVER;
 use crate::lock::libraries::key_names;
 use crate::lock::watchdog::Rules;
-use crate::lock::{Certainty, LockNames, Shape, StringOrigin, belongs_to_lock, is_auxiliary_string};
+use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, is_auxiliary_string};
 
-/// Whether its format or its name makes a key a lock. The answer depends on no earlier request, so it may decide a
-/// reply. O(length of the key).
-#[inline]
-pub(crate) fn is_lock(lock: Lock<'_>, names: &LockNames) -> bool {
-    let HeldLock { key, value, lease, deadline, .. } = lock.item;
-    let Value::String(owner) = value else {
-        let is_proof = |it: &Format| it.content == Content::OnlyLocks && (deadline != NEVER || !it.needs_deadline);
-        return Format::known(lock).is_some_and(is_proof) || is_named_collection(key, value, names);
+/// The verdict on a key. `by_name` says what its name is worth under a rule. O(length of the key).
+#[inline(always)]
+pub(in crate::lock) fn judge(lock: Lock<'_>, by_name: impl Fn(NameRule) -> Verdict) -> Verdict {
+    let HeldLock { value, lease, deadline, .. } = lock.item;
+    let is_proof = |format: &Format| (deadline != NEVER || !format.needs_deadline) && format.is_confirmed(lock);
+
+    // What the value says without a name, and what the name must say to add to that.
+    let (unnamed, rule) = match value {
+        // A cache is filled in the same way, so `redlock:1` is not enough.
+        Value::String(_) if lease.origin() == StringOrigin::Plain => {
+            (by_name(NameRule::Compound).min(Verdict::Possible), NameRule::Word)
+        }
+        Value::String(_) => (Verdict::Data, NameRule::Compound),
+        _ => match Format::of_known_value(value) {
+            Some(format) if format.content != Content::OnlyLocks => (Verdict::Similar, NameRule::Word),
+            Some(format) if is_proof(format) => return Verdict::Declared,
+            Some(_) => (Verdict::Possible, NameRule::Word),
+            None => (Verdict::Data, NameRule::Word),
+        },
     };
 
-    // A condition or a script suggests a lock, so `redlock:1` is enough then.
-    let shape = if lease.origin() == StringOrigin::Plain { Shape::Small } else { Shape::Token };
-    names.may_be_lock(key, shape)
-        && owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
-        && (lock.item.is_nx() || !string::is_counter(lock) && !is_token_counter(key))
+    let named = match by_name(rule) {
+        Verdict::Data => unnamed,
+        named if lock.item.was_taken() || has_lock_format(value) => named,
+        // Data have the word `lock` in their names too.
+        _ => by_name(NameRule::OwnPattern).max(Verdict::Likely),
+    };
+    if named == Verdict::Data { named } else { named.min(limit_of_value(lock)) }
 }
 
-#[inline(never)]
-fn is_named_collection(key: &[u8], value: &Value, names: &LockNames) -> bool {
-    let has_permits = || matches!(value, Value::SortedSet(_)) && key.ends_with(PERMITS_SUFFIX) && key.contains(&b'{');
-    names.may_be_lock(key, Shape::Small) && is_small(value) && !key_names::is_auxiliary(key) && !has_permits()
+/// The most that a name can make of a key with this value.
+#[inline]
+fn limit_of_value(lock: Lock<'_>) -> Verdict {
+    let HeldLock { key, value, .. } = lock.item;
+    let counts = || string::is_counter(lock) || is_token_counter(key);
+    let has_permits = || key.ends_with(PERMITS_SUFFIX) && key.contains(&b'{');
+    match value {
+        Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Verdict::Similar,
+        Value::String(owner) if owner.len() > STRING_LOCK_OWNER_BYTES_MAX => Verdict::Possible,
+        Value::String(_) if !lock.item.is_nx() && counts() => Verdict::Possible,
+        Value::String(_) => Verdict::Declared,
+        _ if !is_small(value) => Verdict::Similar,
+        _ if key_names::is_auxiliary(key) => Verdict::Possible,
+        Value::SortedSet(_) if has_permits() => Verdict::Possible,
+        _ => Verdict::Declared,
+    }
+}
+
+/// Whether its format or its name is enough to list a key. Each grant asks this, so it skips the search for ids.
+#[inline]
+pub(crate) fn is_lock(lock: Lock<'_>, names: &LockNames) -> bool {
+    judge(lock, |rule| if names.may_be_lock(lock.item.key, rule) { Verdict::Likely } else { Verdict::Data }).is_listed()
 }
 
 /// Whether a value may make its key a lock, whatever the name. O(1).
@@ -58,20 +88,6 @@ pub(crate) fn may_have_owner(lock: Lock<'_>, names: &LockNames) -> bool {
     is_only_owner && lock.item.was_taken() || is_lock(lock, names)
 }
 
-/// Whether its format or `lock-names` makes a key in the view certainly a lock. Data have the word `lock` in their
-/// names too, so a key without a deadline needs more: a pattern of its own, or a client that `has_tried` to take it.
-pub(in crate::lock) fn is_declared(item: HeldLock<'_>, has_tried: bool, names: &LockNames) -> bool {
-    let shape = match item.value {
-        Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
-        _ if !item.was_taken() && !has_tried => Shape::Unproven,
-        Value::String(_) => Shape::Token,
-        // A library may have removed the owner already. But if the name is not why the key is shown, the format was.
-        _ if !names.may_be_lock(item.key, Shape::Small) => Shape::Lock,
-        _ => Shape::Token,
-    };
-    names.classify(item.key, shape) == Certainty::Certain
-}
-
 #[inline]
 pub(in crate::lock) fn is_short_string(value: &Value) -> bool {
     matches!(value, Value::String(owner) if owner.len() <= STRING_LOCK_OWNER_BYTES_MAX)
@@ -89,7 +105,7 @@ pub(crate) fn is_lock_if_awaited(item: HeldLock<'_>) -> bool {
     item.lease.is_candidate() || item.lease.has_begun() && is_registry_lock(item.key, item.value)
 }
 
-/// The keys that an operator has declared as locks.
+/// The keys that an operator has declared as locks. For the reserve and eviction, `lock-watchdog` declares some too.
 #[derive(Clone, Copy)]
 pub(crate) struct Declarations<'a> {
     pub(crate) names: &'a LockNames,
@@ -97,35 +113,11 @@ pub(crate) struct Declarations<'a> {
 }
 
 impl Declarations<'_> {
-    /// [`LockNames::classify`], for which the patterns of `lock-watchdog` are names of locks, too.
-    pub(crate) fn classify(self, key: &[u8], shape: Shape) -> Certainty {
-        let is_watched = shape != Shape::Data && self.watchdog.find(key).is_some();
-        if is_watched { Certainty::Certain } else { self.names.classify(key, shape) }
+    pub(in crate::lock) fn judge_name(self, key: &[u8], rule: NameRule) -> Verdict {
+        if self.watchdog.find(key).is_some() { Verdict::Declared } else { self.names.judge(key, rule) }
     }
 
-    /// Whether a key with this origin is a lock, for the reserve.
-    pub(crate) fn classify_stored(self, item: HeldLock<'_>, origin: StringOrigin) -> Certainty {
-        let shape = match item.value {
-            Value::String(owner) if owner.len() > TOKEN_BYTES_MAX => Shape::Data,
-            Value::String(_) if item.is_nx() => Shape::Acquisition,
-            _ if item.deadline == NEVER => Shape::Data,
-            Value::String(_) if origin == StringOrigin::Script => Shape::Acquisition,
-            Value::String(_) => Shape::Token,
-            Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
-            collection if collection.len() <= NAMED_LOCK_ELEMENTS_MAX => Shape::Small,
-            _ => Shape::Data,
-        };
-        self.classify(item.key, shape)
-    }
-
-    /// Whether eviction must leave a key, because its format or its name shows that it is a lock or belongs to one.
-    pub(crate) fn protect(self, key: &[u8], value: &Value) -> bool {
-        let shape = match value {
-            Value::String(_) => Shape::Token,
-            Value::Hash(hash) if Format::of_hash(hash).is_some() => Shape::Lock,
-            Value::SortedSet(set) if symfony::format_of(set).is_some() => Shape::Lock,
-            _ => Shape::Small,
-        };
-        belongs_to_lock(key) || self.classify(key, shape) > Certainty::NoLock
+    pub(crate) fn judge(self, lock: Lock<'_>) -> Verdict {
+        judge(lock, |rule| self.judge_name(lock.item.key, rule))
     }
 }

@@ -16,8 +16,9 @@ const HANGFIRE_PREFIX: &[u8] = b"{hangfire}:";
 
 /// The waiters of python-redis-lock for `lock:NAME` block on the list `lock-signal:NAME`.
 const SIGNAL_PREFIX: &[u8] = b"lock-signal:";
-/// Collections beside a lock: that signal, and the queue of Redisson's fair lock.
-const AUXILIARY_PREFIXES: [&[u8]; 3] = [SIGNAL_PREFIX, b"redisson_lock_queue:", b"redisson_lock_timeout:"];
+/// Collections beside a lock: that signal, the same of walrus, and the queue of Redisson's fair lock.
+const AUXILIARY_PREFIXES: [&[u8]; 4] =
+    [SIGNAL_PREFIX, b"lock.event:", b"redisson_lock_queue:", b"redisson_lock_timeout:"];
 
 /// Whether a library gives its locks this name, although it lacks the word `lock`.
 pub(in crate::lock) fn is_library_lock(key: &[u8]) -> bool {
@@ -41,11 +42,11 @@ pub(crate) fn signal_of(key: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use crate::lock::{LockNames, Shape};
+    use crate::lock::{LockNames, NameRule};
 
     #[test]
     fn fixed_names_of_libraries_are_locks_but_their_data_are_not() {
-        let is_lock = |key: &str| LockNames::new(b"*lock*").may_be_lock(key.as_bytes(), Shape::Small);
+        let is_lock = |key: &str| LockNames::new(b"*lock*").may_be_lock(key.as_bytes(), NameRule::Word);
         for key in [
             "AbpBackgroundJobWorker",
             "shop:AbpBackgroundJobWorker",

@@ -6,8 +6,8 @@
 use super::history::EndedHold;
 use super::owner::OwnerSource;
 use crate::base::histogram::Histogram;
+use crate::lock::Verdict;
 use crate::lock::marks::{HoldEnd, HoldNote};
-use crate::lock::usage::Evidence;
 
 /// Something that happened to one lock.
 pub(crate) struct KeyEvent {
@@ -52,7 +52,7 @@ pub(crate) struct EndDetails {
     pub(crate) note: Option<HoldNote>,
     pub(crate) stored: Stored,
     pub(crate) source: OwnerSource,
-    pub(crate) evidence: Evidence,
+    pub(crate) verdict: Verdict,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
     /// Whether the key was listed only because clients waited for it.

@@ -3,11 +3,11 @@
 use crate::base::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::base::time::Millis;
 use crate::lock::LockNames;
+use crate::lock::Verdict;
 use crate::lock::clients::ClientLabel;
 use crate::lock::deadlock::{Cycle, Edge, describe};
 use crate::lock::logged_key::logged_key;
 use crate::lock::quoting::logged_owner;
-use crate::lock::usage::Evidence;
 use crate::protocol::request::ClientId;
 use std::collections::VecDeque;
 
@@ -95,7 +95,7 @@ fn describe_for_log(cycle: &Cycle, names: &LockNames) -> String {
     for name in cycle.iter_mut().flat_map(|edge| [&mut edge.owner, &mut edge.holder]) {
         *name = logged_owner(name).as_slice().into();
     }
-    describe(&cycle, |key| Some(logged_key(key, Evidence::Declared, names)))
+    describe(&cycle, |key| Some(logged_key(key, Verdict::Declared, names)))
 }
 
 /// For the metrics. Only logged deadlocks count.

@@ -2,7 +2,7 @@
 
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::lock::format::{Content, Lock};
-use crate::lock::{Certainty, LockNames, Shape, StringOrigin, has_default_name};
+use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, has_default_name};
 
 /// Where the name of an owner comes from. The log and the metrics show only [`OwnerSource::Lock`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,9 +33,9 @@ impl OwnerSource {
             Self::Lock => true,
             Self::String(origin) => {
                 let is_named_lock = origin != StringOrigin::Plain && has_default_name(key);
-                let shape = if is_named_lock { Shape::Token } else { Shape::Unproven };
+                let rule = if is_named_lock { NameRule::Compound } else { NameRule::OwnPattern };
                 owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
-                    && names.classify(key, shape) == Certainty::Certain
+                    && names.judge(key, rule) == Verdict::Declared
                     && !names.excludes(key)
             }
             Self::Element => false,

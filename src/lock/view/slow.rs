@@ -7,9 +7,9 @@ use super::owner::OwnerSource;
 use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
+use crate::lock::Verdict;
 use crate::lock::clients::ClientLabel;
 use crate::lock::quoting::logged_owner;
-use crate::lock::usage::Evidence;
 use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;
 
@@ -51,7 +51,7 @@ pub(crate) struct SlowEntry {
     /// See [`logged_key`](crate::lock::logged_key::logged_key).
     pub(crate) logged_key: Vec<u8>,
     pub(crate) owner: Owner,
-    pub(crate) evidence: Evidence,
+    pub(crate) verdict: Verdict,
     /// Set once a scan has found the hold stuck, so that waiters that come and go cause only one warning.
     pub(crate) stuck: Option<Stuck>,
     pub(crate) began: Millis,
@@ -74,7 +74,7 @@ impl SlowEntry {
     /// The key, the owner and the client, quoted for a log line; `None` for a guess, which is never logged.
     fn quoted_names(&self) -> Option<(String, String, String)> {
         let client = self.client.as_ref().map_or(String::new(), |client| format!(", {client}"));
-        self.evidence.is_certain().then(|| (quoted(&self.logged_key), quoted(&self.owner.redacted()), client))
+        self.verdict.is_certain().then(|| (quoted(&self.logged_key), quoted(&self.owner.redacted()), client))
     }
 
     /// Logs that the lease of a lock has expired.
@@ -128,7 +128,7 @@ impl SlowLockLog {
     pub(crate) fn update(&mut self, mut ongoing: Vec<SlowEntry>, now: Millis) {
         ongoing.sort_by_key(|slow| slow.began);
         for slow in &mut ongoing {
-            let logged = self.ongoing.iter().find(|known| known.is_same(slow) && known.evidence.is_certain());
+            let logged = self.ongoing.iter().find(|known| known.is_same(slow) && known.verdict.is_certain());
             if logged.is_none_or(|logged| logged.stuck.is_none() && slow.stuck.is_some()) {
                 slow.log(now);
             }

@@ -14,11 +14,10 @@ use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::db::{Db, Item, LONG_KEY_BYTES};
 use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, State};
 use crate::lock::format::Lock;
-use crate::lock::format::recognition::{has_lock_format, is_shown, may_be_scripted_lock};
+use crate::lock::format::recognition::{has_lock_format, is_lock, is_shown, may_be_scripted_lock};
 use crate::lock::lease_info::NEVER;
 use crate::lock::marks::HoldNote;
-use crate::lock::usage::Evidence;
-use crate::lock::{HoldId, LockNames, StringOrigin, has_default_name};
+use crate::lock::{HoldId, LockNames, StringOrigin, Verdict, has_default_name};
 use crate::protocol::request::ClientId;
 
 /// A database judges its [`NewKey`]s when it has this many.
@@ -188,19 +187,18 @@ impl DbHandle<'_> {
         let names = &recorder.locks.names;
         let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
         let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
-        let evidence = match recorder.is_applying() {
-            _ if matches!(by, Renewer::Lock | Renewer::Placeholder) => {
-                (!names.excludes(item.key)).then_some(Evidence::Declared)
-            }
-            _ if is_shown(Lock { item, keys: self.state, now: self.now }, names) => Some(Evidence::Declared),
+        let verdict = match recorder.is_applying() {
+            _ if names.excludes(item.key) => Verdict::Data,
+            _ if matches!(by, Renewer::Lock | Renewer::Placeholder) => Verdict::Declared,
+            _ if is_lock(Lock { item, keys: self.state, now: self.now }, names) => Verdict::Declared,
             false => recorder.locks.judge_new_hold(item),
-            true => None,
+            true => Verdict::Data,
         };
 
         let db = &mut self.state.dbs[self.db];
         let lease = &mut db.items[handle].lease;
-        lease.begin(recorder.caller().client, self.now, deadline, evidence.is_some());
-        if evidence.is_some() {
+        lease.begin(recorder.caller().client, self.now, deadline, verdict.is_listed());
+        if verdict.is_listed() {
             db.lock_count += 1;
         } else {
             db.unlisted_nx_count += usize::from(lease.origin() == StringOrigin::Nx);
@@ -211,7 +209,7 @@ impl DbHandle<'_> {
         {
             let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
             let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
-            events.granted(item, HoldId::new(self.db, handle), evidence);
+            events.granted(item, HoldId::new(self.db, handle), verdict);
         }
     }
 

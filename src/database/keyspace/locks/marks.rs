@@ -3,14 +3,11 @@
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::database::keyspace::{DbHandle, State};
+use crate::lock::format::Hold;
 use crate::lock::format::hold_key::is_hold_key;
-use crate::lock::format::recognition::{is_lock_if_awaited, is_shown};
-use crate::lock::format::{Hold, Keys, Lock};
+use crate::lock::format::recognition::is_lock_if_awaited;
 use crate::lock::identity::Identities;
-use crate::lock::learned::KnownLocks;
 use crate::lock::marks::{HoldNote, Marks};
-use crate::lock::usage::Evidence;
-use crate::lock::{Certainty, Shape};
 use ahash::AHashMap;
 
 /// The unusual holds of one database, by the handles of their items. Only an item whose hold has begun has marks.
@@ -58,7 +55,7 @@ impl State {
         self.dbs[hold.item.db].marked.get(self.handle_of(hold.item.db, hold.item.key)?)?.identities.get(hold)
     }
 
-    /// Gives the numbers after `last` to those of the [shown holds](Lock::shown_holds) of `key` that have no identity.
+    /// Gives the numbers after `last` to the holds of `key` that LOCKS GET shows, unless they have an identity.
     pub(crate) fn identify_holds(&mut self, db: usize, key: &[u8], skipped: usize, last: &mut u64, now: Millis) {
         let Some(handle) = self.handle_of(db, key) else { return };
         self.forget_ended_holds(db, handle, now);
@@ -101,28 +98,5 @@ impl State {
         if item.lease.has_begun() && (item.lease.is_lock() || is_lock_if_awaited(item) || is_hold_key(key)) {
             change(self.dbs[db].marked.note(handle));
         }
-    }
-
-    /// The evidence for a key that the view shows. For a free lock, only its name counts.
-    pub(crate) fn evidence(&self, db: usize, key: &[u8], known: &KnownLocks) -> Evidence {
-        let note = self.note(db, key);
-        match self.stored(db, key).filter(|item| item.lease.is_lock() || note.is_some()) {
-            Some(item) => known.evidence(item, note),
-            None => {
-                Evidence::of(known.names.classify(key, Shape::Token) == Certainty::Certain, known.learned.usage(key))
-            }
-        }
-    }
-
-    /// Whether only refusals suggest that `key` is a lock. A rate limiter or a duplicate filter causes them, too.
-    pub(crate) fn is_unconfirmed_lock(&self, db: usize, key: &[u8], known: &KnownLocks, now: Millis) -> bool {
-        self.handle_of(db, key).is_some_and(|handle| {
-            let lock @ Lock { item, .. } = self.lock_at(db, handle, now);
-            item.lease.is_candidate()
-                && !item.lease.is_lock()
-                && !self.dbs[db].was_extended(handle)
-                && !is_shown(lock, &known.names)
-                && !known.confirms(item)
-        })
     }
 }

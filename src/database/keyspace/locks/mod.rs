@@ -14,6 +14,7 @@ mod origin;
 mod scan;
 mod session_holds;
 mod shared_holds;
+mod verdicts;
 mod watchdog;
 
 pub(crate) use clients::Renewer;

@@ -5,10 +5,9 @@ use crate::base::limits::NAMED_LOCK_ELEMENTS_MAX;
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::database::keyspace::{Db, HeldLock, LeaseInfo, Recorder, State};
+use crate::lock::StringOrigin;
 use crate::lock::format::Keys;
 use crate::lock::format::hold_key::is_hold_key;
-use crate::lock::format::recognition::{Declarations, is_shown};
-use crate::lock::{Certainty, LockNames, StringOrigin};
 
 /// The progress of a scan. A scan begins with the default.
 ///
@@ -42,16 +41,6 @@ impl State {
     /// The lock `key`; `None` if the key is missing or is not a lock.
     pub(crate) fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
         self.stored(db, key).filter(|lock| lock.lease.is_lock())
-    }
-
-    pub(crate) fn declarations<'a>(&'a self, names: &'a LockNames) -> Declarations<'a> {
-        Declarations { names, watchdog: &self.watchdog }
-    }
-
-    /// Whether `key` exists and is a lock.
-    pub(crate) fn classify_stored(&self, db: usize, key: &[u8], names: &LockNames) -> Certainty {
-        let classify = |item| self.declarations(names).classify_stored(item, self.origin(db, key));
-        self.stored(db, key).map_or(Certainty::NoLock, classify)
     }
 
     /// Visits the locks among the next `count` handles, and `with_nx` all strings that `SET .. NX` created. Returns
@@ -127,18 +116,10 @@ impl State {
         let Some(item) = self.dbs[db].items.get_mut(handle) else { return };
         if item.lease.has_begun() {
             item.lease.limit_age(now);
-            self.judge_lock(db, handle, recorder, now);
+            let is_lock = self.is_listed(db, handle, &recorder.locks, now);
+            self.dbs[db].set_lock(handle, is_lock);
         } else {
             self.adopt_if_lock(db, NewKey { handle, client: 0, at: now }, &recorder.locks.names);
         }
-    }
-
-    /// Decides again whether an item whose hold has begun counts as a lock.
-    fn judge_lock(&mut self, db: usize, handle: u32, recorder: &Recorder, now: Millis) {
-        let (lock, names) = (self.lock_at(db, handle, now), &recorder.locks.names);
-        let is_lock = is_shown(lock, names)
-            || recorder.locks.is_used_as_lock(lock.item)
-            || !names.excludes(lock.item.key) && self.dbs[db].was_extended(handle);
-        self.dbs[db].set_lock(handle, is_lock);
     }
 }

@@ -323,14 +323,14 @@ impl DbHandle<'_> {
         };
 
         // A key that is not certainly a lock may be a secret, so only the operator's pattern names it.
-        let evidence = self.state.evidence(self.db, key, &self.recorder.locks);
-        let is_named = evidence.is_certain() && pattern.starts_with(b"*");
+        let verdict = self.state.judge_shown(self.db, key, &self.recorder.locks, self.now);
+        let is_named = verdict.is_certain() && pattern.starts_with(b"*");
         let name = if is_named { hash_secrets_of_label(&shorten_key(key)) } else { pattern.to_vec() };
         self.recorder.observed_mut().extension_ended(&name, end);
 
         if end == ExtensionEnd::MaximumReached {
-            let key = if evidence.is_certain() {
-                logged_key(key, evidence, &self.recorder.locks.names)
+            let key = if verdict.is_certain() {
+                logged_key(key, verdict, &self.recorder.locks.names)
             } else {
                 pattern.to_vec()
             };

@@ -9,7 +9,7 @@ use crate::data_types::value::Value;
 use crate::database::command::CommandError;
 use crate::database::keyspace::State;
 use crate::database::quota::{Allowance, Ledger, RunIds};
-use crate::lock::Certainty;
+use crate::lock::Verdict;
 use indexmap::IndexMap;
 
 /// An estimate of the memory for an item and for its charge, without their two copies of the key.
@@ -48,7 +48,7 @@ impl Sizes<'_> {
 struct WrittenKey {
     bytes: usize,
     elements: usize,
-    certainty: Certainty,
+    verdict: Verdict,
     /// Whether the key counts as a lock even without a deadline, as after SETNX.
     may_be_persistent: bool,
 }
@@ -76,12 +76,12 @@ pub(super) struct Run {
 
 impl Run {
     /// Must be called before each write of `key`. `is_first` says that it is the first write of the run.
-    pub(super) fn write(&mut self, sizes: Sizes<'_>, db: usize, key: &[u8], certainty: Certainty, is_first: bool) {
+    pub(super) fn write(&mut self, sizes: Sizes<'_>, db: usize, key: &[u8], verdict: Verdict, is_first: bool) {
         let written = self.written.entry((db, key.into())).or_insert_with(|| {
             let (bytes, elements) = (sizes.bytes(db, key), sizes.elements(db, key));
-            WrittenKey { bytes, elements, certainty, may_be_persistent: is_first }
+            WrittenKey { bytes, elements, verdict, may_be_persistent: is_first }
         });
-        written.certainty = written.certainty.max(certainty);
+        written.verdict = written.verdict.max(verdict);
     }
 
     /// What it has added so far, minus what it has removed.
@@ -116,10 +116,10 @@ impl Accounts {
 
     /// Whether a reserve of `reserve_bytes` can take a lock of `bytes`. Keys that are only possibly locks get half of
     /// the reserve, so that throttles cannot stop the certain ones.
-    pub(super) fn has_room(&self, certainty: Certainty, bytes: usize, reserve_bytes: usize) -> bool {
+    pub(super) fn has_room(&self, verdict: Verdict, bytes: usize, reserve_bytes: usize) -> bool {
         let possible_bytes = self.possible_locks.bytes + bytes;
-        let fits_half = certainty == Certainty::Possible && possible_bytes <= reserve_bytes / 2;
-        self.certain_locks.bytes + possible_bytes <= reserve_bytes && (certainty == Certainty::Certain || fits_half)
+        let fits_half = verdict.may_use_reserve() && possible_bytes <= reserve_bytes / 2;
+        self.certain_locks.bytes + possible_bytes <= reserve_bytes && (verdict.is_certain() || fits_half)
     }
 
     /// Gives back what keys have lost, among the next `count` of each ledger.
@@ -140,16 +140,16 @@ impl Accounts {
             let is_token = matches!(sizes.state.value(db, key), Some(Value::String(it)) if it.len() <= TOKEN_BYTES_MAX);
             let may_be_persistent = before.may_be_persistent && (is_token || run.ids.is_none());
             let is_lock = may_be_persistent || sizes.state.deadline_of(db, key).is_some();
-            let certainty = if is_lock { before.certainty } else { Certainty::NoLock };
+            let verdict = if is_lock { before.verdict } else { Verdict::Data };
             let mut base_bytes = before.bytes;
             let (ledger, runs) = match run.ids {
-                Some(runs) if !self.has_room(certainty, bytes - before.bytes, reserve_bytes) => {
+                Some(runs) if !self.has_room(verdict, bytes - before.bytes, reserve_bytes) => {
                     // The jobs that overdraw leave their queue last, so that each earlier one frees room.
                     base_bytes = if run.overdraws { 0 } else { base_bytes };
                     (&mut self.scripts, runs)
                 }
-                _ if certainty == Certainty::Certain => (&mut self.certain_locks, RunIds::default()),
-                _ if certainty == Certainty::Possible => (&mut self.possible_locks, RunIds::default()),
+                _ if verdict.is_certain() => (&mut self.certain_locks, RunIds::default()),
+                _ if verdict.may_use_reserve() => (&mut self.possible_locks, RunIds::default()),
                 _ => continue,
             };
             ledger.charge(runs, db, key, base_bytes..base_bytes + bytes - before.bytes);

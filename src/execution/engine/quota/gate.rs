@@ -28,7 +28,7 @@ use crate::database::command::{CommandError, CommandResult, Flags, keys_with_acc
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
 use crate::database::replica::Replica;
 use crate::execution::engine::commands::RegisteredCommand;
-use crate::lock::Certainty;
+use crate::lock::Verdict;
 use crate::lock::acquisition::{ScriptInput, Write};
 use crate::lock::naming::name_of;
 use crate::protocol::request::Argv;
@@ -112,11 +112,11 @@ impl Gate<'_> {
     }
 
     /// Whether a write takes a lock. It `is_watched` if it belongs to a transaction after WATCH.
-    pub(super) fn classify(&mut self, Request { db, row, argv, script }: Request<'_>, is_watched: bool) -> Certainty {
+    pub(super) fn classify(&mut self, Request { db, row, argv, script }: Request<'_>, is_watched: bool) -> Verdict {
         let Replica { state, recorder, now, .. } = &*self.replica;
         let script = script.map(|script| script.input);
         let write = Write { command: row.spec.name, argv, script, is_watched, keys: state, db, now: *now };
-        write.classify(state.declarations(&recorder.locks.names))
+        write.judge(state.declarations(&recorder.locks.names))
     }
 
     /// The level of memory after the server has allocated `added_bytes` more, whatever eviction may free.
@@ -194,7 +194,9 @@ impl Gate<'_> {
     fn may_hold_lock(&mut self, Request { db, row, argv, .. }: Request<'_>, first_key: Option<&&[u8]>) -> bool {
         let (keys, database) = (keys_with_access(row.spec, argv), self.replica.db_handle(db));
         let exists = |key: &[u8]| database.peek(key).is_some();
-        let is_lock = |key| database.state.classify_stored(db, key, &database.recorder.locks.names) > Certainty::NoLock;
+        let is_lock = |key| {
+            database.state.judge_for_reserve(db, key, &database.recorder.locks.names, database.now).may_use_reserve()
+        };
         !keys.is_empty() && keys.iter().all(|(at, _)| exists(argv[*at]))
             || first_key.is_some_and(|key| exists(key) && is_lock(key))
     }
@@ -210,32 +212,32 @@ impl Gate<'_> {
 
     /// Whether the reserve admits a lock that adds `bytes`. An attempt that adds nothing needs no room: it finds the
     /// lock held, or replaces its owner.
-    pub(super) fn reserve_admits(&mut self, certainty: Certainty, bytes: usize) -> bool {
+    pub(super) fn reserve_admits(&mut self, verdict: Verdict, bytes: usize) -> bool {
         let reserve_bytes = self.reserve_bytes();
         if bytes == 0 {
-            return reserve_bytes > 0 && certainty > Certainty::NoLock;
+            return reserve_bytes > 0 && verdict.may_use_reserve();
         }
-        self.accounts.has_room(certainty, KEY_OVERHEAD_BYTES + bytes, reserve_bytes)
+        self.accounts.has_room(verdict, KEY_OVERHEAD_BYTES + bytes, reserve_bytes)
     }
 
     /// Whether the reserve admits this write, which `maxmemory` refuses.
     pub(super) fn reserve_admits_write(&mut self, request: Request<'_>, cost: Cost, is_watched: bool) -> bool {
-        let certainty = self.classify(request, is_watched);
+        let verdict = self.classify(request, is_watched);
         let bytes = if cost.added == Added::Nothing { 0 } else { request_bytes(request.argv) };
-        self.reserve_admits(certainty, bytes)
+        self.reserve_admits(verdict, bytes)
     }
 
     /// Notes the keys of a write that is about to run, so that the end of its request can charge their growth.
     pub(super) fn note_write(&mut self, request: Request<'_>, is_first: bool) {
-        let certainty = self.classify(request, self.replica.recorder.caller().is_watched);
+        let verdict = self.classify(request, self.replica.recorder.caller().is_watched);
         for (at, _) in keys_with_access(request.row.spec, request.argv) {
-            self.note_key(request.db, request.argv[at], certainty, is_first);
+            self.note_key(request.db, request.argv[at], verdict, is_first);
         }
     }
 
-    pub(super) fn note_key(&mut self, db: usize, key: &[u8], certainty: Certainty, is_first: bool) {
+    pub(super) fn note_key(&mut self, db: usize, key: &[u8], verdict: Verdict, is_first: bool) {
         let sizes = Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() };
-        self.run.get_or_insert_default().write(sizes, db, key, certainty, is_first);
+        self.run.get_or_insert_default().write(sizes, db, key, verdict, is_first);
     }
 }
 

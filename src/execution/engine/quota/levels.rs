@@ -11,7 +11,7 @@ use crate::execution::engine::Engine;
 use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::commands::transaction::for_each_request;
 use crate::execution::session::Client;
-use crate::lock::Certainty;
+use crate::lock::Verdict;
 use crate::protocol::request::Argv;
 
 /// A warning about refused locks stays this long, because a shortage can come and go between two looks at it.
@@ -24,7 +24,7 @@ const NOTHING_TO_EVICT: CommandError = CommandError::Text(
      plain strings, and the keys that match cache-names",
 );
 
-/// The writes that the quota has refused, by resource and by [`Certainty`].
+/// The writes that the quota has refused, by resource and by whether they are data, possible locks or certain ones.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RefusedWrites([[u64; 3]; 2]);
 
@@ -202,16 +202,16 @@ impl Engine {
         error: CommandError,
     ) -> CommandError {
         // A transaction counts once, as its write that is least like a lock, because that is why it was refused.
-        let mut least: Option<Certainty> = None;
+        let mut least: Option<Verdict> = None;
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
             if row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
-                let certainty = self.classify_for_report(Request::of_client(db, row, argv), !client.watched.is_empty());
-                least = Some(least.map_or(certainty, |least| least.min(certainty)));
+                let verdict = self.classify_for_report(Request::of_client(db, row, argv), !client.watched.is_empty());
+                least = Some(least.map_or(verdict, |least| least.min(verdict)));
             }
         });
         let queued_bytes = client.transaction.as_ref().map_or(0, |queued| queued.bytes);
         match least {
-            Some(certainty) => self.count_refused_write(certainty, queued_bytes + request_bytes(argv), error),
+            Some(verdict) => self.count_refused_write(verdict, queued_bytes + request_bytes(argv), error),
             None => error,
         }
     }
@@ -219,41 +219,38 @@ impl Engine {
     /// Counts a refused write of a script or transaction. Returns the error for the client.
     #[cold]
     pub(super) fn refuse_write(&mut self, request: Request<'_>, error: CommandError) -> CommandError {
-        let certainty = self.classify_for_report(request, self.replica.recorder.caller().is_watched);
-        let error = self.count_refused_write(certainty, request_bytes(request.argv), error);
+        let verdict = self.classify_for_report(request, self.replica.recorder.caller().is_watched);
+        let error = self.count_refused_write(verdict, request_bytes(request.argv), error);
         self.local.quota.run.get_or_insert_default().refusal = Some(error.clone());
         error
     }
 
     /// Whether a write takes, renews or releases a lock. Unlike a reply, a report may use what the view has learned.
-    fn classify_for_report(&mut self, request: Request<'_>, is_watched: bool) -> Certainty {
-        let Some(key) = request.argv.get(1) else { return Certainty::NoLock };
+    fn classify_for_report(&mut self, request: Request<'_>, is_watched: bool) -> Verdict {
+        let Some(key) = request.argv.get(1) else { return Verdict::Data };
         let of_write = self.gate().classify(request, is_watched);
-        let recorder = &self.replica.recorder;
-        let certainty = of_write.max(self.replica.state.classify_stored(request.db, key, &recorder.locks.names));
-
-        if recorder.locks.names.excludes(key) {
-            certainty.min(Certainty::Possible)
-        } else if certainty == Certainty::Possible && recorder.locks.learned.usage(key).is_certain() {
-            Certainty::Certain
-        } else {
-            certainty
+        let (state, known) = (&self.replica.state, &self.replica.recorder.locks);
+        match of_write.max(state.judge_for_reserve(request.db, key, &known.names, self.replica.now)) {
+            verdict if known.names.excludes(key) => verdict.min(Verdict::Possible),
+            verdict if verdict.may_use_reserve() => verdict.max(known.learned.usage(key).verdict()),
+            verdict => verdict,
         }
     }
 
     /// Counts the refusal of a write of `bytes`, if `error` reports a shortage. Returns the error for the client.
-    pub(super) fn count_refused_write(&mut self, kind: Certainty, bytes: usize, error: CommandError) -> CommandError {
+    pub(super) fn count_refused_write(&mut self, kind: Verdict, bytes: usize, error: CommandError) -> CommandError {
         let text = error.wire_text();
         let Some(resource) = [&b"OOM"[..], b"MISCONF"].iter().position(|code| text.starts_with(code)) else {
             return error;
         };
         let reports = &mut self.local.quota.reports;
-        reports.refused.0[resource][kind as usize] += 1;
+        let column = usize::from(kind.may_use_reserve()) + usize::from(kind.is_certain());
+        reports.refused.0[resource][column] += 1;
         if resource == 0 {
             let bytes = 2 * bytes + self.local.config.margin_bytes() as usize;
             reports.wanted_bytes = bytes.min(SCRIPT_GROWTH_BYTES);
         }
-        if kind == Certainty::Certain {
+        if kind.is_certain() {
             reports.last_refused_lock = Some(self.replica.now);
         }
 

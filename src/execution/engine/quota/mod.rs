@@ -27,7 +27,7 @@ use crate::base::limits::{
 use crate::database::command::{CommandResult, Flags, Group};
 use crate::database::quota::{LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST};
 use crate::execution::session::Client;
-use crate::lock::Certainty;
+use crate::lock::Verdict;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::request::LockRequest;
 use crate::protocol::request::{Argv, Owned};
@@ -223,8 +223,8 @@ impl Engine {
         let bytes_of = |key: &&[u8]| copies * (KEY_OVERHEAD_BYTES + key.len() + owner.len());
         self.gate().review(REVIEWS_PER_REQUEST);
         let bytes = keys.iter().map(bytes_of).sum();
-        if owner.len() > TOKEN_BYTES_MAX || !self.gate().reserve_admits(Certainty::Certain, bytes) {
-            let error = self.count_refused_write(Certainty::Certain, request_bytes(keys), OUT_OF_MEMORY);
+        if owner.len() > TOKEN_BYTES_MAX || !self.gate().reserve_admits(Verdict::Declared, bytes) {
+            let error = self.count_refused_write(Verdict::Declared, request_bytes(keys), OUT_OF_MEMORY);
             // A grant belongs to no running request.
             if let Some(run) = self.local.quota.run.as_mut().filter(|_| !matches!(change, LockChange::Grant)) {
                 run.refusal = Some(error.clone());
@@ -233,9 +233,9 @@ impl Engine {
         }
 
         for key in keys {
-            self.gate().note_key(db, key, Certainty::Certain, true);
+            self.gate().note_key(db, key, Verdict::Declared, true);
             if mode.is_shared() {
-                self.gate().note_key(db, &hold_key(key, owner), Certainty::Certain, true);
+                self.gate().note_key(db, &hold_key(key, owner), Verdict::Declared, true);
             }
         }
         Ok(())

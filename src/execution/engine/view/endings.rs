@@ -13,11 +13,10 @@ use crate::lock::format::removed_owner;
 use crate::lock::logged_key::logged_key;
 use crate::lock::marks::HoldNote;
 use crate::lock::revocation::placeholder;
-use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
-use crate::lock::{Certainty, Shape, is_revoked, quoted};
+use crate::lock::{Verdict, is_revoked, quoted};
 
 /// The name of the connections on which the page releases locks. Each release on such a connection is forced.
 pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
@@ -152,9 +151,9 @@ impl ViewMut<'_> {
             kind: SlowKind::Hold,
             db: hold.db,
             key: ending.key.into(),
-            logged_key: logged_key(ending.key, ending.details.evidence, &self.known.names),
+            logged_key: logged_key(ending.key, ending.details.verdict, &self.known.names),
             owner: ending.owner(),
-            evidence: ending.details.evidence,
+            verdict: ending.details.verdict,
             stuck: None,
             began: Millis(hold.ended.0 - hold.held_ms),
             end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
@@ -180,12 +179,11 @@ impl ViewMut<'_> {
             let client = self.read().find_label(late.hold.grant.client.id).or(caller);
             let next_client = late.successor.as_ref().and_then(|next| self.read().find_label(next.client.id));
 
-            let shape = if late.hold.grant.client.has_lock_format { Shape::Lock } else { Shape::Token };
-            let is_declared = self.known.names.classify(&key, shape) == Certainty::Certain;
-            let evidence = Evidence::of(is_declared, self.known.learned.usage(&key));
+            let has_lock_format = late.hold.grant.client.has_lock_format;
+            let verdict = if has_lock_format { Verdict::Declared } else { self.known.judge_name(&key) };
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, evidence, &self.known.names, self.watchdog);
+            report.log(&key, verdict, &self.known.names, self.watchdog);
             self.observation.late_holder_confirmed(db, &key, report);
         }
     }
@@ -196,17 +194,17 @@ impl ViewMut<'_> {
         let Participants { holder, ended_by } = clients;
 
         // Any host may delete a cache entry or a token. But what an operator has done is no guess.
-        let evidence = ending.details.evidence;
-        if !evidence.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
+        let verdict = ending.details.verdict;
+        if !verdict.is_certain() && !ended_by.as_ref().is_some_and(is_operator) {
             return;
         }
 
-        if evidence.is_certain() && !is_revoked(ending.owner) {
+        if verdict.is_certain() && !is_revoked(ending.owner) {
             self.observation.hold_forced(ending.key, ending.details.hold.ended);
         }
 
         let seconds = ending.details.hold.held_ms as f64 / 1000.0;
-        let key = quoted(&logged_key(ending.key, evidence, &self.known.names));
+        let key = quoted(&logged_key(ending.key, verdict, &self.known.names));
         let owner = quoted(&ending.owner().redacted());
         let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
         let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));

@@ -5,8 +5,8 @@
 
 use super::LockView;
 use crate::database::keyspace::HeldLock;
+use crate::lock::Verdict;
 use crate::lock::format::{Hold, Keys, Lock};
-use crate::lock::usage::Evidence;
 use crate::lock::view::stuck::Stuck;
 
 impl<'a> LockView<'a> {
@@ -26,8 +26,8 @@ impl<'a> LockView<'a> {
         self.state.lock_count() + tried.filter(|item| self.observation.is_awaited_string(*item)).count()
     }
 
-    pub(crate) fn evidence(self, db: usize, key: &[u8]) -> Evidence {
-        self.state.evidence(db, key, self.known)
+    pub(crate) fn verdict(self, db: usize, key: &[u8]) -> Verdict {
+        self.state.judge_shown(db, key, self.known, self.now)
     }
 
     /// Whether only failed attempts suggest that a key is a lock.
@@ -38,8 +38,7 @@ impl<'a> LockView<'a> {
     /// Why the `oldest` hold of a lock may be stuck now; `None` also if the key may just as well be data.
     pub(crate) fn stuck(self, lock: Lock<'_>, oldest: Option<&Hold<'_>>) -> Option<Stuck> {
         let HeldLock { db, key, .. } = lock.item;
-        let may_be_data =
-            self.is_unconfirmed(db, key) || !lock.item.was_taken() && !self.evidence(db, key).is_certain();
+        let may_be_data = self.is_unconfirmed(db, key) || !lock.item.was_taken() && !self.verdict(db, key).is_certain();
         if !self.observation.lists(lock.item) || may_be_data {
             return None;
         }

@@ -2,10 +2,9 @@
 
 use crate::lock::clients::ClientLabel;
 use crate::lock::logged_key::logged_key;
-use crate::lock::usage::Evidence;
 use crate::lock::view::history::LateReport;
 use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
-use crate::lock::{LockNames, quoted};
+use crate::lock::{LockNames, Verdict, quoted};
 
 impl LateReport {
     /// The command that adds the lock to the present `rules`, if the watchdog would have prevented an overlap.
@@ -55,12 +54,12 @@ impl LateReport {
     }
 
     /// The line has no owners, because the value of a string may be secret.
-    pub(super) fn log(&self, key: &[u8], evidence: Evidence, names: &LockNames, rules: &Rules) {
+    pub(super) fn log(&self, key: &[u8], verdict: Verdict, names: &LockNames, rules: &Rules) {
         let command = self.watchdog_command(key, rules);
         let key = match self.late.successor {
             // The operator must know which data to check.
-            Some(_) => quoted(&logged_key(key, Evidence::Declared, names)),
-            None if evidence.is_certain() => quoted(&logged_key(key, evidence, names)),
+            Some(_) => quoted(&logged_key(key, Verdict::Declared, names)),
+            None if verdict.is_certain() => quoted(&logged_key(key, verdict, names)),
             None => return,
         };
 

@@ -13,9 +13,9 @@ use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::{Clock, Millis};
 use crate::database::keyspace::{HeldLock, LockCursor};
 use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
+use crate::lock::Verdict;
 use crate::lock::format::Lock;
 use crate::lock::logged_key::logged_key;
-use crate::lock::usage::Evidence;
 use crate::lock::view::attempts::Attempts;
 use crate::lock::view::fair_order::fair_order;
 use crate::lock::view::owner::OwnerSource;
@@ -84,7 +84,7 @@ impl SlowScan {
             }
 
             let is_alarming =
-                Stuck::of(lock, holds.first(), 0, slow_ms).is_some() && view.evidence(item.db, item.key).is_certain();
+                Stuck::of(lock, holds.first(), 0, slow_ms).is_some() && view.verdict(item.db, item.key).is_certain();
             let group = if is_alarming { &mut self.stuck } else { &mut self.others };
             group.offer(held_ms, item.db, item.key);
         })
@@ -174,14 +174,14 @@ impl<'a> LockView<'a> {
 
     pub(super) fn ongoing_wait(self, key: &[u8], owner: &[u8], attempts: &Attempts) -> SlowEntry {
         // A request that names an owner, and not a value, says itself that it wants a lock.
-        let evidence = if attempts.owner_is_value { self.evidence(attempts.db, key) } else { Evidence::Declared };
+        let verdict = if attempts.owner_is_value { self.verdict(attempts.db, key) } else { Verdict::Declared };
         SlowEntry {
             kind: SlowKind::Wait,
             db: attempts.db,
             key: key.into(),
-            logged_key: logged_key(key, evidence, &self.known.names),
+            logged_key: logged_key(key, verdict, &self.known.names),
             owner: Owner::waiting(owner, attempts),
-            evidence,
+            verdict,
             stuck: None,
             began: attempts.first,
             end: None,
@@ -196,14 +196,14 @@ impl<'a> LockView<'a> {
         let oldest = lock.holds().into_iter().next();
         let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));
 
-        let evidence = self.evidence(db, key);
+        let verdict = self.verdict(db, key);
         (item.lease.age_ms(lock.now) >= self.slow_ms()).then(|| SlowEntry {
             kind: SlowKind::Hold,
             db,
             key: key.into(),
-            logged_key: logged_key(key, evidence, &self.known.names),
+            logged_key: logged_key(key, verdict, &self.known.names),
             owner: Owner { name, source: OwnerSource::of(lock) },
-            evidence,
+            verdict,
             stuck: self.stuck(lock, oldest.as_ref()),
             began: Millis(lock.now.0 - item.lease.age_ms(lock.now)),
             end: None,

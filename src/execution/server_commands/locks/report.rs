@@ -84,7 +84,7 @@ impl LockView<'_> {
 
         if self.is_unconfirmed(db, key) {
             pairs.push(("unconfirmed", Reply::Int(1)));
-        } else if is_lock && !self.evidence(db, key).is_certain() {
+        } else if is_lock && !self.verdict(db, key).is_certain() {
             pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
         }
         if let Some((past_ms, left_ms)) = self.state.extension_ms(db, key, now) {

@@ -26,7 +26,7 @@ pub(super) fn reply(
         SlowKind::Hold if slow.stuck.is_some() => 2,
         SlowKind::Hold => 3,
     });
-    let entries = ongoing.into_iter().chain(&view.own.slow.ended).filter(|slow| !redacts || slow.evidence.is_certain());
+    let entries = ongoing.into_iter().chain(&view.own.slow.ended).filter(|slow| !redacts || slow.verdict.is_certain());
 
     // The search compares only what the reply may show. Otherwise patterns would reveal the rest.
     let found = entries.filter_map(|slow| {
@@ -49,7 +49,7 @@ impl SlowEntry {
         let is_held = self.kind == SlowKind::Hold && self.end.is_none();
         let lock = view.lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
         let is_stuck = lock.is_some_and(|lock| view.stuck(lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
-        let marks = [("likely", !self.evidence.is_certain()), ("stuck", is_stuck)];
+        let marks = [("likely", !self.verdict.is_certain()), ("stuck", is_stuck)];
         let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
 
         let what = if self.kind == SlowKind::Hold { "hold" } else { "wait" };

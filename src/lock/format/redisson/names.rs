@@ -29,10 +29,15 @@ pub(crate) fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
     names.flat_map(|name| [Some(name), name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))]).flatten()
 }
 
-/// Whether the name of a field begins with `<UUID>:<thread>`. The id of a thread may be negative.
+/// Whether the name of a field begins with `<UUID>:<thread>`. The id of a thread may be negative, and node-redisson has
+/// a second UUID in its place.
 pub(crate) fn is_redisson_owner(field: &[u8]) -> bool {
-    matches!(field.get(UUID_BYTES..), Some([b':', b'0'..=b'9', ..] | [b':', b'-', b'0'..=b'9', ..]))
-        && [8, 13, 18, 23].iter().all(|&dash| field[dash] == b'-')
+    let has_dashes = |uuid: &[u8]| uuid.len() >= UUID_BYTES && [8, 13, 18, 23].iter().all(|&dash| uuid[dash] == b'-');
+    match field.get(UUID_BYTES..) {
+        Some([b':', b'0'..=b'9', ..] | [b':', b'-', b'0'..=b'9', ..]) => has_dashes(field),
+        Some([b':', second @ ..]) => has_dashes(field) && has_dashes(second),
+        _ => false,
+    }
 }
 
 /// Of the [`redisson_keys`], the one that `exists`, or else the first.

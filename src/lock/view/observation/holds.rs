@@ -10,6 +10,7 @@
 use super::Events;
 use crate::base::limits::{LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
+use crate::lock::Verdict;
 use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
 use crate::lock::format::readers::has_later_lease;
 use crate::lock::format::readers::{as_shared, oldest_foreign_hold};
@@ -19,7 +20,6 @@ use crate::lock::lease_info::LeaseInfo;
 use crate::lock::marks::{HoldEnd, HoldNote};
 use crate::lock::naming::ANY;
 use crate::lock::overlap::KeyClass;
-use crate::lock::usage::Evidence;
 use crate::lock::view::activity::{EndDetails, LockEvent, Stored};
 use crate::lock::view::history::EndedHold;
 use crate::lock::view::owner::OwnerSource;
@@ -28,18 +28,16 @@ use crate::lock::{HoldId, StringOrigin, is_revoked, shorten_owner};
 
 /// Grants.
 impl Events<'_> {
-    /// The hold of a key has begun. It has `evidence` if it counts as a lock.
+    /// The hold of a key has begun.
     #[inline(always)]
-    pub(crate) fn granted(&mut self, item: HeldLock<'_>, id: HoldId, evidence: Option<Evidence>) {
+    pub(crate) fn granted(&mut self, item: HeldLock<'_>, id: HoldId, verdict: Verdict) {
         let HeldLock { key, lease, .. } = item;
-        match evidence {
-            Some(evidence) => {
-                self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
-                self.tables.totals.taken += 1;
-            }
-            None if is_lock_if_awaited(item) || is_hold_key(key) => {}
+        if verdict.is_listed() {
+            self.tables.stats.count_grant(key, !verdict.is_certain(), self.now);
+            self.tables.totals.taken += 1;
+        } else if !is_lock_if_awaited(item) && !is_hold_key(key) {
             // Ordinary data with a TTL.
-            None => return,
+            return;
         }
 
         if !self.tables.attempts.is_empty() {
@@ -176,7 +174,7 @@ impl Events<'_> {
         details.stored = stored_as(lock, is_listed);
         details.is_awaited_string = is_listed && !item.lease.is_lock();
         details.source = OwnerSource::of(lock);
-        details.evidence = self.known.evidence(item, details.note);
+        details.verdict = self.known.judge_shown(lock, details.note);
         let owners = lock.format().map(|format| (format.owners)(item.value, 0)).unwrap_or_default();
         self.report_end(item.key, owners.first().map_or(&[], |(owner, _)| owner), end, details);
     }
@@ -193,7 +191,7 @@ impl Events<'_> {
 
     /// Counts the hold in the statistics, and passes it on to the view, which knows the clients.
     fn report_end(&mut self, key: &[u8], owner: &[u8], end: HoldEnd, details: EndDetails) {
-        let EndDetails { hold, stored, evidence, .. } = details;
+        let EndDetails { hold, stored, verdict, .. } = details;
         let owner = shorten_owner(owner);
 
         // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
@@ -201,7 +199,7 @@ impl Events<'_> {
         let is_hold = stored != Stored::SharedLock && !is_revoked(&owner);
         if is_hold && !(was_unknown && end == HoldEnd::Expired) {
             if was_unknown {
-                self.tables.stats.count_grant(key, !evidence.is_certain(), self.now);
+                self.tables.stats.count_grant(key, !verdict.is_certain(), self.now);
             }
             self.tables.stats.count_hold(key, &owner, &hold, end == HoldEnd::Expired);
         }
@@ -233,7 +231,7 @@ impl EndDetails {
             note,
             stored: Stored::Lock,
             source: OwnerSource::Lock,
-            evidence: Evidence::Declared,
+            verdict: Verdict::Declared,
             is_by_holder,
             is_awaited_string: false,
         }

@@ -143,7 +143,7 @@ pub(crate) struct NameStats {
     exported: Counts,
     /// Whether the name is a pattern of `lock-names`.
     pub(super) is_pattern: bool,
-    /// Whether it has had a grant that was only [likely](crate::lock::usage::Evidence::Guess) that of a lock.
+    /// Whether it has had a grant that was only [likely](crate::lock::Verdict::Likely) that of a lock.
     pub(super) has_likely_grant: bool,
     pub(super) has_certain_grant: bool,
     /// Set if the name is a family, and so stands for the names in it that have no row: the most frequent of these.

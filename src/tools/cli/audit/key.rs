@@ -93,7 +93,7 @@ impl Key {
         /// Until then, an EXPIRE may still follow.
         const GRACE_MS: i64 = 1000;
 
-        let may_be_lock = row.evidence().is_certain() || self.demand.is_contended() && !row.is_data();
+        let may_be_lock = row.verdict().is_certain() || self.demand.is_contended() && !row.is_data();
         if let Some(attempt) = self.demand.lasting(start, end).filter(|_| may_be_lock) {
             row.note(Rule::NeverReleased, false, || attempt);
         } else if let Some(Hold { lease: Lease::Missing(grant), .. }) = &self.hold

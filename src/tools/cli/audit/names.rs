@@ -7,7 +7,7 @@ use super::statistics::{NameStatistics, Style};
 use crate::base::glob;
 use crate::base::limits::{AUDIT_FAMILY_MEMBERS_MAX, AUDIT_NAMES_MAX};
 use crate::lock::naming::{Name, families, java_text, name_of};
-use crate::lock::{Certainty, LockNames, Shape};
+use crate::lock::{LockNames, NameRule};
 use ahash::{AHashMap, AHashSet, RandomState};
 use indexmap::IndexMap;
 
@@ -49,8 +49,7 @@ impl Names {
 
     /// Counts a new key, and returns the index of its row.
     pub(super) fn add_key(&mut self, key: &[u8]) -> usize {
-        let has_lock_name =
-            spellings(key).any(|text| self.lock_names.classify(text, Shape::Token) == Certainty::Certain);
+        let has_lock_name = spellings(key).any(|text| self.lock_names.judge(text, NameRule::Compound).is_certain());
         let row = self.row_of((name_of(key), has_lock_name));
         self.rows[row].keys += 1;
         row

@@ -7,8 +7,8 @@ use super::server::Warning;
 use super::statistics::NameStatistics;
 use super::traffic::Traffic;
 use crate::base::time::local_date;
+use crate::lock::Verdict;
 use crate::lock::naming::{Name, label_of};
-use crate::lock::usage::Evidence;
 use crate::tools::cli::columns::Align::{Left, Right};
 use crate::tools::cli::columns::{Column, table};
 use crate::tools::cli::entry::{exact_duration, shown};
@@ -78,7 +78,7 @@ impl<'a> Report<'a> {
         let lacks_check = |rule| matches!(rule, Rule::PlainDel | Rule::GetThenDel | Rule::BlindRenewal);
         let notes = [
             (
-                self.locks.iter().any(|lock| !lock.row.evidence().is_certain()),
+                self.locks.iter().any(|lock| !lock.row.verdict().is_certain()),
                 "A likely lock may be a cache or a token. Confirm it with --lock-names PATTERN.",
             ),
             (rules.clone().next().is_some(), "To leave out keys that work as intended, pass --exclude PATTERN."),
@@ -139,7 +139,7 @@ type Cell = fn(&Lock) -> Option<String>;
 
 const COLUMNS: [Column<Cell>; 8] = [
     ("NAME", Left, |lock| Some(shown(&lock.name))),
-    ("LOCK", Left, |lock| Some(certainty(lock.row.evidence().is_certain()).to_owned())),
+    ("LOCK", Left, |lock| Some(certainty(lock.row.verdict().is_certain()).to_owned())),
     ("HOLDS", Right, |lock| Some(lock.row.holds.to_string())),
     ("RELEASES", Right, |lock| Some(lock.row.releases.to_string())),
     ("REFUSALS", Right, |lock| Some(lock.row.refusals.to_string())),
@@ -153,14 +153,14 @@ const COLUMNS: [Column<Cell>; 8] = [
 
 impl Lock {
     fn new(name: Name, row: NameStatistics, shows_keys: bool) -> Self {
-        let evidence = if shows_keys { Evidence::Declared } else { row.evidence() };
+        let verdict = if shows_keys { Verdict::Declared } else { row.verdict() };
         let mut findings = row.findings();
         for finding in findings.iter_mut().filter(|it| !(it.rule == Rule::Overlap && it.is_certain)) {
-            finding.example.key = evidence.shown_key(&finding.example.key).into();
+            finding.example.key = verdict.shown_key(&finding.example.key).into();
         }
 
         // A name keeps the parts of a token that have no digit.
-        let is_shortened = evidence != Evidence::Declared;
+        let is_shortened = verdict != Verdict::Declared;
         Self { name: if is_shortened { label_of(&name) } else { name }, row, findings, is_shortened }
     }
 
@@ -203,7 +203,7 @@ impl Lock {
         json!({
             "name": shown(&self.name),
             "recognised": self.row.is_lock(),
-            "certainty": certainty(self.row.evidence().is_certain()),
+            "certainty": certainty(self.row.verdict().is_certain()),
             "holds": self.row.holds,
         "releases": self.row.releases,
         "refusals": self.row.refusals,

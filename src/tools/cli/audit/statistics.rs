@@ -3,7 +3,8 @@
 use super::action::{Form, Owner, OwnerId, Ttl};
 use super::event::{Client, Event, Example};
 use super::finding::{Finding, Rule};
-use crate::lock::usage::{Evidence, Usage, Use};
+use crate::lock::Verdict;
+use crate::lock::usage::{Usage, Use};
 
 /// A pattern that is rarer than this, and not the usual one, may be an operator who repairs a lock by hand.
 const PATTERN_COUNT_MIN: u64 = 3;
@@ -180,8 +181,8 @@ impl NameStatistics {
         }
     }
 
-    pub(super) fn evidence(&self) -> Evidence {
-        Evidence::of(self.has_lock_format || self.has_lock_name, self.usage)
+    pub(super) fn verdict(&self) -> Verdict {
+        if self.has_lock_format || self.has_lock_name { Verdict::Declared } else { self.usage.verdict() }
     }
 
     pub(super) fn is_data(&self) -> bool {
@@ -205,7 +206,7 @@ impl NameStatistics {
 
     /// Worst first.
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let is_certain_lock = self.is_lock() && self.evidence().is_certain();
+        let is_certain_lock = self.is_lock() && self.verdict().is_certain();
         let mut findings = Vec::from_iter(self.constant_owner());
         for noted in self.noted.iter().filter(|noted| self.is_reported(noted)) {
             let kind = (noted.rule, noted.is_certain && is_certain_lock && self.is_conclusive(noted));

@@ -196,7 +196,7 @@ fn only_a_compared_release_protects_a_declared_name() {
         assert_eq!(stage.ask(&format!("SET {key} owner NX")), "+OK");
     }
     (0..5).for_each(|_| assert_eq!(stage.ask("SET wp:awaited other NX"), "nil"));
-    assert_eq!(stage.engine.replica.state.lock_count(), 3);
+    assert_eq!(stage.engine.view().lock_count(), 3);
 
     stage.turn_cache_over();
     assert_eq!(stage.ask("KEYS wp:*"), r#"["wp:compared:4"]"#);

@@ -67,7 +67,7 @@ fn cases() -> Vec<Case> {
         case(SYMFONY[0], ["", "ZADD @ END ME END __write__;PEXPIRE @ 9000", renew, "ZREM @ ME;ZREM @ __write__"]),
         case(SYMFONY[0], [&format!("ZADD @ END {};PEXPIRE @ 9000", SYMFONY[1]), "ZADD @ END ME", renew, "ZREM @ ME"]),
         case("worker", ["", "HINCRBY @ ME 1;PEXPIRE @ 9000", "HINCRBY @ ME 1", delete]),
-        case("", ["", "HSET @ xid 10.0.0.1:8091:7 branch 8", "HSET @ branch 9", delete]),
+        case("", ["", "HSET @ xid 10.0.0.1:8091:7 branch 8", "HSET @ branch 8", delete]),
     ]
 }
 

@@ -113,6 +113,19 @@ fn a_key_is_a_lock_while_others_keep_being_refused() {
 }
 
 #[test]
+fn an_awaited_string_is_ranked_by_its_age_and_is_on_one_page() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET orders:42 a NX PX 60000"]);
+    stage.advance(1600);
+    send(&mut stage, "A", &["LOCK younger a PX 60000"]);
+    stage.advance(160);
+    send(&mut stage, "B", &["SET orders:42 b NX PX 60000"; 5]);
+
+    assert_eq!(listed(&mut stage, "LOCKS LIST COUNT 1"), ["orders:42"]);
+    assert_eq!(listed(&mut stage, "LOCKS LIST CURSOR 0 WITHNX"), ["orders:42", "younger"]);
+}
+
+#[test]
 fn existing_keys_follow_the_verdict_on_their_name() {
     let mut stage = Stage::new();
     send(&mut stage, "A", &["SETNX job:1 stuck", "SETNX logins:1 0"]);

@@ -6,7 +6,7 @@ use crate::base::secrets::hash_secrets;
 use crate::data_types::rdb::Payload;
 use crate::data_types::value::EncodingLimits;
 use crate::lock::naming::{Name, name_of};
-use crate::lock::{LockNames, Shape};
+use crate::lock::{LockNames, NameRule};
 use crate::tools::cli::entry::shown;
 use crate::tools::cli::migrate::copy::{DumpedKey, read_keys};
 use crate::tools::cli::migrate::deadlines::UnixClock;
@@ -64,7 +64,7 @@ impl Survey {
     ) -> Result<Self> {
         let lock_names = LockNames::new(&holdfast.setting("lock-names").await?.unwrap_or_default());
         let is_lock =
-            |key: &[u8]| proxy.traffic.borrow().is_lock_like(key) || lock_names.may_be_lock(key, Shape::Small);
+            |key: &[u8]| proxy.traffic.borrow().is_lock_like(key) || lock_names.may_be_lock(key, NameRule::Word);
         let max_pause = request.max_pause();
         let mut survey = Self::default();
 
