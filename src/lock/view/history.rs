@@ -129,7 +129,7 @@ impl NewEntry<'_> {
 
 /// The newest holds of each class.
 #[derive(Default)]
-pub(super) struct History {
+pub(crate) struct History {
     /// Short holds without waiters that their holders have released.
     fast: Ring<()>,
     contended: Ring<Details>,
@@ -148,7 +148,7 @@ impl History {
         self.fast.add(key, owner, hold, ());
     }
 
-    pub(super) fn add(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
+    pub(crate) fn add(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
         let NewEntry { key, owner, hold, note, outcome } = entry;
         let ring = match outcome {
             Outcome::Forced | Outcome::Revoked => &mut self.forced,
@@ -162,7 +162,7 @@ impl History {
     }
 
     /// `owner` is that of a revoked hold, or of its placeholder.
-    pub(super) fn set_blocked_until(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
+    pub(crate) fn set_blocked_until(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
         let owner = placeholder(owner);
         let is_same = |it: PastHold<'_>| {
             (it.data.outcome, it.hold.db, it.key) == (Outcome::Revoked, db, key) && placeholder(it.owner) == owner
@@ -200,7 +200,7 @@ impl History {
     }
 
     /// At most `count` holds, newest first.
-    pub(super) fn newest(
+    pub(crate) fn newest(
         &self,
         count: usize,
         only_overlaps: bool,

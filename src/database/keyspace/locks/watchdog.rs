@@ -326,7 +326,7 @@ impl DbHandle<'_> {
         let verdict = self.state.judge_shown(self.db, key, &self.recorder.locks, self.now);
         let is_named = verdict.is_certain() && pattern.starts_with(b"*");
         let name = if is_named { hash_secrets_of_label(&shorten_key(key)) } else { pattern.to_vec() };
-        self.recorder.observed_mut().extension_ended(&name, end);
+        self.recorder.observed_mut().extensions.count(&name, end);
 
         if end == ExtensionEnd::MaximumReached {
             let key = if verdict.is_certain() {

@@ -71,7 +71,7 @@ impl ViewMut<'_> {
         } else if identifies_caller(value, held) {
             Caller::Identified
         } else {
-            self.observation.anonymous_caller_refused(key, self.now);
+            self.observation.stats.count_unknown_wait(key, self.now);
             Caller::Anonymous
         }
     }

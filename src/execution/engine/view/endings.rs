@@ -111,7 +111,7 @@ impl ViewMut<'_> {
         let Ending { key, owner, .. } = ending;
         if is_revoked(owner) {
             // The hold has got its entry when it was revoked.
-            self.observation.placeholder_lasts(hold.db, key, owner, hold.ended);
+            self.observation.history.set_blocked_until(hold.db, key, owner, hold.ended);
             if outcome != Outcome::Forced {
                 return;
             }
@@ -127,11 +127,11 @@ impl ViewMut<'_> {
 
         let entry = NewEntry { key, owner, hold, note, outcome };
         let participants = (!entry.is_routine()).then(|| Box::new(self.read().participants(&hold)));
-        self.observation.outcome_decided(entry, participants);
+        self.observation.history.add(entry, participants);
         if outcome == Outcome::Revoked
             && let Some(lease_end) = self.state.revocable_lease(hold.db, key, &placeholder(owner))
         {
-            self.observation.placeholder_lasts(hold.db, key, owner, lease_end.at);
+            self.observation.history.set_blocked_until(hold.db, key, owner, lease_end.at);
         }
     }
 
@@ -200,7 +200,7 @@ impl ViewMut<'_> {
         }
 
         if verdict.is_certain() && !is_revoked(ending.owner) {
-            self.observation.hold_forced(ending.key, ending.details.hold.ended);
+            self.observation.stats.count_forced(ending.key, 1, ending.details.hold.ended);
         }
 
         let seconds = ending.details.hold.held_ms as f64 / 1000.0;

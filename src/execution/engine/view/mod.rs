@@ -159,7 +159,7 @@ impl Engine {
 
     pub(super) fn run_view_timers(&mut self) {
         let (now, leads) = (self.replica.now, self.has_leader_role());
-        self.replica.recorder.observed_mut().time_passed(now);
+        self.replica.recorder.observed_mut().stats.advance(now);
 
         if self.local.view.next_departures.is_some_and(|next| next <= now) {
             self.view_mut().count_departures(leads);

@@ -22,7 +22,7 @@ pub(super) struct HistoryOptions {
 /// The newest holds that match the options and whose key the user `may_read`, newest first.
 pub(super) fn reply(view: LockView<'_>, options: &HistoryOptions, may_read: impl Fn(&[u8]) -> bool) -> Reply {
     let HistoryOptions { ref search, count, only_overlaps, cursor } = *options;
-    let found = view.observation.past_holds(count, only_overlaps, |found| {
+    let found = view.observation.history.newest(count, only_overlaps, |found| {
         cursor.is_none_or(|cursor| found.hold.position() < cursor.0)
             && search.matches_key(found.key)
             && may_read(found.key)

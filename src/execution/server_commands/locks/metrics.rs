@@ -73,7 +73,7 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
 /// The counters of each label.
 pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
     let now = engine.now();
-    engine.view_mut().observation.totals_by_label(now)
+    engine.view_mut().observation.stats.totals(now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {

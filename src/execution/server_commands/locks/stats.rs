@@ -139,10 +139,10 @@ fn running_by_name(engine: &mut Engine) -> AHashMap<Vec<u8>, Running> {
         locks.map(|((db, key), waiters, slow_hold)| (Running::of(view, (db, &key), waiters, slow_hold), key)).collect();
 
     let (now, observation) = (engine.now(), engine.view_mut().observation);
-    observation.time_passed(now);
+    observation.stats.advance(now);
     let mut by_name = AHashMap::<_, Running>::new();
     for (running, key) in by_key {
-        let sum = by_name.entry(observation.name_of(&key, now).to_vec()).or_default();
+        let sum = by_name.entry(observation.stats.name(&key, now).to_vec()).or_default();
         sum.waiters += running.waiters;
         sum.waiting_ms += running.waiting_ms;
         sum.holding_ms = sum.holding_ms.max(running.holding_ms);

@@ -15,9 +15,9 @@ mod requests;
 use super::activity::{KeyEvent, LockEvent, Totals};
 use super::attempts::{Attempts, Caller, FailedAttempts, Refusals};
 use super::extensions::ExtensionCounts;
-use super::history::{Grantee, History, LateReport, NewEntry, Participants, PastHold};
+use super::history::{Grantee, History, LateReport};
 use super::scripts::LearnedScripts;
-use super::stats::{Counts, LockStats, MINUTE_MS, Period};
+use super::stats::{LockStats, MINUTE_MS, Period};
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::lock::LockName;
@@ -25,10 +25,8 @@ use crate::lock::format::recognition::is_lock_if_awaited;
 use crate::lock::format::{HeldLock, Keys};
 use crate::lock::learned::KnownLocks;
 use crate::lock::overlap::{LateHolder, LostHolds};
-use crate::lock::watchdog::ExtensionEnd;
 use crate::protocol::request::ClientId;
 use requests::ScriptTrace;
-use std::collections::BTreeMap;
 
 /// The tables behind LOCKS and the metrics.
 #[derive(Default)]
@@ -39,9 +37,9 @@ pub(crate) struct Observation {
     /// The owners that have failed to take a lock, and may be waiting for it.
     pub(crate) attempts: FailedAttempts,
     refusals: Refusals,
-    stats: LockStats,
-    history: History,
-    extensions: ExtensionCounts,
+    pub(crate) stats: LockStats,
+    pub(crate) history: History,
+    pub(crate) extensions: ExtensionCounts,
     scripts: LearnedScripts,
     lost_holds: LostHolds<Grantee>,
     ended_count: u64,
@@ -78,8 +76,8 @@ impl Observation {
         self.leads_since = now;
     }
 
-    /// The journal has lost entries, so the server rebuilds its data. Only the records of unusual holds
-    /// remain, because an operator may need them to examine the incident.
+    /// The journal has lost entries, so the server rebuilds its data. Only the records of unusual holds remain,
+    /// because an operator may need them to examine the incident.
     pub(crate) fn after_journal_loss(self) -> Self {
         Self { history: self.history.without_fast_holds(), ..Self::default() }
     }
@@ -102,11 +100,6 @@ impl Observation {
             self.events.push(KeyEvent { key: key.into(), owner: owner.into(), what });
         }
     }
-
-    #[inline]
-    pub(crate) fn time_passed(&mut self, now: Millis) {
-        self.stats.advance(now);
-    }
 }
 
 /// Events of holds.
@@ -117,40 +110,15 @@ impl Observation {
         self.stats.count_grant(key, false, now);
     }
 
-    /// It is now known how a hold has ended. A [routine](NewEntry::is_routine) one needs no `participants`.
-    pub(crate) fn outcome_decided(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
-        self.history.add(entry, participants);
-    }
-
-    /// The revoked hold of `owner` keeps its lock taken, or has kept it, `until` this time.
-    pub(crate) fn placeholder_lasts(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
-        self.history.set_blocked_until(db, key, owner, until);
-    }
-
-    /// Somebody other than its holder has ended a hold of `key`, which is certainly a lock.
-    pub(crate) fn hold_forced(&mut self, key: &[u8], now: Millis) {
-        self.stats.count_forced(key, 1, now);
-    }
-
     /// The request of one of the [`Observation::late_holders`] came from the holder, and not from an operator.
     pub(crate) fn late_holder_confirmed(&mut self, db: usize, key: &[u8], report: LateReport) {
         self.stats.count_late_holder(key, report.late.successor.is_some(), report.late.returned_at);
         self.history.add_late(db, key, report);
     }
-
-    /// A hold that the watchdog had extended has ended. `name` becomes a label of the metrics.
-    pub(crate) fn extension_ended(&mut self, name: &[u8], end: ExtensionEnd) {
-        self.extensions.count(name, end);
-    }
 }
 
 /// Events of waits.
 impl Observation {
-    /// An attempt has failed whose value identifies no caller, so its wait cannot be measured.
-    pub(crate) fn anonymous_caller_refused(&mut self, key: &[u8], now: Millis) {
-        self.stats.count_unknown_wait(key, now);
-    }
-
     /// A caller has got the lock after a wait. The grant is an event of its own.
     pub(crate) fn wait_succeeded(&mut self, key: &[u8], waited_ms: i64, now: Millis) {
         self.totals.waits.record(waited_ms);
@@ -186,11 +154,6 @@ impl Observation {
         !item.lease.is_lock() && is_lock_if_awaited(item) && self.attempts.of(item.db, item.key).next().is_some()
     }
 
-    /// The name under which `key` counts. [`Observation::minutes_by_name`] lists that name afterwards.
-    pub(crate) fn name_of(&mut self, key: &[u8], now: Millis) -> &[u8] {
-        self.stats.name(key, now)
-    }
-
     /// Each name, whether it is only likely a lock, and those of the last `count` minutes in which it was used.
     pub(crate) fn minutes_by_name(
         &self,
@@ -207,33 +170,10 @@ impl Observation {
         self.stats.since().max(Millis((self.stats.minute() + 1 - count) * MINUTE_MS))
     }
 
-    pub(crate) fn totals_by_label(&mut self, now: Millis) -> Vec<(String, Counts)> {
-        self.stats.totals(now)
-    }
-
-    pub(crate) fn label_ages_s(&self) -> BTreeMap<String, i64> {
-        self.stats.label_ages_s()
-    }
-
-    /// The time after which no hold is missing from [`Observation::past_holds`].
+    /// The time after which no hold is missing from the history.
     pub(crate) fn history_complete_since(&self, only_overlaps: bool) -> Millis {
         // The statistics begin when this server starts, and again when it begins to lead.
         self.history.forgotten_until(only_overlaps).max(self.stats.since())
-    }
-
-    /// At most `count` holds that have ended, newest first.
-    pub(crate) fn past_holds(
-        &self,
-        count: usize,
-        only_overlaps: bool,
-        is_wanted: impl Fn(&PastHold<'_>) -> bool,
-    ) -> Vec<PastHold<'_>> {
-        self.history.newest(count, only_overlaps, is_wanted)
-    }
-
-    /// How the extensions of the watchdog have ended.
-    pub(crate) fn ended_extensions(&self) -> &ExtensionCounts {
-        &self.extensions
     }
 }
 

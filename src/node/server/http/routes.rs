@@ -167,9 +167,9 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
     Figures {
         server: lock_metrics(engine),
         by_name: lock_totals(engine),
-        name_ages_s: engine.view().observation.label_ages_s(),
+        name_ages_s: engine.view().observation.stats.label_ages_s(),
         uptime_s: engine.clock().now().since(engine.identity().started) / 1000,
-        extensions: engine.view().observation.ended_extensions().clone(),
+        extensions: engine.view().observation.extensions.clone(),
         levels: engine.quota_levels(),
         refused_writes: engine.refused_writes(),
         evicts: engine.evicts(),

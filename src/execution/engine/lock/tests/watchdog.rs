@@ -55,7 +55,7 @@ fn assert_lasts(mut stage: Stage, ms: i64) -> Stage {
 }
 
 fn ends(stage: &Stage) -> Vec<(&str, &str, u64)> {
-    stage.engine.replica.recorder.observed().ended_extensions().series().filter(|(.., count)| *count > 0).collect()
+    stage.engine.replica.recorder.observed().extensions.series().filter(|(.., count)| *count > 0).collect()
 }
 
 #[test]

@@ -136,7 +136,7 @@ fn binary_names_that_look_alike_have_labels_of_their_own() {
     }
     let observation = stage.engine.view_mut().observation;
     let labels: Vec<_> =
-        observation.totals_by_label(stage.clock.now()).into_iter().map(|(it, n)| (it, n.granted)).collect();
+        observation.stats.totals(stage.clock.now()).into_iter().map(|(it, n)| (it, n.granted)).collect();
     assert_eq!(
         labels,
         [("k<sha256:55970d7f>", 10), ("k<sha256:dfbecb4f>", 10), ("other", 0)].map(|(it, n)| (it.to_owned(), n))
