@@ -1,5 +1,5 @@
-//! [`DiskWatch`]: notices that the disk of a single server is slow or hangs. A node of a cluster times each fsync instead,
-//! because Raft needs that.
+//! [`DiskWatch`]: notices that the disk of a single server is slow or hangs. A node of a cluster times each fsync
+//! instead, because Raft needs that.
 //!
 //! It compares the counters of the journal once a second, so it costs a request nothing.
 

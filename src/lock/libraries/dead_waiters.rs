@@ -1,8 +1,8 @@
-//! Lets Redisson's fair lock pass the waiters that have died or given up, each of which would block it for five minutes.
+//! Lets Redisson's fair lock pass the waiters that have died or given up. Each would block it for five minutes.
 //!
 //! A waiter is *dead* if it has been [absent](super::fair_queue) for [`ABSENT_MS_MAX`]. A moment is not enough, because
-//! Redisson joins the queue before it subscribes. To remove a waiter cannot give a lock two holders. One that lives only
-//! loses its place, because its next subscription [wakes it](super::wakeups::missed_message).
+//! Redisson joins the queue before it subscribes. To remove a waiter cannot give a lock two holders. One that lives
+//! only loses its place, because its next subscription [wakes it](super::wakeups::missed_message).
 //!
 //! The locks are found through the channels of their waiters, and never through the names of their queues. With an old
 //! `NameMapper`, the name of a queue leads to a lock that always seems free, and to channels on which nobody listens.

@@ -114,8 +114,8 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 }
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
-/// output buffer limit, have not finished their TLS handshake in time, have vanished, or have left while the disk hangs.
-/// Frees the output buffers of idle clients.
+/// output buffer limit, have not finished their TLS handshake in time, have vanished, or have left while the disk
+/// hangs. Frees the output buffers of idle clients.
 async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -13,8 +13,8 @@ pub(in crate::execution::engine) const NODE_STOPS: CommandError =
     CommandError::Text("LOADING This node stops, and has not executed the request. Send it again to another node");
 
 impl Engine {
-    /// Takes the next step with the connections of a server whose drain has begun at `start`. Each comes with whether it
-    /// has unsent output. The caller repeats this every few milliseconds. The clients keep their session locks.
+    /// Takes the next step with the connections of a server whose drain has begun at `start`. Each comes with whether
+    /// it has unsent output. The caller repeats this every few milliseconds. The clients keep their session locks.
     pub(crate) fn drain(&mut self, connections: impl Iterator<Item = (Arc<Session>, bool)>, start: Millis) -> Progress {
         // A handover may contain the connections.
         if !self.runs_requests() {
