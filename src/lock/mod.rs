@@ -44,8 +44,8 @@
 //! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
 //! 7. **The watchdog** (`watchdog/`) keeps the locks that an operator has listed past their deadline, until their
 //!    holder is gone or a maximum has passed.
-//! 8. **After a break**, a holder has time to renew (`restart.rs`), and a reentry lends no time to a hold that its thread
-//!    may have forgotten (`forgotten/`).
+//! 8. **After a break**, a holder has time to renew (`restart.rs`), and a reentry lends no time to a hold that its
+//!    thread may have forgotten (`forgotten/`).
 //!
 //! # Invariants
 //!

@@ -68,8 +68,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("script", &["reply", "resp"]),
     ("journal", &["platform", "time"]),
     ("replication", &["allocator", "time", "journal"]),
-    // `replication` has the mistakes that the simulator plants.
-    ("agent_protocol", &["time", "reply", "request", "resp", "lock", "replication"]),
+    ("agent_protocol", &["time", "reply", "request", "resp", "lock"]),
     ("quota", &["shrink"]),
     (
         "keyspace",

@@ -178,45 +178,10 @@ pub(crate) fn apply_effects<'a>(
         if has_clock && let [b"TOKEN", _] = argv[..] {
             state.provenance.snapshot_at = Some(at);
         }
-        if let Some(event) = Break::from_effect(&argv) {
-            state.db_handle(recorder, db, at).apply_break(event);
+        if apply_own_effect(state.db_handle(recorder, db, at), &argv, limits)? {
             continue;
         }
-        if let [LEVEL_EFFECT, level] = argv[..] {
-            levels::apply_level(state, level)?;
-            continue;
-        }
-        if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
-            continue;
-        }
-        if state.receipts.apply(&argv) || state.apply_mark(db, &argv) {
-            continue;
-        }
-        if let [packed_keys::EFFECT, records] = argv[..] {
-            packed_keys::apply(state.db_handle(recorder, db, at), records, limits).ok_or("invalid records of keys")?;
-            continue;
-        }
-        if let [packed_keys::RESERVE_EFFECT, count] = argv[..] {
-            packed_keys::reserve(state, db, count).ok_or("an invalid number of keys")?;
-            continue;
-        }
-        if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {
-            let keys = state.db_handle(recorder, db, at);
-            hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;
-            continue;
-        }
-        if let Some(change) = LibraryChange::from_effect(&argv) {
-            state.change_libraries(recorder, change);
-            continue;
-        }
-        if let Some(change) = ScriptChange::from_effect(&argv) {
-            state.scripts.change(recorder, change);
-            continue;
-        }
-        if let Some(change) = SettingChange::from_effect(&argv) {
-            state.cluster_settings.change(recorder, change);
-            continue;
-        }
+
         let name = argv.first().ok_or("an effect without a name")?;
         let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
         let is_named = |sub: &&DataCommand| argv.get(1).is_some_and(|word| args::is(word, sub.spec.name));
@@ -232,6 +197,39 @@ pub(crate) fn apply_effects<'a>(
         reply.clear();
     }
     Ok(())
+}
+
+/// Applies an effect that is no data command. Returns false for any other effect.
+#[inline(always)]
+fn apply_own_effect(mut keys: DbHandle<'_>, argv: Argv<'_>, limits: &EncodingLimits) -> Result<bool, String> {
+    let (state, db) = (&mut *keys.state, keys.db);
+    if state.apply_token(db, argv) || state.places.apply(db, argv) || state.apply_source(argv) {
+        return Ok(true);
+    }
+    if state.receipts.apply(argv) || state.apply_mark(db, argv) {
+        return Ok(true);
+    }
+
+    if let [LEVEL_EFFECT, level] = *argv {
+        levels::apply_level(state, level)?;
+    } else if let [packed_keys::EFFECT, records] = *argv {
+        packed_keys::apply(keys, records, limits).ok_or("invalid records of keys")?;
+    } else if let [packed_keys::RESERVE_EFFECT, count] = *argv {
+        packed_keys::reserve(state, db, count).ok_or("an invalid number of keys")?;
+    } else if let [hash::stored_deadlines::EFFECT, key, words @ ..] = argv {
+        hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;
+    } else if let Some(event) = Break::from_effect(argv) {
+        keys.apply_break(event);
+    } else if let Some(change) = LibraryChange::from_effect(argv) {
+        state.change_libraries(keys.recorder, change);
+    } else if let Some(change) = ScriptChange::from_effect(argv) {
+        state.scripts.change(keys.recorder, change);
+    } else if let Some(change) = SettingChange::from_effect(argv) {
+        state.cluster_settings.change(keys.recorder, change);
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
 }
 
 /// The declaration of the data command that applies this effect; `None` if there is none with so many arguments.

@@ -18,8 +18,8 @@
 //! 4. A renewal at the own count proves that the thread knows of its hold, and ends the doubt.
 //! 5. A release that returns to the own count leaves the key no more time than until the own deadline.
 //!
-//! So each call still gets the lease that it has asked for, and the hold ends as any lease does. It needs no timer of its
-//! own, and the watchdog, the waiters and the next leader all see the right deadline.
+//! So each call still gets the lease that it has asked for, and the hold ends as any lease does. It needs no timer of
+//! its own, and the watchdog, the waiters and the next leader all see the right deadline.
 //!
 //! Each node follows the holds from the entries that it applies, and the leader logs the breaks. What a node has not
 //! seen, such as the past of a hold in a snapshot, counts for the holder. **Do not widen the rule:** a hold that stays
@@ -53,7 +53,7 @@ pub(crate) fn may_be_reentrant(value: &Value) -> bool {
     matches!(value, Value::Hash(hash) if hash.len() <= 2)
 }
 
-/// The new count of a lock, if adding `by` to the field `owner`, which is `sum` now, was a reentry or the release of one.
+/// The new count of a lock, if adding `by` to the field `owner`, which is `sum` now, was a reentry or its release.
 #[inline]
 pub(crate) fn nested_count(hash: &Hash, owner: &[u8], by: i64, sum: i64) -> Option<i64> {
     let is_outermost = match hash.len() {

@@ -65,8 +65,8 @@
 //!   knows how much the disks of the other nodes can still take.
 //! - `startup.rs` starts a node from its log. `first_snapshot.rs` turns the log of a single server into that of the
 //!   first node. `members.rs` lists the nodes, and `feature_level.rs` numbers what their versions can exchange.
-//! - `stepper.rs` lets the simulator run a node. `mistake.rs` breaks the invariants on purpose, to show that the
-//!   simulator notices it.
+//! - `stepper.rs` lets the simulator run a node. `base/mistake.rs` breaks the invariants on purpose, to show that
+//!   the simulator notices it.
 //!
 //! # Invariants
 //!

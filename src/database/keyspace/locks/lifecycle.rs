@@ -102,10 +102,6 @@ impl Db {
 impl DbHandle<'_> {
     /// Notes that an item gets a deadline, which begins or renews its hold.
     pub(in crate::database::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
-        if self.state.dbs[self.db].reentrant.knows(handle) {
-            self.note_new_deadline(handle, deadline, by);
-        }
-
         let item = &mut self.state.dbs[self.db].items[handle];
         if item.lease.has_begun() && (item.has_deadline() || item.lease.origin() == StringOrigin::Nx) {
             item.lease.renew(self.now, deadline);
@@ -113,6 +109,9 @@ impl DbHandle<'_> {
                 item.note_other_client(by, self.recorder);
             }
             if item.has_deadline() {
+                if self.state.dbs[self.db].reentrant.knows(handle) {
+                    self.note_new_deadline(handle, deadline, by);
+                }
                 return;
             }
         } else {

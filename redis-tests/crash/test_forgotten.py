@@ -1,0 +1,146 @@
+"""Holds that their thread has forgotten, with real processes and the commands of Redisson.
+
+In each test one thread loses track of its hold in a fault, and then goes on to lock and unlock. A job beside it has
+reentered its own hold before the fault, and outlasts its lease in the same way. Only the first hold may end.
+"""
+
+import subprocess
+import time
+import urllib.request
+import uuid
+
+import pytest
+from lib import BINARY, ROOT, releases
+from lib.agent import Agent
+from lib.nodes import Cluster
+from lib.processes import free_port
+from lib.server import Server
+from lib.waiting import wait_until
+
+ACQUIRE, RELEASE = ((ROOT / "benches" / name).read_text() for name in ("acquire.lua", "release.lua"))
+THREAD = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
+LEASE_MS = 4000
+# Longer than each fault, also on a busy machine.
+INNER_LEASE_MS = 120_000
+DURABLE = ["--appendonly", "yes"]
+
+
+def lock(key, lease_ms=LEASE_MS):
+    return "EVAL", ACQUIRE, 1, key, lease_ms, THREAD
+
+
+def order(server, key):
+    """Returns whether the lock is still held afterwards."""
+    latch = f"latch:{uuid.uuid4()}"
+    with server.connect(timeout=30) as connection:
+        assert connection.ask(*lock(key, INNER_LEASE_MS)) is None
+        connection.ask("EVAL", RELEASE, 3, key, "channel", latch, 0, INNER_LEASE_MS, THREAD, "PUBLISH", 1000)
+        return bool(connection.ask("EXISTS", key))
+
+
+def begin_job(server):
+    assert server.ask(*lock("job")) is None
+    assert order(server, "job")
+
+
+def is_alone(server):
+    return b"connected_clients:1\r" in server.ask("INFO", "clients")
+
+
+def assert_only_forgotten_hold_ends(server):
+    wait_until("the forgotten hold ends", lambda: not order(server, "stock"), pause_s=0.2)
+    assert order(server, "job")
+
+
+@pytest.mark.gate
+def test_forgotten_hold_ends_after_a_crash_and_the_server_says_so():
+    http_port = free_port()
+    with Server(*DURABLE, "--http-port", http_port) as server:
+        begin_job(server)
+        server.ask(*lock("stock"))
+        server.kill()
+        server.start()
+        assert order(server, "stock")
+        assert_only_forgotten_hold_ends(server)
+
+        def tool(*words):
+            return subprocess.check_output([BINARY, "locks", *words, "--url", f"redis://{server.address}"], text=True)
+
+        wait_until("the log names the lock", lambda: 'Lock "stock" has ended with its own lease' in server.log())
+        assert "forgotten" in tool("stock", "--history", "--count", "50")
+        assert "only reentries have kept it" in tool("job")
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://127.0.0.1:{http_port}/metrics") as response:
+            assert "holdfast_lock_holds_forgotten_total 1\n" in response.read().decode()
+
+
+@pytest.mark.parametrize("options", [DURABLE, []], ids=["journal", "memory"])
+def test_grant_that_has_waited_for_a_frozen_server_ends(options):
+    with Server(*options) as server, server.connect(timeout=30) as connection:
+        begin_job(server)
+        server.stop()
+        connection.send(*lock("stock"))
+        time.sleep(3.5)
+        server.resume()
+        assert connection.reply() is None
+        assert_only_forgotten_hold_ends(server)
+
+
+def test_grant_through_a_killed_agent_ends():
+    with Server(*DURABLE) as server, Agent([server]) as agent:
+        agent.wait_until_ready()
+        begin_job(agent)
+        with agent.connect() as connection:
+            connection.ask(*lock("stock"))
+            agent.kill()
+            wait_until("the server has lost the agent", lambda: is_alone(server))
+        assert order(server, "stock")
+        assert_only_forgotten_hold_ends(server)
+
+
+def test_agent_that_drains_puts_no_hold_in_doubt():
+    with Server(*DURABLE) as server, Agent([server]) as agent:
+        agent.wait_until_ready()
+        with agent.connect() as connection:
+            connection.ask(*lock("job", INNER_LEASE_MS // 2))
+            agent.terminate()
+        wait_until("the server has lost the agent", lambda: is_alone(server))
+        assert order(server, "job")
+        assert server.ask("PTTL", "job") > INNER_LEASE_MS // 2
+
+
+def test_last_release_opens_a_journal_with_breaks():
+    with Server(*DURABLE) as server:
+        server.ask(*lock("stock", 50_000))
+        server.kill()
+        server.start()
+        assert order(server, "stock")
+        server.terminate()
+
+        server.binary = releases.program()
+        server.start()
+        assert 0 < server.ask("PTTL", "stock") <= 50_000
+
+
+def test_forgotten_hold_ends_after_a_failover_beside_a_node_of_the_last_release():
+    with Cluster(binaries=[BINARY, BINARY, releases.program()]) as cluster:
+        first, second, old = cluster.nodes
+        cluster.lead(first).close()
+        begin_job(first)
+        first.ask(*lock("stock", 20_000))
+        cluster.wait_for_followers()
+
+        # Only a node of this release may be elected, because the other one does not know the rule.
+        old.stop()
+        first.kill()
+        first.start(cluster.nodes)
+        wait_until("a node of this release leads", lambda: first.leads() or second.leads())
+        old.resume()
+        leader = first if first.leads() else second
+        assert order(leader, "stock")
+
+        # The doubt outlasts a planned failover.
+        successor = second if leader is first else first
+        with cluster.lead(successor):
+            assert_only_forgotten_hold_ends(successor)
+        cluster.wait_for_followers()
