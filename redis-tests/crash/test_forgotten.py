@@ -109,6 +109,21 @@ def test_agent_that_drains_puts_no_hold_in_doubt():
         assert server.ask("PTTL", "job") > INNER_LEASE_MS // 2
 
 
+def test_short_restart_puts_no_hold_in_doubt():
+    with Server(*DURABLE) as server:
+        def restarts_quickly():
+            server.ask("DEL", "job")
+            server.ask(*lock("job", INNER_LEASE_MS // 2))
+            began = time.monotonic()
+            server.terminate()
+            server.start()
+            return time.monotonic() - began < 1.8
+
+        wait_until("a restart takes less than two seconds", restarts_quickly)
+        assert order(server, "job")
+        assert server.ask("PTTL", "job") > INNER_LEASE_MS // 2
+
+
 def test_last_release_opens_a_journal_with_breaks():
     with Server(*DURABLE) as server:
         server.ask(*lock("stock", 50_000))

@@ -109,7 +109,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "keyspace",
         ],
     ),
-    ("replica", &["time", "value", "lock", "journal", "replication", "keyspace", "command"]),
+    ("replica", &["time", "value", "lock", "journal", "keyspace", "command"]),
     ("exchange", &["number", "secrets", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
     ("status", &["time"]),
     ("pubsub", &["glob", "shrink", "request", "lock"]),

@@ -130,7 +130,6 @@ impl Engine {
         // First, because this compares the new term with the old one, and the handover with a journal that has no entry
         // of the new term yet.
         let handover = self.promote_transfer(term);
-        let is_seamless = handover.is_some() || Breaks::of(self).follows_short_stop();
 
         // Server time continues from the newest entry here, so each later step counts from the right time.
         self.replica.promote(term);
@@ -151,7 +150,7 @@ impl Engine {
         // that it cannot apply.
         self.require_minimum_level();
         self.apply_wall_clock_step();
-        Breaks::of(self).begin_serving(is_seamless);
+        Breaks::of(self).begin_serving(handover.is_some());
 
         // Last, because this runs the blocked commands again, which can use every part. But it precedes the timers,
         // because a key that expires must find its watches and its waiters.

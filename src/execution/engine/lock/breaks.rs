@@ -14,7 +14,7 @@ impl<'a> Breaks<'a> {
         Self(engine)
     }
 
-    /// Whether the last leader has stopped on purpose, and so recently that no client has given up. Must be asked
+    /// Whether a single server has stopped on purpose, and so recently that no client has given up. Must be asked
     /// before this server logs a step of the wall clock, which is the only one that runs while no server does.
     pub(in crate::execution::engine) fn follows_short_stop(&self) -> bool {
         let (state, wall_ms) = (&self.0.replica.state, self.0.replica.clock.wall_us() / 1000);

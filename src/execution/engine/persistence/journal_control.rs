@@ -429,7 +429,10 @@ impl Engine {
     /// directories stay locked.
     pub(crate) fn close_journal(&mut self) -> Result<(), String> {
         self.replica.halt();
-        self.log_time();
+        // The entry of a clean stop has the time too, and counts only as the last one.
+        if self.replica.state.provenance.stopped_at.is_none() {
+            self.log_time();
+        }
         self.local.persistence.journal_start = None;
         self.journal.close()?;
         self.journal = Box::new(Memory::refusing(self.journal.last().epoch, "the server ends".to_owned()));
