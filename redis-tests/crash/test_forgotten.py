@@ -83,6 +83,9 @@ def test_grant_that_has_waited_for_a_frozen_server_ends(options):
         time.sleep(3.5)
         server.resume()
         assert connection.reply() is None
+
+        # The lease of an order at the end of the stall would count as the hold's own.
+        time.sleep(1)
         assert_only_forgotten_hold_ends(server)
 
 
