@@ -7,7 +7,7 @@ use crate::database::command::snapshot;
 use crate::execution::engine::lock::Breaks;
 use crate::storage::journal::{Flaky, Journal};
 use crate::testing::transcript::LockCall::{self, Lock, Read, Renew, Unlock, Unread, Unwrite, Write};
-use crate::testing::transcript::{AgentClient, BEGINNING, Stage, config_of};
+use crate::testing::transcript::{AgentClient, BEGINNING, Scratch, Stage, config_of};
 
 const LEASE_MS: i64 = 5000;
 const STEP_MS: i64 = 250;
@@ -16,6 +16,7 @@ struct Server {
     stage: Stage,
     journal: Flaky,
     machine: Machine,
+    dir: Scratch,
     options: &'static [&'static str],
     /// Whether the journal commits nothing.
     is_stalled: bool,
@@ -29,7 +30,8 @@ impl Server {
 
     fn with_options(options: &'static [&'static str]) -> Self {
         let (stage, journal, machine) = (Stage::new(), Flaky::new(), Machine::manual(BEGINNING));
-        let mut server = Self { stage, journal, machine, options, is_stalled: false, next_tick_ms: 0 };
+        let mut server =
+            Self { stage, journal, machine, dir: Scratch::new(), options, is_stalled: false, next_tick_ms: 0 };
         server.start_after(0);
         server
     }
@@ -45,7 +47,8 @@ impl Server {
     fn start_after(&mut self, down_ms: i64) -> &mut Self {
         self.machine.advance_us(down_ms * 1000);
         let clock = Clock::resume(self.machine.clone(), LoggedTime::default());
-        self.stage = Stage::with_clock(config_of(self.options), Box::new(self.journal.clone()), clock);
+        let config = config_of(&[&["--appendonly", "yes", "--dir", self.dir.text()], self.options].concat());
+        self.stage = Stage::with_clock(config, Box::new(self.journal.clone()), clock);
         self.stage.engine.finish_startup(0).expect("a sound journal");
         self.next_tick_ms = 0;
         self.pass(0)
