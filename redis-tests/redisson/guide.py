@@ -4,6 +4,7 @@ import hashlib
 import re
 
 from lib import ROOT
+from lib.jvm import OLD_REDISSON
 
 PAGE = (ROOT / "docs/guides/redisson.md").read_text()
 SECTION = re.search(r"(?ms)^## Settings for production\n.*?^##+ ", PAGE)[0]
@@ -12,6 +13,10 @@ AGENT_TIMEOUTS = re.fullmatch(r"holdfast agent --url rediss://\S+ --cacert ca.cr
 # The first example of the page, which sets only the address.
 DEFAULT_JAVA = re.search(r"(?m)^Config config.*\n.*\n", PAGE)[0]
 ADDRESS, PASSWORD = "127.0.0.1:6379", "secret-7"
+
+
+def for_version(settings, version):
+    return re.sub(r"\.setSubscriptionTimeout.*", "", settings) if version == OLD_REDISSON else settings
 
 
 def server_options(without=None):

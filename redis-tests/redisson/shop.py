@@ -99,7 +99,7 @@ class Shop(contextlib.ExitStack):
         return agent
 
     def start_instance(self, name, entrance):
-        settings = guide.JAVA if self.has_recipe else guide.DEFAULT_JAVA
+        settings = guide.for_version(guide.JAVA, self.version) if self.has_recipe else guide.DEFAULT_JAVA
         instance = self.enter_context(Instance(name, entrance, settings, self.version, self.folder))
         instance.tell("open")
         return instance

@@ -16,7 +16,7 @@ from lib.processes import dialogue
 from lib.secure import SecureCluster
 from lib.server import Server
 from lib.waiting import wait_until
-from redisson.guide import ADDRESS, AGENT_TIMEOUTS, APPLICATION_YML, JAVA, PASSWORD, server_options
+from redisson.guide import ADDRESS, AGENT_TIMEOUTS, APPLICATION_YML, JAVA, PASSWORD, for_version, server_options
 
 PROGRAM = Path(__file__).with_name("Production.java")
 OUTAGE_S = 10
@@ -30,7 +30,8 @@ def agent_of(cluster, has_timeouts=True):
 
 def application(folder, name, version, entrance, settings=JAVA):
     source = folder / f"{name}.java"
-    source.write_text(PROGRAM.read_text().replace("// SETTINGS", settings.replace(ADDRESS, entrance.address)))
+    settings = for_version(settings, version).replace(ADDRESS, entrance.address)
+    source.write_text(PROGRAM.read_text().replace("// SETTINGS", settings))
     return dialogue([*with_redisson(version), *OPTIONS[:2], source, name],
                     env={**os.environ, "REDIS_PASSWORD": PASSWORD})
 

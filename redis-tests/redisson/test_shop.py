@@ -16,8 +16,8 @@ VERSIONS = pytest.mark.parametrize("version", [REDISSON, OLD_REDISSON])
 
 
 def is_named(view):
-    """A reader's holds have their own leases, so only renewals during its other reads can keep one."""
-    return b"reentered-ms" in view or (b"redisson-read" in view and b"stuck" in view)
+    """A hold that Redisson has renewed during a recent reentry is not past its own lease, and only shows as stuck."""
+    return b"reentered-ms" in view or b"stuck" in view
 
 
 def survive(shop, fault):
