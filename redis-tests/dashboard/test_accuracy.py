@@ -2,11 +2,13 @@
 
 import re
 import subprocess
+import time
 import urllib.request
 import uuid
 from contextlib import closing
 from pathlib import Path
 
+from cluster.clocks import build
 from dashboard.window import LEASE_MS, LIMIT_MS, PHONE, Window, open_page
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
@@ -25,6 +27,11 @@ def stop_time(page):
 def run_until_visible(locator):
     """Lets the page draw, but almost no time pass."""
     wait_until(f"{locator} is visible", lambda: locator.page.clock.run_for(1) or locator.is_visible())
+
+
+def redisson_program(name, *arguments):
+    java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", redisson_class_path()]
+    return running([*java, HERE / name, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
 
 def hold_briefly(window, keys):
@@ -88,6 +95,7 @@ def test_the_history_says_since_when_it_is_complete(browser):
     def since():
         reply = window.ask("LOCKS", "HISTORY", "CURSOR", 0, "COUNT", 1)
         unix_ms = dict(zip(reply[::2], reply[1::2], strict=True))[b"since"]
+        assert abs(unix_ms / 1000 - time.time()) < 600, unix_ms
         return window.page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB')", unix_ms)
 
     with open_page(browser, tab="#history") as window:
@@ -133,8 +141,7 @@ def test_an_alert_about_a_lock_of_redisson_leads_to_its_release(browser):
             with urllib.request.urlopen(window.page.url.partition("#")[0] + "metrics") as metrics:
                 return re.search(r'holdfast_stuck_lock_seconds\{.*key="(order:<[^"]*)"', metrics.read().decode())
 
-        java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", redisson_class_path()]
-        with running([*java, HERE / "Hanging.java", window.server.port, key], stdout=subprocess.PIPE) as jvm:
+        with redisson_program("Hanging.java", window.server.port, key) as jvm:
             assert b"hangs\n" in jvm.stdout
             window.lock(f"order:{uuid.uuid4()}", "bystander")
             wait_until("the metrics have the lock", label)
@@ -156,6 +163,44 @@ def test_an_alert_about_a_lock_of_redisson_leads_to_its_release(browser):
             window.row("prices").filter(has_text="read lock").wait_for()
             window.ask_to_release("prices")
             window.answer("Release now", re.compile(r"The lock is now held by \S+:write \(shipping, "))
+
+
+def test_holds_that_a_thread_of_redisson_has_forgotten_are_shown_as_such(browser):
+    with open_page(browser, "--appendonly", "yes") as window:
+        window.page.set_default_timeout(3 * LIMIT_MS)
+        with redisson_program("Forgetful.java", window.server.port) as jvm:
+            assert b"locked\n" in jvm.stdout
+            window.server.kill()
+            window.server.start()
+            jvm.stdin.close()
+
+            window.row("stock:after").filter(has_text="only reentered").wait_for()
+            window.assert_readable("only reentered")
+            question = window.ask_to_release("stock:after")
+            assert "its thread has forgotten it" in question and "stop it first" not in question, question
+            window.cancel()
+
+            window.select("History")
+            window.row("stock:before").filter(has_text="forgotten").filter(has_text="its own lease").wait_for()
+            window.assert_readable("forgotten")
+
+
+def test_a_single_server_says_that_its_disk_hangs(browser, tmp_path):
+    mark = tmp_path / "hangs"
+    environment = {"LD_PRELOAD": str(build(tmp_path, "hung_disk")), "HUNG_DISK": str(mark)}
+    with open_page(browser, "--appendonly", "yes", environment=environment) as window:
+        window.show_lock("orders:42", "worker-1")
+        window.sees("orders:42")
+        mark.touch()
+        window.wait_for_lock("orders:43", "worker-2")
+        for text in ("The disk hangs", "Not up to date"):
+            window.sees(text)
+        window.assert_readable("hung disk")
+
+        mark.unlink()
+        window.sees("orders:43")
+        for text in ("The disk hangs", "Not up to date"):
+            window.page.get_by_text(text).wait_for(state="hidden")
 
 
 def test_the_outcome_knows_who_has_come_and_gone_since_the_question(browser):

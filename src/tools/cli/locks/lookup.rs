@@ -125,7 +125,7 @@ impl Found {
             Self::Lock(fields) => return Ok(Entry(fields)),
             Self::Missing => format!(
                 "{key} is not held in database {db}. `holdfast locks` lists all databases, and a URL such as \
-                 redis://HOST/1 selects another one"
+                 redis://HOST/DB selects another one"
             ),
             Self::Other { type_name, ttl_ms } => format!(
                 "{key} exists in database {db}, as a {type_name} {}, but does not count as a lock. If it is one, add a \
