@@ -58,7 +58,7 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
         "Case-insensitive key patterns, separated by spaces. A small matching key [counts as a \
          lock](../operating/inspect-locks.md#which-keys-count-as-locks), and is never evicted. `*lock*` matches \
          `redlock`, but not `clock`, `block` or `unlock`. For collections and a plain `SET`, it matches only `lock` as \
-         a whole word. The keys of other patterns appear whole in the log.",
+         a whole word.",
     ),
     row("lock-names-exclude", "", Kind::Patterns)
         .replicated()
