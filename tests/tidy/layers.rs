@@ -145,6 +145,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "command",
             "replica",
             "exchange",
+            "status",
             "pubsub",
             "tracking",
             "acl",
