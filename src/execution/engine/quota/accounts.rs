@@ -2,7 +2,16 @@
 //! script that has added it.
 //!
 //! While a request runs, a [`Run`] notes the sizes of the keys that it writes. Only its end shows what it was: a worker
-//! has taken something off a queue, and a lock has got its deadline.
+//! has taken something off a queue, and a lock has got its deadline. Then each key that has grown gets a [`Payer`]:
+//!
+//! | the key is | written by a single command | written by a script or a transaction |
+//! |---|---|---|
+//! | a lock that fits into the reserve | the reserve | the reserve |
+//! | a lock that does not fit | the reserve | the script |
+//! | no lock | nobody | the script |
+//!
+//! The gate judges a single command before it runs, but a script may add anything after a first write that the gate had
+//! to admit. So only scripts need an account, with which the gate can refuse their later runs.
 
 use crate::base::limits::{SCRIPT_GROWTH_BYTES, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
@@ -53,6 +62,18 @@ struct WrittenKey {
     may_be_persistent: bool,
 }
 
+impl WrittenKey {
+    /// How surely `key` is a lock after its `run`. A lock needs a deadline, unless the first write has created it as
+    /// SETNX does. From a script that counts only for a short string, which can be the token of an owner.
+    fn verdict_after(&self, run: &Run, state: &State, db: usize, key: &[u8]) -> Verdict {
+        let is_single_command = run.ids.is_none();
+        let is_token = matches!(state.value(db, key), Some(Value::String(it)) if it.len() <= TOKEN_BYTES_MAX);
+        let needs_no_deadline = self.may_be_persistent && (is_single_command || is_token);
+        let has_deadline = state.deadline_of(db, key).is_some();
+        if has_deadline || needs_no_deadline { self.verdict } else { Verdict::Data }
+    }
+}
+
 /// A command, script or transaction that runs near a limit.
 #[derive(Debug, Default)]
 pub(super) struct Run {
@@ -100,6 +121,17 @@ impl Run {
     }
 }
 
+/// Who pays for the growth of a key.
+enum Payer {
+    /// The reserve for locks.
+    CertainLocks,
+    /// The half of that reserve which is open to keys that may be no locks.
+    PossibleLocks,
+    /// The script or transaction with these ids.
+    Script(RunIds),
+    Nobody,
+}
+
 /// The charges of the present shortage.
 #[derive(Debug, Default)]
 pub(super) struct Accounts {
@@ -129,34 +161,46 @@ impl Accounts {
         }
     }
 
-    /// Charges what a run has added, unless it `is_exempt`, and gives back what it has removed. A lock that does not
-    /// fit into the reserve is charged to its script, whose first write may be one that the reserve never refuses.
-    pub(super) fn settle(&mut self, sizes: Sizes<'_>, run: &Run, reserve_bytes: usize, is_exempt: bool) {
-        let changes = run.written.iter().map(|((db, key), before)| (*db, key, before, sizes.bytes(*db, key)));
+    /// Charges each key that `run` has made larger to its payer.
+    pub(super) fn charge_growth(&mut self, sizes: Sizes<'_>, run: &Run, reserve_bytes: usize) {
+        for ((db, key), before) in &run.written {
+            let after_bytes = sizes.bytes(*db, key);
+            if after_bytes <= before.bytes {
+                continue;
+            }
 
-        for (db, key, before, bytes) in
-            changes.clone().filter(|(.., before, bytes)| *bytes > before.bytes && !is_exempt)
-        {
-            let is_token = matches!(sizes.state.value(db, key), Some(Value::String(it)) if it.len() <= TOKEN_BYTES_MAX);
-            let may_be_persistent = before.may_be_persistent && (is_token || run.ids.is_none());
-            let is_lock = may_be_persistent || sizes.state.deadline_of(db, key).is_some();
-            let verdict = if is_lock { before.verdict } else { Verdict::Data };
-            let mut base_bytes = before.bytes;
-            let (ledger, runs) = match run.ids {
-                Some(runs) if !self.has_room(verdict, bytes - before.bytes, reserve_bytes) => {
-                    // The jobs that overdraw leave their queue last, so that each earlier one frees room.
-                    base_bytes = if run.overdraws { 0 } else { base_bytes };
-                    (&mut self.scripts, runs)
-                }
-                _ if verdict.is_certain() => (&mut self.certain_locks, RunIds::default()),
-                _ if verdict.may_use_reserve() => (&mut self.possible_locks, RunIds::default()),
-                _ => continue,
-            };
-            ledger.charge(runs, db, key, base_bytes..base_bytes + bytes - before.bytes);
+            // A charge ends when its key is back at the start of this range.
+            let growth = before.bytes..after_bytes;
+            let verdict = before.verdict_after(run, sizes.state, *db, key);
+            match self.payer(run, verdict, growth.len(), reserve_bytes) {
+                Payer::CertainLocks => self.certain_locks.charge(RunIds::default(), *db, key, growth),
+                Payer::PossibleLocks => self.possible_locks.charge(RunIds::default(), *db, key, growth),
+                // The jobs that overdraw leave their queue last. So their charge ends only with the queue, and each
+                // earlier job frees room.
+                Payer::Script(ids) if run.overdraws => self.scripts.charge(ids, *db, key, 0..growth.len()),
+                Payer::Script(ids) => self.scripts.charge(ids, *db, key, growth),
+                Payer::Nobody => {}
+            }
         }
+    }
 
-        for (db, key, before, bytes) in changes.filter(|(.., before, bytes)| *bytes < before.bytes) {
-            self.scripts.refund(run.ids.unwrap_or_default(), db, key, before.bytes - bytes);
+    fn payer(&self, run: &Run, verdict: Verdict, bytes: usize, reserve_bytes: usize) -> Payer {
+        match run.ids {
+            Some(ids) if !self.has_room(verdict, bytes, reserve_bytes) => Payer::Script(ids),
+            _ if verdict.is_certain() => Payer::CertainLocks,
+            _ if verdict.may_use_reserve() => Payer::PossibleLocks,
+            _ => Payer::Nobody,
+        }
+    }
+
+    /// Gives a script back what `run` has removed. The reserve learns of releases only from [`Accounts::review`].
+    pub(super) fn refund_removals(&mut self, sizes: Sizes<'_>, run: &Run) {
+        let Some(ids) = run.ids else { return };
+        for ((db, key), before) in &run.written {
+            let after_bytes = sizes.bytes(*db, key);
+            if after_bytes < before.bytes {
+                self.scripts.refund(ids, *db, key, before.bytes - after_bytes);
+            }
         }
     }
 }

@@ -393,7 +393,10 @@ impl Gate<'_> {
         let reserve_bytes = self.reserve_bytes();
         let sizes = Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() };
         let is_exempt = has_room && run.ids.is_some() && run.has_consumed(sizes);
-        self.accounts.settle(sizes, run, reserve_bytes, is_exempt);
+        if !is_exempt {
+            self.accounts.charge_growth(sizes, run, reserve_bytes);
+        }
+        self.accounts.refund_removals(sizes, run);
     }
 }
 
