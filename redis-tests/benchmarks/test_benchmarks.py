@@ -44,6 +44,7 @@ def test_tool(client, line, result):
 
 
 def test_each_program_has_a_run():
-    """`benches/run` starts tables/main.py, and `make release` starts training.py, in the suite `install`."""
+    """`test_tables` covers the first two of the others. `make release` starts the third, in the suite `install`."""
+    others = {"tables/main.py", "tables/contention.py", "training.py"}
     programs = {str(file.relative_to(BENCHES)) for file in BENCHES.rglob("*.py") if "__main__" in file.read_text()}
-    assert programs == {line.split()[0] for line, _ in RUNS} | {"tables/main.py", "training.py"}
+    assert programs == {line.split()[0] for line, _ in RUNS} | others
