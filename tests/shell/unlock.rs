@@ -31,7 +31,7 @@ fn only_one_holder_is_released_and_data_stay() {
     ] {
         assert!(!admin.ask(request).starts_with('-'));
     }
-    let url = format!("oncall@127.0.0.1:{}", server.port);
+    let url = format!("oncall:@127.0.0.1:{}", server.port);
     let unlock = |words: &str| run(&mut client(server.port, &format!("unlock --url {url} --now -y {words}")));
     unlock("report").assert_failure(64, "2 holders: choose one with --owner");
     unlock("report --owner b").assert_is(0, "Released the hold of b on report.\n");
@@ -146,7 +146,7 @@ fn only_a_lease_can_be_revoked_and_only_with_the_permission() {
     let revoke = |words: &str| run(&mut client(server.port, &format!("unlock --revoke -y {words}")));
     revoke("session").assert_failure(1, "would not be told. Stop it");
     revoke("nx").assert_failure(1, "would not be told. Stop it");
-    revoke(&format!("lease --url oncall@127.0.0.1:{}", server.port)).assert_failure(77, "lockrevoke");
+    revoke(&format!("lease --url oncall:@127.0.0.1:{}", server.port)).assert_failure(77, "lockrevoke");
     for key in ["lease", "session", "nx"] {
         assert_eq!(holder.ask(&format!("LOCKCHECK {key} a")), "+OK");
     }
