@@ -160,7 +160,12 @@ final class FlashSale {
             return permit == null ? null : () -> semaphore.release(permit);
         }
 
-        RLock lock = switch (load.kind()) {
+        RLock lock = lockOf(client, load.kind(), name, isRead);
+        return lock.tryLock(load.waitMs(), TimeUnit.MILLISECONDS) ? lock::unlock : null;
+    }
+
+    private static RLock lockOf(RedissonClient client, String kind, String name, boolean isRead) {
+        return switch (kind) {
             case "plain" -> client.getLock(name);
             case "fenced" -> client.getFencedLock(name);
             case "fair" -> client.getFairLock(name);
@@ -168,9 +173,8 @@ final class FlashSale {
             case "multi" -> twoOfThree(client, name);
             case "write" -> isRead ? client.getReadWriteLock(name).readLock()
                     : client.getReadWriteLock(name).writeLock();
-            default -> throw new IllegalArgumentException("unknown kind of lock: " + load.kind());
+            default -> throw new IllegalArgumentException("unknown kind of lock: " + kind);
         };
-        return lock.tryLock(load.waitMs(), TimeUnit.MILLISECONDS) ? lock::unlock : null;
     }
 
     /** Any two such locks exclude each other. Their keys are in ascending order, so they cannot deadlock. */

@@ -8,7 +8,7 @@
 //!
 //! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
-use super::limits::LOGGED_KEY_START_BYTES_MAX;
+use crate::base::limits::LOGGED_KEY_START_BYTES_MAX;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -35,7 +35,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("src/execution/planned_failover/timeouts.rs", "asserts that the default timeouts suit the least patient library"),
     ("src/execution/server_commands/info/version.rs", "two libraries choose their commands by the version in INFO"),
     ("src/node/server/http/metrics.rs", "the help of a metric says whose leases it counts"),
-    ("src/node/server/http/dashboard/locks.js", "the dashboard has a label for each kind of lock"),
+    ("src/node/server/http/dashboard/kinds.js", "the dashboard has a label for each kind of lock"),
 ];
 const _: () = assert!(EXCEPTIONS.len() <= EXCEPTIONS_MAX);
 

@@ -23,6 +23,7 @@ const FILES: &[(&str, &str)] = files![
     "format.js",
     "history.js",
     "hot.js",
+    "kinds.js",
     "locks.js",
     "main.js",
     "names.js",

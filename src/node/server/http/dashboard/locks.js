@@ -7,6 +7,7 @@ import {
 } from './elements.js';
 import { commas, duration, number } from './format.js';
 import { earlierHolds } from './history.js';
+import { COLLECTIONS, KINDS, WITHOUT_HOLDER } from './kinds.js';
 import { bytesOf, idOf, literal, readable, shortened } from './names.js';
 import { poll } from './polling.js';
 import { releaseButton } from './release.js';
@@ -25,24 +26,6 @@ const COLUMNS = [
 ];
 const DETAIL_ROWS = 50;
 const MORE_DETAIL_ROWS = 1000;
-
-/** @type {Record<string, string | undefined>} */
-const KINDS = {
-    lock: 'LOCK',
-    shared: 'LOCK, shared',
-    redisson: 'Redisson',
-    'redisson-read': 'Redisson, read lock',
-    'redisson-write': 'Redisson, write lock',
-    'redisson-multi': 'Redisson, group of locks',
-    'redisson-semaphore': 'Redisson, semaphore',
-    'redisson-latch': 'Redisson, latch',
-    symfony: 'Symfony',
-    zset: 'sorted set',
-};
-/** These count as locks because of their names. The server may not know their owners. */
-const COLLECTIONS = ['hash', 'zset', 'set', 'list', 'stream'];
-/** @type {Record<string, string | undefined>} */
-const WITHOUT_HOLDER = { 'redisson-semaphore': 'waiting for permits', 'redisson-latch': 'not counted down' };
 
 /** @type {Set<string>} */
 const opened = new Set();

@@ -3,6 +3,7 @@
 import { h } from './dom.js';
 import { name, otherOwners, owner, ownerAndClient } from './elements.js';
 import { duration } from './format.js';
+import { isShared } from './kinds.js';
 import { redrawNextSecond } from './screen.js';
 
 /** @import { RequestError } from './api.js' */
@@ -15,10 +16,6 @@ import { redrawNextSecond } from './screen.js';
  */
 
 const OVERLAP = 'If the holder is still running, two clients may do the same work at the same time.';
-const SHARED_KINDS = ['shared', 'redisson-read', 'redisson-multi'];
-
-/** Whether the lock may have other holders by the time that this hold ends. @param {Lock} lock */
-const isShared = lock => lock.owners > 1 || SHARED_KINDS.includes(lock.kind);
 
 /** @param {Holder} holder */
 export const canRevoke = holder => holder.revocable === 1 && !holder.revoked;
