@@ -93,7 +93,7 @@ class Holds {
     }
 
     static void onThread(String name, Runnable work) throws Exception {
-        threads.computeIfAbsent(name, unused -> Executors.newSingleThreadExecutor()).submit(work).get();
+        threads.computeIfAbsent(name, _ -> Executors.newSingleThreadExecutor()).submit(work).get();
     }
 
     static void repeat(int threadCount, Callable<?> work) {

@@ -115,7 +115,7 @@ class ReadWriteLockTest extends OnServer {
         Time.sleep(100);
         assertFalse(writer.done());
         Time.Since release = Time.now();
-        read.unlockAsync(other.thread().getId()).get(5, TimeUnit.SECONDS);
+        read.unlockAsync(other.thread().threadId()).get(5, TimeUnit.SECONDS);
         assertTrue(writer.get());
         assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
         theirWrite.forceUnlock();
@@ -206,11 +206,11 @@ class ReadWriteLockTest extends OnServer {
             other.get();
             Time.sleep(2_500);
             assertTrue(own.readLock().isHeldByCurrentThread());
-            assertTrue(own.readLock().isHeldByThread(other.thread().getId()));
+            assertTrue(own.readLock().isHeldByThread(other.thread().threadId()));
             assertFalse(theirWrite.tryLock());
             own.readLock().unlock();
             own.readLock().unlock();
-            own.readLock().unlockAsync(other.thread().getId()).get(5, TimeUnit.SECONDS);
+            own.readLock().unlockAsync(other.thread().threadId()).get(5, TimeUnit.SECONDS);
             own.writeLock().lock();
             Time.sleep(2_000);
             assertFalse(theirRead.tryLock());

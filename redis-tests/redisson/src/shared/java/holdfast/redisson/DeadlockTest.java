@@ -78,7 +78,7 @@ class DeadlockTest extends OnServer {
     }
 
     private static String owner(RedissonClient client, OtherThread.Work<Void> work) {
-        return client.getId() + ":" + work.thread().getId();
+        return client.getId() + ":" + work.thread().threadId();
     }
 
     private static void assertEndsAfterInterrupt(OtherThread.Work<Void> victim, OtherThread.Work<Void> other)

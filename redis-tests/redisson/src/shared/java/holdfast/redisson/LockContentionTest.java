@@ -55,7 +55,7 @@ class LockContentionTest extends OnServer {
         lock.unlock();
         assertTrue(waiter.get());
         assertTrue(release.ms() < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + release.ms() + " ms");
-        assertTrue(same.isHeldByThread(waiter.thread().getId()));
+        assertTrue(same.isHeldByThread(waiter.thread().threadId()));
     }
 
     @Test

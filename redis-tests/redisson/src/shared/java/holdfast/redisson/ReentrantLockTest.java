@@ -58,7 +58,7 @@ class ReentrantLockTest extends OnServer {
         Map<String, String> stored = mine.<String, String>getMap(name, StringCodec.INSTANCE).readAllMap();
         assertEquals(1, stored.size(), stored.toString());
         String owner = stored.keySet().iterator().next();
-        assertTrue(owner.endsWith(":" + Thread.currentThread().getId()), owner);
+        assertTrue(owner.endsWith(":" + Thread.currentThread().threadId()), owner);
         assertEquals("2", stored.get(owner));
         lock.unlock();
         lock.unlock();
@@ -106,7 +106,7 @@ class ReentrantLockTest extends OnServer {
     @Test
     void thread_id_identifies_the_holder() throws Exception {
         lock.lock();
-        long owner = Thread.currentThread().getId();
+        long owner = Thread.currentThread().threadId();
         assertTrue(lock.isHeldByThread(owner));
         assertFalse(lock.isHeldByThread(owner + 100_000));
         assertFalse(same.isHeldByThread(owner));
