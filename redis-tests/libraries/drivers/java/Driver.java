@@ -148,7 +148,7 @@ final class Driver {
         works.put(id, end);
         Function<Hold, CompletableFuture<String>> work = hold -> {
             report(id, hold, null);
-            return end.thenApply(unused -> "released");
+            return end.thenApply(_ -> "released");
         };
         if (skips) {
             answer(id, () -> locks.runIfFree(key, options, hold -> work.apply(hold).get()) ? "released" : "skipped");
@@ -164,7 +164,7 @@ final class Driver {
             works.remove(id).complete(null);
         } else {
             hold.releaseAsync().whenComplete(
-                    (unused, error) -> System.out.println(error == null ? id + " released" : failure(id, error)));
+                    (_, error) -> System.out.println(error == null ? id + " released" : failure(id, error)));
         }
     }
 
@@ -178,7 +178,7 @@ final class Driver {
     }
 
     private void inThread(String id, Callable<Hold> task) {
-        ExecutorService thread = Executors.newSingleThreadExecutor(Driver::daemon);
+        ExecutorService thread = Executors.newSingleThreadExecutor(Thread.ofPlatform().daemon().factory());
         CompletableFuture<Thread> started = new CompletableFuture<>();
         threads.put(id, thread);
         thread.execute(() -> {
@@ -202,19 +202,13 @@ final class Driver {
     }
 
     private static void answer(String id, Callable<String> task) {
-        daemon(() -> {
+        Thread.ofPlatform().daemon().start(() -> {
             try {
                 System.out.println(id + " " + task.call());
             } catch (Exception error) {
                 System.out.println(failure(id, error));
             }
-        }).start();
-    }
-
-    private static Thread daemon(Runnable task) {
-        Thread thread = new Thread(task);
-        thread.setDaemon(true);
-        return thread;
+        });
     }
 
     private static String word(Holder holder) {

@@ -24,7 +24,7 @@ final class Commands {
         for (Object word : words.subList(1, words.size())) {
             arguments.add(word.toString().getBytes(StandardCharsets.UTF_8));
         }
-        return new AsyncCommand<>(new Command<>(new Name(words.get(0).toString()), new Flattened(), arguments));
+        return new AsyncCommand<>(new Command<>(new Name(words.getFirst().toString()), new Flattened(), arguments));
     }
 
     /** Completes when all commands have, with an error if one has failed. */

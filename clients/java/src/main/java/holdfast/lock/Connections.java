@@ -92,7 +92,7 @@ final class Connections implements RedisConnectionStateListener {
         }
         client = null;
         used.removeListener(this);
-        return ownsClient ? closed.thenComposeAsync(unused -> used.shutdownAsync(), loop.connector) : closed;
+        return ownsClient ? closed.thenComposeAsync(_ -> used.shutdownAsync(), loop.connector) : closed;
     }
 
     /** Lettuce must not repeat a command unnoticed: a repeated UNLOCK would look like a lost lock. */

@@ -32,7 +32,7 @@ public final class Hold implements AutoCloseable {
      * seen.
      */
     public long token() {
-        return lease.tokens.get(0);
+        return lease.tokens.getFirst();
     }
 
     /** The fencing token of each key, in the order of the keys. */

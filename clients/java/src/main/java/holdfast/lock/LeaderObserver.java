@@ -31,7 +31,7 @@ public final class LeaderObserver implements AutoCloseable {
         do {
             values = watch();
         } while (values.isEmpty());
-        long token = (Long) values.get(0);
+        long token = (Long) values.getFirst();
         knownToken = token;
         if (token == 0) {
             return Optional.empty();

@@ -33,7 +33,7 @@ final class Leases {
         Hold hold = new Hold(session, new Lease(session, request, grant));
         session.reports.event(LockEvent.Kind.GRANTED, request, request.began(), null);
         renewals.put(hold.lease, new Renewal(session, hold));
-        firstKeys.merge(hold.keys().get(0), 1, Integer::sum);
+        firstKeys.merge(hold.keys().getFirst(), 1, Integer::sum);
         if (!isWatchingClocks) {
             watchClocks(Moment.now());
         }
@@ -42,7 +42,7 @@ final class Leases {
 
     /** A hint, which looks only at the first key. */
     boolean holds(Claim.Target target) {
-        return firstKeys.containsKey(target.keys().get(0));
+        return firstKeys.containsKey(target.keys().getFirst());
     }
 
     void renewNow() {
@@ -53,7 +53,7 @@ final class Leases {
         Renewal renewal = renewals.remove(lease);
         if (renewal != null) {
             renewal.stop();
-            firstKeys.compute(lease.claim.keys().get(0), (key, count) -> count == 1 ? null : count - 1);
+            firstKeys.compute(lease.claim.keys().getFirst(), (key, count) -> count == 1 ? null : count - 1);
             signalIfEnded();
         }
     }

@@ -83,7 +83,7 @@ final class Loop implements Executor {
 
     /** Completes normally when all have completed in any way. */
     static CompletableFuture<Void> allOf(Collection<? extends CompletableFuture<?>> futures) {
-        return CompletableFuture.allOf(futures.toArray(CompletableFuture<?>[]::new)).exceptionally(ignored -> null);
+        return CompletableFuture.allOf(futures.toArray(CompletableFuture<?>[]::new)).exceptionally(_ -> null);
     }
 
     /** No effect for null. */
@@ -124,10 +124,6 @@ final class Loop implements Executor {
     }
 
     private static ThreadFactory daemons(String name) {
-        return task -> {
-            Thread thread = new Thread(task, "holdfast-" + name);
-            thread.setDaemon(true);
-            return thread;
-        };
+        return Thread.ofPlatform().name("holdfast-" + name).daemon().factory();
     }
 }

@@ -81,7 +81,7 @@ final class Nodes {
     boolean mayConnect(User user) {
         users.add(user);
         if (all.size() == 1 && !isPausing) {
-            current = all.get(0);
+            current = all.getFirst();
             return true;
         }
         if (!isUsable) {

@@ -29,7 +29,7 @@ final class OwnClient extends RedisClient {
     @Override
     public CompletableFuture<Void> shutdownAsync(long quietPeriod, long timeout, TimeUnit unit) {
         CompletableFuture<Void> stopped = new CompletableFuture<>();
-        super.shutdownAsync(quietPeriod, timeout, unit).whenComplete((unused, error) ->
+        super.shutdownAsync(quietPeriod, timeout, unit).whenComplete((_, error) ->
                 getResources().shutdown(quietPeriod, timeout, unit).addListener(done -> stopped.complete(null)));
         return stopped;
     }

@@ -79,7 +79,7 @@ final class OwnerIds {
     private static String hostName() {
         try {
             Path file = Path.of("/proc/sys/kernel/hostname");
-            return Files.exists(file) ? Files.readAllLines(file).get(0) : InetAddress.getLocalHost().getHostName();
+            return Files.exists(file) ? Files.readAllLines(file).getFirst() : InetAddress.getLocalHost().getHostName();
         } catch (IOException unknown) {
             return "host";
         }

@@ -221,7 +221,7 @@ final class Pipeline implements Nodes.User {
         inFlight.add(batch);
         watchSilence();
         Commands.dispatch(connection, batch.commands)
-                .whenComplete((unused, error) -> loop.execute(() -> settle(batch)));
+                .whenComplete((_, error) -> loop.execute(() -> settle(batch)));
     }
 
     /** Delivers the replies. The requests that need another attempt return to the queue. */

@@ -45,7 +45,7 @@ final class Probes {
             BiConsumer<Answer, Throwable> action) {
         // The version that Lettuce has negotiated.
         var hello = Commands.of(List.of("HELLO", 3, "WITHIDS"));
-        loop.within(timeoutMillis, Commands.dispatch(connection, List.of(hello)), (unused, error) -> {
+        loop.within(timeoutMillis, Commands.dispatch(connection, List.of(hello)), (_, error) -> {
             // Redis does not know WITHIDS.
             if (error != null && !Errors.isReply(error, "ERR Syntax error")) {
                 action.accept(null, error);

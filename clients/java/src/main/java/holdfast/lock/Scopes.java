@@ -40,7 +40,7 @@ final class Scopes {
                 hold.lease.abandon();
             } else {
                 CompletableFuture.completedFuture(hold).thenCompose(work).whenComplete((value, error) ->
-                        hold.finishAsync().whenComplete((unused, lost) ->
+                        hold.finishAsync().whenComplete((_, lost) ->
                                 Loop.complete(result, value, error == null ? lost : error)));
             }
         });

@@ -57,7 +57,7 @@ final class Search {
             } else {
                 loop.after(error == null ? STRANGER_PAUSE_MILLIS : Nodes.FAILOVER_PAUSE_MILLIS,
                         () -> probe(node, timeouts + (Errors.isTimeout(error) ? 1 : 0)));
-                strangers.compute(node, (unused, earlier) -> answer);
+                strangers.compute(node, (_, earlier) -> answer);
                 failed(error);
             }
             if (failures.size() == all.size()) {

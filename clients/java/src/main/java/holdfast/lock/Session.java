@@ -88,7 +88,7 @@ final class Session {
             waits.close();
             leases.loseAll();
             queries.forEach(call -> call.completeExceptionally(new LockException.Closed()));
-            return disconnect().thenApply(unused -> haveEnded);
+            return disconnect().thenApply(_ -> haveEnded);
         }));
         reports.flush();
         return hadEnded;
@@ -103,7 +103,7 @@ final class Session {
 
     private CompletableFuture<Void> disconnect() {
         return CompletableFuture.allOf(waits.awaitCleanups(CLEANUP_MILLIS), leases.awaitEnd())
-                .thenComposeAsync(unused -> leases.haveEnded() ? nodes.disconnect() : disconnect(), loop);
+                .thenComposeAsync(_ -> leases.haveEnded() ? nodes.disconnect() : disconnect(), loop);
     }
 
     /** A task of the loop has thrown, so any call may have lost its next step. Holds still end at their deadline. */

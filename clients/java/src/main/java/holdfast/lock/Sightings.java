@@ -29,8 +29,8 @@ final class Sightings {
 
         private String describe() {
             String others = holders.size() > 1 ? " and " + (holders.size() - 1) + " more" : "";
-            double seconds = (holders.get(0).held().toMillis() + asked.elapsedMillis()) / 1000.0;
-            String owner = holders.get(0).owner();
+            double seconds = (holders.getFirst().held().toMillis() + asked.elapsedMillis()) / 1000.0;
+            String owner = holders.getFirst().owner();
             return String.format(Locale.ROOT, "%s is held by %s%s, for %.1f s", key, owner, others, seconds);
         }
     }

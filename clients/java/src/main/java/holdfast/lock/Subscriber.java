@@ -120,7 +120,7 @@ final class Subscriber implements Nodes.User {
                 isSilent = true;
                 nodes.searchAll();
             });
-            loop.within(nodes.timeouts.limitMillis(), command, (unused, error) -> {
+            loop.within(nodes.timeouts.limitMillis(), command, (_, error) -> {
                 patience.cancel(false);
                 isSilent = false;
                 action.accept(error);

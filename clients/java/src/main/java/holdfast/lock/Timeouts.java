@@ -37,7 +37,7 @@ final class Timeouts {
 
     /** The silence after which the client asks the other nodes. */
     long patienceMillis() {
-        return Math.max(MIN_PATIENCE_MILLIS, Math.min((long) (4 * smoothedMillis), MAX_PATIENCE_MILLIS));
+        return Math.clamp((long) (4 * smoothedMillis), MIN_PATIENCE_MILLIS, MAX_PATIENCE_MILLIS);
     }
 
     /** The silence after which the client replaces a connection. */

@@ -52,7 +52,7 @@ final class Urls {
         List<Url> urls = Stream.of(list.split(",", -1)).map(Url::split).toList();
         List<RedisURI> uris = new ArrayList<>();
         for (Url given : urls) {
-            Url url = given.inherit(urls.get(0));
+            Url url = given.inherit(urls.getFirst());
             RedisURI uri = locate(url.scheme + "://" + url.location + url.query);
             String name = "URL " + (uris.size() + 1) + ": ";
             if (uri == null || AMBIGUOUS_LOGIN.matcher(url.login).find()) {
@@ -60,7 +60,7 @@ final class Urls {
             } else if (uri.getSocket() != null && !hasNativeTransport()) {
                 throw new IllegalArgumentException(
                         name + "a Unix socket needs netty-transport-native-epoll or -kqueue on the class path");
-            } else if (!uris.isEmpty() && uri.getDatabase() != uris.get(0).getDatabase()) {
+            } else if (!uris.isEmpty() && uri.getDatabase() != uris.getFirst().getDatabase()) {
                 throw new IllegalArgumentException(name + "all URLs must name the same database, as in a/2,b/2");
             }
             uris.add(withLogin(uri, url.login.replaceFirst("@\\z", "")));

@@ -139,7 +139,7 @@ class LockClientTest extends WithServer {
         running.cancel(true);
         assertEquals(hold.owner(), locks.holders(key).get(0).owner());
         work.complete("late");
-        var broken = locks.<String>withLockAsync(List.of(key), EXCLUSIVE, unused -> null);
+        var broken = locks.<String>withLockAsync(List.of(key), EXCLUSIVE, _ -> null);
         assertInstanceOf(NullPointerException.class, assertThrows(ExecutionException.class, broken::get).getCause());
         assertEquals(List.of(), locks.holders(key));
     }

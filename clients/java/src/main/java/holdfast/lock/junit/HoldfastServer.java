@@ -12,7 +12,7 @@ import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
- * A JUnit 5 extension that runs a real, empty server on a free port of 127.0.0.1. The program is the one that the
+ * A JUnit extension that runs a real, empty server on a free port of 127.0.0.1. The program is the one that the
  * environment variable {@code HOLDFAST_BIN} names, or {@code holdfast} on the path.
  *
  * <p>With {@code RegisterExtension} on an instance field, each test gets its own server. With a static field, or with
