@@ -68,8 +68,7 @@ fn export_of_a_node_has_the_newest_lock_with_its_lease_after_an_outage() {
     assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
     (0..3).for_each(|node| cluster.kill(node));
     let node_dir = format!("{}/{leader}", cluster.dir.text());
-    let (done, output) =
-        crate::export::export(&cluster.dir, "appendonlydir", &["--appendonly", "yes", "--dir", &node_dir]);
+    let (done, output) = crate::export::export(&cluster.dir, "appendonlydir", &["--allow-stale", "--dir", &node_dir]);
     assert!(done, "{output}");
     let server = Server::start(&["--appendonly", "yes", "--dir", cluster.dir.text()]);
     let ttl_ms: u128 = server.connect().ask("PTTL lock")[1..].parse().expect("a number");

@@ -4,9 +4,17 @@ use super::Setup;
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::CloseReason;
 use crate::execution::planned_failover::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_REST_MS, HANDOVER_MS_MAX};
-use crate::testing::transcript::{AgentClient, AgentLink};
+use crate::storage::journal::Memory;
+use crate::testing::transcript::{AgentClient, AgentLink, Stage, config_of};
 
 impl Setup {
+    /// Only a cluster has another node to which a link can move.
+    fn of_leader() -> Self {
+        let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
+        stage.lead_cluster();
+        Self::on(stage)
+    }
+
     /// The node that forwards the link stops, and the agent reads the rest.
     fn stop_node(&mut self) -> &mut Self {
         let engine = &mut self.stage.engine;
@@ -31,7 +39,7 @@ impl Setup {
 
 #[test]
 fn messages_and_replies_between_two_links_arrive() {
-    let mut setup = Setup::new(&[]);
+    let mut setup = Setup::of_leader();
     let id = setup.ask("CLIENT ID");
     setup.ask("HELLO 3; SUBSCRIBE news; BLPOP l 0; CLIENT ID");
     setup.stop_node().stage.play("A: PUBLISH news m\nA= :1\nA: RPUSH l a b");
@@ -40,7 +48,7 @@ fn messages_and_replies_between_two_links_arrive() {
 
 #[test]
 fn a_transaction_moves_with_its_watches() {
-    let mut setup = Setup::new(&[]);
+    let mut setup = Setup::of_leader();
     setup.ask("WATCH k");
     assert_eq!(setup.stop_node().ask("MULTI; INCR k"), "+OK; +QUEUED");
     assert_eq!(setup.stop_node().ask("EXEC"), "[:1]");
@@ -49,7 +57,7 @@ fn a_transaction_moves_with_its_watches() {
 
 #[test]
 fn a_change_between_two_links_breaks_a_watch_once() {
-    let mut setup = Setup::new(&[]);
+    let mut setup = Setup::of_leader();
     setup.ask("WATCH k other; MULTI");
     setup.stop_node().stage.play("A: INCR k\nA= :1");
     setup.replies();
@@ -61,7 +69,7 @@ fn a_change_between_two_links_breaks_a_watch_once() {
 #[test]
 fn a_session_that_ends_between_two_links_loses_its_watches() {
     for is_killed in [false, true] {
-        let mut setup = Setup::new(&[]);
+        let mut setup = Setup::of_leader();
         setup.ask("WATCH k");
         setup.stop_node();
         if is_killed {
@@ -76,7 +84,7 @@ fn a_session_that_ends_between_two_links_loses_its_watches() {
 
 #[test]
 fn a_client_that_leaves_between_two_links_releases_its_session_lock() {
-    let mut setup = Setup::new(&[]);
+    let mut setup = Setup::of_leader();
     setup.ask("LOCK k a SESSION");
     let client = &mut setup.stop_node().client;
     client.relay.end(CloseReason::Client, client.now);
@@ -86,7 +94,7 @@ fn a_client_that_leaves_between_two_links_releases_its_session_lock() {
 
 #[test]
 fn a_session_that_was_given_up_is_restored_as_after_a_crash() {
-    let mut setup = Setup::new(&[]);
+    let mut setup = Setup::of_leader();
     setup.ask("SELECT 1; INCR k");
     assert_eq!(setup.stop_node().pass(HANDOVER_MS_MAX + 2000).ask("INCR k"), ":2");
     setup.ask("SUBSCRIBE news");
