@@ -2,7 +2,7 @@
 #
 #     docker build -f docs/deploy/Dockerfile -t holdfast:local .
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /build
 COPY . .
 RUN make notices

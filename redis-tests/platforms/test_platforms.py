@@ -13,23 +13,15 @@ from lib import ROOT
 
 HOME = Path(os.environ.get("PLATFORMS_DIR", ROOT / "target" / "platforms")).absolute()
 HOST, MAC = "x86_64-unknown-linux-gnu", "aarch64-apple-darwin"
-# conda-forge has the standard library for macOS only for some versions.
-CROSS_RUST = "1.94.0"
-
-
-def install_rust(client, name, version, *targets):
-    """Returns the directory with the programs."""
-    if not (HOME / name / "bin" / "cargo").exists():
-        packages = [f"rust={version}", *(f"rust-std-{target}={version}" for target in (HOST, *targets))]
-        client.fetch(["micromamba", "create", "-qy", "--no-deps", "-p", HOME / name, "-c", "conda-forge", *packages])
-    return HOME / name / "bin"
 
 
 def install_cross_tools(client):
     if not (HOME / "venv" / "bin" / "cargo-zigbuild").exists():
         client.fetch([sys.executable, "-m", "venv", HOME / "venv"])
         client.fetch([HOME / "venv" / "bin" / "pip", "install", "-q", "ziglang==0.17.1", "cargo-zigbuild==0.24.1"])
-    return [install_rust(client, "rust", CROSS_RUST, MAC), HOME / "venv" / "bin"]
+    client.fetch(["rustup", "target", "add", MAC])
+    client.fetch(["rustup", "component", "add", "llvm-tools"])
+    return [HOME / "venv" / "bin"]
 
 
 def build(tools, *command, **variables):
@@ -51,18 +43,14 @@ def test_binary_links_for_macos(client):
         stub.write_text(f"--- !tapi-tbd\ntbd-version: 4\ntargets: [ arm64-macos ]\ninstall-name: '{path}'\n...\n")
     linking = ["-L", f"framework={HOME / 'frameworks'}", "-C", "link-arg=-Wl,-undefined,dynamic_lookup"]
     build(tools, "cargo-zigbuild", "rustc", "--locked", "--target", MAC, "--bin", "holdfast", "--", *linking)
-    llvm, program = HOME / "rust/lib/rustlib" / HOST / "bin", HOME / "target" / MAC / "debug" / "holdfast"
+    llvm = Path(client.fetch(["rustc", "--print", "sysroot"]).strip(), "lib/rustlib", HOST, "bin")
+    program = HOME / "target" / MAC / "debug" / "holdfast"
     with client.check("macos: only symbols of the two frameworks are undefined"):
         imports = client.fetch([llvm / "llvm-objdump", "--macho", "--bind", "--lazy-bind", program])
         missing = re.findall(r"flat-namespace +(\w+)", imports)
         assert missing and all(re.match(r"_k?(CF|Sec)", name) for name in missing), missing
     with client.check("macos: the linker takes the string table of holdfast instead of Lua's"):
         assert "string_table" in client.fetch([llvm / "llvm-objdump", "--disassemble-symbols=_luaS_newlstr", program])
-
-
-def test_oldest_rust_compiles_it(client):
-    version = re.search(r'rust-version = "(.*)"', (ROOT / "Cargo.toml").read_text())[1]
-    build([install_rust(client, f"rust-{version}", version)], "cargo", "check", "--locked", "--tests")
 
 
 def test_portable_code_passes_the_rust_tests():

@@ -18,7 +18,7 @@
 
 mod segment;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use segment::{Cell, EMPTY, MAX_CELLS, Segment, capacity_for, next_capacity};

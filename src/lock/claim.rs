@@ -21,7 +21,7 @@ pub(crate) type Order = u64;
 pub(crate) struct Claim {
     pub(crate) db: usize,
     /// Sorted.
-    pub(crate) keys: SmallVec<[Name; 1]>,
+    pub(crate) keys: SmallVec<Name, 1>,
     pub(crate) owner: Name,
     pub(crate) mode: Mode,
     pub(crate) since: Millis,
@@ -29,7 +29,7 @@ pub(crate) struct Claim {
 
 impl Claim {
     pub(super) fn of(request: &LockRequest<'_>, now: Millis) -> Self {
-        let mut keys: SmallVec<_> = request.keys.iter().map(|key| Name::from(*key)).collect();
+        let mut keys: SmallVec<_, _> = request.keys.iter().map(|key| Name::from(*key)).collect();
         keys.sort_unstable();
         Self { db: request.db, keys, owner: request.owner.into(), mode: request.mode, since: now }
     }

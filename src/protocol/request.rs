@@ -22,7 +22,7 @@ impl Owned {
     }
 
     /// The arguments, borrowed again.
-    pub(crate) fn argv(&self) -> smallvec::SmallVec<[&[u8]; 8]> {
+    pub(crate) fn argv(&self) -> smallvec::SmallVec<&[u8], 8> {
         self.argv.iter().map(|arg| &**arg).collect()
     }
 

@@ -268,7 +268,7 @@ impl Functions {
 
     /// The function with this name; the case does not matter.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Arc<Function>> {
-        let mut lower: SmallVec<[u8; 64]> = name.into();
+        let mut lower: SmallVec<u8, 64> = name.into();
         lower.make_ascii_lowercase();
         self.functions.get(lower.as_slice())
     }

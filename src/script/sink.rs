@@ -22,7 +22,7 @@ pub(super) struct LuaSink {
     overflow_error: Option<&'static [u8]>,
     /// The total length of the pushed strings.
     pub(super) string_bytes: usize,
-    open: SmallVec<[OpenAggregate; 4]>,
+    open: SmallVec<OpenAggregate, 4>,
 }
 
 struct OpenAggregate {

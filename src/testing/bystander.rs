@@ -9,7 +9,7 @@ use crate::testing::size::seeds;
 use crate::testing::transcript::{Stage, split};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const CLIENTS: &[&str] = &["A", "B", "C"];
 

@@ -15,7 +15,7 @@ use crate::storage::journal::Memory;
 use crate::testing::size::{cases, seeds};
 use crate::testing::transcript::{BEGINNING, Stage, split, state_of};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The requests, in groups.
 const REQUESTS: &str = include_str!("replay/requests.txt");

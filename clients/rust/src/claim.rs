@@ -127,7 +127,7 @@ pub(crate) fn new_owner(name: &str) -> String {
 pub(crate) fn unique_part(name: &str) -> String {
     // A generator in memory would give the same bytes in all copies of a snapshot.
     let mut bytes = [0; 16];
-    getrandom::getrandom(&mut bytes[4..]).expect("the system has a source of randomness");
+    getrandom::fill(&mut bytes[4..]).expect("the system has a source of randomness");
     let random = u128::from_be_bytes(bytes);
     let end = (0..=NAME_BYTES_MAX).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
     if end == 0 { format!("{random:024x}") } else { format!("{random:024x} {}", &name[..end]) }

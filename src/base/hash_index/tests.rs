@@ -49,7 +49,7 @@ fn filled(len: u32) -> HashIndex {
 
 fn random_hashes(seed: u64, len: usize) -> Vec<u32> {
     let mut rng = SmallRng::seed_from_u64(seed);
-    (0..len).map(|_| rand::Rng::random(&mut rng)).collect()
+    (0..len).map(|_| rand::RngExt::random(&mut rng)).collect()
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod packed;
 
 use std::fmt;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::EncodingLimits;
 use super::byte_string::{CowBox, UnalignedBox};
@@ -183,7 +183,7 @@ impl Hash {
     }
 
     /// A random pair, each equally likely; `None` if the hash is empty. O(1) for a large hash.
-    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], Scalar<'_>)> {
+    pub(crate) fn random(&self, rng: &mut impl RngExt) -> Option<(&[u8], Scalar<'_>)> {
         match self.len() {
             0 => None,
             len => self.nth(rng.random_range(0..len)),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::EncodingLimits;
 use super::byte_string::{ByteString, CowBox, UnalignedBox};
@@ -141,7 +141,7 @@ impl Set {
     }
 
     /// A random member, each equally likely; `None` if the set is empty. O(1) for a large set.
-    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<Scalar<'_>> {
+    pub(crate) fn random(&self, rng: &mut impl RngExt) -> Option<Scalar<'_>> {
         match self.len() {
             0 => None,
             len => self.nth(rng.random_range(0..len)),
@@ -149,7 +149,7 @@ impl Set {
     }
 
     /// Removes and returns a random member, each equally likely.
-    pub(crate) fn pop_random(&mut self, rng: &mut impl Rng) -> Option<StringValue> {
+    pub(crate) fn pop_random(&mut self, rng: &mut impl RngExt) -> Option<StringValue> {
         if self.is_empty() {
             return None;
         }

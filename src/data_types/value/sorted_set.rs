@@ -11,7 +11,7 @@ mod packed;
 use std::fmt;
 use std::ops::{Bound, Range};
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::EncodingLimits;
 use super::byte_string::{ByteString, CowBox};
@@ -246,7 +246,7 @@ impl SortedSet {
     }
 
     /// A random member, each equally likely; `None` if the set is empty. O(1).
-    pub(crate) fn random(&self, rng: &mut impl Rng) -> Option<(&[u8], f64)> {
+    pub(crate) fn random(&self, rng: &mut impl RngExt) -> Option<(&[u8], f64)> {
         match self.len() {
             0 => None,
             len => self.nth_unordered(rng.random_range(0..len)),

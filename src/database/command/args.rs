@@ -140,7 +140,7 @@ pub(crate) fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: De
 /// Calls `log` with the words that [`log_until`] logs.
 pub(crate) fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(&[&[u8]])) {
     let mut at = IntBuffer::new();
-    let mut words: SmallVec<[&[u8]; 7]> = SmallVec::from_slice(command);
+    let mut words: SmallVec<&[u8], 7> = SmallVec::from(command);
     words.push(at.format(deadline.at.0));
     if deadline.wall {
         words.push(b"WALL");

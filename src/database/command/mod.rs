@@ -155,7 +155,7 @@ pub(crate) fn apply_with(
 pub(crate) fn apply_effects<'a>(
     state: &mut State,
     recorder: &mut Recorder,
-    effects: impl Iterator<Item = (usize, SmallVec<[&'a [u8]; 6]>)>,
+    effects: impl Iterator<Item = (usize, SmallVec<&'a [u8], 6>)>,
     at: Millis,
     limits: &EncodingLimits,
     mut discard: impl FnMut(Garbage),

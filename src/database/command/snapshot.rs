@@ -242,12 +242,12 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut pu
 /// A word of an effect that needs no allocation.
 pub(super) enum Word<'a> {
     Stored(&'a [u8]),
-    Number(SmallVec<[u8; 24]>),
+    Number(SmallVec<u8, 24>),
 }
 
 impl Word<'_> {
     fn number(text: &[u8]) -> Self {
-        Self::Number(SmallVec::from_slice(text))
+        Self::Number(SmallVec::from(text))
     }
 }
 

@@ -129,7 +129,7 @@ impl State {
 
     /// Makes the next lookups of these keys faster in a large database.
     pub(crate) fn prefetch<'a>(&self, db: usize, keys: impl Iterator<Item = &'a [u8]>) {
-        let hashes: SmallVec<[u32; 32]> = keys.map(|key| top(self.hash(key))).collect();
+        let hashes: SmallVec<u32, 32> = keys.map(|key| top(self.hash(key))).collect();
         self.dbs[db].table.prefetch(&hashes);
     }
 

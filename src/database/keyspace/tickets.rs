@@ -13,7 +13,7 @@ pub(super) struct Tickets {
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     seen: Position,
     /// The classes of the keys that the next entry changes.
-    written: SmallVec<[u16; 8]>,
+    written: SmallVec<u16, 8>,
     /// `None` if there is no journal. Effects and positions are recorded together or not at all: a reply could not wait
     /// for an entry with an unknown position.
     positions: Option<Positions>,

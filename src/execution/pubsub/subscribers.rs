@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 /// subscriber, which is the usual case for a lock, needs no heap memory.
 #[derive(Debug)]
 pub(super) struct Subscribers<S> {
-    entries: SmallVec<[Entry<S>; 1]>,
+    entries: SmallVec<Entry<S>, 1>,
     empty: usize,
 }
 

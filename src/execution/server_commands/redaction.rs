@@ -10,8 +10,8 @@ const REDACTED: &[u8] = b"(redacted)";
 
 /// The arguments, with secrets replaced by `(redacted)` as in Redis 7.0.15: all arguments of AUTH, user and password of
 /// HELLO, values of secret settings, rules of ACL SETUSER, and the credentials of MIGRATE.
-pub(super) fn redacted<'a>(row: &RegisteredCommand, argv: Argv<'a>) -> SmallVec<[&'a [u8]; 8]> {
-    let mut redacted: SmallVec<[&[u8]; 8]> = argv.into();
+pub(super) fn redacted<'a>(row: &RegisteredCommand, argv: Argv<'a>) -> SmallVec<&'a [u8], 8> {
+    let mut redacted: SmallVec<&[u8], 8> = argv.into();
     match row.full_name {
         "auth" => redacted[1..].fill(REDACTED),
         "acl|setuser" => redacted[2..].fill(REDACTED),

@@ -17,7 +17,7 @@ use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use broadcast::Prefixes;
-use rand::Rng;
+use rand::RngExt;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use table::Table;
@@ -230,7 +230,7 @@ impl Tracking {
     }
 
     /// If [`Tracking::is_full`], forgets a random key. Returns it and the clients that cached it.
-    pub(crate) fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
+    pub(crate) fn evict(&mut self, most: usize, random: &mut impl RngExt) -> Option<(Box<[u8]>, Vec<ClientId>)> {
         let (key, mut clients) = self.table.evict(most, random)?;
         clients.retain(|client| self.trackers.get(client).is_some_and(|tracker| tracker.mode != Mode::Broadcast));
         Some((key, clients))

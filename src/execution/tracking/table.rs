@@ -4,11 +4,11 @@ use crate::base::limits::TRACKING_BYTES_MAX;
 use crate::base::shrink::Shrink;
 use crate::protocol::request::ClientId;
 use indexmap::IndexMap;
-use rand::Rng;
+use rand::RngExt;
 use smallvec::SmallVec;
 
 /// Clients by ascending id. Most keys have few readers; with thousands of readers a binary search is still fast.
-type Readers = SmallVec<[ClientId; 2]>;
+type Readers = SmallVec<ClientId, 2>;
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -70,7 +70,7 @@ impl Table {
     }
 
     /// If the table is full, removes a random key.
-    pub(super) fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
+    pub(super) fn evict(&mut self, most: usize, random: &mut impl RngExt) -> Option<(Box<[u8]>, Vec<ClientId>)> {
         if !self.is_full(most) {
             return None;
         }

@@ -94,7 +94,7 @@ pub(crate) struct WaitGraph {
 struct WaitNode {
     wait: Wait,
     /// The owners that it delays: its own, then the enclosing ones.
-    delayed: SmallVec<[usize; 2]>,
+    delayed: SmallVec<usize, 2>,
     needs: Range<usize>,
 }
 
@@ -115,16 +115,16 @@ struct Need {
 #[derive(Default)]
 struct Owner {
     /// Also those of nested owners.
-    waits: SmallVec<[usize; 2]>,
-    holds: SmallVec<[usize; 2]>,
+    waits: SmallVec<usize, 2>,
+    holds: SmallVec<usize, 2>,
 }
 
 #[derive(Default)]
 struct Lock {
     /// In the order of the queue.
-    needs: SmallVec<[usize; 2]>,
+    needs: SmallVec<usize, 2>,
     /// Only those that wait. The others release the lock.
-    holders: SmallVec<[usize; 2]>,
+    holders: SmallVec<usize, 2>,
 }
 
 /// Building: first all waits, then the holders.

@@ -88,7 +88,7 @@ impl<'a> Reduction<'a> {
             }
             let delayed = self.rule.delayed(node);
             delayed.iter().for_each(|owner| self.wait_counts[*owner] -= 1);
-            let freed: SmallVec<[_; 2]> = delayed.iter().filter(|owner| self.wait_counts[**owner] == 0).collect();
+            let freed: SmallVec<_, 2> = delayed.iter().filter(|owner| self.wait_counts[**owner] == 0).collect();
             for &lock in freed.into_iter().flat_map(|owner| &graph.owners[*owner].holds) {
                 self.holder_counts[lock] -= 1;
                 let state = (lock, self.holder_counts[lock]);

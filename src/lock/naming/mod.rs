@@ -10,7 +10,7 @@ use crate::base::secrets::JAVA_STRING_MARK;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
+pub(crate) type Name = SmallVec<u8, STATS_NAME_BYTES_MAX>;
 
 /// The name of the keys that have no other.
 pub(super) const ANY: &[u8] = b"*";
@@ -101,10 +101,10 @@ pub(crate) fn shorten_key(key: &[u8]) -> Name {
 pub(crate) fn name_of(key: &[u8]) -> Name {
     let (head, tail) = split_at_long_id(key);
     let text = java_text(head);
-    let (mut key, mut name) = (Name::from_slice(text.unwrap_or(head)), Name::new());
+    let (mut key, mut name) = (Name::from(text.unwrap_or(head)), Name::new());
     if let Some(tail) = tail {
         key.push(b'0');
-        key.extend_from_slice(tail);
+        key.extend_from_slice_copy(tail);
     }
     // A single digit stands for each long id, so that the separators inside it do not count.
     while let Some(id) = base64::find_id(&key) {
@@ -119,7 +119,7 @@ pub(crate) fn name_of(key: &[u8]) -> Name {
             break;
         }
         add_segment(&mut name, segment);
-        name.extend_from_slice(separator);
+        name.extend_from_slice_copy(separator);
     }
     if text.is_some() && !name.starts_with(ANY) {
         name.insert(0, b'*');
@@ -141,10 +141,10 @@ fn add_segment(name: &mut Name, segment: &[u8]) {
         }
         at += word.len() + 1;
     }
-    let Some((start, end)) = ids else { return name.extend_from_slice(segment) };
-    name.extend_from_slice(&segment[..start]);
+    let Some((start, end)) = ids else { return name.extend_from_slice_copy(segment) };
+    name.extend_from_slice_copy(&segment[..start]);
     name.push(b'*');
-    name.extend_from_slice(&segment[end..]);
+    name.extend_from_slice_copy(&segment[end..]);
 }
 
 /// The letters to keep of a word such as `order42`. In the middle of a key, they could as well be those of `alice87`.
@@ -203,14 +203,14 @@ pub(crate) fn families(name: &[u8]) -> impl Iterator<Item = Name> {
     let is_boundary = |byte: u8| ends_segment(byte) || ends_word(byte);
     let starts = (0..name.len()).rev().filter(move |at| *at == 0 || is_boundary(name[at - 1]));
     starts.filter(|at| !ends_segment(name[*at]) && name[*at] != b'*').map(|at| {
-        let mut family = Name::from_slice(&name[..at]);
+        let mut family = Name::from(&name[..at]);
         for (nth, (segment, separator)) in segments(&name[at..]).enumerate() {
             if nth + 1 == STARS_MAX {
                 family.push(b'*');
                 break;
             }
             family.extend((!segment.is_empty()).then_some(b'*'));
-            family.extend_from_slice(separator);
+            family.extend_from_slice_copy(separator);
         }
         family
     })
@@ -226,7 +226,7 @@ pub(crate) fn label_of(name: &[u8]) -> Name {
     }
 
     let is_lock = |segment: &[u8]| segment.eq_ignore_ascii_case(b"lock") || segment.eq_ignore_ascii_case(b"locks");
-    let (mut at, mut filled) = (0, SmallVec::<[_; 8]>::new());
+    let (mut at, mut filled) = (0, SmallVec::<_, 8>::new());
     for (segment, separator) in segments(name) {
         filled.extend((!segment.is_empty()).then_some((at, segment)));
         at += segment.len() + separator.len();
@@ -235,7 +235,7 @@ pub(crate) fn label_of(name: &[u8]) -> Name {
     let last = filled.iter().rposition(|(_, segment)| !is_lock(segment)).unwrap_or(0);
     let end = filled.get(kept.min(last)).map_or(0, |(start, _)| *start);
     let own_end = filled.get(kept).map_or(name.len(), |(start, _)| *start);
-    let mut label = Name::from_slice(&name[..memchr::memchr(b'*', &name[..own_end]).unwrap_or(end)]);
+    let mut label = Name::from(&name[..memchr::memchr(b'*', &name[..own_end]).unwrap_or(end)]);
     label.push(b'*');
     label
 }

@@ -1,15 +1,15 @@
 //! Hides the value of a string key. A string that looks like a lock can be a secret, such as `unlock-code:77`.
 
-use hmac::{Hmac, Mac};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use hmac::{Hmac, KeyInit, Mac};
+use rand::TryRng;
+use rand::rngs::SysRng;
 use sha2::Sha256;
 use std::sync::LazyLock;
 
 /// Has a random key, which never leaves the process. Without it, a reader could find a short value by trying all.
 static KEYED: LazyLock<Hmac<Sha256>> = LazyLock::new(|| {
     let mut secret = [0; 32];
-    OsRng.try_fill_bytes(&mut secret).expect("the server has got random numbers at its start");
+    SysRng.try_fill_bytes(&mut secret).expect("the server has got random numbers at its start");
     Hmac::new_from_slice(&secret).expect("a key has any length")
 });
 

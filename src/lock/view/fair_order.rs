@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 /// Orders items, which are given oldest first, so that labels take turns. Within a label its names take turns, and
 /// within a name its keys. The oldest and the newest of each get the first turns. Items of one key keep their order.
 pub(crate) fn fair_order<T>(items: Vec<T>, key_of: impl Fn(&T) -> &[u8]) -> Vec<T> {
-    let by_key = |items| in_turns(items, |item| Name::from_slice(key_of(item)), |items| items);
+    let by_key = |items| in_turns(items, |item| Name::from(key_of(item)), |items| items);
     let by_name = |items| in_turns(items, |item| name_of(key_of(item)), by_key);
     in_turns(items, |item| label_of(&name_of(key_of(item))), by_name)
 }

@@ -19,7 +19,7 @@
 use super::{ClientOrigin, ConnectionKind};
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{FeatureLevel, LevelSupport};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 /// The version of the handshake. Feature levels decide what follows it.

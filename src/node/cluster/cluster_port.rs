@@ -15,8 +15,8 @@ use crate::node::net::resolver::resolve;
 use crate::node::net::tls::pace;
 use crate::storage::journal::NodeId;
 use parking_lot::Mutex;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Handshakes {
         handshakes.retain(|handshake| !handshake.is_finished());
         if handshakes.len() >= PEER_HANDSHAKES_MAX {
             // Not the oldest one: a node that comes from a new address would never get through.
-            let random = OsRng.try_next_u64().unwrap_or_default() as usize;
+            let random = SysRng.try_next_u64().unwrap_or_default() as usize;
             handshakes.swap_remove(random % PEER_HANDSHAKES_MAX).abort();
         }
         handshakes.push(handshake);

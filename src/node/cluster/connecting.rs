@@ -13,8 +13,8 @@ use crate::node::net::resolver::socket_addresses;
 use crate::node::net::tls::PeerTls;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::LevelSupport;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -31,7 +31,7 @@ pub(super) struct Identity<'a> {
 impl Identity<'_> {
     fn greeting(&self) -> io::Result<Greeting> {
         let mut nonce = Nonce::default();
-        OsRng.try_fill_bytes(&mut nonce).map_err(|_| io::ErrorKind::Other)?;
+        SysRng.try_fill_bytes(&mut nonce).map_err(|_| io::ErrorKind::Other)?;
         Ok(Greeting::new(self.node.node, self.cluster, self.node.levels.own, self.node.processes.own, nonce))
     }
 }

@@ -100,8 +100,8 @@ use network::Network;
 use node_file::NodeFile;
 use planned_failover::PlannedFailovers;
 use processes::Processes;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use reports::Reports;
 use sentinel::Sentinel;
 use silence::SignsOfLife;
@@ -175,7 +175,7 @@ impl Cluster {
         cluster_port::warn_of_weak_checks(config);
 
         let timeouts = Timeouts { election_ms: config.election_timeout_ms() };
-        let process = OsRng.try_next_u32().map_err(|error| format!("No randomness: {error}"))?;
+        let process = SysRng.try_next_u32().map_err(|error| format!("No randomness: {error}"))?;
         Ok(Arc::new(Self {
             node: file.node,
             log: OnceLock::new(),

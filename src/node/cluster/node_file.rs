@@ -6,8 +6,8 @@ use super::own_logins::Fingerprint;
 use super::retirement::{HOW_TO_REPLACE, Retirement};
 use crate::config::{Config, NodeAddress, replace_file};
 use crate::storage::journal::{NodeId, Wal, WalReader};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::io;
@@ -83,7 +83,7 @@ pub(crate) fn has_node_log(config: &Config) -> bool {
 
 /// A random id for a node.
 fn new_id() -> Result<NodeId, String> {
-    Ok(OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?.max(1))
+    Ok(SysRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?.max(1))
 }
 
 impl NodeFile {

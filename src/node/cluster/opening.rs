@@ -11,8 +11,8 @@ use crate::execution::planned_failover::timeline::duration;
 use crate::node::net::tls::PeerTls;
 use crate::storage::journal::{Journal, Memory, Wal};
 use crate::storage::replication::{Membership, RaftOptions};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::sync::Arc;
 
 /// For `--check-config`: fails if a node would refuse to start with its files. Changes none of them.
@@ -100,7 +100,7 @@ impl Cluster {
                 cluster.network.queues.send(node, message);
             }
         };
-        let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
+        let seed = SysRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
         let is_first_leader = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
         let options = RaftOptions::new(self.node, self.initial_members(), seed)
             .with_election_timeout(duration(self.timeouts.election_ms));

@@ -222,7 +222,7 @@ impl ConnectionLimiter {
 
     fn acquire_permit_below(self: &Arc<Self>, max: u64, kind: PermitKind) -> Option<ClientPermit> {
         let one_more = |count: usize| ((count as u64) < max).then_some(count + 1);
-        self.permits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        self.permits.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         self.permits_by_kind[kind as usize].fetch_add(1, Ordering::Relaxed);
         Some(ClientPermit { limiter: Arc::clone(self), kind, channel_address: None })
     }

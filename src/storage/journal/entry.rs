@@ -85,7 +85,7 @@ impl Effects {
     }
 
     /// The database and the arguments of each effect, in order.
-    pub(crate) fn borrowed(&self) -> impl Iterator<Item = (usize, SmallVec<[&[u8]; 6]>)> {
+    pub(crate) fn borrowed(&self) -> impl Iterator<Item = (usize, SmallVec<&[u8], 6>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
             let mut argv = SmallVec::new();

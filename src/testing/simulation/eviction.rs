@@ -3,7 +3,7 @@
 use super::World;
 use super::mistakes::reveals;
 use crate::base::mistake::Mistake;
-use rand::Rng;
+use rand::RngExt;
 
 const TAKE: [&str; 4] = [
     "SET a me NX PX 600000",

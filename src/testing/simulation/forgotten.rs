@@ -9,7 +9,7 @@ use super::mistakes::reveals;
 use crate::base::mistake::Mistake;
 use crate::testing::size::seeds;
 use crate::testing::transcript::LockCall::{self, Lock, Read, Renew, Unlock, Unread, Unwrite, Write};
-use rand::Rng;
+use rand::RngExt;
 
 const LEASE_MS: i64 = 5000;
 const TIMEOUT_US: i64 = 3_000_000;

@@ -7,7 +7,7 @@
 use super::World;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::FeatureLevel;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -7,7 +7,7 @@ use super::World;
 use super::members::add;
 use crate::execution::planned_failover::timeline::STOP_MS_MAX;
 use crate::storage::journal::NodeId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use super::World;
 use super::mistakes::reveals;
 use crate::base::mistake::Mistake;
 use crate::testing::size::seeds;
-use rand::Rng;
+use rand::RngExt;
 
 const MAXIMUM_MS: i64 = 2000;
 const TAKE: [&str; 3] = [

@@ -4,7 +4,7 @@ use super::World;
 use super::members::add;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::{FeatureLevel, MemberChange};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 const CLIENTS: usize = 6;

@@ -11,7 +11,7 @@ use crate::testing::transcript::{BEGINNING, Stage, split};
 use parking_lot::Mutex;
 use planned::{Continuation, Planned};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use routes::{Move, RETRY_US, Route};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

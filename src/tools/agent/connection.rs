@@ -15,8 +15,8 @@ use crate::execution::planned_failover::timeline::duration;
 use crate::node::net::endpoint::Stream;
 use crate::node::net::silence::SilenceWatch;
 use crate::node::net::stream::{has_left, is_unreachable, poll_read_with};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsFd;
@@ -83,7 +83,7 @@ struct Connection {
 /// Starts the task for a new client. It has a `watch` if it is on another machine.
 pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn ClientStream>, watch: Option<SilenceWatch>) -> io::Result<()> {
     let mut id = ConnectionId([0; 16]);
-    OsRng.try_fill_bytes(&mut id.0).map_err(|error| io::Error::other(error.to_string()))?;
+    SysRng.try_fill_bytes(&mut id.0).map_err(|error| io::Error::other(error.to_string()))?;
     let timeouts = Timeouts {
         request_ms: agent.options.request_timeout.as_millis() as i64,
         connection_ms: agent.options.connection_timeout.as_millis() as i64,

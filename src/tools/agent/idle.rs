@@ -7,8 +7,8 @@
 
 use super::Agent;
 use crate::execution::planned_failover::timeline::duration;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -56,7 +56,7 @@ impl IdleTurn {
 /// Runs until the process ends.
 pub(super) async fn give_turns(agent: Arc<Agent>, mut queue: mpsc::UnboundedReceiver<IdleClient>) {
     while let Some(first) = queue.recv().await {
-        let jitter_ms = OsRng.try_next_u32().unwrap_or(0) % HEAD_START_MS;
+        let jitter_ms = SysRng.try_next_u32().unwrap_or(0) % HEAD_START_MS;
         sleep(duration((HEAD_START_MS + jitter_ms).into())).await;
 
         let size_min = 1 + agent.metrics.connections.get() as usize / BATCHES_MAX;

@@ -149,7 +149,7 @@ enum Action {
 
 type Operation = (Field, Action);
 
-fn parse(mut words: &[&[u8]]) -> Result<SmallVec<[Operation; 4]>, CommandError> {
+fn parse(mut words: &[&[u8]]) -> Result<SmallVec<Operation, 4>, CommandError> {
     let (mut operations, mut overflow) = (SmallVec::new(), Overflow::Wrap);
     loop {
         words = match words {

@@ -124,7 +124,7 @@ pub(super) fn covering_scores(area: &Area) -> impl Iterator<Item = Range<f64>> {
     if middle.level > 1 && STEPS.into_iter().any(|step| margin(middle.neighbour(step), step) < 0.0) {
         middle = Cell::containing(area.center, middle.level - 1, LATITUDE_MAX);
     }
-    let mut cells: SmallVec<[Cell; 9]> = SmallVec::new();
+    let mut cells: SmallVec<Cell, 9> = SmallVec::new();
     for (east, north) in STEPS {
         let is_outside = middle.level > 1 && (margin(middle, (east, 0)) > 0.0 || margin(middle, (0, north)) > 0.0);
         let cell = middle.neighbour((east, north));

@@ -6,7 +6,7 @@ use crate::database::command::scan::{self, ScanOptions, Scanned};
 use crate::database::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args};
 use crate::protocol::reply::Sink;
 use ahash::AHashSet;
-use rand::Rng;
+use rand::RngExt;
 
 pub(super) const HSCAN: DataCommand = Command::new(
     Spec {

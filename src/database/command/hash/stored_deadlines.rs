@@ -15,8 +15,8 @@ const UNIX: &[u8] = b"@";
 /// Each field that has a deadline, with its time.
 pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [Word<'_>; 2]> {
     hash.deadlines().map(|(field, deadline)| {
-        let mut time = SmallVec::from_slice(if deadline.is_unix() { UNIX } else { b"" });
-        time.extend_from_slice(IntBuffer::new().format(deadline.at_ms()));
+        let mut time = SmallVec::from(if deadline.is_unix() { UNIX } else { b"" });
+        time.extend_from_slice_copy(IntBuffer::new().format(deadline.at_ms()));
         [Word::Stored(field), Word::Number(time)]
     })
 }

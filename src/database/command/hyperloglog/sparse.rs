@@ -41,12 +41,12 @@ impl Run {
 }
 
 /// The encoding of `len` registers with this value, which must fit one run. Empty if `len` is 0.
-fn encode(value: u8, len: usize) -> SmallVec<[u8; 2]> {
+fn encode(value: u8, len: usize) -> SmallVec<u8, 2> {
     match (value, len) {
         (_, 0) => SmallVec::new(),
-        (0, ..=SHORT_ZEROS_MAX) => SmallVec::from_slice(&[len as u8 - 1]),
-        (0, _) => SmallVec::from_buf((0x4000 | (len as u16 - 1)).to_be_bytes()),
-        _ => SmallVec::from_slice(&[0x80 | (value - 1) << 2 | (len as u8 - 1)]),
+        (0, ..=SHORT_ZEROS_MAX) => SmallVec::inline([len as u8 - 1]),
+        (0, _) => SmallVec::inline((0x4000 | (len as u16 - 1)).to_be_bytes()),
+        _ => SmallVec::inline([0x80 | (value - 1) << 2 | (len as u8 - 1)]),
     }
 }
 
@@ -128,7 +128,7 @@ pub(super) fn raise(
         return Ok(Some(false));
     }
     let parts = [(run.value, index - first), (value, 1), (run.value, first + run.len - index - 1)];
-    let new: SmallVec<[u8; 8]> = parts.into_iter().flat_map(|(value, len)| encode(value, len)).collect();
+    let new: SmallVec<u8, 8> = parts.into_iter().flat_map(|(value, len)| encode(value, len)).collect();
     let old_len = bytes.len();
     let new_len = old_len + new.len() - run.bytes;
     if new_len > old_len.max(bytes_max) {

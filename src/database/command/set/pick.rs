@@ -9,7 +9,7 @@ use crate::database::command::{
 };
 use crate::protocol::reply::Sink;
 use crate::storage::journal::Effects;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::index;
 
 pub(super) const SPOP: DataCommand = Command::new(

@@ -6,7 +6,7 @@ use crate::data_types::value::SortedSet;
 use crate::database::command::scan::{self, ScanOptions};
 use crate::database::command::{Command, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args};
 use crate::protocol::reply::Sink;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::index;
 
 pub(super) const ZRANDMEMBER: DataCommand = Command::new(

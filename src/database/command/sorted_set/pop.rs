@@ -23,7 +23,7 @@ pub(crate) enum End {
 }
 
 /// Members with their scores, in the order in which they were popped.
-pub(crate) type Popped = SmallVec<[(StringValue, f64); 1]>;
+pub(crate) type Popped = SmallVec<(StringValue, f64), 1>;
 
 /// Pops up to `count` members (default: one), and logs ZPOPMIN or ZPOPMAX. `None` if the key does not exist; empty for
 /// a count of 0.

@@ -127,8 +127,7 @@ pub(in crate::database::command) fn add(
     let key = argv[1];
     let (rules, pairs) = Rules::parse(increment, &argv[2..]);
     rules.check(pairs)?;
-    let scores: SmallVec<[f64; 4]> =
-        pairs.iter().step_by(2).map(|score| args::float(score)).collect::<Result<_, _>>()?;
+    let scores: SmallVec<f64, 4> = pairs.iter().step_by(2).map(|score| args::float(score)).collect::<Result<_, _>>()?;
     let set = if rules.only_present {
         keys.write_as::<SortedSet>(key)?
     } else {

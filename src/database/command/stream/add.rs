@@ -39,7 +39,7 @@ fn xadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let stream = cx.keys.write_or_create::<Stream>(key)?;
     // This cannot fail for a new stream, so an error leaves no key.
     let id = new_id.after(stream.entries().counters.last_id, now_unix_ms)?;
-    let scalars: SmallVec<[_; 16]> = words.iter().map(|word| Scalar::of(word)).collect();
+    let scalars: SmallVec<_, 16> = words.iter().map(|word| Scalar::of(word)).collect();
     stream.entries_mut().push(id, &scalars, limits);
     let (is_trimmed, len) = (options.trim(stream, limits) > 0, stream.entries().len());
     cx.keys.changed(key, event("xadd"));
@@ -49,12 +49,12 @@ fn xadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let id = id.text();
     if is_logging(&cx.keys) {
         let mut buffer = IntBuffer::new();
-        let mut effect: SmallVec<[&[u8]; 24]> = SmallVec::from_slice(&[&b"XADD"[..], key]);
+        let mut effect: SmallVec<&[u8], 24> = SmallVec::from(&[&b"XADD"[..], key]);
         if is_trimmed {
-            effect.extend_from_slice(&[b"MAXLEN", b"=", buffer.format(len as i64)]);
+            effect.extend([&b"MAXLEN"[..], b"=", buffer.format(len as i64)]);
         }
         effect.push(&id);
-        effect.extend_from_slice(words);
+        effect.extend_from_slice_copy(words);
         cx.keys.log(&effect);
     }
     out.bulk(&id);

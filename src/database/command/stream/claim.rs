@@ -34,7 +34,7 @@ fn recipient<'a>(argv: Argv<'a>) -> Recipient<'a> {
 #[derive(Default)]
 struct Claim {
     idle_ms_min: i64,
-    ids: SmallVec<[StreamId; 4]>,
+    ids: SmallVec<StreamId, 4>,
     unix_ms: Option<i64>,
     count: Option<i64>,
     /// Also claims entries that are not pending.

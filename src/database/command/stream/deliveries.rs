@@ -35,7 +35,7 @@ pub(super) struct Deliveries<'a> {
     position: Option<(StreamId, Option<i64>)>,
     /// Whether each delivery has [advanced](ConsumerGroup::advance) the group.
     pub(super) advances: bool,
-    pub(super) delivered: SmallVec<[(StreamId, Delivery); 4]>,
+    pub(super) delivered: SmallVec<(StreamId, Delivery), 4>,
     /// Pending entries that were removed, because the stream no longer has them.
     pub(super) dropped: Vec<StreamId>,
 }

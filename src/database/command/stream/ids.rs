@@ -12,7 +12,7 @@ pub(super) fn id(arg: &[u8]) -> Result<StreamId, CommandError> {
 }
 
 /// [`id`] for each argument.
-pub(super) fn all(args: &[&[u8]]) -> Result<SmallVec<[StreamId; 8]>, CommandError> {
+pub(super) fn all(args: &[&[u8]]) -> Result<SmallVec<StreamId, 8>, CommandError> {
     args.iter().map(|arg| id(arg)).collect()
 }
 

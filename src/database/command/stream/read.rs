@@ -109,11 +109,11 @@ impl<'a> Read<'a> {
 
     /// Reads all streams. Returns false if there is nothing to reply. Then it has at most seen or created a consumer.
     pub(crate) fn serve(&self, cx: &mut DataContext<'_>, out: &mut dyn Sink) -> Result<bool, CommandError> {
-        let mut starts: SmallVec<[Start; 4]> = SmallVec::new();
+        let mut starts: SmallVec<Start, 4> = SmallVec::new();
         for (key, id) in self.keys.iter().zip(self.ids) {
             starts.push(self.start(cx.keys.read_as::<Stream>(key)?, key, id)?);
         }
-        let mut selections: SmallVec<[_; 4]> = SmallVec::new();
+        let mut selections: SmallVec<_, 4> = SmallVec::new();
         for (key, start) in self.keys.iter().zip(starts) {
             let selection = self.select(&mut cx.keys, key, start, self.count.unwrap_or(usize::MAX))?;
             selections.extend(selection.map(|selection| (*key, selection)));

@@ -546,7 +546,7 @@ fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: StringOrigin) -> Comma
     let (pairs, []) = cx.args[1..].as_chunks() else {
         return Err(args::arity(spec));
     };
-    let origins: SmallVec<[StringOrigin; 16]> =
+    let origins: SmallVec<StringOrigin, 16> =
         pairs.iter().map(|[key, value]| store_unlogged(cx, key, value, NewDeadline::None, by)).collect();
     if !cx.keys.recorder.is_logging() {
         return Ok(());

@@ -8,7 +8,7 @@ use crate::database::exchange::export_aof;
 use crate::database::keyspace::State;
 use crate::testing::transcript::Scratch;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const NOW: Millis = Millis(1_700_000_000_000);
 

@@ -29,7 +29,7 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use crate::storage::journal::WriteClass;
-use rand::Rng;
+use rand::RngExt;
 use std::sync::Arc;
 
 /// Runs a request of a link that needs no engine. Returns false for any other one.

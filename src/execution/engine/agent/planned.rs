@@ -6,7 +6,7 @@ use crate::agent_protocol::frame::ReplyFlags;
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::session::{Attachment, Client, HandoverId, Session, SessionFlags};
-use rand::Rng;
+use rand::RngExt;
 use std::sync::Arc;
 
 impl Engine {

@@ -120,7 +120,7 @@ type SessionLock<'a> = (usize, &'a [u8], u64);
 /// Omits the hashes of shared locks in which the client has no hold. They stay in its session after its release, and
 /// end when the other owners release.
 fn owned<'a>(state: &'a State, locks: impl Iterator<Item = SessionLock<'a>>) -> impl Iterator<Item = SessionLock<'a>> {
-    let locks: SmallVec<[_; 4]> = locks.collect();
+    let locks: SmallVec<_, 4> = locks.collect();
     let held: BTreeSet<_> =
         locks.iter().filter_map(|&(db, key, _)| Some((db, state.lock_of_hold_key(db, key)?))).collect();
     locks

@@ -101,7 +101,7 @@ mod tests {
     use crate::storage::journal::Memory;
     use crate::testing::transcript::{Stage, check};
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn members_are_popped_at_once_or_after_they_are_added() {

@@ -39,8 +39,8 @@ use crate::execution::planned_failover::drain::Drains;
 use crate::execution::session::Registry;
 use crate::execution::status::DiskWatch;
 use crate::lock;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -128,7 +128,7 @@ impl Local {
     ) -> Result<Self, String> {
         let commands = Commands::renamed(Family::commands(families), config.renames())?;
         let permissions = Permissions::from_config(commands, &config)?;
-        let (mut random, atomics) = (SmallRng::from_os_rng(), Arc::<SharedAtomics>::default());
+        let (mut random, atomics) = (rand::make_rng::<SmallRng>(), Arc::<SharedAtomics>::default());
         let mut local = Self {
             commands,
             identity: Identity::random(&mut random, clock.now()),

@@ -71,7 +71,7 @@ impl Engine {
         let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.local.config.lock_session_timeout_ms };
         let mut database = self.replica.db_handle(db);
         let deadline = database.deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
-        let (mut actions, mut only_renews) = (SmallVec::<[_; 16]>::new(), true);
+        let (mut actions, mut only_renews) = (SmallVec::<_, 16>::new(), true);
         for key in keys {
             let occupancy = lock::occupancy(&mut database, key, owner)?;
             if mode.changes_mode(occupancy) {

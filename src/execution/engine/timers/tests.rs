@@ -7,7 +7,7 @@ use crate::storage::journal::Entry;
 use crate::testing::size::seeds;
 use crate::testing::transcript::{BEGINNING, Scratch, Stage, config_of};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const LEASE_MS: i64 = 10_000_000;
 

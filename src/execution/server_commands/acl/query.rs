@@ -7,8 +7,8 @@ use crate::execution::acl::{AclRequest, DEFAULT, Denied};
 use crate::execution::engine::{Flow, RegisteredCommand, ServerCommand, ServerContext, ServerResult};
 use crate::protocol::reply::{Sink, before_nul};
 use crate::protocol::request::Argv;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::sync::Arc;
 
 pub(super) const CAT: ServerCommand = ServerCommand::engine(
@@ -85,7 +85,7 @@ fn genpass(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let digits = (bits as usize).div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
     // The system's generator: the output of the engine's own generator could be predicted.
-    OsRng.try_fill_bytes(&mut bytes).map_err(|error| CommandError::Owned(format!("ERR No randomness: {error}")))?;
+    SysRng.try_fill_bytes(&mut bytes).map_err(|error| CommandError::Owned(format!("ERR No randomness: {error}")))?;
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     out.bulk(&hex.as_bytes()[..digits]);
     Ok(Flow::Next)

@@ -5,7 +5,7 @@ use crate::data_types::value::{EncodingLimits, StringValue, Value};
 use crate::execution::engine::{Environment, SnapshotKind};
 use crate::testing::transcript::{Scratch, Stage, split};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// The stream since the last call, one request per line.
 fn next_requests(stage: &mut Stage) -> String {

@@ -66,12 +66,12 @@ pub(in crate::lock) fn split_owner(name: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.
-pub(crate) fn token_counter(key: &[u8]) -> SmallVec<[u8; 128]> {
+pub(crate) fn token_counter(key: &[u8]) -> SmallVec<u8, 128> {
     // Each grant of LOCK needs this name. Parts of a constant length are copied without a call.
     let braces = usize::from(!key.contains(&b'{'));
     let colon = TOKEN_COUNTER_PREFIX.len();
     let len = colon + 1 + key.len() + 2 * braces;
-    let mut counter = SmallVec::from_buf_and_len([b'}'; 128], len.min(128));
+    let mut counter = SmallVec::inline_with_length([b'}'; 128], len.min(128));
     if len > counter.len() {
         counter.resize(len, b'}');
     }

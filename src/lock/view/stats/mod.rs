@@ -193,7 +193,7 @@ impl LockStats {
 
     #[inline(never)]
     fn find_and_cache(&mut self, key: &[u8], pattern: Option<usize>, hash: u64) -> usize {
-        let name = pattern.map_or_else(|| name_of(key), |nth| Name::from_slice(&self.patterns[nth]));
+        let name = pattern.map_or_else(|| name_of(key), |nth| Name::from(&*self.patterns[nth]));
         let find = |stats: &Self| {
             stats.rows.get_index_of(&*name).or_else(|| pattern.is_none().then(|| stats.family_of(&name))?)
         };
@@ -230,7 +230,7 @@ impl LockStats {
     fn merge_crowd(&mut self) {
         self.export();
         let Some((family, members)) = crowding::crowd(&self.rows) else { return self.is_jammed = true };
-        let members: Vec<Name> = members.into_iter().map(Name::from_slice).collect();
+        let members: Vec<Name> = members.into_iter().map(Name::from).collect();
         let members: Vec<NameStats> = members.iter().filter_map(|name| self.rows.swap_remove(&**name)).collect();
         let row = self.rows.entry(family[..].into()).or_default();
         members.into_iter().for_each(|member| row.absorb(member));

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::outgoing::{Trust, outgoing_config};
 use crate::base::limits::{TLS_FILE_BYTES_MAX, TLS_INTERMEDIATES_MAX};
 use crate::config::{ClientCerts, Tls};
-use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
+use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -239,7 +239,7 @@ fn private_key(path: &Path, pass: &[u8]) -> Result<PrivateKeyDer<'static>, Strin
     };
     let end = text[begin..].find(END).ok_or("no end of the encrypted key")?;
     let (_, encrypted) = SecretDocument::from_pem(&text[begin..begin + end + END.len()]).map_err(text_of)?;
-    let encrypted = EncryptedPrivateKeyInfo::try_from(encrypted.as_bytes()).map_err(text_of)?;
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(encrypted.as_bytes()).map_err(text_of)?;
     if pass.is_empty() {
         return Err("the key is encrypted, and tls-key-file-pass is not set".to_owned());
     }

@@ -16,12 +16,12 @@ struct Validity {
 impl Validity {
     /// RFC 5280, section 4.1. It reads no extension, so an unusual one cannot hide the date.
     fn parse(der: &[u8]) -> Option<Self> {
-        let [signed, _algorithm, _signature] = <[AnyRef<'_>; 3]>::from_der(der).ok()?;
+        let [signed, _algorithm, _signature] = Vec::<AnyRef<'_>>::from_der(der).ok()?[..] else { return None };
         let fields: Vec<AnyRef<'_>> = signed.decode_as().ok()?;
         // Version 1 has no field for the version.
         let serial = fields.iter().position(|field| field.tag() == Tag::Integer)?;
         let [_serial, _algorithm, issuer, dates, subject, ..] = fields[serial..] else { return None };
-        let [_not_before, not_after]: [AnyRef<'_>; 2] = dates.decode_as().ok()?;
+        let [_not_before, not_after] = dates.decode_as::<Vec<AnyRef<'_>>>().ok()?[..] else { return None };
         let since_1970 = match not_after.tag() {
             Tag::UtcTime => not_after.decode_as::<UtcTime>().ok()?.to_unix_duration(),
             _ => not_after.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),

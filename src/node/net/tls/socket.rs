@@ -281,7 +281,11 @@ mod tests {
         let (stream, _) = listener.accept().await?;
         stream.readable().await?;
         let no_certificate = Arc::new(rustls::server::ResolvesServerCertUsingSni::new());
-        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(no_certificate);
+        let config = ServerConfig::builder_with_provider(super::super::certificates::provider())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_no_client_auth()
+            .with_cert_resolver(no_certificate);
         let (mut reader, writer) = split(stream, Arc::new(config))?;
         // With this buffer, each read from the socket takes one byte.
         assert!(

@@ -7,7 +7,7 @@ use super::opening::ClosedLog;
 use super::{Wal, WalError, WalOptions};
 use crate::storage::journal::{Entry, Journal};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};

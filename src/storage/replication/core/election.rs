@@ -9,7 +9,7 @@ use crate::storage::journal::NodeId;
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cmp::Reverse;
 
 /// After failed elections the timeout grows to about this length.

@@ -8,7 +8,7 @@ use crate::agent_protocol::relay::Phase;
 use crate::storage::journal::NodeId;
 use crate::testing::simulation::World;
 use crate::testing::transcript::{AgentClient, AgentLink, Stage, request_bytes};
-use rand::Rng;
+use rand::RngExt;
 
 const STEP_MS: i64 = 3;
 const STEPS: usize = 250;

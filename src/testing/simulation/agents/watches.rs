@@ -7,7 +7,7 @@ use crate::agent_protocol::relay::Phase;
 use crate::storage::journal::NodeId;
 use crate::testing::simulation::World;
 use crate::testing::transcript::{AgentClient, Stage};
-use rand::Rng;
+use rand::RngExt;
 
 const STEP_MS: i64 = 2;
 const STEPS: usize = 400;

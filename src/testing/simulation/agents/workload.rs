@@ -10,7 +10,7 @@ use crate::base::limits::RECEIPT_BYTES_MAX;
 use crate::storage::journal::NodeId;
 use crate::testing::simulation::World;
 use crate::testing::transcript::{AgentClient, AgentLink, Stage, request_bytes, split};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const CLIENTS: usize = 4;

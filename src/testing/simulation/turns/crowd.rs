@@ -11,7 +11,7 @@ use super::ledger::Ledger;
 use super::servers::{OneServer, Servers};
 use crate::testing::simulation::modes::LISTENER;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A pool opens so many connections at first.

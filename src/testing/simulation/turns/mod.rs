@@ -11,7 +11,7 @@ mod servers;
 use crowd::{App, Crowd, Lock};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use servers::{Cluster, OneServer};
 
 const PAUSE_MS: i64 = 400;

@@ -5,7 +5,7 @@ use crate::testing::simulation::World;
 use crate::testing::simulation::modes::LISTENER;
 use crate::testing::transcript::{Stage, split};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 

@@ -19,7 +19,7 @@ use crate::execution::session::SessionFlags;
 use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
 use crate::testing::transcript::IdleClients;
-use rand::Rng;
+use rand::RngExt;
 
 /// The time for each idle client. It is long, so that some of them send a request before the handover.
 const COPY_MS: i64 = 40;

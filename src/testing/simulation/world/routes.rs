@@ -5,7 +5,7 @@ use super::{Event, World};
 use crate::execution::session::{ResumeError, SessionFlags};
 use crate::storage::journal::NodeId;
 use crate::testing::transcript::MovingConnection;
-use rand::Rng;
+use rand::RngExt;
 
 /// The pause before a connection or a request looks for its leader again.
 pub(super) const RETRY_US: i64 = 5_000;

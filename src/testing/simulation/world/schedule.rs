@@ -4,7 +4,7 @@ use super::{Event, Node, World};
 use crate::storage::journal::{Entry, NodeId, Simulated};
 use crate::storage::replication::{MemberChange, Members};
 use crate::testing::transcript::split;
-use rand::Rng;
+use rand::RngExt;
 
 impl World {
     /// The leader, once all nodes that run can know it.

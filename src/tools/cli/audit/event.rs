@@ -11,11 +11,11 @@ use std::rc::Rc;
 
 /// The address of a connection. All clients of a Unix socket have the same one.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Client(SmallVec<[u8; 24]>);
+pub(super) struct Client(SmallVec<u8, 24>);
 
 impl Client {
     pub(super) fn new(address: &[u8]) -> Self {
-        Self(SmallVec::from_slice(address))
+        Self(SmallVec::from(address))
     }
 
     /// With a connection pool, one holder uses several connections of its host.

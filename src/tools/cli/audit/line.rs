@@ -14,7 +14,7 @@ pub(crate) struct Line<'a> {
     pub(crate) db: u32,
     pub(crate) client: &'a [u8],
     /// The command and its arguments. Never empty.
-    pub(crate) words: SmallVec<[&'a [u8]; 16]>,
+    pub(crate) words: SmallVec<&'a [u8], 16>,
 }
 
 impl<'a> Line<'a> {

@@ -64,7 +64,7 @@ impl Names {
         match families(&name).find_map(|family| self.rows.get_index_of(&(family, has_lock_name))) {
             Some(family) if self.is_crowded(family) || self.is_full() => return family,
             Some(family) => self.members[family] += 1,
-            None if self.is_full() => return self.add(Name::from_slice(b"*"), has_lock_name),
+            None if self.is_full() => return self.add(Name::from(b"*"), has_lock_name),
             None => {}
         }
 

@@ -65,7 +65,7 @@ pub(super) struct Scripts {
     may_acquire: bool,
     /// Whether it has read any key, because a lock may keep its owner in a second one.
     has_read: bool,
-    steps: IndexMap<(u32, SmallVec<[u8; 64]>), Steps, RandomState>,
+    steps: IndexMap<(u32, SmallVec<u8, 64>), Steps, RandomState>,
 }
 
 impl Scripts {
@@ -98,7 +98,7 @@ impl Scripts {
         let action = action_of(command, line);
         let keys = action.map_or(line.words.get(1..2).unwrap_or_default(), |(_, keys)| keys);
         for key in keys.iter().filter(|key| may_be_lock(key)) {
-            let steps = self.steps.entry((line.db, SmallVec::from_slice(key))).or_default();
+            let steps = self.steps.entry((line.db, SmallVec::from(*key))).or_default();
             steps.is_read |= is_read;
             steps.add(command, &line.words[2..], action.map(|(action, _)| action));
             self.steps.truncate(AUDIT_SCRIPT_KEYS_MAX);
@@ -108,7 +108,7 @@ impl Scripts {
     fn add_joint_attempt(&mut self, line: &Line<'_>) {
         let (pairs, _) = line.words[1..].as_chunks();
         for [key, value] in pairs.iter().filter(|[key, _]| may_be_lock(key)).take(AUDIT_SCRIPT_KEYS_MAX) {
-            let steps = self.steps.entry((line.db, SmallVec::from_slice(key))).or_default();
+            let steps = self.steps.entry((line.db, SmallVec::from(*key))).or_default();
             steps.write = Some(Write::JointAttempt(Owner::new(value)));
         }
         self.steps.truncate(AUDIT_SCRIPT_KEYS_MAX);

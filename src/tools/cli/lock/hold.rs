@@ -9,8 +9,8 @@ use crate::tools::cli::client::{Answer, Client, ClientError, Timing};
 use crate::tools::cli::connection::Request;
 use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::system::{Uptime, now, sleep_until};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -122,7 +122,7 @@ impl Hold {
             None => Vec::from_iter(arguments.shared.then(|| "SHARED".to_owned())),
         };
         let prefix = arguments.owner_prefix.clone().unwrap_or_else(host_name);
-        let owner = format!("{prefix}:{}:{:016x}", std::process::id(), SmallRng::from_os_rng().random::<u64>());
+        let owner = format!("{prefix}:{}:{:016x}", std::process::id(), rand::make_rng::<SmallRng>().random::<u64>());
         let owner = if arguments.owner_prefix.is_some() { owner } else { nested_owner(owner) };
         let client = Client::new(&arguments.servers)?;
         Ok(Self {

@@ -18,7 +18,7 @@ use crate::tools::cli::connection::Request as Words;
 use crate::tools::cli::entry::shown;
 use crate::tools::cli::frames;
 use borsh::{BorshDeserialize, BorshSerialize};
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -250,5 +250,5 @@ pub(super) fn encode(value: &impl BorshSerialize) -> Vec<u8> {
 }
 
 pub(super) fn random_id() -> String {
-    format!("{:032x}", rand::rngs::SmallRng::from_os_rng().random::<u128>())
+    format!("{:032x}", rand::make_rng::<rand::rngs::SmallRng>().random::<u128>())
 }

@@ -27,7 +27,7 @@ pub(super) struct Found {
     pub(super) name: Vec<u8>,
     /// Redis has run the commands after this time.
     pub(super) asked_at: Uptime,
-    pub(super) replies: SmallVec<[OwnedFrame; 2]>,
+    pub(super) replies: SmallVec<OwnedFrame, 2>,
 }
 
 pub(super) struct Scan<'a, F> {
@@ -95,7 +95,7 @@ impl<F: FnMut(u32, &[u8]) -> bool> Scan<'_, F> {
 
     fn push_commands(&self, requests: &mut Vec<u8>, key: &[u8]) {
         for command in self.commands {
-            push_request(requests, &SmallVec::<[_; 3]>::from_iter(command.iter().copied().chain([key])));
+            push_request(requests, &SmallVec::<_, 3>::from_iter(command.iter().copied().chain([key])));
         }
     }
 }

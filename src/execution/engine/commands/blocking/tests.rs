@@ -6,7 +6,7 @@ use crate::execution::session::SessionFlags;
 use crate::storage::journal::Memory;
 use crate::testing::transcript::{Stage, check, replay, split};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 #[test]
 fn errors_and_timeouts_are_those_of_redis() {

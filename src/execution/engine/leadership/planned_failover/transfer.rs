@@ -15,7 +15,7 @@ use crate::database::replica::Role;
 use crate::execution::engine::Engine;
 use crate::execution::engine::local::Local;
 use crate::storage::journal::{NodeId, WriteClass};
-use rand::Rng;
+use rand::RngExt;
 
 impl Engine {
     /// Whether this server leads, and no transfer is under way.

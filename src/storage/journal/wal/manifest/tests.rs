@@ -15,7 +15,7 @@ use crate::storage::journal::wal::{Wal, WalError, WalOptions};
 use crate::storage::journal::{Journal, Position, Progress};
 use crate::testing::size::{cases, seeds};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::io::Read;
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use crate::base::time::{Clock, LoggedTime, Machine, Millis};
 use crate::storage::journal::{Entry, Journal, Position, Progress, WriteClass};
 use crate::testing::size::seeds;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
 use std::io::{self, Read};
 use std::sync::Arc;

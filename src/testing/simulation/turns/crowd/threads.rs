@@ -3,7 +3,7 @@
 use super::{Caller, Crowd, Event, Lock, Process, Request, Step};
 use crate::testing::simulation::turns::ledger::{Call, LockId};
 use crate::testing::simulation::turns::servers::Servers;
-use rand::Rng;
+use rand::RngExt;
 
 impl<S: Servers> Crowd<S> {
     /// `None` if the call is over.

@@ -330,7 +330,7 @@ impl ProxiedClient {
     fn forward_request(&mut self, length: usize) -> io::Result<()> {
         let (mut session, mut traffic) = (self.place.session.borrow_mut(), self.proxy.traffic.borrow_mut());
         let source = self.parser.source(&self.input);
-        let argv: SmallVec<[&[u8]; 16]> = self.parser.args().iter().map(|range| &source[range.clone()]).collect();
+        let argv: SmallVec<&[u8], 16> = self.parser.args().iter().map(|range| &source[range.clone()]).collect();
         let replacement = session.send(&argv, &mut traffic);
         drop(argv);
 

@@ -12,7 +12,7 @@ use crate::storage::journal::wal::writer::{Next, Task};
 use crate::storage::journal::wal::{Wal, WalError, WalOptions};
 use crate::storage::journal::{Entry, Journal, Position, Progress, WriteClass};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::storage::journal::wal::{Wal, WalOptions};
 use crate::storage::journal::{Journal, WriteClass};
 use crate::testing::size::seeds;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 /// What a megabyte is for a log with the usual segments.

@@ -7,7 +7,7 @@ use crate::storage::journal::wal::simulated::Simulated;
 use crate::storage::journal::wal::tests::{recovered, take_small_snapshot, write};
 use crate::storage::journal::{Journal, WriteClass};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 #[test]
 fn entry_that_does_not_fit_is_lost_only_once_the_log_can_be_opened() {
