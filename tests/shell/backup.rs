@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, SOON};
 use crate::harness::{Connection, Scratch, Server, free_port, wait_for};
 use nix::sys::signal::Signal;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use std::fs::File;
 use std::io::Read;
 use std::net::TcpListener;
