@@ -15,7 +15,7 @@ from lib import ROOT
 
 CACHE = ROOT / "target" / "clients"
 # Build tools for source packages. Each suite lists its other packages.
-BUILDERS = ("pip==25.3", "setuptools==80.9.0", "wheel==0.45.1", "hatchling==1.28.0")
+BUILDERS = ("pip==26.3.1", "setuptools==84.2.1", "wheel==0.48.0", "hatchling==1.33.0")
 # Time limit for a download.
 FETCH_LIMIT_S = 300
 
@@ -119,7 +119,7 @@ class Downloads:
         archive = next(path for path in folder.iterdir() if path.suffix in (".gz", ".tgz"))
         place = Path(tempfile.mkdtemp(dir=self.scratch.name))
         with tarfile.open(archive) as tar:
-            tar.extractall(place, filter="data") if hasattr(tarfile, "data_filter") else tar.extractall(place)
+            tar.extractall(place)
         return next(place.iterdir())
 
     def npm(self, **packages):
