@@ -10,6 +10,8 @@ final class Tap implements TestExecutionListener {
     private int count;
 
     public static void main(String[] words) {
+        // The launcher of source files sets its own loader, in which Spring cannot proxy the interfaces of the tests.
+        Thread.currentThread().setContextClassLoader(ClassLoader.getSystemClassLoader());
         LauncherDiscoveryRequestBuilder request = LauncherDiscoveryRequestBuilder.request();
         for (int at = 1; at < words.length; at++) {
             request.selectors(DiscoverySelectors.selectClass(words[0] + "." + words[at]));
