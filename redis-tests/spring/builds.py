@@ -12,9 +12,9 @@ from lib.packages import BUILT, SOURCES, copy_source, digest, packages
 HERE = Path(__file__).resolve().parent
 SHOP = ROOT / "docs/examples/shop"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-# With each Boot, a ShedLock, a Redisson and a MyBatis-Spring of its time.
-BOOTS = {"3.2.12": ("5.16.0", "3.37.0", "3.0.3"), "3.5.16": ("6.9.2", "3.52.0", "3.0.5"),
-         "4.2.0": ("7.2.1", "4.8.0", "4.0.0")}
+# With each Boot, a ShedLock, a Redisson, a MyBatis and a MyBatis-Spring of its time.
+BOOTS = {"3.2.12": ("5.16.0", "3.37.0", "3.5.19", "3.0.3"), "3.5.16": ("6.9.2", "3.52.0", "3.5.19", "3.0.5"),
+         "4.2.1": ("7.12.0", "4.9.0", "3.6.0", "4.1.0")}
 
 
 def state(project):
@@ -31,7 +31,7 @@ class Builds(Downloads):
         library, folder = packages.java_project() / "target/holdfast-lock-0.11.0.jar", self.home / "starter"
 
         def make():
-            self.mvn(folder, "org.apache.maven.plugins:maven-install-plugin:3.1.4:install-file", f"-Dfile={library}")
+            self.mvn(folder, "org.apache.maven.plugins:maven-install-plugin:3.2.0:install-file", f"-Dfile={library}")
             shutil.copy(library, folder)
             self.mvn(copy_source("spring", folder), "-DskipTests", "install")
 
@@ -44,13 +44,14 @@ class Builds(Downloads):
 
     def class_path(self, boot, with_redisson=False):
         """The jars of an application that depends on the starter, with the versions that `boot` selects."""
-        shedlock, redisson, mybatis = BOOTS[boot]
-        versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}", f"-Dmybatis-spring.version={mybatis}"]
+        shedlock, redisson, mybatis, mybatis_spring = BOOTS[boot]
+        versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}", f"-Dmybatis.version={mybatis}",
+                    f"-Dmybatis-spring.version={mybatis_spring}"]
         versions += [f"-Dredisson.version={redisson}"] if with_redisson else []
         ours, folder = self.jars, self.home / f"boot-{boot}-{with_redisson}"
         poms = digest(HERE / "pom.xml", SOURCES / "java/pom.xml", SOURCES / "spring/pom.xml")
         self._once(folder, f"{versions} {poms}", lambda: self.mvn(
-            HERE, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", *versions,
+            HERE, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", *versions,
             "-DexcludeGroupIds=holdfast", f"-DoutputDirectory={folder}"))
         return [*ours, *sorted(folder.glob("*.jar"))]
 

@@ -19,6 +19,8 @@ OPTIONAL = {
     "any optional dependency": r"hibernate|jpa|persistence|spring-orm|spring-data|aspect|shedlock|jdbc|actuator|health"
                                r"|micrometer-(?!observation|commons)|mybatis|spring-web|servlet|dynamic-data|jedis",
 }
+# Without this, the Mockito of Boot 3.2 refuses to run on Java 25.
+NEWER_JAVA = "-Dnet.bytebuddy.experimental=true"
 
 
 def starter(client, path, database_type, tests=()):
@@ -33,7 +35,8 @@ def starter(client, path, database_type, tests=()):
                        "SPRING_DATA_REDIS_PORT": str(server.port), "TLS_ADDRESS": f"localhost:{tls_port}",
                        "TLS_FILES": str(certificates), "HOLDFAST_BIN": str(BINARY),
                        **(database.environment if database else {})}
-        client.tap(java([builds.tests, *path], TAP, "holdfast.spring", *tests), certificates, "", environment, 900)
+        command = java([builds.tests, *path], NEWER_JAVA, TAP, "holdfast.spring", *tests)
+        client.tap(command, certificates, "", environment, 900)
 
 
 @pytest.mark.parametrize("database_type", [PostgreSQL, MariaDB, MySQL])

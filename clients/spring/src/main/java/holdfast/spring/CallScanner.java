@@ -67,9 +67,9 @@ final class CallScanner extends MethodVisitor {
     @Override
     public void visitMethodInsn(int opcode, String owner, String name, String descriptor, boolean isInterface) {
         List<Operand> operands = invoke(descriptor, opcode != Opcodes.INVOKESTATIC);
-        if (!operands.isEmpty() && operands.get(0).mayBeThis) {
+        if (!operands.isEmpty() && operands.getFirst().mayBeThis) {
             boolean isVirtual = opcode == Opcodes.INVOKEVIRTUAL || opcode == Opcodes.INVOKEINTERFACE;
-            calls.add(new Call(owner, name + descriptor, isVirtual, operands.get(0).isThis));
+            calls.add(new Call(owner, name + descriptor, isVirtual, operands.getFirst().isThis));
         } else {
             mentionsLock |= LOCK_TYPE.matcher(owner).matches() && !owner.equals(beanType);
         }
@@ -83,13 +83,13 @@ final class CallScanner extends MethodVisitor {
     public void visitInvokeDynamicInsn(String name, String descriptor, Handle factory, Object... arguments) {
         List<Operand> captured = invoke(descriptor, false);
         if (factory.getOwner().equals("java/lang/invoke/LambdaMetafactory") && !captured.isEmpty()
-                && captured.get(0).mayBeThis && arguments[1] instanceof Handle body) {
+                && captured.getFirst().mayBeThis && arguments[1] instanceof Handle body) {
             String signature = body.getName() + body.getDesc();
             boolean isVirtual = body.getTag() == Opcodes.H_INVOKEVIRTUAL || body.getTag() == Opcodes.H_INVOKEINTERFACE;
 
             // The call becomes certain only when the callback is passed to a method that takes no lock.
             calls.add(new Call(body.getOwner(), signature, isVirtual, false));
-            Call callback = new Call(body.getOwner(), signature, isVirtual, captured.get(0).isThis);
+            Call callback = new Call(body.getOwner(), signature, isVirtual, captured.getFirst().isThis);
             stack.set(stack.size() - 1, new Operand(false, false, callback));
         }
     }
@@ -99,7 +99,7 @@ final class CallScanner extends MethodVisitor {
         switch (opcode) {
             case Opcodes.ALOAD -> stack.add(locals.getOrDefault(slot, Operand.OTHER));
             // Another path may store something else in the variable.
-            case Opcodes.ASTORE -> locals.put(slot, pop(1).get(0).or(Operand.OTHER));
+            case Opcodes.ASTORE -> locals.put(slot, pop(1).getFirst().or(Operand.OTHER));
             default -> resize(StackEffects.of(opcode));
         }
     }
@@ -137,8 +137,11 @@ final class CallScanner extends MethodVisitor {
 
     @Override
     public void visitLdcInsn(Object value) {
-        resize(value instanceof ConstantDynamic computed ? computed.getSize()
-                : value instanceof Long || value instanceof Double ? 2 : 1);
+        resize(switch (value) {
+            case ConstantDynamic computed -> computed.getSize();
+            case Long _, Double _ -> 2;
+            default -> 1;
+        });
     }
 
     @Override

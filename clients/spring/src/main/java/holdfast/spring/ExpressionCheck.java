@@ -58,7 +58,7 @@ record ExpressionCheck(Method method, Map<String, Integer> variables, BeanFactor
                     Stream.of(type.getFields()).filter(each -> each.getName().equals(name)).map(each -> each.getType());
             List<Class<?>> found = Stream.concat(getters, fields).distinct().toList();
             Assert.notEmpty(found, type.getName() + " has no property " + name);
-            return found.size() == 1 ? found.get(0) : Object.class;
+            return found.size() == 1 ? found.getFirst() : Object.class;
         }
         if (step instanceof MethodReference call) {
             Assert.isTrue(methods.anyMatch(each -> each.getName().equals(call.getName())),

@@ -86,7 +86,7 @@ final class LockRunner {
         CompletionStage<T> stage =
                 Objects.requireNonNullElse(perform(section, work), CompletableFuture.completedFuture(null));
         CompletableFuture<T> result = new CompletableFuture<>();
-        stage.whenComplete((value, error) -> section.releaseAsync().whenComplete((unused, lost) -> {
+        stage.whenComplete((value, error) -> section.releaseAsync().whenComplete((_, lost) -> {
             if (error != null) {
                 result.completeExceptionally(error);
             } else if (lost != null && !policy.isOneTransaction()) {

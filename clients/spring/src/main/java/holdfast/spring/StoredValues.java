@@ -163,13 +163,13 @@ record StoredValues(SessionImplementor session, EntityPersister persister) {
     }
 
     private static Temporal timeOf(Object value) {
-        if (value instanceof Date date) {
-            return date instanceof Timestamp exact ? exact.toInstant() : Instant.ofEpochMilli(date.getTime());
-        }
-        if (value instanceof Calendar calendar) {
-            return calendar.toInstant();
-        }
-        return value instanceof Temporal time && time.isSupported(ChronoField.NANO_OF_SECOND) ? time : null;
+        return switch (value) {
+            case Timestamp exact -> exact.toInstant();
+            case Date date -> Instant.ofEpochMilli(date.getTime());
+            case Calendar calendar -> calendar.toInstant();
+            case Temporal time when time.isSupported(ChronoField.NANO_OF_SECOND) -> time;
+            case null, default -> null;
+        };
     }
 
     /** Drivers do not agree on how to report the precision of a time, so the zeros at its end stand for that. */
