@@ -16,12 +16,12 @@ downloads = functools.cache(lambda: Downloads("audit-frameworks"))
 
 
 def python(program="holder.py"):
-    return [downloads().venv("redis==8.2.1", "django==5.2.20", "celery==5.7.0", "celery-redbeat==2.4.2", "rq==3.1.0",
+    return [downloads().venv("redis==8.2.1", "django==6.1.4", "celery==5.7.0", "celery-redbeat==2.4.2", "rq==3.1.0",
                              "python-redis-lock==4.0.1", "dramatiq==2.2.1", "packaging==26.4"), PROGRAMS / program]
 
 
 def node(program="holder.cjs"):
-    modules = downloads().npm(bullmq="6.9.0", ioredis="6.2.0") / "node_modules"
+    modules = downloads().npm(bullmq="6.9.14", ioredis="6.2.0") / "node_modules"
     return ["env", f"NODE_PATH={modules}", "node", PROGRAMS / program]
 
 

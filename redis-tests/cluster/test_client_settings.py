@@ -49,7 +49,7 @@ def test_frozen_leader():
 @functools.cache
 def python():
     return Client("cluster").venv(
-        "redis==5.3.1", "pottery==3.0.1", "redlock-py==1.0.8", "valkey-glide==2.6.0", name="fixed")
+        "redis==5.3.1", "pottery==3.0.1", "redlock-py==1.0.8", "valkey-glide==2.7.0", name="fixed")
 
 
 def try_lock(library, nodes):

@@ -37,7 +37,7 @@ def run_jobs(command, environment):
 
 
 def test_bullmq():
-    modules = Client("bullmq").npm(bullmq="6.9.0", ioredis="6.2.0") / "node_modules"
+    modules = Client("bullmq").npm(bullmq="6.9.14", ioredis="6.2.0") / "node_modules"
     run_jobs(["node", HERE / "programs" / "bullmq_jobs.js"], {"NODE_PATH": str(modules)})
 
 

@@ -60,7 +60,7 @@ def peak_megabytes(server):
 
 
 def python():
-    return downloads().venv("redis==8.2.1", "django==5.2.20", "celery==5.7.0", "packaging==26.4",
+    return downloads().venv("redis==8.2.1", "django==6.1.4", "celery==5.7.0", "packaging==26.4",
                             "python-redis-lock==4.0.1")
 
 
@@ -136,7 +136,7 @@ class Queue(Program):
     SHIFT = 5000
 
     def __init__(self, port, job_bytes=20_000):
-        modules = Downloads("bullmq").npm(bullmq="6.9.0", ioredis="6.2.0") / "node_modules"
+        modules = Downloads("bullmq").npm(bullmq="6.9.14", ioredis="6.2.0") / "node_modules"
         super().__init__("env", f"NODE_PATH={modules}", "node", PROGRAMS / "queue.cjs", port, job_bytes)
         self.job_bytes, self.added, self.sent_bytes = job_bytes, 0, 0
 

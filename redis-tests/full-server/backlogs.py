@@ -26,10 +26,10 @@ def command_of(library):
     if library == "celery":
         return [python(), PROGRAMS / "backlog.py", library]
     if library in ("saq", "rq"):
-        packages = "redis==8.2.1", "saq==0.26.4", "typing-extensions==4.16.0", "rq==3.1.0"
+        packages = "redis==8.2.1", "saq==0.26.5", "typing-extensions==4.16.0", "rq==3.1.0"
         return [Downloads("job-queues").venv(*packages), PROGRAMS / "backlog.py", library]
     if library == "bullmq":
-        folder = Downloads("bullmq").npm(bullmq="6.9.0", ioredis="6.2.0")
+        folder = Downloads("bullmq").npm(bullmq="6.9.14", ioredis="6.2.0")
     else:
         folder = Downloads("node-queues").npm(**{"rsmq": "0.12.4", "bee-queue": "2.0.0"})
     return ["env", f"NODE_PATH={folder / 'node_modules'}", "node", PROGRAMS / "backlog.cjs", library]

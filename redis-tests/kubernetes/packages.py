@@ -26,7 +26,7 @@ def install(client):
         if not (prefix / "bin").exists():
             client.fetch(["micromamba", "create", "--quiet", "--yes", "-p", prefix, "-c", "conda-forge", *packages])
     if not (PYTHON / "redis").exists():
-        client.fetch([client._builder(), "-m", "pip", "install", "--target", PYTHON, "redis==8.1.0", "async-timeout"])
+        client.fetch([client._builder(), "-m", "pip", "install", "--target", PYTHON, "redis==8.2.1", "async-timeout"])
     if not BASE.exists():
         shutil.rmtree(DEBIAN, ignore_errors=True)
         output("unshare", "--mount", "debootstrap", "--variant=minbase", f"--include={DEBIAN_PACKAGES}", "bookworm",

@@ -19,7 +19,7 @@ class Packages(Downloads):
 
     def python(self):
         """Returns an interpreter that imports holdfast_lock from its source."""
-        python = self.venv("redis==8.2.1", "psycopg[binary]==3.3.2")
+        python = self.venv("redis==8.2.1", "psycopg[binary]==3.3.11")
         link = next(python.parents[1].glob("lib/python*/site-packages")) / "holdfast_lock.pth"
         if not link.exists():
             link.write_text(f"{SOURCES / 'python' / 'src'}\n")

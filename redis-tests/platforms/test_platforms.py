@@ -18,7 +18,7 @@ HOST, MAC = "x86_64-unknown-linux-gnu", "aarch64-apple-darwin"
 def install_cross_tools(client):
     if not (HOME / "venv" / "bin" / "cargo-zigbuild").exists():
         client.fetch([sys.executable, "-m", "venv", HOME / "venv"])
-        client.fetch([HOME / "venv" / "bin" / "pip", "install", "-q", "ziglang==0.17.1", "cargo-zigbuild==0.24.1"])
+        client.fetch([HOME / "venv" / "bin" / "pip", "install", "-q", "ziglang==0.17.1", "cargo-zigbuild==0.25.1"])
     client.fetch(["rustup", "target", "add", MAC])
     client.fetch(["rustup", "component", "add", "llvm-tools"])
     return [HOME / "venv" / "bin"]

@@ -16,7 +16,7 @@ from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
 KEY = "stock:apple"
-PYTHON_PACKAGES = ("redis==8.2.1", "fastapi==0.170.8", "uvicorn==0.58.0", "django==5.2.20", "gunicorn==27.0.1",
+PYTHON_PACKAGES = ("redis==8.2.1", "fastapi==0.171.0", "uvicorn==0.59.1", "django==6.1.4", "gunicorn==27.0.1",
                    "gevent==26.9.0", "pyuwsgi==2.0.31", "celery==5.7.0", "pytest==9.2.0")
 PAGES = ("docs/guides/libraries.md", "docs/guides/languages.md", "clients/python/README.md", "clients/node/README.md")
 GUNICORN = "gunicorn project --preload --workers 2 --bind 127.0.0.1:{port}"

@@ -14,7 +14,7 @@ from lib.processes import dialogue, end_group, free_port, listens, running
 from lib.waiting import wait_until
 from watchdog.workers import LEASE_S, PROGRAMS, SLACK_S
 
-PACKAGES = ("redis==8.2.1", "django==5.2.20", "django-redis==7.0.0", "gunicorn==27.0.1", "celery==5.7.0",
+PACKAGES = ("redis==8.2.1", "django==6.1.4", "django-redis==7.0.0", "gunicorn==27.0.1", "celery==5.7.0",
             "packaging==26.4")
 
 

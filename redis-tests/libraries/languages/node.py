@@ -14,7 +14,7 @@ NO_FAILOVER = {
     (f"node (redis {OLDEST})", "sentinel"): "this client has no duplicates, so only the first waiter has a place",
     (f"node (redis {OLDEST})", "cluster"): "this client looks for a new leader only after MOVED",
 }
-TOOLS = {"jest": "30.5.2", "webpack": "5.114.5", "esbuild": "0.28.2"}
+TOOLS = {"jest": "30.5.2", "webpack": "5.114.6", "esbuild": "0.28.2"}
 
 
 def command(project, peer, root=ROOT):
