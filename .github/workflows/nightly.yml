@@ -36,7 +36,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Simulated disks are in /dev/shm.
       options: --privileged --init --shm-size 4g
     steps:

@@ -7,11 +7,22 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -qq --no-install-recommends python3-venv python3-pip python3-dev openjdk-17-jdk-headless maven
         rustup component add clippy rustfmt
+    - uses: actions/setup-python@v6
+      with: { python-version: "3.15" }
+    - uses: actions/setup-java@v5
+      with: { distribution: temurin, java-version: 25 }
+    - name: Install Maven
+      shell: bash
+      run: |
+        url=https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/$VERSION/apache-maven-$VERSION-bin.tar.gz
+        curl --fail --silent --show-error --location "$url" | tar -xz -C "$RUNNER_TEMP"
+        echo "$RUNNER_TEMP/apache-maven-$VERSION/bin" >>"$GITHUB_PATH"
+      env:
+        VERSION: 3.10.3
     - uses: actions/setup-go@v6
-      with: { go-version: stable, cache: false }
+      with: { go-version: "1.27", cache: false }
     - uses: actions/setup-node@v6
-      with: { node-version: 20 }
+      with: { node-version: 26 }
     - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
