@@ -1,4 +1,5 @@
 // Builds dist/. Node.js loads dist/cjs for both `require` and `import`, so that a process has each error class once.
+// It is CommonJS because Jest cannot `require` an ES module with its default settings.
 // Bundlers take dist/esm, because a bundle in that format cannot `require` the modules of Node.js.
 
 import { execFileSync } from 'node:child_process';
