@@ -71,10 +71,10 @@ class Sale:
     wait_ms: int = 5000
     work_ms: int = 2
     pause_ms: int = 10
-    beside: "Sale | None" = None
+    beside: Sale | None = None
 
     @staticmethod
-    def parse(text: str) -> "Sale":
+    def parse(text: str) -> Sale:
         text, _, more = text.partition(" + ")
         settings = dict(setting.split("=") for setting in text.split())
         sale = Sale(kind=settings.pop("kind", Sale.kind), beside=Sale.parse(more) if more else None)

@@ -24,6 +24,14 @@ def test_key_comes_from_the_arguments_and_their_defaults(locks, admin):
     pytest.raises(LookupError, current_lock)
 
 
+def test_annotation_may_name_a_type_that_only_the_type_checker_imports(locks):
+    @locks.synchronized("order:{order.id}")
+    def pay(order: Order):  # noqa: F821
+        return current_lock().key
+
+    assert pay(SimpleNamespace(id=42)) == "order:42"
+
+
 def test_calls_of_a_coroutine_exclude_each_other(locks):
     class Bank:
         transfers = 0

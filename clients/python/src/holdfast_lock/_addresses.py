@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import redis
 import redis.asyncio
@@ -11,7 +11,7 @@ from redis.connection import AbstractConnection
 
 from ._tls import with_shared_context
 
-RedisClient: TypeAlias = redis.Redis | redis.RedisCluster | redis.asyncio.Redis | redis.asyncio.RedisCluster
+type RedisClient = redis.Redis | redis.RedisCluster | redis.asyncio.Redis | redis.asyncio.RedisCluster
 
 # With all that begin with `ssl_`. Timeouts, retries and the protocol are the business of this package.
 _SETTINGS = {"host", "port", "path", "db", "username", "password", "credential_provider", "client_name", "encoding"}
@@ -26,7 +26,7 @@ class Node:
         host, port = self.settings.get("host", "localhost"), self.settings.get("port", 6379)
         return str(self.settings.get("path") or (f"[{host}]:{port}" if ":" in host else f"{host}:{port}"))
 
-    def resolve(self, _timeout: float) -> "Node":
+    def resolve(self, _timeout: float) -> Node:
         return self
 
     def connection(self, timeout: float) -> AbstractConnection:
@@ -34,7 +34,7 @@ class Node:
         connection_class = with_shared_context(self.connection_class, self.settings)
         return connection_class(**self.settings, protocol=2, socket_timeout=timeout, socket_connect_timeout=timeout)
 
-    def at(self, host: str, port: int) -> "Node":
+    def at(self, host: str, port: int) -> Node:
         return replace(self, settings={**self.settings, "host": host, "port": port})
 
 
@@ -65,7 +65,7 @@ class SentinelMaster:
         return self.master.at(found[0].decode(), int(found[1]))
 
 
-Address: TypeAlias = Node | SentinelMaster
+type Address = Node | SentinelMaster
 
 
 def encoder_of(address: Address) -> Callable[[Any], bytes]:

@@ -10,13 +10,11 @@ import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from ._dispatcher import now
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-
-Statement: TypeAlias = "weakref.ref[Any]"
+type Statement = weakref.ref[Any]
 """Alive while a `with` statement runs."""
 
 
@@ -37,7 +35,7 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
 class Caller:
     """The caller's thread writes the public attributes, and the dispatcher reads them. Handle and task are weak."""
 
-    def __init__(self, statement: "Statement | None", loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, statement: Statement | None, loop: asyncio.AbstractEventLoop | None) -> None:
         """`loop` is `None` for a wait that blocks its thread."""
         self.task = weakref.ref(current_task())
         self.blocked_loop = None if loop else _running_loop()
@@ -81,7 +79,7 @@ class Scope:
     def __init__(self) -> None:
         self._statements: dict[int, Statement] = {}  # by thread
 
-    def _entering_statement(self) -> "Statement | None":
+    def _entering_statement(self) -> Statement | None:
         """`None` if the program itself calls `__enter__`, as `ExitStack` does."""
         statement = self._statements.pop(threading.get_ident(), None)
         return statement if statement and statement() else None
@@ -101,5 +99,5 @@ class _TrackedExit:
         return bound
 
 
-def tracks_statement(method: _F) -> _F:
-    return cast("_F", _TrackedExit(method))
+def tracks_statement[F: Callable[..., Any]](method: F) -> F:
+    return cast("F", _TrackedExit(method))

@@ -4,9 +4,9 @@ import math
 import os
 import secrets
 import socket
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
-Key: TypeAlias = str | bytes
+type Key = str | bytes
 
 # The server reads an owner OUTER~~INNER as a lock inside that of OUTER, up to this length.
 _NESTING_SEPARATOR = "~~"
@@ -32,7 +32,7 @@ class Claim(NamedTuple):
         """Equal for claims that differ only in owner and lease."""
         return self.keys, self.mode
 
-    def with_new_owner(self, enclosing: str | None) -> "Claim":
+    def with_new_owner(self, enclosing: str | None) -> Claim:
         name = self.name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
         unique = f"{secrets.token_hex(12)} {name}" if name else secrets.token_hex(12)
         owner = f"{socket.gethostname()}:{os.getpid()}:{unique}"
@@ -42,7 +42,7 @@ class Claim(NamedTuple):
             owner = nested
         return self._replace(owner=owner)
 
-    def excludes(self, other: "Claim") -> bool:
+    def excludes(self, other: Claim) -> bool:
         return not (self.mode and other.mode) and not set(self.keys).isdisjoint(other.keys)
 
     def lock(self, *how: str | int, ttl: float | None = None) -> tuple[object, ...]:

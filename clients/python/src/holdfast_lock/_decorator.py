@@ -5,21 +5,21 @@ import functools
 import inspect
 import re
 import string
+from annotationlib import Format
 from collections.abc import Callable, Iterable
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from ._claim import Key
 from ._request import LockRequest
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-KeyFunction: TypeAlias = Callable[..., Key | Iterable[Key]]
+type KeyFunction = Callable[..., Key | Iterable[Key]]
 
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")
 _GENERATOR = "a generator runs after its call has returned: use a `with` block inside it"
 _COROUTINE = "the coroutine would run outside the lock: put the decorator directly on the `async def`"
 
 
-def synchronize(
+def synchronize[Function: Callable[..., Any]](
     function: Function, key: str | KeyFunction, lock: Callable[[Key | Iterable[Key], str], LockRequest]
 ) -> Function:
     """`lock` gets the keys of a call, and the name of the function."""
@@ -27,7 +27,7 @@ def synchronize(
         raise TypeError('the decorator needs a key, and applies to a function: write @locks.synchronized("KEY")')
     if _wraps(function, inspect.isgeneratorfunction) or _wraps(function, inspect.isasyncgenfunction):
         raise TypeError(_GENERATOR)
-    keys_of = _compile(key, inspect.signature(function)) if isinstance(key, str) else key
+    keys_of = _compile(key, _signature(function)) if isinstance(key, str) else key
     name = getattr(function, "__qualname__", "").rpartition("<locals>.")[2]
     wraps_coroutine = _wraps(function, inspect.iscoroutinefunction)
 
@@ -44,6 +44,11 @@ def synchronize(
             return _finished(await function(*args, **kwargs))
 
     return cast("Function", functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
+
+
+def _signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Also if an annotation names a type that is defined later, or that only the type checker imports."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def _wraps(function: Callable[..., Any], is_kind: Callable[[Any], bool]) -> bool:

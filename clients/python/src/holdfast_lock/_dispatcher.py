@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import ParamSpec
 
 from ._reporter import Reporter, log
 
@@ -24,8 +23,6 @@ from ._reporter import Reporter, log
 _LONGEST_SLEEP_S = 0.1
 # Then sockets and timers get their turn.
 _MAX_CALLS_IN_A_ROW = 1000
-
-_P = ParamSpec("_P")
 
 
 def now() -> float:
@@ -67,7 +64,7 @@ class Dispatcher:
         """False in a finalizer that runs in the dispatcher's thread, or after the interpreter has stopped that."""
         return not sys.is_finalizing() and self._identify_thread() != self._thread_id
 
-    def post(self, callback: Callable[_P, object], /, *args: _P.args, **kwargs: _P.kwargs) -> None:
+    def post[**P](self, callback: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Makes the call after those that were posted before."""
         if not self._is_started:
             self._start_thread(self._run, ())
@@ -78,7 +75,7 @@ class Dispatcher:
                 self._waker.send(b"\0")
 
     def run_blocking(self, work: Callable[[], None]) -> None:
-        """Runs `work` in a new thread; in this one if the process can start none, as in `atexit` of Python 3.12."""
+        """Runs `work` in a new thread; in this one if the process can start none, as during its shutdown."""
         try:
             self._start_thread(work, ())
         except RuntimeError:

@@ -5,7 +5,7 @@ import enum
 from redis import exceptions
 
 
-class LossReason(str, enum.Enum):
+class LossReason(enum.StrEnum):
     """Why a lock was lost. Each member equals its text, such as `"deleted"`."""
 
     DELETED = "deleted"
@@ -14,9 +14,6 @@ class LossReason(str, enum.Enum):
     NO_RIGHT = "no_right"
     LONGEST_HOLD = "longest_hold"
     CLOSED = "closed"
-
-    def __str__(self) -> str:
-        return self.value
 
 
 _EXPLANATIONS = {

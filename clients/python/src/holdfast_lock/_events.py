@@ -2,12 +2,12 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ._claim import Key
 from ._errors import LockError, LossReason
 
-EventKind: TypeAlias = Literal["granted", "refused", "released", "lost"]
+type EventKind = Literal["granted", "refused", "released", "lost"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,4 +28,4 @@ class LockEvent:
     """Only for `refused` and `lost`."""
 
 
-Listener: TypeAlias = Callable[[LockEvent], object]
+type Listener = Callable[[LockEvent], object]

@@ -8,14 +8,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from types import BuiltinFunctionType
-from typing import Generic, TypeVar
 
 from ._errors import LockError
 
 _GRACE_S = 10.0
 _MIN_POLL_S, _MAX_POLL_S = 0.0005, 0.02
-
-_T = TypeVar("_T")
 
 
 def _lock_would_block_greenlets() -> bool:
@@ -103,21 +100,21 @@ class Flag(threading.Event):
             self._wakers.pop(wake, None)
 
 
-class Outcome(Flag, Generic[_T]):
+class Outcome[T](Flag):
     """A value that the dispatcher delivers once."""
 
-    value: _T
+    value: T
 
-    def resolve(self, value: _T) -> None:
+    def resolve(self, value: T) -> None:
         """A second call does nothing."""
         if not self._is_set:
             self.value = value
             self.set()
 
-    def result(self, limit: float = math.inf) -> _T:
+    def result(self, limit: float = math.inf) -> T:
         self.expect(limit)
         return self.value
 
-    async def result_async(self) -> _T:
+    async def result_async(self) -> T:
         await self.wait_async()
         return self.value

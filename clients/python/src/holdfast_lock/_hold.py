@@ -19,7 +19,7 @@ _RENEWAL_PAUSE_S = 0.1  # after an error
 class Hold:
     """Any thread may read the public attributes and properties."""
 
-    def __init__(self, session: "Session", claim: Claim, caller: Caller, grant: Reply) -> None:
+    def __init__(self, session: Session, claim: Claim, caller: Caller, grant: Reply) -> None:
         self.claim, self.caller, self.tokens = claim, caller, grant.tokens
         self.is_active = True  # neither lost nor released
         self.lost = Flag()

@@ -4,12 +4,12 @@ import inspect
 import math
 import socket
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
 from . import _addresses, _urls
 from ._addresses import Address, RedisClient
 from ._claim import Claim, Key
-from ._decorator import Function, KeyFunction, synchronize
+from ._decorator import KeyFunction, synchronize
 from ._dispatcher import Dispatcher, current_dispatcher
 from ._election import Observer
 from ._errors import LockError
@@ -19,9 +19,6 @@ from ._holders import Holder, read_holders
 from ._pipeline import Reply
 from ._request import LockAttempt, LockRequest
 from ._session import DEFAULT_TIMEOUT_S, Session
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 _MIN_TTL_S = 0.1
 
@@ -33,7 +30,7 @@ def connect(
     key_prefix: str = "",
     listener: Listener | None = None,
     **settings: Any,
-) -> "Locks":
+) -> Locks:
     """Returns a client. Its first request opens a connection.
 
     Args:
@@ -116,7 +113,7 @@ class Locks:
         claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
         return LockAttempt(self._session, claim, 0)
 
-    def synchronized(
+    def synchronized[Function: Callable[..., Any]](
         self,
         key: str | KeyFunction,
         *,
@@ -190,13 +187,13 @@ class Locks:
         """A copy, such as that of a spawned process, has the same settings and its own connections."""
         return type(self), (self._addresses, self._timeout, self._key_prefix, self._listener)
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

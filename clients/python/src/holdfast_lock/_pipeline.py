@@ -4,7 +4,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import redis
 
@@ -246,4 +246,4 @@ class Backlog:
         self._pipeline.send(request)
 
 
-Route: TypeAlias = Pipeline | Backlog
+type Route = Pipeline | Backlog

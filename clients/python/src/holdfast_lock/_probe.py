@@ -15,7 +15,7 @@ class Answer(NamedTuple):
     leads: bool
     ids: frozenset[bytes]  # of its cluster and the members, or of the single server; empty unless it is holdfast
 
-    def conflict(self, other: "Answer") -> str | None:
+    def conflict(self, other: Answer) -> str | None:
         if self.ids.isdisjoint(other.ids):
             return f"{self.node} and {other.node} are not nodes of the same cluster, so each grants its own locks"
         return None

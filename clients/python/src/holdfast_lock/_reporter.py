@@ -41,6 +41,6 @@ class Reporter:
             while self._calls and self._pid == os.getpid():  # a greenlet survives a fork
                 try:
                     self._calls[0]()
-                except (Exception, SystemExit):
+                except Exception, SystemExit:
                     log.exception("the listener has failed")
                 self._calls.popleft()

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Generator, Iterator
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from . import _nesting
 from ._caller import Caller, Scope, Statement, current_task, tracks_statement
@@ -16,12 +16,8 @@ from ._reporter import log
 from ._session import Session
 from ._waiter import Waiter
 
-_Sync = TypeVar("_Sync", bound=HeldLock | None)
-_Async = TypeVar("_Async", bound=AsyncHeldLock | None)
-_Handle = TypeVar("_Handle", bound=HeldLock | AsyncHeldLock)
 
-
-class _Request(Scope, Generic[_Sync, _Async]):
+class _Request[Sync: HeldLock | None, Async: AsyncHeldLock | None](Scope):
     _skips_if_busy: ClassVar[bool] = False
 
     def __init__(self, session: Session, claim: Claim, wait: float) -> None:
@@ -34,13 +30,13 @@ class _Request(Scope, Generic[_Sync, _Async]):
         self._unused = threading.Lock()
         self._is_cancelled = False
 
-    def acquire(self) -> _Sync:
+    def acquire(self) -> Sync:
         """Waits for the lock. The caller must release it."""
-        return cast("_Sync", self._acquire(None))
+        return cast("Sync", self._acquire(None))
 
-    async def acquire_async(self) -> _Async:
+    async def acquire_async(self) -> Async:
         """Like `acquire`. If the task is cancelled, the owner leaves the queue and keeps no lock."""
-        return cast("_Async", await self._acquire_async(None))
+        return cast("Async", await self._acquire_async(None))
 
     def cancel(self) -> None:
         """Ends the wait with `WaitCancelled`, from any thread. After the grant, it has no effect."""
@@ -48,19 +44,19 @@ class _Request(Scope, Generic[_Sync, _Async]):
         if self._waiter:
             self._session.dispatcher.post(self._session.waits.cancel, self._waiter)
 
-    def __await__(self) -> Generator[Any, None, _Async]:
+    def __await__(self) -> Generator[Any, None, Async]:
         return self.acquire_async().__await__()
 
-    def __enter__(self) -> _Sync:
-        return cast("_Sync", self._enter(self._acquire(self._entering_statement())))
+    def __enter__(self) -> Sync:
+        return cast("Sync", self._enter(self._acquire(self._entering_statement())))
 
     @tracks_statement
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         if self._lock and (released := self._lock._begin_release()):
             _end_block(released.result(RELEASE_S), error)
 
-    async def __aenter__(self) -> _Async:
-        return cast("_Async", self._enter(await self._acquire_async(self._entering_statement())))
+    async def __aenter__(self) -> Async:
+        return cast("Async", self._enter(await self._acquire_async(self._entering_statement())))
 
     @tracks_statement
     def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> Coroutine[Any, Any, None]:
@@ -75,13 +71,13 @@ class _Request(Scope, Generic[_Sync, _Async]):
 
         return finish()
 
-    def _enter(self, lock: _Handle | None) -> _Handle | None:
+    def _enter[Handle: HeldLock | AsyncHeldLock](self, lock: Handle | None) -> Handle | None:
         if lock:
             self._lock = lock
             _nesting.enter(lock._hold)
         return lock
 
-    def _acquire(self, statement: "Statement | None") -> HeldLock | None:
+    def _acquire(self, statement: Statement | None) -> HeldLock | None:
         caller = self._new_caller(statement, None)
         try:
             for step in self._steps(caller):
@@ -91,7 +87,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
             self._abandon(caller)
             raise
 
-    async def _acquire_async(self, statement: "Statement | None") -> AsyncHeldLock | None:
+    async def _acquire_async(self, statement: Statement | None) -> AsyncHeldLock | None:
         caller = self._new_caller(statement, asyncio.get_running_loop())
         try:
             for step in self._steps(caller):
@@ -101,7 +97,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
             self._abandon(caller)
             raise
 
-    def _new_caller(self, statement: "Statement | None", loop: asyncio.AbstractEventLoop | None) -> Caller:
+    def _new_caller(self, statement: Statement | None, loop: asyncio.AbstractEventLoop | None) -> Caller:
         # The first of two blocks would release the lock of the second.
         if not self._unused.acquire(blocking=False) or self._session.dispatcher.is_inherited:
             raise RuntimeError("a request serves one hold in one process: call lock() again")
@@ -156,7 +152,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
             hold.caller.needs_loop(loop) and hold.claim.excludes(waiter.claim) for hold in self._session.holds
         )
 
-    def _result(self, new_handle: Callable[[Session, Hold], _Handle]) -> _Handle | None:
+    def _result[Handle: HeldLock | AsyncHeldLock](self, new_handle: Callable[[Session, Hold], Handle]) -> Handle | None:
         assert self._waiter
         if isinstance(outcome := self._waiter.outcome.value, Hold):
             return new_handle(self._session, outcome)

@@ -26,7 +26,7 @@ _REFUSAL_S = 1.0
 class Search:
     """`on_end` gets the chosen node, the reason why there is none, or `None` if the client needs none any more."""
 
-    def __init__(self, nodes: "Nodes", on_end: Callable[[Node | Exception | None], None]) -> None:
+    def __init__(self, nodes: Nodes, on_end: Callable[[Node | Exception | None], None]) -> None:
         self.failure: Exception | None = None  # the latest
         self._nodes, self._on_end = nodes, on_end
         self._indexes = range(len(nodes.addresses))

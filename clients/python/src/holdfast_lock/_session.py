@@ -24,7 +24,7 @@ _SWEEP_S = 0.25  # for each 1,000 waits and holds
 _POLL_S = 0.02
 
 # Those with waits, holds or releases under way.
-_busy: set["Session"] = set()
+_busy: set[Session] = set()
 
 
 class Session:

@@ -28,7 +28,7 @@ _building: dict[int, _thread.LockType] = {}
 class _Settings(NamedTuple):
     """The arguments of `redis.SSLConnection` that this module implements, without their prefix `ssl_`."""
 
-    cert_reqs: "ssl.VerifyMode"
+    cert_reqs: ssl.VerifyMode
     check_hostname: bool
     ca_certs: str | None = None
     ca_path: str | None = None
@@ -36,7 +36,7 @@ class _Settings(NamedTuple):
     certfile: str | None = None
     keyfile: str | None = None
     password: str | bytes | None = None
-    min_version: "ssl.TLSVersion | None" = None
+    min_version: ssl.TLSVersion | None = None
     ciphers: str | None = None
 
 
@@ -79,7 +79,7 @@ class _Connection(redis.SSLConnection):
 
 
 @lru_cache(maxsize=16)
-def _context(settings: _Settings, _versions: object) -> "ssl.SSLContext":
+def _context(settings: _Settings, _versions: object) -> ssl.SSLContext:
     context = ssl.create_default_context()
     context.check_hostname = settings.check_hostname
     context.verify_mode = settings.cert_reqs

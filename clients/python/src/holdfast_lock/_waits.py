@@ -41,7 +41,7 @@ _POLL_S = 0.1
 
 
 class Waits:
-    def __init__(self, session: "Session") -> None:
+    def __init__(self, session: Session) -> None:
         self.by_owner: dict[str, Waiter] = {}  # oldest first, as is each line
         self._session, self._nodes = session, session.nodes
         self._urgent, self._ordinary = session.urgent, session.ordinary

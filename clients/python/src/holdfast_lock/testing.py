@@ -10,12 +10,9 @@ import tempfile
 import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
 import redis
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 __all__ = ["Server"]
 
@@ -38,7 +35,7 @@ class Server:
         self._options, self._password = options, secrets.token_hex(12)
         self._resources = ExitStack()
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         program = _find_program()
         for _ in range(_ATTEMPTS):
             with ExitStack() as resources:
@@ -61,7 +58,7 @@ class Server:
         """Deletes all locks and data."""
         self._ask("FLUSHALL")
 
-    def _spawn(self, program: str, log: Path) -> "subprocess.Popen[bytes]":
+    def _spawn(self, program: str, log: Path) -> subprocess.Popen[bytes]:
         with socket.create_server((_HOST, 0)) as free:
             self._port = free.getsockname()[1]
         self.url = f"redis://:{self._password}@{_HOST}:{self._port}"
@@ -72,7 +69,7 @@ class Server:
         with log.open("wb") as output:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment)
 
-    def _answers(self, process: "subprocess.Popen[bytes]") -> bool:
+    def _answers(self, process: subprocess.Popen[bytes]) -> bool:
         deadline = time.monotonic() + _LIMIT_S
         while process.poll() is None and time.monotonic() < deadline:
             with suppress(redis.RedisError):
