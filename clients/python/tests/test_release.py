@@ -99,10 +99,11 @@ def test_locks_that_guard_a_process_stay_and_get_a_warning(locks, admin, caplog)
     locks.lock("plain").acquire()
     locks.lock("entered").__enter__()
     contextlib.ExitStack().enter_context(locks.lock("stack"))
+    asyncio.run(contextlib.AsyncExitStack().enter_async_context(locks.lock("async stack")))
     asyncio.run(locks.lock("task").acquire_async())
     gc.collect()
-    wait_until(lambda: caplog.text.count("dropped") == 4)
-    assert admin.dbsize() == 4
+    wait_until(lambda: caplog.text.count("dropped") == 5)
+    assert admin.dbsize() == 5
     assert not locks.drain(0)
 
 
@@ -129,7 +130,7 @@ def test_cancelled_tasks_leave_no_lock(locks, admin):
     async def main():
         calls = [asyncio.wait_for(hold(number), number / 10_000) for number in range(500)]
         results = await asyncio.gather(*calls, return_exceptions=True)
-        assert all(result is None or isinstance(result, asyncio.TimeoutError) for result in results)
+        assert all(result is None or isinstance(result, TimeoutError) for result in results)
 
     asyncio.run(main())
     assert locks.drain(LIMIT_S)

@@ -5,11 +5,14 @@ closed event loop never continues. No `finally` covers these cases, so the dispa
 """
 
 import asyncio
+import inspect
 import math
 import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
+from opcode import opmap
+from types import FrameType
 from typing import Any, cast
 
 from ._dispatcher import now
@@ -95,8 +98,16 @@ class _TrackedExit:
         if scope is None:
             return self._method
         bound = partial(self._method, scope)
-        scope._statements[threading.get_ident()] = weakref.ref(bound)
+        # `ExitStack` makes the same lookup, but a program may drop its stack and still rely on the lock.
+        if _is_called_by_statement(inspect.currentframe()):
+            scope._statements[threading.get_ident()] = weakref.ref(bound)
         return bound
+
+
+def _is_called_by_statement(frame: FrameType | None) -> bool:
+    """Whether the caller of `frame` is at the instruction with which `with` and `async with` look up their methods."""
+    caller = frame.f_back if frame else None
+    return caller is not None and caller.f_code.co_code[caller.f_lasti] == opmap.get("LOAD_SPECIAL")
 
 
 def tracks_statement[F: Callable[..., Any]](method: F) -> F:
