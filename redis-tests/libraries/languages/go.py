@@ -9,8 +9,6 @@ DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "go"
 # Those of the other suites, so that go-redis is compiled once.
 FLAGS = ["-trimpath", "-buildvcs=false", "-gcflags=all=-N"]
 URL_FORMS = {"?db", "unix", "unix?db"}
-# The oldest ones are those of go.mod.
-NEWEST_GO, NEWEST_CLIENT = "go1.27.5", "github.com/redis/go-redis/v9@v9.24.1"
 PROGRAM = """package main
 import ("context"; "fmt"; "log"; "holdfast")
 func main() { ctx := context.Background(); %s }
@@ -42,10 +40,9 @@ def installs(folder, git_url):
 
 
 def versions(folder):
-    yield "the oldest Go and go-redis", drivers(folder)["go"]
-    environment = {"GOTOOLCHAIN": NEWEST_GO}
-    yield f"{NEWEST_GO}, {NEWEST_CLIENT}", build(
-        folder / "newest", (DRIVER / "main.go").read_text(), SOURCES / "go", NEWEST_CLIENT, environment=environment)
+    """The go.mod of the library requires the oldest go-redis, and that of the driver the newest."""
+    yield "the oldest go-redis", build(folder / "oldest", (DRIVER / "main.go").read_text(), SOURCES / "go")
+    yield "the newest go-redis", drivers(folder)["go"]
 
 
 def old_drivers(folder, old):
@@ -64,12 +61,12 @@ def driver_in(checkout):
     return (checkout / "redis-tests/libraries/drivers/go/main.go").read_text()
 
 
-def build(project, code, library, *modules, environment=None):
+def build(project, code, library, environment=None):
     """Makes a new module as the README says. Returns the command of its program."""
     project.mkdir(exist_ok=True)
     (project / "go.mod").unlink(missing_ok=True)
     (project / "main.go").write_text(code)
     for words in (["mod", "init", "driver"], ["mod", "edit", f"-replace=holdfast={library}"],
-                  ["get", "holdfast", *modules], ["build", *FLAGS]):
+                  ["get", "holdfast"], ["build", *FLAGS]):
         packages.fetch(["go", *words], cwd=project, env=environment or {})
     return [project / "driver"]
