@@ -19,7 +19,7 @@ const SEARCHES = {
     'password rotation': ['operating/security'],
     'restore': ['operating/backup'],
     'release a stuck lock': ['operating/inspect-locks'],
-    'upgrade from 0.7.0': ['changelog'],
+    'upgrade from 0.7.0': ['operating/upgrade'],
 };
 const [SETUP, QUERY] = [0, 2];
 
