@@ -77,8 +77,8 @@ impl Certificates {
     /// Writes the key in `FROM` into the file `TO`, encrypted with `pass`.
     pub(crate) fn encrypt(&self, from: &str, to: &str, pass: &str) {
         let der = PrivatePkcs8KeyDer::from_pem_file(self.directory.join(from)).expect("a key");
-        let plain = pkcs8::PrivateKeyInfo::try_from(der.secret_pkcs8_der()).expect("a key");
-        let cipher = pbes2::Parameters::pbkdf2_sha256_aes256cbc(2048, b"saltsalt", &[7; 16]).expect("a cipher");
+        let plain = pkcs8::PrivateKeyInfoRef::try_from(der.secret_pkcs8_der()).expect("a key");
+        let cipher = pbes2::Parameters::generate_pbkdf2_sha256_aes256cbc(2048, b"saltsalt", [7; 16]).expect("a cipher");
         let sealed = plain.encrypt_with_params(cipher, pass).expect("an encrypted key");
         self.write(to, &sealed.to_pem("ENCRYPTED PRIVATE KEY", LineEnding::LF).expect("text"));
     }

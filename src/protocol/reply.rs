@@ -217,8 +217,7 @@ impl Tree {
     }
 
     fn close_complete(&mut self) {
-        if self.open.last().is_some_and(|open| open.remaining == 0) {
-            let OpenAggregate { kind, items, .. } = self.open.pop().expect("checked above");
+        if let Some(OpenAggregate { kind, items, .. }) = self.open.pop_if(|open| open.remaining == 0) {
             let reply = match kind {
                 Kind::Array => Reply::Array(items),
                 Kind::Set => Reply::Set(items),

@@ -154,9 +154,8 @@ impl<'a> BytecodeParser<'a> {
         self.string()?;
         self.take(2 * size_of::<c_int>() + 4)?;
         let instructions = self.count()?;
-        let code = self.take(instructions.checked_mul(4)?)?.chunks_exact(4);
-        let code: Vec<_> =
-            code.map(|word| Instruction(u32::from_ne_bytes([word[0], word[1], word[2], word[3]]))).collect();
+        let (words, _) = self.take(instructions.checked_mul(4)?)?.as_chunks();
+        let code: Vec<_> = words.iter().map(|&word| Instruction(u32::from_ne_bytes(word))).collect();
         let mut constants: Vec<&[u8]> = Vec::new();
         for _ in 0..self.count()? {
             constants.push(match self.take(1)?[0] {

@@ -26,7 +26,8 @@ impl Sha {
     /// The name of this text.
     pub(crate) fn of(source: &[u8]) -> Self {
         let mut digits = [0; 40];
-        for (pair, byte) in digits.chunks_exact_mut(2).zip(sha1_smol::Sha1::from(source).digest().bytes()) {
+        for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(sha1_smol::Sha1::from(source).digest().bytes())
+        {
             pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
             pair[1] = b"0123456789abcdef"[usize::from(byte & 15)];
         }

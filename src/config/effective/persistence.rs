@@ -57,8 +57,9 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
 
 fn set_save(settings: &mut Settings, value: &Value) {
     if let Value::Ints(numbers) = value {
-        let points = numbers.chunks_exact(2);
-        settings.save = points.map(|point| SavePoint { seconds: point[0], changes: point[1].max(0) as u64 }).collect();
+        let points = numbers.as_chunks().0.iter();
+        settings.save =
+            points.map(|&[seconds, changes]| SavePoint { seconds, changes: changes.max(0) as u64 }).collect();
     }
 }
 

@@ -81,7 +81,7 @@ pub(super) fn write_role(engine: &Engine, source: &Source, out: &mut dyn Sink) {
 /// `None` unless this server follows a source. Only the leader knows the lag and the errors of the link.
 pub(super) fn source_status(engine: &Engine) -> Option<SourceStatus> {
     let Source { host, port, progress } = engine.state().source.as_ref()?;
-    let link = Some(engine.source_link()).filter(|_| engine.leads());
+    let link = engine.leads().then(|| engine.source_link());
     let state = match progress {
         SourceProgress::Stopped { .. } => "stopped",
         _ if link.is_some_and(|link| link.error.is_some()) => "interrupted",

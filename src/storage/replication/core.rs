@@ -274,7 +274,7 @@ impl Core {
         let Some(message) = decode(bytes).filter(is_valid).filter(is_possible) else { return Ok(None) };
 
         if let Some(about_snapshot) = SnapshotMessage::from_message(&message) {
-            return Ok(Some(about_snapshot).filter(|_| message.term == self.node.raft.term));
+            return Ok((message.term == self.node.raft.term).then_some(about_snapshot));
         }
         if refuses_entries && message.get_msg_type() == MessageType::MsgAppend {
             return Ok(None);

@@ -19,8 +19,8 @@ impl<'a> Entry<'a> {
     }
 
     fn fields(self) -> impl Iterator<Item = (&'a [u8], &'a OwnedFrame)> {
-        self.0.chunks_exact(2).filter_map(|pair| match &pair[0] {
-            OwnedFrame::BulkString(name) => Some((&name[..], &pair[1])),
+        self.0.as_chunks().0.iter().filter_map(|[name, value]| match name {
+            OwnedFrame::BulkString(name) => Some((&name[..], value)),
             _ => None,
         })
     }

@@ -103,11 +103,11 @@ proptest! {
         sides in prop::collection::vec(any::<bool>(), 12),
     ) {
         let packed: Packed = model.iter().map(Element::scalar).collect();
-        let (mut rows, mut expected) = (packed.elements().rows::<2>(model.len() / 2), model.chunks_exact(2));
+        let (mut rows, mut expected) = (packed.elements().rows::<2>(model.len() / 2), model.as_chunks::<2>().0.iter());
         for is_front in sides {
             let row = if is_front { rows.next() } else { rows.next_back() };
             let pair = if is_front { expected.next() } else { expected.next_back() };
-            prop_assert_eq!(row.map(|row| row.take(2).map(Element::of).collect()), pair.map(<[_]>::to_vec));
+            prop_assert_eq!(row.map(|row| row.take(2).map(Element::of).collect()), pair.map(|pair| pair.to_vec()));
         }
     }
 }

@@ -136,8 +136,8 @@ pub(in crate::database::command) fn add(
     let (mut added, mut updated, mut last) = (0, 0, None);
     if let Some(set) = set {
         set.fill(limits, |set| -> CommandResult {
-            for (pair, score) in pairs.chunks_exact(2).zip(scores) {
-                last = rules.apply(set, pair[1], score)?;
+            for (&[_, member], score) in pairs.as_chunks().0.iter().zip(scores) {
+                last = rules.apply(set, member, score)?;
                 match last {
                     Some((Inserted::Added, _)) => added += 1,
                     Some((Inserted::Updated, _)) => updated += 1,

@@ -31,8 +31,8 @@ fn replconf(client: &mut Client, argv: Argv<'_>, out: &mut dyn Sink) -> ServerRe
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
-    for pair in argv[1..].chunks_exact(2) {
-        let (option, value) = (String::from_utf8_lossy(pair[0]).to_ascii_lowercase(), pair[1]);
+    for &[name, value] in argv[1..].as_chunks().0 {
+        let option = String::from_utf8_lossy(name).to_ascii_lowercase();
         let options = &mut client.sync_options;
         match option.as_str() {
             "ack" | "getack" => return Ok(Flow::Next),
@@ -51,7 +51,7 @@ fn replconf(client: &mut Client, argv: Argv<'_>, out: &mut dyn Sink) -> ServerRe
                 options.no_keys = true;
                 options.no_functions = places.is_empty();
             }
-            _ => return Err(CommandError::quoting(&[b"ERR Unrecognized REPLCONF option: ", pair[0]])),
+            _ => return Err(CommandError::quoting(&[b"ERR Unrecognized REPLCONF option: ", name])),
         }
     }
     out.status("OK");

@@ -85,7 +85,7 @@ impl Engine {
     /// What the journal must store if `users` replace the present ones.
     fn user_changes(&self, users: &Users, is_complete: bool) -> Vec<UserChange> {
         let is_first = is_complete && self.replica.state.cluster_settings.users.is_empty();
-        users.changes_since(Some(&*self.local.permissions.users).filter(|_| !is_first))
+        users.changes_since((!is_first).then_some(&*self.local.permissions.users))
     }
 
     /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.

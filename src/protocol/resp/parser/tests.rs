@@ -151,8 +151,8 @@ fn incomplete_request_is_not_scanned_again() {
     let parsed = parser.at;
     assert_eq!(parsed, input.len());
     input.extend(b"$2000\r\n");
-    for _ in 0..2000 {
-        input.push(b'y');
+    for byte in [b'y'; 2000] {
+        input.push(byte);
         assert_eq!(parser.parse(&input, &Limits::default()), Ok(Parsed::Incomplete));
         assert_eq!(parser.at, parsed + 7);
     }

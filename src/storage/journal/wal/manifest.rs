@@ -142,7 +142,7 @@ impl Parts {
         let index = |at| Some(number(at)).filter(|index| *index != NONE);
         let boot = u128::from(number(56)) | u128::from(number(64)) << 64;
         let anchor = ClockAnchor { boot: Some(boot), ahead_us: number(72) as i64 };
-        let anchor = Some(anchor).filter(|_| boot != 0);
+        let anchor = (boot != 0).then_some(anchor);
         let (newest, last, snapshot, base) = (number(24), number(32), index(40), index(48));
         // Zero in a manifest that is older than this field.
         let ends = number(80).checked_sub(1);

@@ -81,7 +81,7 @@ impl Ledger {
     pub(super) fn freed(&mut self, lock: LockId, apps: usize, now_us: i64) {
         let lock = self.locks.entry(lock).or_default();
         // The reply to the next holder can arrive first.
-        lock.freed_us = Some(now_us).filter(|_| now_us > lock.last_grant_us + 500);
+        lock.freed_us = (now_us > lock.last_grant_us + 500).then_some(now_us);
 
         let releases_max = (TURN_ROUNDS_MAX + 1) * apps as u64 + 1;
         for (app, subscriber) in &mut lock.subscribers {

@@ -78,7 +78,8 @@ async fn read_lock(client: &mut Client, key: &[u8]) -> Result<Option<Vec<OwnedFr
     while let Some(from) = next.map(|from| from.to_string()) {
         let page = ask(client, &[b"LOCKS", b"GET", key, b"FROM", from.as_bytes()]).await?;
         let Some(page) = Entry::of(&page) else { break };
-        let holders = fields.chunks_exact_mut(2).find(|pair| pair[0] == OwnedFrame::BulkString(b"holders".into()));
+        let holders =
+            fields.as_chunks_mut().0.iter_mut().find(|[name, _]| *name == OwnedFrame::BulkString(b"holders".into()));
         if let (Some([_, OwnedFrame::Array(all)]), Some(OwnedFrame::Array(more))) = (holders, page.field("holders")) {
             all.extend_from_slice(more);
         }

@@ -101,7 +101,7 @@ impl Record {
                 _ => Error::Interrupted,
             });
         }
-        Ok(Self(strings(reply).chunks_exact(2).map(|pair| (pair[0].to_vec(), pair[1].to_vec())).collect()))
+        Ok(Self(strings(reply).as_chunks().0.iter().map(|[name, value]| (name.to_vec(), value.to_vec())).collect()))
     }
 
     pub(super) async fn read(wire: &mut Wire) -> Result<Self> {
