@@ -93,7 +93,7 @@ check:
 	cargo clippy --profile $(TEST_PROFILE) --all-targets --features benchmarks -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --profile $(TEST_PROFILE) --no-deps --document-private-items
 
-# The libraries, the scripts and the manual. Needs Python 3.11, Node.js, Go, a JDK and Maven.
+# The libraries, the scripts and the manual. Needs Python, Node.js, Go, a JDK and Maven.
 check-others:
 	.ci/release --check
 	.ci/lint/run

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from deployments import Deployment, Deployments, Plan
 from flash_sale import HOT, JVMS, WARM_UP_SECONDS, Round, Sale, Shop
 from lib import BINARY
-from lib.jvm import REDISSON
+from lib.jvm import MEASURED_REDISSON
 from markdown import compared, figure, ratio, table
 from setup import RedissonSetup, short_version
 
@@ -97,7 +97,7 @@ def measure_read_write(setup: RedissonSetup) -> str:
     for release in setup.redissons:
         with Bench(setup, release) as bench:
             for name, load in READ_WRITE.items():
-                sides = bench.compare(load, REDIS, LONG_SECONDS, ROUNDS if release == REDISSON else 1)
+                sides = bench.compare(load, REDIS, LONG_SECONDS, ROUNDS if release == MEASURED_REDISSON else 1)
                 scripts = (figure([each.refusals_per_order + 2 for each in rounds]) for rounds in sides)
                 rows.append([name, release.rpartition(".")[0], " / ".join(p99s(sides)), ratio(*p99s(sides)),
                              timeouts(sides), rates(sides)[-1], " / ".join(scripts)])
@@ -116,7 +116,7 @@ def measure_risk(bench: Bench, risk: Risk) -> list[str]:
 
 
 def measure_others(setup: RedissonSetup) -> str:
-    with Bench(setup, REDISSON) as bench:
+    with Bench(setup, MEASURED_REDISSON) as bench:
         risks = [[name, *measure_risk(bench, risk)] for name, risk in RISKS.items()]
         kinds = {kind: bench.compare(f"kind={kind}", REDIS, SHORT_SECONDS) for kind in KINDS}
 

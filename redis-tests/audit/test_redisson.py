@@ -20,7 +20,7 @@ LONG_LEASE_S = 600
 # Where Kinds.java has another name than the guide.
 NAMES = {"non-reentrant": "once", "non-reentrant fair": "fairOnce", "Red": "red", "expirable semaphore": "permit",
          "`getMultiLock(group, values)`": "group"}
-TABLE = {NAMES.get(name, name): cells for names, cells in guide_table("lock of Redisson 4.8").items()
+TABLE = {NAMES.get(name, name): cells for names, cells in guide_table("lock of Redisson 4.9").items()
          for name in ([names] if names in NAMES else names.split(", "))}
 CASES = {f"{kind}:{mode}": cells for kind, cells in TABLE.items() for mode in ("leased", "renewed")}
 # The others never expire, so they cannot overlap.

@@ -9,7 +9,7 @@ from lib.downloads import Downloads
 SOURCES = ROOT / "clients"
 BUILT = ("node_modules", "dist", "target", "__pycache__")
 # Arguments of Maven that put the dependencies of a project beside its jar.
-COPY_JARS = ("org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", "-DincludeScope=runtime",
+COPY_JARS = ("org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", "-DincludeScope=runtime",
              "-DoutputDirectory=target")
 
 

@@ -10,7 +10,7 @@ from lib.packages import BUILT, COPY_JARS, SOURCES, packages
 GUESSES = "lock"
 URL_FORMS = {"?db"}
 DRIVER = Path("redis-tests/libraries/drivers/java/Driver.java")
-# That of Spring Boot 2.7. The library is built with the newest.
+# The library is built with the newest.
 OLDEST_LETTUCE = "6.1.10.RELEASE"
 # Those of Spring Boot 3.0 to 4.0.
 OTHER_LETTUCES = [f"{version}.RELEASE" for version in ("6.2.7", "6.3.2", "6.4.2", "6.6.0", "6.8.1")]
