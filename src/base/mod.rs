@@ -4,13 +4,14 @@
 //! - `mark` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every module
 //!   may use them too.
 //! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
-//! - `histogram` and `secrets`: durations and keys, as the metrics and the log may show them.
+//! - `histogram`, `secrets` and `escape`: durations and keys, as the metrics and the log may show them.
 //! - `allocator` and `shrink`: return memory that is not used.
 //! - `platform`: the calls that differ between Linux and macOS. No other module depends on the system.
 //! - `time`: points in time, and the clock. No other module reads a clock.
 //! - `wheel`: the timer wheel. `hash_index`: finds the keys of a database, and the elements of a large collection.
 
 pub(crate) mod allocator;
+pub(crate) mod escape;
 pub(crate) mod event;
 pub(crate) mod glob;
 pub(crate) mod hash_index;

@@ -3,6 +3,7 @@
 use super::NAME_BYTES_MAX;
 use super::format::redisson::is_redisson_owner;
 use super::naming::readable;
+use crate::base::escape::escape;
 use crate::base::limits::SHOWN_NAME_BYTES_MAX;
 use crate::base::secrets::{hash_secrets, hash_unless_host_name};
 
@@ -37,7 +38,7 @@ pub(crate) fn quoted(name: &[u8]) -> String {
     let name = readable(name);
     let chunks = name[..name.len().min(SHOWN_NAME_BYTES_MAX)].utf8_chunks().map(|chunk| match chunk.valid() {
         text if text.is_ascii() => format!("{}{}", text.as_bytes().escape_ascii(), chunk.invalid().escape_ascii()),
-        text => format!("{}{}", text.escape_debug(), chunk.invalid().escape_ascii()),
+        text => format!("{}{}", escape(text), chunk.invalid().escape_ascii()),
     });
     format!("\"{}\"", chunks.collect::<String>())
 }
@@ -63,6 +64,7 @@ mod tests {
     #[test]
     fn the_log_escapes_only_what_cannot_be_read() {
         assert_eq!(quoted("订单:42 ठीक".as_bytes()), "\"订单:42 ठीक\"");
+        assert_eq!(quoted("\u{301}ล็อก".as_bytes()), r#""\u{301}ล็อก""#);
         assert_eq!(quoted(b"a\"\n\x01\xff"), r#""a\"\n\x01\xff""#);
         assert_eq!(quoted(b"\xac\xed\x00\x05t\x00\x03a:1"), r#""a:1 (Java-serialized)""#);
         assert_eq!(quoted("é\n\u{202e}".as_bytes()), r#""é\n\u{202e}""#);

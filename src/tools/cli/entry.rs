@@ -1,5 +1,6 @@
 //! An entry in a reply of LOCKS, and its values as text for a terminal or as JSON.
 
+use crate::base::escape::escape;
 use crate::lock::naming::{java_serialized, readable};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::Value;
@@ -166,7 +167,7 @@ fn decode(bytes: &[u8], convert: fn(&str) -> String) -> String {
 
 /// Escapes backslashes, and characters that are invisible or that control a terminal.
 pub(super) fn printable(text: &str) -> String {
-    text.escape_debug().to_string().replace("\\'", "'").replace("\\\"", "\"")
+    escape(text).replace("\\'", "'").replace("\\\"", "\"")
 }
 
 #[cfg(test)]
