@@ -127,6 +127,10 @@ impl<'a> Shop<'a> {
         if thread.pending.is_some() {
             return self.finish(nth, None);
         }
+        // A real node would keep the request of a new connection for the next leader, and the simulator refuses it.
+        if self.world.ids().into_iter().any(|id| self.world.is_changing(id)) {
+            return;
+        }
 
         let call = thread.calls[usize::from(thread.has_inner_hold)];
         (thread.pending, thread.due_us) = (Some(call), self.world.now_us + TIMEOUT_US);

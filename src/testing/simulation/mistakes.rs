@@ -3,7 +3,7 @@
 use super::World;
 use super::members::add;
 use super::planned::{Clients, Past, live_through};
-use super::world::ENTRIES_STORED;
+use super::world::{ENTRIES_STORED, SNAPSHOT_REQUEST};
 use crate::base::mark::Mark;
 use crate::base::mistake::{Mistake, make};
 use crate::storage::journal::Simulated;
@@ -275,8 +275,14 @@ fn a_node_knows_after_a_restart_that_its_snapshot_is_committed() {
 #[test]
 fn a_follower_gets_a_snapshot_though_messages_are_lost() {
     reveals(Mistake::AskOnce, |world| {
-        world.strand_follower();
-        world.loss = 0.3;
+        let (_, follower) = world.strand_follower();
+        // Random losses alone could spare all requests.
+        world.lost = Some((follower, SNAPSHOT_REQUEST));
+        while world.snapshot_requests == 0 {
+            world.pass(1);
+        }
+
+        (world.lost, world.loss) = (None, 0.3);
         world.pass(1_000);
         world.loss = 0.0;
         world.pass(3_000);

@@ -38,7 +38,7 @@ const TICK_US: i64 = 250_000;
 pub(super) const ENTRIES_STORED: u8 = 1;
 pub(super) const CAMPAIGN_NOW: u8 = 7;
 const SNAPSHOT_PART: u8 = 10;
-const SNAPSHOT_REQUEST: u8 = 11;
+pub(super) const SNAPSHOT_REQUEST: u8 = 11;
 /// Types of messages whose sender must have stored their term: also the request for a vote, the vote, and the answer to
 /// a heartbeat. And the place of the term in a message.
 const PROMISE_TERM: [u8; 4] = [ENTRIES_STORED, 2, 3, 5];
