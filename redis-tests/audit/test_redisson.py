@@ -93,7 +93,7 @@ def test_healthy_lock_gets_no_finding_no_warning_and_no_alert(redisson, kind):
             time.sleep(LEASE_S + 3)
             if kind == "holdfast":
                 wait_until("the server has examined the long holds", lambda: server.ask("LOCKS", "SLOW"))
-                assert [lock["key"] for lock in locks(server) if lock.get("stuck")] == []
+                assert [lock for lock in locks(server) if lock.get("stuck")] == []
                 assert alarming_metrics(port) == []
             redisson("release")
 

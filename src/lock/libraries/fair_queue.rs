@@ -1,12 +1,12 @@
 //! The waiters of Redisson's fair lock. They are in a list beside the lock, and each listens on a channel of its own.
 //!
-//! Only the first in the list can take the free lock. Redisson lets one whose process has died keep its place for five
-//! minutes, but the server sees at once that it is *absent*: nobody listens for it.
+//! Only the first in the list can take the free lock. Redisson lets one whose process has died keep its place for up to
+//! five minutes, but the server sees at once that it is *absent*: nobody listens for it.
 
 use super::channels::{Awaited, AwaitedChannels};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::data_types::value::{IntBuffer, List, Value};
-use crate::lock::format::redisson::{fair_queue, fair_timeouts, is_redisson_owner};
+use crate::lock::format::redisson::{fair_heartbeats, fair_queue, fair_timeouts, is_redisson_owner};
 use crate::lock::format::{Change, Keys};
 
 /// The waiters of one lock.
@@ -56,10 +56,11 @@ impl<'a> FairQueue<'a> {
 
     /// What takes an owner from the queue, as Redisson does when a wait times out. An owner that was only reconnecting
     /// loses its place, but gets a new one with its next attempt.
-    pub(crate) fn removal(self, owner: &[u8]) -> [Change; 2] {
+    pub(crate) fn removal(self, owner: &[u8]) -> [Change; 3] {
         [
             Change::RemoveElement { key: fair_queue(self.key), element: owner.to_vec() },
             Change::RemoveMember { key: fair_timeouts(self.key), member: owner.to_vec() },
+            Change::RemoveMember { key: fair_heartbeats(self.key), member: owner.to_vec() },
         ]
     }
 }

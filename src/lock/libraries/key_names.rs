@@ -17,8 +17,8 @@ const HANGFIRE_PREFIX: &[u8] = b"{hangfire}:";
 /// The waiters of python-redis-lock for `lock:NAME` block on the list `lock-signal:NAME`.
 const SIGNAL_PREFIX: &[u8] = b"lock-signal:";
 /// Collections beside a lock: that signal, the same of walrus, and the queue of Redisson's fair lock.
-const AUXILIARY_PREFIXES: [&[u8]; 4] =
-    [SIGNAL_PREFIX, b"lock.event:", b"redisson_lock_queue:", b"redisson_lock_timeout:"];
+const AUXILIARY_PREFIXES: [&[u8]; 5] =
+    [SIGNAL_PREFIX, b"lock.event:", b"redisson_lock_queue:", b"redisson_lock_timeout:", b"redisson_lock_alive:"];
 
 /// Whether a library gives its locks this name, although it lacks the word `lock`.
 pub(in crate::lock) fn is_library_lock(key: &[u8]) -> bool {

@@ -21,15 +21,16 @@ pub(crate) struct Refusal<'a> {
 }
 
 impl<'a> Refusal<'a> {
-    /// `owner` is that of the event, and `argv` the whole request.
-    pub(crate) fn of(owner: &'a [u8], argv: Argv<'a>) -> Self {
+    /// `owner` is that of the event, and `argv` the whole request. `None` if that was no attempt after all.
+    pub(crate) fn of(owner: &'a [u8], argv: Argv<'a>) -> Option<Self> {
         if !owner.is_empty() {
-            return Self { owner, has_read_lease: false, in_group: None };
+            return Some(Self { owner, has_read_lease: false, in_group: None });
         }
 
         // Each event copies the owner.
-        let owner = Request::refused_owner(argv).filter(|owner| owner.len() <= NAME_BYTES_MAX).unwrap_or_default();
-        Self { owner, has_read_lease: true, in_group: Request::of_command(argv).and_then(Attempt::of) }
+        let owner = Request::refused_owner(argv)?;
+        let owner = if owner.len() <= NAME_BYTES_MAX { owner } else { b"" };
+        Some(Self { owner, has_read_lease: true, in_group: Request::of_command(argv).and_then(Attempt::of) })
     }
 
     /// Whether the request has in fact got the lock. Redisson's script reads the lease after a reader has joined.

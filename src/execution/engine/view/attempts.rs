@@ -26,12 +26,15 @@ impl ViewMut<'_> {
         (db, key, owner): (usize, &'k [u8], &[u8]),
         call: Call<'_>,
     ) -> Option<NewNote<'k>> {
+        let Some(refusal @ Refusal { owner, has_read_lease, .. }) = Refusal::of(owner, call.argv) else {
+            self.observation.totals.refused -= 1;
+            return None;
+        };
         if self.known.names.excludes(key) {
             return None;
         }
 
         let now = self.now;
-        let refusal @ Refusal { owner, has_read_lease, .. } = Refusal::of(owner, call.argv);
         let has_tried = || self.observation.attempts.get(db, key, owner).is_some();
         let retries = match self.state.read_lock(db, key, now) {
             _ if self.queues.has_place(db, key, owner) => Retries::Queued,

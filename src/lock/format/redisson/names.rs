@@ -98,6 +98,11 @@ pub(in crate::lock) fn fair_timeouts(key: &[u8]) -> Vec<u8> {
     redisson_name("redisson_lock_timeout", key)
 }
 
+/// The key of the sorted set in which, since Redisson 4.9, each of these owners keeps saying that it still waits.
+pub(in crate::lock) fn fair_heartbeats(key: &[u8]) -> Vec<u8> {
+    redisson_name("redisson_lock_alive", key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

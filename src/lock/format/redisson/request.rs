@@ -41,7 +41,7 @@ impl<'a> Request<'a> {
             (1, [_]) if owner.ends_with(WRITER_SUFFIX) => Kind::Write,
             (1, [_]) => Kind::Plain,
             (1, [_, counter]) if is_token_counter(counter) => Kind::Plain,
-            (1, [_, queue, _]) if queue.starts_with(FAIR_QUEUE_PREFIX.as_bytes()) => Kind::Fair,
+            (1, [_, queue, _, ..]) if queue.starts_with(FAIR_QUEUE_PREFIX.as_bytes()) => Kind::Fair,
             (1, [_, _]) if args.get(2).and_then(|it| it.strip_suffix(WRITER_SUFFIX)) == Some(owner) => Kind::Read,
             (1, _) => Kind::Similar,
             // The lease and the time come first, in either order.
@@ -64,13 +64,13 @@ impl<'a> Request<'a> {
         is_redisson_owner(owner).then_some(Self { kind: Kind::Other, key, owner })
     }
 
-    /// The owner of a command whose script was refused. A script that imitates Redisson may have an owner of another
-    /// form, but has it in the same position.
+    /// The owner of a command whose script has read a lease; `None` if that script takes no lock, like the renewal of a
+    /// read lock. A script that imitates Redisson may have an owner of another form, but has it in the same position.
     pub(in crate::lock) fn refused_owner(argv: Argv<'a>) -> Option<&'a [u8]> {
-        let (keys, args) = keys_and_args(argv)?;
+        let (keys, args) = keys_and_args(argv).unwrap_or_default();
         match Self::of(keys, args) {
-            Some(request) if request.kind != Kind::Other => Some(request.owner),
-            _ => args.get(1).copied(),
+            Some(request) => (request.kind != Kind::Other).then_some(request.owner),
+            None => Some(args.get(1).copied().unwrap_or_default()),
         }
     }
 
@@ -108,6 +108,7 @@ mod tests {
             ("1 k 30000 OWNER NON_REENTRANT_REACQUIRE", Some(Kind::Plain)),
             ("2 k redisson_lock_token:{k} 30000 OWNER", Some(Kind::Plain)),
             ("3 k redisson_lock_queue:{k} redisson_lock_timeout:{k} 30000 OWNER 300000 17", Some(Kind::Fair)),
+            ("5 k redisson_lock_queue:{k} timeouts alive channel 30000 OWNER 300000 17 PUBLISH 0", Some(Kind::Fair)),
             ("1 k 30000 OWNER:write", Some(Kind::Write)),
             ("2 k {k}:OWNER:rwlock_timeout 30000 OWNER OWNER:write", Some(Kind::Read)),
             ("2 k {k} 30000 OWNER", Some(Kind::Similar)),

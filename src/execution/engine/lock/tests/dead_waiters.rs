@@ -30,6 +30,7 @@ impl FairLock {
         let owner = owner(thread);
         self.0
             .play(&format!("A: RPUSH {QUEUE} {owner}\nA~ :\nA: ZADD redisson_lock_timeout:{{k}} 9e15 {owner}\nA= :1"));
+        self.0.play(&format!("A: ZADD redisson_lock_alive:{{k}} 9e15 {owner}\nA= :1"));
     }
 
     fn listen(&mut self, thread: u32) {
@@ -60,7 +61,9 @@ impl FairLock {
     fn assert_queue(&mut self, threads: &[u32]) {
         let owners: Vec<_> = threads.iter().map(|thread| format!("\"{}\"", owner(*thread))).collect();
         self.0.play(&format!("A: LRANGE {QUEUE} 0 -1\nA= [{}]", owners.join(", ")));
-        self.0.play(&format!("A: ZCARD redisson_lock_timeout:{{k}}\nA= :{}", threads.len()));
+        for set in ["redisson_lock_timeout", "redisson_lock_alive"] {
+            self.0.play(&format!("A: ZCARD {set}:{{k}}\nA= :{}", threads.len()));
+        }
     }
 }
 
@@ -141,6 +144,7 @@ fn time_does_not_count_while_replies_wait_for_the_journal() {
     let (mut lock, owner) = (FairLock(stage), owner(1));
     lock.listen(2);
     lock.0.play(&format!("B: RPUSH {QUEUE} {owner}\nB: ZADD redisson_lock_timeout:{{k}} 9e15 {owner}"));
+    lock.0.play(&format!("B: ZADD redisson_lock_alive:{{k}} 9e15 {owner}"));
     lock.wait(20);
     journal.commit_all();
     lock.assert_queue(&[1]);

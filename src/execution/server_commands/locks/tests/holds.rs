@@ -249,3 +249,29 @@ fn writes_of_several_keys_with_nx_take_locks() {
         stage.play("B: UNLOCK job:2 a\nB= :1");
     }
 }
+
+#[test]
+fn renewal_that_reads_the_lease_is_no_refusal() {
+    let mut stage = server();
+    read(&mut stage, "A", OWNER, 1, 9000);
+    let renew = "if redis.call('pttl', KEYS[1]) < 9000 then redis.call('pexpire', KEYS[1], ARGV[1]) end \
+                 redis.call('pexpire', KEYS[2] .. ':' .. ARGV[3] .. ':rwlock_timeout:1', ARGV[1])";
+    for _ in 0..4 {
+        pass(&mut stage, 3000);
+        send(&mut stage, "A", &[&format!("EVAL \"{renew}\" 2 rw {{rw}} 9000 1 {OWNER}")]);
+    }
+    let lock = ask(&mut stage, "B", "LOCKS GET rw");
+    assert!(lock.contains("redisson-read") && !lock.contains("stuck"), "{lock}");
+
+    send(&mut stage, "B", &[&format!("EVAL \"return redis.call('pttl', KEYS[1])\" 1 rw 9000 {OTHER}:write")]);
+    assert!(ask(&mut stage, "B", "LOCKS GET rw").contains("stuck"));
+}
+
+#[test]
+fn keys_beside_a_fair_lock_are_no_locks() {
+    let mut stage = server();
+    let sets = ["timeout", "alive"].map(|set| format!("ZADD redisson_lock_{set}:{{lock:1}} 9e15 {OWNER}"));
+    run(&mut stage, "A", &sets);
+    run(&mut stage, "A", &[format!("RPUSH redisson_lock_queue:{{lock:1}} {OWNER}")]);
+    assert!(listed(&mut stage, "LOCKS LIST").is_empty());
+}
