@@ -61,7 +61,9 @@ fn backup_may_exceed_the_output_limit_for_replicas() {
     std::thread::sleep(Duration::from_secs(2));
 
     let output = backup.wait_with_output().expect("it ends");
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "holdfast: the backup has 400000 keys.\n");
+    // On a busy machine, lines about the progress come first.
+    let messages = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && messages.ends_with("holdfast: the backup has 400000 keys.\n"), "{messages}");
 }
 
 /// Stores `megabytes` that cannot be compressed, in keys of 64 KB.

@@ -40,10 +40,19 @@ fn the_leader_continues_if_no_other_node_is_elected() {
         let leader = world.wait_for_leader(None);
         let other = leader % 3 + 1;
         assert_eq!(world.ask(leader, "a", "SET lock a PX 60000").as_deref(), Some("+OK"));
+        // The other node may not have the entry yet.
+        world.pass(500);
+
         world.lost = Some((leader, CAMPAIGN_NOW));
         world.transfer_leadership(leader, other);
-        world.pass(100);
-        let reply = Mark::LeaderResumes.assert_reached(|| world.ask(leader, "b", "SET lock b NX"));
+        let reply = Mark::LeaderResumes.assert_reached(|| {
+            world.pass(100);
+            let reply = world.ask(leader, "b", "SET lock b NX");
+            while world.is_changing(leader) {
+                world.pass(10);
+            }
+            reply
+        });
         assert_eq!(reply.as_deref(), Some("nil"));
         assert_eq!(world.leader(), Some(leader));
         world.lost = None;
