@@ -19,8 +19,16 @@ use super::{Host, Limits, bytecode, error, memory, return_value, sandbox};
 use crate::protocol::reply::Sink;
 
 /// The name of a script: the SHA-1 of its text in 40 lower-case hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sha(pub(crate) [u8; 40]);
+
+/// The first 16 digits tell scripts apart well enough, and are much faster to hash than all.
+impl std::hash::Hash for Sha {
+    #[inline]
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_ne_bytes(self.0.as_chunks().0[0]));
+    }
+}
 
 impl Sha {
     /// The name of this text.

@@ -64,7 +64,7 @@ impl ReentrantHolds {
     }
 
     /// Event: a hold ends, or its thread has proved that it knows of it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn remove(&mut self, handle: u32) {
         let (at, mask) = position(handle);
         if let Some(bits) = self.bits.get_mut(at).filter(|bits| bits.known & mask != 0) {

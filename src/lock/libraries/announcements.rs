@@ -32,7 +32,7 @@ impl AnnouncedLocks {
     }
 
     /// Event: an item is deleted. Returns whether it was among them.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn remove(&mut self, handle: u32) -> bool {
         !self.0.is_empty() && self.0.remove(&handle)
     }

@@ -52,7 +52,7 @@ impl PackedHash {
         PackedHash(rows.flat_map(|row| [element_of(row.deadline), Scalar::Bytes(row.field), row.value]).collect())
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn len(&self) -> usize {
         if self.has_deadlines() { self.0.len() / 3 } else { self.0.len() / 2 }
     }

@@ -82,7 +82,7 @@ impl State {
 
 impl DbHandle<'_> {
     /// The value of an item is about to be written, which may begin another hold in it.
-    #[inline]
+    #[inline(always)]
     pub(in crate::database::keyspace) fn before_write(&mut self, handle: u32) {
         if self.state.dbs[self.db].marked.get(handle).is_some_and(|marks| marks.identities.may_be_outdated(self.now)) {
             self.state.forget_ended_holds(self.db, handle, self.now);

@@ -71,6 +71,12 @@ impl<'a> Attempt<'a> {
         Some(Self { owner: request.owner, values })
     }
 
+    /// Each script that writes asks this, so the owner is only sought if the keys and arguments can fit.
+    #[inline]
+    pub(in crate::lock) fn of_script(keys: Argv<'a>, args: Argv<'a>) -> Option<Self> {
+        if keys.len() == 1 && args.len() > 3 { Self::of(Request::of(keys, args)?) } else { None }
+    }
+
     /// The Unix time until which other owners hold any of these locks; `None` if they hold none.
     pub(in crate::lock) fn blocked_until(self, group: &Value) -> Option<i64> {
         let Value::Hash(hash) = group else { return None };

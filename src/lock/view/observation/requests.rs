@@ -113,7 +113,7 @@ impl Events<'_> {
             Some(taken) if self.tables.scripts.get(name).is_none() => self.learn_script(name, keys, args, taken),
             None if !has_written && !trace.is_refused => self.count_refused_script(name, keys, args),
             None => {
-                if let Some(attempt) = Request::of(keys, args).and_then(Attempt::of) {
+                if let Some(attempt) = Attempt::of_script(keys, args) {
                     self.count_entry(keys[0], attempt);
                 }
             }
@@ -176,7 +176,7 @@ impl Events<'_> {
             && !set.contains(owner)
         {
             self.found_taken(key, owner);
-        } else if let Some(attempt) = Request::of(keys, args).and_then(Attempt::of)
+        } else if let Some(attempt) = Attempt::of_script(keys, args)
             && peek(keys[0]).is_some_and(|group| attempt.blocked_until(group).is_some())
         {
             self.refused(keys[0], b"");
