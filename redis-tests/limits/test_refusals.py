@@ -174,6 +174,7 @@ def test_client_that_asks_for_a_huge_reply_is_closed():
         server.ask("SADD", "a", "x" * MB)
         with pytest.raises(ConnectionError):
             server.ask("SRANDMEMBER", "a", -100_000)
+        wait_until("the log names the cause", lambda: "output buffer limits" in server.log())
 
 
 def test_full_queues_refuse_only_new_places():

@@ -40,17 +40,21 @@ fn add_own_message(session: &Session, own: &mut Vec<u8>, text: &[u8]) {
     }
 }
 
-/// The text is that of Redis. It has the id instead of the address, because the caller may have locked the outbox.
-#[cold]
-fn log_overrun(session: &Session) {
-    tracing::warn!(
-        limited = true,
-        "Client id={} scheduled to be closed ASAP for overcoming of output buffer limits.",
-        session.id
-    );
-}
-
 impl Clients {
+    /// Closes a connection because its output takes too much memory, and counts and logs that.
+    #[cold]
+    pub(in crate::execution::engine) fn close_for_output(&mut self, session: &Session) {
+        self.closed.for_output += 1;
+        session.interrupt();
+
+        // The text is that of Redis, with the id instead of the address, because the caller may have locked the outbox.
+        tracing::warn!(
+            limited = true,
+            "Client id={} scheduled to be closed ASAP for overcoming of output buffer limits.",
+            session.id
+        );
+    }
+
     /// A request of `client` begins. Returns the maximum length of its reply.
     #[inline]
     pub(in crate::execution::engine) fn begin_request(&mut self, client: &Client) -> usize {
@@ -94,9 +98,7 @@ impl Clients {
             let limit = client.session.output_limit(&self.output_limits);
             if (must_log_in && outbox_bytes > LOGIN_OUTPUT_BYTES_MAX) || outbox.verdict(limit, now) == Verdict::Overrun
             {
-                self.closed.for_output += 1;
-                client.session.interrupt();
-                log_overrun(&client.session);
+                self.close_for_output(&client.session);
             }
         }
         if client.reply.capacity() > IDLE_REPLY_BYTES_MAX {
@@ -218,7 +220,7 @@ impl Clients {
     /// Closes clients whose outbox exceeds its limit.
     pub(in crate::execution::engine) fn deliver(&mut self, ticket: Option<Ticket>, now: Millis) {
         let PendingMessages { mut bytes, mut to, overrun, .. } = std::mem::take(&mut self.messages);
-        self.closed.for_output += overrun.len() as u64;
+        overrun.iter().for_each(|session| self.close_for_output(session));
         self.ready.extend(overrun);
         for PendingMessage { to: session, text, after_reply, departure } in to.drain(..) {
             let text = &bytes[text];
@@ -228,9 +230,7 @@ impl Clients {
                 if (own.len() as u64) < limit.hard_bytes {
                     add_own_message(&session, own, text);
                 } else if !session.has(SessionFlags::KILLED) {
-                    self.closed.for_output += 1;
-                    session.interrupt();
-                    log_overrun(&session);
+                    self.close_for_output(&session);
                 }
                 continue;
             }
@@ -241,10 +241,8 @@ impl Clients {
             outbox.push(text, ticket.filter(|_| departure == Departure::AfterCommit));
             let mut scheduled = std::mem::replace(&mut outbox.flush_scheduled, true);
             if outbox.verdict(limit, now) == Verdict::Overrun {
-                self.closed.for_output += 1;
                 outbox.drop_all();
-                session.interrupt();
-                log_overrun(&session);
+                self.close_for_output(&session);
                 // The scheduled flush may wait for the journal, but the connection must close now.
                 scheduled = false;
             }

@@ -133,11 +133,6 @@ impl Clients {
         self.closed
     }
 
-    /// Counts a connection that the caller closes because its output takes too much memory.
-    pub(crate) fn count_output_kill(&mut self) {
-        self.closed.for_output += 1;
-    }
-
     /// CONFIG RESETSTAT.
     pub(crate) fn reset_counters(&mut self) {
         self.closed = Closed::default();

@@ -136,8 +136,7 @@ impl Engine {
 
     /// Closes a connection because its output takes too much memory.
     pub(crate) fn close_for_output(&mut self, session: &Arc<Session>) {
-        self.local.clients.count_output_kill();
-        session.interrupt();
+        self.local.clients.close_for_output(session);
         self.wake(session);
     }
 }

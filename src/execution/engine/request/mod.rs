@@ -95,8 +95,7 @@ impl Engine {
             out.drop_unkept();
         }
         if out.has_overflown() {
-            self.local.clients.count_output_kill();
-            client.session.interrupt();
+            self.local.clients.close_for_output(&client.session);
         }
         if flow != Flow::Paused {
             client.end_request();

@@ -179,7 +179,7 @@ impl SyncStreams {
         if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
             self.sessions.append(&mut started.sessions);
         }
-        self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+        self.sessions.drain(..).for_each(|session| engine.close_for_output(&session));
     }
 
     /// During a full sync of REPLICAOF, closes all connections that need more than an image that has begun: its
@@ -206,7 +206,7 @@ impl SyncStreams {
             let bytes = session.outbox.lock().buffered_len();
             let must_close = unsent_bytes > SYNC_UNREAD_BYTES_MAX && bytes > LAG_BYTES_MAX;
             if must_close {
-                close_stream(engine, session);
+                engine.close_for_output(session);
             }
             unsent_bytes += bytes;
             !must_close
@@ -253,7 +253,7 @@ impl SyncStreams {
         let mut sessions = started.sessions.into_iter().peekable();
         while let Some(session) = sessions.next() {
             if unsent_bytes > SYNC_UNREAD_BYTES_MAX {
-                close_stream(engine, &session);
+                engine.close_for_output(&session);
                 continue;
             }
             unsent_bytes += image.memory_bytes() + started.changes.len();
@@ -285,11 +285,6 @@ fn push_image(engine: &Engine, session: &Arc<Session>, image: Image, ticket: Opt
             }
         }
     }
-}
-
-fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
-    tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
-    engine.close_for_output(session);
 }
 
 impl Observer for SyncStreams {
@@ -385,7 +380,7 @@ impl Observer for SyncStreams {
             started.changes.extend_from_slice(text);
             if started.changes.len() > SYNC_UNREAD_BYTES_MAX {
                 started.changes = Vec::new();
-                started.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+                started.sessions.drain(..).for_each(|session| engine.close_for_output(&session));
             }
         }
         self.close_lagging_streams(engine);
