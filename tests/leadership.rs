@@ -24,7 +24,7 @@ fn wait_for_reports(cluster: &Cluster) {
     for port in &cluster.sentinel_ports {
         wait_for("the reports", || {
             let nodes = Connection::to(*port).ask("INFO nodes");
-            ["healthy", "round_trip_us=", "sync_us="].map(|word| nodes.matches(word).count()) == [1, 2, 3]
+            ["healthy", "round_trip_us=", "sync_us=", "lag="].map(|word| nodes.matches(word).count()) == [1, 2, 3, 3]
         });
     }
 }
@@ -83,6 +83,8 @@ fn choice_of_the_operator_stays_and_a_successor_is_chosen_by_priority() {
     sleep(LASTING);
     assert_eq!(cluster.leader(), 0);
     for next in [2, 1, 2] {
+        // A new leader chooses only among the nodes that have already answered it.
+        wait_for_reports(&cluster);
         assert_eq!(Connection::to(cluster.sentinel_ports[0]).ask_within("FAILOVER", SOON).as_deref(), Some("+OK"));
         assert_eq!(cluster.leader(), next);
     }
