@@ -12,11 +12,13 @@ from lib.image import Image, output
 
 HOME = CACHE / "kubernetes"
 DEBIAN, PROGRAMS, PYTHON, BASE = (HOME / "cache" / name for name in ("debian", "programs", "python", "base.tar"))
+# The library needs a newer Python than Debian has.
+INTERPRETER = HOME / "cache" / "python-3.15"
 HELM_VERSION = {"3": "3.19.0", "4": "4.2.0"}[os.environ.get("HELM", "4")]
 HELM = HOME / "cache" / f"helm-{HELM_VERSION}"
 CONDA = {PROGRAMS: ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd", "coredns"],
-         HELM: [f"kubernetes-helm={HELM_VERSION}"]}
-DEBIAN_PACKAGES = "curl,redis-tools,python3,containerd,runc,containernetworking-plugins,iptables,conntrack,iproute2"
+         HELM: [f"kubernetes-helm={HELM_VERSION}"], INTERPRETER: ["python=3.15"]}
+DEBIAN_PACKAGES = "curl,redis-tools,containerd,runc,containernetworking-plugins,iptables,conntrack,iproute2"
 NOT_IN_IMAGES = ["usr/bin/containerd*", "usr/bin/ctr", "usr/sbin/runc", "usr/lib/cni", "var/cache/apt", "var/lib/apt",
                  "dev/*", "usr/share/doc", "usr/share/locale", "usr/share/man", "usr/share/info"]
 
@@ -26,7 +28,7 @@ def install(client):
         if not (prefix / "bin").exists():
             client.fetch(["micromamba", "create", "--quiet", "--yes", "-p", prefix, "-c", "conda-forge", *packages])
     if not (PYTHON / "redis").exists():
-        client.fetch([client._builder(), "-m", "pip", "install", "--target", PYTHON, "redis==8.2.1", "async-timeout"])
+        client.fetch([client._builder(), "-m", "pip", "install", "--target", PYTHON, "redis==8.2.1"])
     if not BASE.exists():
         shutil.rmtree(DEBIAN, ignore_errors=True)
         output("unshare", "--mount", "debootstrap", "--variant=minbase", f"--include={DEBIAN_PACKAGES}", "bookworm",
@@ -46,10 +48,11 @@ def holdfast_image(files, binary):
 
 
 def client_image(files):
-    """Has redis-py and the Python library."""
+    """Has Python, redis-py and the Python library."""
+    shutil.copytree(INTERPRETER, files / "opt/python", symlinks=True)
     for source in (PYTHON, ROOT / "clients/python/src"):
         shutil.copytree(source, files / "python", dirs_exist_ok=True)
-    return {"User": "10002:10002", "Env": ["PATH=/usr/bin", "PYTHONPATH=/python", "PYTHONUNBUFFERED=1"]}
+    return {"User": "10002:10002", "Env": ["PATH=/opt/python/bin:/usr/bin", "PYTHONPATH=/python", "PYTHONUNBUFFERED=1"]}
 
 
 def write_images(archive, servers):
