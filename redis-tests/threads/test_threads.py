@@ -16,8 +16,9 @@ from lib.server import Server
 SECONDS = 20
 RELEASE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_release.lua").read_text()
 ACQUIRE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_acquire.lua").read_text()
-# The standard library is built without the sanitizer, so it does not see the fence before an Arc is freed.
-SUPPRESSED = "race:alloc::sync::Arc\n"
+# The standard library is built without the sanitizer, so it sees neither the fence before an Arc is freed, nor the
+# wait for the Mutex that guards the list of a channel's sleeping threads.
+SUPPRESSED = "race:alloc::sync::Arc\nrace:std::sync::mpmc::waker::SyncWaker\n"
 
 rounds = {}
 
