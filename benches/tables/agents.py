@@ -68,8 +68,9 @@ def fleet_row(pool_size: int, failovers: int) -> list[str]:
     count, problems = AGENTS * pool_size, []
     pauses: dict[bool, list[float]] = {False: [], True: []}
     with contextlib.ExitStack() as stack:
+        # Beside its clients, each agent counts once for each node.
         with on_server_core():
-            cluster = stack.enter_context(SecureCluster(options=["--maxclients", 2 * count]))
+            cluster = stack.enter_context(SecureCluster(options=["--maxclients", 2 * (count + 3 * AGENTS)]))
         cluster.wait_for_level(LEVEL)
         clients = stack.enter_context(Fleet([node.address for node in cluster.nodes], cluster.certificates, AGENTS))
         before = resident_bytes(pid := cluster.leader().process.pid)
