@@ -65,11 +65,11 @@ class Bench(contextlib.ExitStack):
         self.shop = self.enter_context(Shop(setup.redissons[release], JVMS))
         self.shop.warm_up(self.servers[REDIS], HOT, setup.seconds(WARM_UP_SECONDS))
 
-    def compare(self, load: str, reference: str, seconds: float, rounds: int = 1) -> list[list[Round]]:
+    def compare(self, load: str, reference: str, seconds: float) -> list[list[Round]]:
         """Returns the rounds of holdfast, and those of the reference."""
         pair = {name: self.servers[name] for name in (HOLDFAST, reference)}
         # Some threads begin only after two seconds, so a short run has fewer rounds but not shorter ones.
-        return list(self.shop.alternate(pair, Sale.parse(load), self.setup.rounds(rounds), seconds).values())
+        return list(self.shop.alternate(pair, Sale.parse(load), self.setup.rounds(ROUNDS), seconds).values())
 
 
 @contextlib.contextmanager
@@ -97,7 +97,7 @@ def measure_read_write(setup: RedissonSetup) -> str:
     for release in setup.redissons:
         with Bench(setup, release) as bench:
             for name, load in READ_WRITE.items():
-                sides = bench.compare(load, REDIS, LONG_SECONDS, ROUNDS if release == MEASURED_REDISSON else 1)
+                sides = bench.compare(load, REDIS, LONG_SECONDS)
                 scripts = (figure([each.refusals_per_order + 2 for each in rounds]) for rounds in sides)
                 rows.append([name, release.rpartition(".")[0], " / ".join(p99s(sides)), ratio(*p99s(sides)),
                              timeouts(sides), rates(sides)[-1], " / ".join(scripts)])
@@ -112,7 +112,7 @@ def measure_risk(bench: Bench, risk: Risk) -> list[str]:
         return [risk.reference, *rates(sides), timeouts(sides)]
 
     grants = compared(*([each.last_grants / risk.seconds for each in rounds] for rounds in sides))
-    return [risk.reference, *grants, " / ".join(str(rounds[0].last_timeouts) for rounds in sides)]
+    return [risk.reference, *grants, " / ".join(str(sum(each.last_timeouts for each in rounds)) for rounds in sides)]
 
 
 def measure_others(setup: RedissonSetup) -> str:
