@@ -32,15 +32,23 @@ def free_port():
     """A port that is free together with the other ports of a node, and that no test run has got recently."""
     while True:
         port = next(unused_ports)
-        with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
+        with contextlib.suppress(OSError):
             # The reservation comes first, because a trial bind could make the server of another run fail.
             fcntl.lockf(reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             reserved_ports.append(port)
             if len(reserved_ports) > RESERVED_PORTS_MAX:
                 fcntl.lockf(reservations, fcntl.LOCK_UN, 1, reserved_ports.pop(0))
             for offset in (0, CLUSTER_OFFSET, SENTINEL_OFFSET):
-                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
+                try_to_bind("127.0.0.1", port + offset)
             return port
+
+
+def try_to_bind(host, port):
+    """Raises an `OSError` if the port is in use. Otherwise, a server with `SO_REUSEADDR` can bind it at once."""
+    with socket.socket() as trial:
+        trial.bind((host, port))
+        # A process that another thread starts keeps this socket open until its `exec`, so it must share the port.
+        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 
 
 def listens(port):

@@ -27,7 +27,7 @@ class Proxy(socketserver.ThreadingTCPServer):
     It delays each piece by `delay_s`.
     """
 
-    daemon_threads = True
+    allow_reuse_address = daemon_threads = True
     request_queue_size = 128
 
     def __init__(self, target, next_budget=lambda: math.inf, delay_s=0):

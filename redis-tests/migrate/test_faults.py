@@ -128,7 +128,7 @@ def test_redis_fails_during_the_copy(move):
 class CommitTrap(socketserver.ThreadingTCPServer):
     """A network that stalls at the commit, either before or after holdfast has got it, until `is_open` is set again."""
 
-    daemon_threads = True
+    allow_reuse_address = daemon_threads = True
 
     def __init__(self, target, delivers):
         super().__init__(("127.0.0.1", free_port()), None)
