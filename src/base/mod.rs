@@ -1,7 +1,7 @@
 //! Small building blocks that know nothing about keys or clients.
 //!
 //! - `limits`: the fixed limits, each with its reason. Every module may use them.
-//! - `mark` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every module
+//! - `coverage` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every module
 //!   may use them too.
 //! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
 //! - `histogram`, `secrets` and `escape`: durations and keys, as the metrics and the log may show them.
@@ -11,13 +11,13 @@
 //! - `wheel`: the timer wheel. `hash_index`: finds the keys of a database, and the elements of a large collection.
 
 pub(crate) mod allocator;
+pub(crate) mod coverage;
 pub(crate) mod escape;
 pub(crate) mod event;
 pub(crate) mod glob;
 pub(crate) mod hash_index;
 pub(crate) mod histogram;
 pub(crate) mod limits;
-pub(crate) mod mark;
 pub(crate) mod mistake;
 pub(crate) mod number;
 pub(crate) mod platform;

@@ -4,11 +4,11 @@
 //! - `quota`: which writes may run when memory or disk space is short. It measures nothing.
 //! - `keyspace`: the databases. It knows no commands, and every change goes through a database handle.
 //! - `command`: the data commands, and how commands are declared.
-//! - `replica`: the data set of this server, its clock and its role.
+//! - `dataset`: the data set of this server, its clock and its role.
 //! - `exchange`: reads and writes the files of redis-server. It never changes a file that it reads.
 
 pub(crate) mod command;
+pub(crate) mod dataset;
 pub(crate) mod exchange;
 pub(crate) mod keyspace;
 pub(crate) mod quota;
-pub(crate) mod replica;

@@ -82,51 +82,25 @@
 //!
 //! Outside of this module, only the dashboard needs a label. `tests/tidy/libraries.rs` checks that.
 
-pub(crate) mod acquisition;
-pub(crate) mod claim;
-pub(crate) mod clients;
-pub(crate) mod deadlock;
-pub(crate) mod forgotten;
 pub(crate) mod format;
-pub(crate) mod identity;
-#[cfg(test)]
-pub(crate) mod invariants;
-pub(crate) mod learned;
-pub(crate) mod lease_info;
+pub(crate) mod leases;
 pub(crate) mod libraries;
-pub(crate) mod logged_key;
-pub(crate) mod marks;
-mod names;
-pub(crate) mod naming;
-pub(crate) mod nesting;
-mod origin;
-pub(crate) mod overlap;
-pub(crate) mod queue;
-mod quoting;
-pub(crate) mod request;
-pub(crate) mod restart;
-pub(crate) mod revocation;
-pub(crate) mod sessions;
-mod spelling;
-pub(crate) mod tokens;
-pub(crate) mod usage;
-pub(crate) mod values;
-mod verdict;
+pub(crate) mod native;
+pub(crate) mod recognition;
 pub(crate) mod view;
-pub(crate) mod watchdog;
 
 pub(crate) use format::redisson::keys_of_channel;
-pub(crate) use names::LockNames;
-pub(crate) use quoting::shorten_owner;
+pub(crate) use recognition::names::LockNames;
+pub(crate) use recognition::quoting::shorten_owner;
 
 pub(crate) use format::native::{exclusive_owner, fields, has_fields_of, is_valid_owner};
-pub(crate) use names::{NameRule, belongs_to_lock, is_auxiliary_string};
-pub(crate) use origin::StringOrigin;
-pub(crate) use quoting::quoted;
-pub(crate) use revocation::is_revoked;
-pub(crate) use sessions::HoldId;
-pub(crate) use spelling::{has_default_name, has_word_lock};
-pub(crate) use verdict::Verdict;
+pub(crate) use native::revocation::is_revoked;
+pub(crate) use native::sessions::HoldId;
+pub(crate) use recognition::names::{NameRule, belongs_to_lock, is_auxiliary_string};
+pub(crate) use recognition::origin::StringOrigin;
+pub(crate) use recognition::quoting::quoted;
+pub(crate) use recognition::spelling::{has_default_name, has_word_lock};
+pub(crate) use recognition::verdict::Verdict;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
 pub(crate) const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;

@@ -11,7 +11,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
         "base",
         &[
             "limits",
-            "mark",
+            "coverage",
             "mistake",
             "number",
             "event",
@@ -34,7 +34,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("script", &[]),
     ("storage", &["journal", "replication"]),
     ("agent_protocol", &[]),
-    ("database", &["quota", "keyspace", "command", "replica", "exchange"]),
+    ("database", &["quota", "keyspace", "command", "dataset", "exchange"]),
     ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_failover", "engine", "server_commands"]),
     ("node", &["net", "cluster", "server"]),
     ("tools", &["agent", "cli", "dispatch"]),
@@ -44,7 +44,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
 /// allow a module that is not used.
 const MODULES: &[(&str, &[&str])] = &[
     ("limits", &[]),
-    ("mark", &[]),
+    ("coverage", &[]),
     ("mistake", &[]),
     ("number", &[]),
     ("event", &[]),
@@ -111,7 +111,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "keyspace",
         ],
     ),
-    ("replica", &["time", "value", "lock", "journal", "keyspace", "command"]),
+    ("dataset", &["time", "value", "lock", "journal", "keyspace", "command"]),
     ("exchange", &["number", "secrets", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
     ("status", &["time"]),
     ("pubsub", &["glob", "shrink", "request", "lock"]),
@@ -145,7 +145,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "quota",
             "keyspace",
             "command",
-            "replica",
+            "dataset",
             "exchange",
             "status",
             "pubsub",
@@ -266,7 +266,7 @@ const MODULES: &[(&str, &[&str])] = &[
 ];
 
 /// What all modules may use.
-const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits", "mark", "mistake"];
+const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits", "coverage", "mistake"];
 
 /// A keyword, crate, type or macro that only some files may use.
 struct RestrictedWord {

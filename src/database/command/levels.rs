@@ -6,7 +6,7 @@ use crate::database::keyspace::{
     BREAK_EFFECT, CACHED_EFFECT, FORGET_EFFECT, OVERRIDE_USER_EFFECT, RECEIPT_EFFECT, SCRIPTED_EFFECT, SOURCE_EFFECT,
     State,
 };
-use crate::lock::claim::PLACE_EFFECT;
+use crate::lock::native::claim::PLACE_EFFECT;
 use crate::storage::journal::Entry;
 use crate::storage::replication::FeatureLevel;
 

@@ -2,18 +2,18 @@
 
 use super::field_expiry::FieldExpiry;
 use super::key::{AccessTime, Key};
-use super::locks::MarkedHolds;
+use super::locks::UnusualHolds;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
-use crate::lock::forgotten::ReentrantHolds;
-use crate::lock::lease_info::LeaseInfo;
+use crate::lock::leases::forgotten::ReentrantHolds;
+use crate::lock::leases::lease_info::LeaseInfo;
+use crate::lock::leases::watchdog::WatchedHolds;
 use crate::lock::libraries::announcements::AnnouncedLocks;
-use crate::lock::tokens::Tokens;
-use crate::lock::watchdog::WatchedHolds;
+use crate::lock::native::tokens::Tokens;
 use rand::rngs::SmallRng;
 
 /// The deletion of a longer key may not fit into the space that the journal has reserved.
@@ -77,7 +77,7 @@ pub(crate) struct Db {
     pub(super) lock_count: usize,
     /// The number of other strings that `SET .. NX` created. They may be locks under an unknown name.
     pub(super) unlisted_nx_count: usize,
-    pub(super) marked: MarkedHolds,
+    pub(super) marked: UnusualHolds,
     /// The items that may be locks without a deadline, until [`State::judge_new_keys`](super::State::judge_new_keys).
     pub(super) new_keys: Vec<super::locks::NewKey>,
     pub(super) tokens: Tokens,
@@ -103,7 +103,7 @@ impl Db {
             long_expiring_key_bytes: 0,
             lock_count: 0,
             unlisted_nx_count: 0,
-            marked: MarkedHolds::default(),
+            marked: UnusualHolds::default(),
             new_keys: Vec::new(),
             tokens: Tokens::default(),
             watched: None,

@@ -11,7 +11,7 @@ use crate::base::event::EventClasses;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
 use crate::lock::StringOrigin;
-use crate::lock::marks::HoldEnd;
+use crate::lock::leases::extras::HoldEnd;
 use crate::storage::journal::Effects;
 use rand::rngs::SmallRng;
 

@@ -13,7 +13,7 @@ use super::db::{Db, Item, top};
 use crate::base::allocator::LARGE_BLOCK_BYTES;
 use crate::data_types::value::{Scalar, Value};
 use crate::lock::belongs_to_lock;
-use crate::lock::forgotten::count_of;
+use crate::lock::leases::forgotten::count_of;
 
 /// The passes in which each block moves once.
 const PASSES: usize = 8;

@@ -13,11 +13,11 @@ use crate::base::event::EventClasses;
 use crate::base::histogram::Histogram;
 use crate::base::limits::REPORTED_BYTES_MAX;
 use crate::base::time::Millis;
-use crate::lock::forgotten::{LostLinks, Stalls};
-use crate::lock::learned::KnownLocks;
+use crate::lock::leases::forgotten::{LostLinks, Stalls};
+use crate::lock::leases::watchdog::ConnectedHolders;
 use crate::lock::libraries::announcements::Announcements;
+use crate::lock::recognition::learned::KnownLocks;
 use crate::lock::view::observation::Observation;
-use crate::lock::watchdog::ConnectedHolders;
 use crate::storage::journal::{Effects, Entry, Position};
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.

@@ -12,9 +12,9 @@ use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::sessions::Sessions;
-use crate::lock::tokens::Token;
-use crate::lock::watchdog::Rules;
+use crate::lock::leases::watchdog::Rules;
+use crate::lock::native::sessions::SessionLocks;
+use crate::lock::native::tokens::Token;
 use crate::lock::{HoldId, StringOrigin};
 
 /// A key as it was when the snapshot began.
@@ -65,7 +65,7 @@ pub(super) struct SnapshotScan {
 /// What keeps the items of a database past their deadlines.
 #[derive(Clone, Copy)]
 struct Extenders<'a> {
-    sessions: &'a Sessions,
+    sessions: &'a SessionLocks,
     watchdog: &'a Rules,
     /// The present index of the database; `None` for an emptied one, whose items belong to no session.
     db: Option<usize>,

@@ -15,11 +15,11 @@ use super::source::Source;
 use super::{Receipts, StringOrigin, Token};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::claim::StoredPlaces;
+use crate::lock::leases::watchdog::Rules;
 use crate::lock::libraries::announcements::FreedLocks;
-use crate::lock::sessions::Sessions;
-use crate::lock::tokens::Tokens;
-use crate::lock::watchdog::Rules;
+use crate::lock::native::claim::StoredPlaces;
+use crate::lock::native::sessions::SessionLocks;
+use crate::lock::native::tokens::Tokens;
 use crate::storage::replication::FeatureLevel;
 use ahash::RandomState;
 use smallvec::SmallVec;
@@ -46,7 +46,7 @@ pub(crate) struct State {
     pub(super) library_bytes: usize,
     pub(crate) freed_locks: FreedLocks,
     /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: SessionLocks,
     /// The active rules of `lock-watchdog`. They are here because they decide whether a key has expired.
     pub(super) watchdog: Rules,
     /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
@@ -83,7 +83,7 @@ impl State {
             libraries: Libraries::new(),
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
-            sessions: Sessions::default(),
+            sessions: SessionLocks::default(),
             watchdog: Rules::default(),
             has_shared_holds: false,
             places: StoredPlaces::default(),

@@ -8,7 +8,7 @@
 //! REWRITE). It puts replies and messages into the outboxes of sessions, and the caller sends them. The caller also
 //! provides the clock, the journal and an [`Environment`]. So a test or a simulator can drive the whole server.
 //!
-//! [`Engine`] has three private parts: `replica` contains the data set, which the journal can rebuild; `journal` is the
+//! [`Engine`] has three private parts: `dataset` contains the data set, which the journal can rebuild; `journal` is the
 //! log of effects; `local` contains the state of this process. Most of that is in four structs with private fields,
 //! each in its folder: `clients/`, `waiters/`, `scripts/` and `persistence/`. None changes another one.
 //!
@@ -96,7 +96,7 @@ pub(crate) use waiters::WaitId;
 
 use crate::base::time::Clock;
 use crate::config::Config;
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::execution::session::{Registry, Session};
 use crate::storage::journal::{Journal, Position};
 use local::Local;
@@ -107,7 +107,7 @@ use std::sync::Arc;
 /// The data set and the state of the server. The server keeps it in a mutex.
 pub(crate) struct Engine {
     /// The data set, the role and the clock.
-    replica: Replica,
+    dataset: Dataset,
     /// The state of this process.
     local: Local,
     journal: Box<dyn Journal>,
@@ -145,19 +145,19 @@ impl Engine {
         families: &[Family],
     ) -> Result<Self, String> {
         let limits = local::settings::encoding_limits(&config);
-        let mut replica = Replica::new(config.databases, limits, journal.records(), clock);
-        replica.set_session_timeout(config.lock_session_timeout_ms);
-        let local = Local::new(config, &replica.clock, sessions, env, families)?;
+        let mut dataset = Dataset::new(config.databases, limits, journal.records(), clock);
+        dataset.set_session_timeout(config.lock_session_timeout_ms);
+        let local = Local::new(config, &dataset.clock, sessions, env, families)?;
         let mut engine = Self {
-            replica,
+            dataset,
             local,
             journal,
             batch: BatchClock::default(),
             dirty_before_request: 0,
             has_just_appended: false,
         };
-        engine.journal.keep_anchor(engine.replica.clock.anchor());
-        engine.local.copy_settings(&mut engine.replica);
+        engine.journal.keep_anchor(engine.dataset.clock.anchor());
+        engine.local.copy_settings(&mut engine.dataset);
         engine.adopt_eviction_setting();
         Ok(engine)
     }
@@ -165,7 +165,7 @@ impl Engine {
     /// Replaces the settings.
     pub(crate) fn set_config(&mut self, config: Config) {
         let was_durable = self.local.config.is_lock_queue_durable();
-        self.local.set_config(config, &mut self.replica);
+        self.local.set_config(config, &mut self.dataset);
         self.adopt_eviction_setting();
         if self.local.config.is_lock_queue_durable() != was_durable {
             self.review_places();
@@ -176,7 +176,7 @@ impl Engine {
     #[inline]
     fn storage(&mut self) -> Storage<'_> {
         let Local { persistence, config, env, timer, quota, .. } = &mut self.local;
-        persistence.with(&mut self.replica, &mut *self.journal, config, &**env, timer, &mut quota.memory)
+        persistence.with(&mut self.dataset, &mut *self.journal, config, &**env, timer, &mut quota.memory)
     }
 
     /// The commit position. Replies and messages with a greater ticket must wait.
@@ -251,6 +251,6 @@ impl Engine {
 
     /// The clock of the engine.
     pub(crate) fn clock(&self) -> Arc<Clock> {
-        Arc::clone(&self.replica.clock)
+        Arc::clone(&self.dataset.clock)
     }
 }

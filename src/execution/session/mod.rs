@@ -25,7 +25,7 @@ pub(crate) use client_info::ip_of;
 pub(crate) use client_info::{Activity, ClientInfo, SharedActivity};
 pub(crate) use download::Download;
 pub(crate) use link_move::HandedLink;
-pub(crate) use outbox::{Outbox, Verdict};
+pub(crate) use outbox::{Outbox, OutputLevel};
 
 use crate::base::limits::UNREAD_MESSAGE_BYTES_MAX;
 use crate::base::time::Millis;

@@ -16,7 +16,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// Whether the output is within the limit of the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum OutputLevel {
     /// The output is within the limit.
     Fine,
     /// The output exceeds the limit, and the connection must be closed.
@@ -293,21 +293,21 @@ impl Outbox {
 
     /// Applies `limit` as Redis applies client-output-buffer-limit.
     #[inline]
-    pub(crate) fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
+    pub(crate) fn verdict(&mut self, limit: OutputLimit, now: Millis) -> OutputLevel {
         let used = self.len() as u64;
         let image_bytes = self.image_end.saturating_sub(self.total_sent);
         if limit.hard_bytes > 0 && used - image_bytes >= limit.hard_bytes {
-            return Verdict::Overrun;
+            return OutputLevel::Overrun;
         }
         if limit.soft_bytes == 0 || used < limit.soft_bytes {
             self.soft_since = None;
-            return Verdict::Fine;
+            return OutputLevel::Fine;
         }
         let since = *self.soft_since.get_or_insert(now);
         // Redis counts whole seconds, so it also allows a little more than the limit.
         const EXTRA_MS: i64 = 100;
         let limit_ms = (limit.soft_s as i64).saturating_mul(1000);
-        if now.since(since) - EXTRA_MS > limit_ms { Verdict::Overrun } else { Verdict::Fine }
+        if now.since(since) - EXTRA_MS > limit_ms { OutputLevel::Overrun } else { OutputLevel::Fine }
     }
 }
 
@@ -329,7 +329,7 @@ mod tests {
         let mut outbox = Outbox::default();
         outbox.push(b"reply", None);
         let limit = OutputLimit { hard_bytes: 0, soft_bytes: 1, soft_s: i64::MAX as u64 };
-        assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [Verdict::Fine; 2]);
+        assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [OutputLevel::Fine; 2]);
     }
 
     #[test]
@@ -338,9 +338,9 @@ mod tests {
         let mut outbox = Outbox::default();
         outbox.push_image(vec![vec![0; 1 << 20]], None);
         outbox.push(b"123456789", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Fine);
         outbox.push(b"0", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Overrun);
+        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Overrun);
     }
 
     #[test]
@@ -351,9 +351,9 @@ mod tests {
         for second in 0..=20 {
             assert!(!outbox.ready(Ticket::MAX).is_empty());
             outbox.advance(1);
-            assert_eq!(outbox.verdict(limit, Millis(second * 1000)), Verdict::Fine);
+            assert_eq!(outbox.verdict(limit, Millis(second * 1000)), OutputLevel::Fine);
         }
-        assert_eq!(outbox.verdict(limit, Millis(23_000)), Verdict::Overrun);
+        assert_eq!(outbox.verdict(limit, Millis(23_000)), OutputLevel::Overrun);
     }
 
     fn at(index: u64) -> Ticket {
@@ -452,13 +452,13 @@ mod tests {
         let limit = OutputLimit { hard_bytes: 10, soft_bytes: 4, soft_s: 2 };
         let mut outbox = Outbox::default();
         outbox.push(b"12345", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
-        assert_eq!(outbox.verdict(limit, Millis(2_001)), Verdict::Fine);
-        assert_eq!(outbox.verdict(limit, Millis(2_101)), Verdict::Overrun);
+        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(2_001)), OutputLevel::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(2_101)), OutputLevel::Overrun);
         outbox.advance(4);
-        assert_eq!(outbox.verdict(limit, Millis(3_000)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(3_000)), OutputLevel::Fine);
         outbox.push(b"123456789", None);
-        assert_eq!(outbox.verdict(limit, Millis(3_000)), Verdict::Overrun);
-        assert_eq!(outbox.verdict(OutputLimit::default(), Millis(9_000)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(3_000)), OutputLevel::Overrun);
+        assert_eq!(outbox.verdict(OutputLimit::default(), Millis(9_000)), OutputLevel::Fine);
     }
 }

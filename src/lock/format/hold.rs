@@ -1,15 +1,15 @@
 //! [`Lock`]: a key together with the keys beside it, read as its [format](super::Format) says.
 
-use super::recognition::is_lock_if_awaited;
 use super::redisson::group::FIELDS_PER_LOCK;
 use super::{Content, Format, Owners, Release, Sharing, readers};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::forgotten::OwnLease;
-use crate::lock::lease_info::{LeaseInfo, NEVER};
-use crate::lock::marks::HoldNote;
-use crate::lock::tokens::Token;
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::forgotten::OwnLease;
+use crate::lock::leases::lease_info::{LeaseInfo, NEVER};
+use crate::lock::native::tokens::Token;
+use crate::lock::recognition::judge::is_lock_if_awaited;
 use crate::lock::{HoldId, StringOrigin};
 use std::borrow::Cow;
 use std::cmp::Reverse;

@@ -26,15 +26,14 @@ mod hold;
 pub(crate) mod hold_key;
 pub(crate) mod native;
 pub(crate) mod readers;
-pub(crate) mod recognition;
 pub(crate) mod redisson;
 pub(super) mod registry;
 mod release;
-mod string;
+pub(super) mod string;
 pub(super) mod symfony;
 #[cfg(test)]
 mod tests;
-mod unknown;
+pub(super) mod unknown;
 
 pub(crate) use hold::HeldLock;
 pub(crate) use hold::{Hold, Keys, Lock};
@@ -58,10 +57,10 @@ pub(crate) struct Format {
     pub(in crate::lock) sharing: Sharing,
     pub(in crate::lock) content: Content,
     pub(in crate::lock) renewal: Renewal,
-    /// Whether the [watchdog](super::watchdog) may extend a hash of this format. For a string, its origin decides.
+    /// Whether the [watchdog](super::leases::watchdog) may extend a hash of this format. For a string, its origin decides.
     pub(in crate::lock) is_extendable: bool,
     /// Whether only a key with a deadline is certainly in this format, because data may look like it.
-    needs_deadline: bool,
+    pub(in crate::lock) needs_deadline: bool,
     /// The owners that the value names, whether or not their leases have ended. Skips this many.
     pub(in crate::lock) owners: fn(&Value, usize) -> Owners<'_>,
     /// How often the value says that this owner holds the lock; `None` if it does not name the owner.
@@ -142,12 +141,12 @@ impl Format {
 
     /// Whether the keys beside a value of this format agree.
     #[inline]
-    fn is_confirmed(&self, lock: Lock<'_>) -> bool {
+    pub(in crate::lock) fn is_confirmed(&self, lock: Lock<'_>) -> bool {
         !std::ptr::eq(self, &readers::SHARED) || readers::has_first_hold_key(lock)
     }
 
     #[inline]
-    fn of_known_value(value: &Value) -> Option<&'static Self> {
+    pub(in crate::lock) fn of_known_value(value: &Value) -> Option<&'static Self> {
         match value {
             Value::String(_) => Some(&string::STRING),
             Value::Hash(hash) => Self::of_hash(hash),

@@ -11,7 +11,7 @@ use super::{Change, Format, HeldLock, Hold, Keys, Lock, Renewal, Sharing};
 use crate::base::limits::LOCK_OWNERS_MAX;
 use crate::base::time::Millis;
 use crate::data_types::value::{Hash, Value};
-use crate::lock::lease_info::NEVER;
+use crate::lock::leases::lease_info::NEVER;
 
 /// The field and value that mark a hash as a shared lock.
 pub(crate) const SHARED_MODE: [&[u8]; 2] = [MODE, b"read"];

@@ -3,7 +3,7 @@
 use super::{Content, Format, Lock, Owners};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::lock::StringOrigin;
-use crate::lock::values::may_identify_holder;
+use crate::lock::recognition::values::may_identify_holder;
 
 const COMMON: Format = Format {
     kind: Some("string"),
@@ -25,7 +25,7 @@ fn owner_in_value(value: &Value, skipped: usize) -> Owners<'_> {
 /// Whether the key is a small number that counts something. A client that takes a lock with SET or SETNX often stores
 /// a constant. That is usually 1, which therefore also stands for a lock if the key was imported.
 #[inline]
-pub(super) fn is_counter(lock: Lock<'_>) -> bool {
+pub(in crate::lock) fn is_counter(lock: Lock<'_>) -> bool {
     let (Value::String(value), StringOrigin::Unknown) = (lock.item.value, lock.item.lease.origin()) else {
         return false;
     };

@@ -14,7 +14,7 @@ static COLLECTION: Format = Format {
     ..Format::SOLE_OWNER
 };
 
-pub(super) fn is_small(collection: &Value) -> bool {
+pub(in crate::lock) fn is_small(collection: &Value) -> bool {
     collection.len() <= NAMED_LOCK_ELEMENTS_MAX && collection.memory_usage() <= NAMED_LOCK_BYTES_MAX
 }
 

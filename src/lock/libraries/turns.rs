@@ -5,7 +5,7 @@
 //! Whoever misses a turn gets the next one later.
 //!
 //! A turn ends when a client takes the lock. Until then it passes through the [`Stage`]s in their order, and it can
-//! begin with any of them. [`Queues`](crate::lock::queue::Queues) begins and ends the turns of all locks.
+//! begin with any of them. [`Queues`](crate::lock::native::queue::Queues) begins and ends the turns of all locks.
 
 use crate::base::limits::{LOCK_PLACE_KEPT_MS, READER_DELAY_MS, TURN_MS};
 use crate::base::time::Millis;

@@ -7,7 +7,7 @@ use super::history::EndedHold;
 use super::owner::OwnerSource;
 use crate::base::histogram::Histogram;
 use crate::lock::Verdict;
-use crate::lock::marks::{HoldEnd, HoldNote};
+use crate::lock::leases::extras::{HoldEnd, HoldNote};
 
 /// Something that happened to one lock.
 pub(crate) struct KeyEvent {

@@ -1,13 +1,13 @@
-//! [`DeadlockLog`]: what the [search](crate::lock::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
+//! [`DeadlockLog`]: what the [search](crate::lock::native::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
 
 use crate::base::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::base::time::Millis;
 use crate::lock::LockNames;
 use crate::lock::Verdict;
-use crate::lock::clients::ClientLabel;
-use crate::lock::deadlock::{Cycle, Edge, describe};
-use crate::lock::logged_key::logged_key;
-use crate::lock::quoting::logged_owner;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::native::deadlock::{Cycle, Edge, describe};
+use crate::lock::recognition::logged_key::logged_key;
+use crate::lock::recognition::quoting::logged_owner;
 use crate::protocol::request::ClientId;
 use std::collections::VecDeque;
 

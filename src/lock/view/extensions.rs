@@ -2,7 +2,7 @@
 
 use super::stats::label_text;
 use crate::base::limits::STATS_LABELS_MAX;
-use crate::lock::watchdog::ExtensionEnd;
+use crate::lock::leases::watchdog::ExtensionEnd;
 use std::collections::BTreeMap;
 
 const OTHER: &str = "other";

@@ -1,7 +1,7 @@
 //! An order for lists of slow locks that are cut off. Locks that are held for days on purpose, such as those of
 //! elections, are always the oldest. If only age decided, they would hide each stuck lock.
 
-use crate::lock::naming::{Name, label_of, name_of};
+use crate::lock::recognition::naming::{Name, label_of, name_of};
 use indexmap::IndexMap;
 
 /// Orders items, which are given oldest first, so that labels take turns. Within a label its names take turns, and

@@ -4,11 +4,11 @@
 use super::ring::{Remembered, Ring};
 use crate::base::limits::LONG_HOLD_MS_MIN;
 use crate::base::time::Millis;
-use crate::lock::clients::ClientLabel;
-use crate::lock::marks::HoldNote;
-use crate::lock::overlap::LateHolder;
-use crate::lock::revocation::placeholder;
-use crate::lock::watchdog::ExpiryReason;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::overlap::LateHolder;
+use crate::lock::leases::watchdog::ExpiryReason;
+use crate::lock::native::revocation::placeholder;
 use crate::protocol::request::ClientId;
 use std::cmp::Reverse;
 
@@ -17,7 +17,7 @@ use std::cmp::Reverse;
 pub(crate) enum Outcome {
     Released,
     Expired,
-    /// It has expired although it was reentered, because its thread had [forgotten](crate::lock::forgotten) it.
+    /// It has expired although it was reentered, because its thread had [forgotten](crate::lock::leases::forgotten) it.
     Forgotten,
     /// The last connection of LOCK .. SESSION has ended.
     SessionClosed,
@@ -49,7 +49,7 @@ pub(crate) struct EndedHold {
     pub(crate) db: usize,
     pub(crate) ended: Millis,
     pub(crate) held_ms: i64,
-    /// [`LeaseInfo::client`](crate::lock::lease_info::LeaseInfo::client).
+    /// [`LeaseInfo::client`](crate::lock::leases::lease_info::LeaseInfo::client).
     pub(crate) client: u64,
     /// The client whose request has ended the hold; 0 for none.
     pub(crate) ended_by: ClientId,
@@ -65,7 +65,7 @@ impl EndedHold {
 /// The client of a grant that may be part of an overlap.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Grantee {
-    /// [`LeaseInfo::client`](crate::lock::lease_info::LeaseInfo::client).
+    /// [`LeaseInfo::client`](crate::lock::leases::lease_info::LeaseInfo::client).
     pub(crate) id: u64,
     /// Whether the key that it has lost was more than a string. When it returns, the key is gone.
     pub(crate) has_lock_format: bool,

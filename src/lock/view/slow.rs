@@ -8,8 +8,8 @@ use super::stuck::Stuck;
 use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
 use crate::lock::Verdict;
-use crate::lock::clients::ClientLabel;
-use crate::lock::quoting::logged_owner;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::recognition::quoting::logged_owner;
 use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;
 
@@ -48,7 +48,7 @@ pub(crate) struct SlowEntry {
     pub(crate) kind: SlowKind,
     pub(crate) db: usize,
     pub(crate) key: Box<[u8]>,
-    /// See [`logged_key`](crate::lock::logged_key::logged_key).
+    /// See [`logged_key`](crate::lock::recognition::logged_key::logged_key).
     pub(crate) logged_key: Vec<u8>,
     pub(crate) owner: Owner,
     pub(crate) verdict: Verdict,

@@ -3,7 +3,7 @@
 //! A long hold alone is normal: a leader keeps its lock for days, and a scheduled job leaves it to expire.
 
 use crate::lock::format::{Content, Hold, Lock, Renewal, Sharing};
-use crate::lock::lease_info::NEVER;
+use crate::lock::leases::lease_info::NEVER;
 
 /// A lock that gets its TTL in a second command has none for a moment.
 const WITHOUT_TTL_MS_MIN: i64 = 2000;

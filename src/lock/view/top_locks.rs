@@ -1,6 +1,6 @@
 //! Selects the locks with the highest ranks during a scan.
 
-use crate::lock::naming::{Name, name_of};
+use crate::lock::recognition::naming::{Name, name_of};
 use crate::lock::{LockName, NAME_BYTES_MAX};
 use indexmap::IndexMap;
 use std::cmp::Reverse;

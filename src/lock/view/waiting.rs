@@ -7,8 +7,8 @@ use crate::lock::format::redisson::group::Attempt;
 use crate::lock::format::redisson::{Request, is_redisson_owner};
 use crate::lock::format::registry::{REGISTRY_WAIT_MS, is_registry_owner, registries_of};
 use crate::lock::format::{HeldLock, Lock};
+use crate::lock::leases::watchdog::VISIBLE_TTL_MS;
 use crate::lock::libraries::channels::{Awaited, Subscriptions};
-use crate::lock::watchdog::VISIBLE_TTL_MS;
 use crate::protocol::request::Argv;
 
 /// A request that has failed to take a lock.

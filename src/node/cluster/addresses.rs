@@ -2,7 +2,7 @@
 //! listens (`peers.rs`). The leader adds the new address to the log, for members that the moved node does not find.
 
 use super::bootstrap::{Answer, Statement};
-use super::copies::Verdict;
+use super::copies::ProcessKind;
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
 use crate::node::net::resolver::resolve;
@@ -61,7 +61,7 @@ impl Cluster {
     /// Like [`Cluster::statement_at`], but `None` if the process there may be a copy of a member.
     pub(super) async fn statement_of_original(&self, address: &NodeAddress) -> Option<Statement> {
         let statement = self.statement_at(address).await?;
-        (statement.node == self.node || self.identify_at(address).await == Verdict::Member).then_some(statement)
+        (statement.node == self.node || self.identify_at(address).await == ProcessKind::Member).then_some(statement)
     }
 
     /// The address of a node for other machines, after this one has reached it at `reached`. A name like `localhost`

@@ -36,7 +36,7 @@ struct Warning {
 
 /// What a process with the id of a member is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ProcessKind {
     Member,
     Copy,
     /// The process at the stored address does not answer, but its connection is still open. It may only hang.
@@ -72,12 +72,12 @@ impl Cluster {
             return Ok(());
         }
         match (self.identify(process, host).await, purpose) {
-            (Verdict::Member, _) => {
+            (ProcessKind::Member, _) => {
                 self.copies.is_addressed.fetch_or(*purpose == ConnectionKind::Messages, Ordering::Relaxed);
                 return Ok(());
             }
-            (Verdict::Copy, ConnectionKind::Messages) => report_copy(stream).await?,
-            (Verdict::Undecided, ConnectionKind::Messages) => tracing::warn!(
+            (ProcessKind::Copy, ConnectionKind::Messages) => report_copy(stream).await?,
+            (ProcessKind::Undecided, ConnectionKind::Messages) => tracing::warn!(
                 limited = true,
                 "A process on {host} must wait, because node {} has its id and is still connected. If that node has \
                  moved, stop its old process",
@@ -89,16 +89,16 @@ impl Cluster {
     }
 
     /// What the process at `address` is. Must be called before a member gets an address that it has not stated itself.
-    pub(super) async fn identify_at(&self, address: &NodeAddress) -> Verdict {
+    pub(super) async fn identify_at(&self, address: &NodeAddress) -> ProcessKind {
         match self.dial(address, None, &ConnectionKind::Bootstrap).await {
             Ok((_, process)) => self.identify(process, &address.host).await,
-            Err(_) => Verdict::Undecided,
+            Err(_) => ProcessKind::Undecided,
         }
     }
 
-    async fn identify(&self, process: Process, host: &str) -> Verdict {
+    async fn identify(&self, process: Process, host: &str) -> ProcessKind {
         if self.copies.is_refused(process) {
-            return Verdict::Copy;
+            return ProcessKind::Copy;
         }
         let ask_stored_address = async {
             let stored = self.address(process.node)?;
@@ -106,18 +106,18 @@ impl Cluster {
         };
         let found = select! {
             biased;
-            () = self.processes.wait_until_current(process) => return Verdict::Member,
+            () = self.processes.wait_until_current(process) => return ProcessKind::Member,
             found = ask_stored_address => found,
         };
         match found {
             Some(original) if original != process => {
                 self.note_copy(process, host);
-                Verdict::Copy
+                ProcessKind::Copy
             }
-            None if self.network.queues.is_connected(process.node) => Verdict::Undecided,
+            None if self.network.queues.is_connected(process.node) => ProcessKind::Undecided,
             _ => {
                 self.note_process(process);
-                Verdict::Member
+                ProcessKind::Member
             }
         }
     }

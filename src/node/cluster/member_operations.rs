@@ -1,7 +1,7 @@
 //! CLUSTER NODES, MEET, FORGET, BOOTSTRAP and RESET: an administrator looks at the members, and changes them.
 
 use super::bootstrap::{Answer, Statement, read_id};
-use super::copies::Verdict;
+use super::copies::ProcessKind;
 use super::members::REPLY_TIME;
 use super::operations::{OK, Operation, Request, Running};
 use super::{Cluster, Leadership};
@@ -186,11 +186,11 @@ impl Cluster {
             }
             _ => {
                 match self.identify_at(address).await {
-                    Verdict::Member => {}
-                    Verdict::Copy => {
+                    ProcessKind::Member => {}
+                    ProcessKind::Copy => {
                         return refuse("is a copy of a running member. Empty its `dir` and start it again");
                     }
-                    Verdict::Undecided => {
+                    ProcessKind::Undecided => {
                         return refuse("cannot be reached, or another process still has its id. Stop that process");
                     }
                 }

@@ -8,7 +8,7 @@ use crate::base::time::{Clock, Millis};
 use crate::config::OutputLimits;
 use crate::execution::engine::Engine;
 use crate::execution::server_commands::own_status;
-use crate::execution::session::{SessionFlags, Verdict};
+use crate::execution::session::{OutputLevel, SessionFlags};
 use crate::node::cluster::Cluster;
 use crate::node::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
 use crate::node::net::{BUSY_RETRY, SharedServer, send_committed_replies};
@@ -180,7 +180,7 @@ fn breaks_limit(shared: &SharedServer, link: &Link, limits: &OutputLimits, now: 
     let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
     let no_handshake = !stood_still && inactive_ms > TLS_HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
     let limit = session.output_limit(limits);
-    let overrun = session.outbox.lock().verdict(limit, now) == Verdict::Overrun;
+    let overrun = session.outbox.lock().verdict(limit, now) == OutputLevel::Overrun;
     if !(idle || overrun || no_handshake) {
         return false;
     }

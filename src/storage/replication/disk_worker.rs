@@ -5,7 +5,7 @@ use super::driver::SharedDriver;
 use super::jobs::{Batch, DownloadJob, DownloadOutcome, Job, JobQueue, Outcome};
 use super::members::Members;
 use super::node::Node;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{EntryId, LogDriver, ReceivedSnapshot, Storage, StoredHardState, is_full};
 use std::collections::VecDeque;
@@ -95,7 +95,7 @@ impl DiskWorker {
             Job::Download(job) => {
                 let outcome = match self.download(log, job) {
                     Err(error) if is_full(&error) => {
-                        Mark::SnapshotDoesNotFit.reach();
+                        RareCase::SnapshotDoesNotFit.reach();
                         tracing::warn!(limited = true, "Cannot store a snapshot of the leader: {error}");
                         self.download = None;
                         log.give_up_received_snapshot();

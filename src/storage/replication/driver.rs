@@ -22,7 +22,7 @@ use super::options::TICK_US;
 use super::startup::{FoundEntries, Membership, SendMessage};
 use super::state::{NodeState, Snapshot};
 use super::work::{HardState, Outgoing, RaftEntry, Space, Work};
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Clock;
 use crate::storage::journal::{
@@ -353,7 +353,7 @@ impl Driver {
         assert_eq!(status.last, self.last_queued(), "the disk gets each entry");
         assert_eq!(status.committed, self.core.last_applied(), "the engine gets each commit");
         if status.leads && status.committed > status.durable {
-            Mark::CommitPrecedesOwnDisk.reach();
+            RareCase::CommitPrecedesOwnDisk.reach();
         }
         self.node.state.set_status(status);
         self.node.state.set_durable(status.durable);
@@ -382,7 +382,7 @@ impl Driver {
 
         let replaces_entries = work.entries.first().is_some_and(|first| first.index <= self.last_queued());
         if replaces_entries {
-            Mark::EntriesAreReplaced.reach();
+            RareCase::EntriesAreReplaced.reach();
         }
         work.entries.into_iter().try_for_each(|entry| self.append(entry))?;
 

@@ -4,7 +4,7 @@ use super::World;
 use super::members::add;
 use super::planned::{Clients, Past, live_through};
 use super::world::{ENTRIES_STORED, SNAPSHOT_REQUEST};
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::mistake::{Mistake, make};
 use crate::storage::journal::Simulated;
 use crate::storage::replication::MemberChange;
@@ -39,7 +39,7 @@ fn replies_whose_entries_were_replaced_are_never_sent() {
             assert_eq!(world.ask(new, "b", &format!("SET other{n} b")), text("+OK"));
         }
         world.cut.clear();
-        Mark::EntriesAreReplaced.assert_reached(|| world.pass(4_000));
+        RareCase::EntriesAreReplaced.assert_reached(|| world.pass(4_000));
         assert!(!world.replies.contains(&("a".to_owned(), text("+OK"))), "the lock was lost");
     });
 }

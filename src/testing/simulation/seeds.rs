@@ -6,7 +6,7 @@
 //! `cargo test --profile ci` plays a seed in a fifth of the time.
 
 use super::workload::play;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::time::Clock;
 use crate::testing::size::cases;
 use parking_lot::Mutex;
@@ -22,12 +22,12 @@ const FAILURES_MAX: usize = 10;
 
 /// A search of so many seeds must meet each of these cases, or the faults have become too mild.
 const LONG_SEARCH_SEEDS: u64 = 100;
-const CASES: [Mark; 5] = [
-    Mark::LeaderDiscardsState,
-    Mark::FollowerDiscardsState,
-    Mark::CommitPrecedesOwnDisk,
-    Mark::EntriesAreReplaced,
-    Mark::EntriesAreSentFromDisk,
+const CASES: [RareCase; 5] = [
+    RareCase::LeaderDiscardsState,
+    RareCase::FollowerDiscardsState,
+    RareCase::CommitPrecedesOwnDisk,
+    RareCase::EntriesAreReplaced,
+    RareCase::EntriesAreSentFromDisk,
 ];
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct Results {
     snapshots_installed: u64,
     nodes_added: u64,
     /// How often each of the [`CASES`] was met.
-    cases: BTreeMap<Mark, u64>,
+    cases: BTreeMap<RareCase, u64>,
 }
 
 fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) {

@@ -1,7 +1,7 @@
 //! A follower that needs a snapshot of the leader.
 
 use super::World;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::storage::journal::NodeId;
 use crate::testing::size::seeds;
 
@@ -29,7 +29,7 @@ fn a_follower_asks_for_a_snapshot_only_when_it_has_space() {
     let mut world = World::new(0);
     let (_, follower) = world.strand_follower();
     world.set_free_bytes(follower, Some(300));
-    Mark::SnapshotDoesNotFit.assert_reached(|| world.pass(3_000));
+    RareCase::SnapshotDoesNotFit.assert_reached(|| world.pass(3_000));
     assert_eq!(world.snapshot_requests, 0);
     world.set_free_bytes(follower, None);
     world.pass(3_000);
@@ -67,8 +67,8 @@ fn a_follower_removes_its_old_files_to_store_the_snapshot() {
     world.pass(500);
     let (_, follower) = world.strand_follower();
     world.set_free_bytes(follower, Some(300));
-    Mark::SnapshotDoesNotFit.assert_reached(|| world.pass(5_000));
-    assert_eq!(Mark::FollowerDiscardsState.count(), 1, "the follower has loaded the snapshot");
+    RareCase::SnapshotDoesNotFit.assert_reached(|| world.pass(5_000));
+    assert_eq!(RareCase::FollowerDiscardsState.count(), 1, "the follower has loaded the snapshot");
     world.assert_converged();
 }
 
@@ -101,9 +101,9 @@ fn a_follower_gets_a_snapshot_only_if_the_journal_lacks_the_missed_entries() {
         }
 
         world.heal();
-        let reads = Mark::EntriesAreSentFromDisk.count();
+        let reads = RareCase::EntriesAreSentFromDisk.count();
         world.pass(15_000);
-        assert!(needs_snapshot || Mark::EntriesAreSentFromDisk.count() > reads, "the entries were still in memory");
+        assert!(needs_snapshot || RareCase::EntriesAreSentFromDisk.count() > reads, "the entries were still in memory");
         world.assert_converged();
         assert_eq!(world.snapshot_parts > 0, needs_snapshot, "{compactions}, {loses_older_files}");
     }
@@ -142,7 +142,7 @@ fn a_follower_begins_its_download_again_with_a_new_leader() {
     let (mut world, old, new) = begin_download(0);
     world.crash(old, 1.0);
     // The new leader can commit only together with the follower.
-    Mark::DownloadBeginsAgain.assert_reached(|| world.pass(1_500));
+    RareCase::DownloadBeginsAgain.assert_reached(|| world.pass(1_500));
     assert_eq!(world.leader(), Some(new));
 }
 
@@ -156,7 +156,7 @@ fn a_download_ends_after_a_transfer_of_the_leadership() {
         assert_eq!(world.leader(), Some(new));
         world.assert_converged();
     }
-    assert!(Mark::FormerLeaderSendsPart.count() > 0);
+    assert!(RareCase::FormerLeaderSendsPart.count() > 0);
 }
 
 /// The records of a deposed leader stay in its log when others replace them. So the last record in the log is not the
@@ -172,7 +172,7 @@ fn a_deposed_leader_compacts_its_log_after_its_last_entries_were_replaced() {
         }
         let new = world.wait_for_leader(Some(old));
         world.cut.clear();
-        Mark::EntriesAreReplaced.assert_reached(|| world.pass(1_000));
+        RareCase::EntriesAreReplaced.assert_reached(|| world.pass(1_000));
         world.compact(old);
         world.pass(500);
         assert_eq!(world.ask(new, "b", "SET lock b NX").as_deref(), Some("+OK"));

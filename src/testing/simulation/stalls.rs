@@ -1,7 +1,7 @@
 //! Slow links and slow disks, with the default election timeout.
 
 use super::World;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::storage::journal::NodeId;
 use crate::testing::size::seeds;
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn two_followers_commit_without_the_disk_of_the_leader() {
     world.stall_disk(old, 2_000);
     for count in 1..=20 {
         let increment = || time_ms(&mut world, old, "INCR count", &format!(":{count}"));
-        assert!(Mark::CommitPrecedesOwnDisk.assert_reached(increment) < 20);
+        assert!(RareCase::CommitPrecedesOwnDisk.assert_reached(increment) < 20);
     }
     world.crash(old, 0.0);
     world.restart_after(old, 10);
@@ -82,7 +82,7 @@ fn leader_whose_disk_hangs_steps_down_at_last() {
 fn planned_failover_needs_no_disk_of_the_old_leader() {
     let (mut world, [old, new, _]) = start(0, 0);
     world.stall_disk(old, 3_000);
-    Mark::CommitPrecedesOwnDisk.assert_reached(|| time_ms(&mut world, old, "INCR count", ":1"));
+    RareCase::CommitPrecedesOwnDisk.assert_reached(|| time_ms(&mut world, old, "INCR count", ":1"));
     world.transfer_leadership(old, new);
     world.pass(500);
     assert_eq!(world.ask(new, "b", "INCR count").as_deref(), Some(":2"));
@@ -101,7 +101,7 @@ fn new_leader_serves_before_its_disk_has_an_entry_of_its_term() {
     // Its vote is durable by then, and those of the others have not arrived.
     world.pass(20);
     world.stall_disk(new, 3_000);
-    Mark::CommitPrecedesOwnDisk.assert_reached(|| world.pass(200));
+    RareCase::CommitPrecedesOwnDisk.assert_reached(|| world.pass(200));
     time_ms(&mut world, new, "INCR count", ":1");
     world.pass(3_000);
     world.assert_converged();

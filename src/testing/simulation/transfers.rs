@@ -2,7 +2,7 @@
 
 use super::World;
 use super::world::CAMPAIGN_NOW;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::testing::size::seeds;
 
 #[test]
@@ -45,7 +45,7 @@ fn the_leader_continues_if_no_other_node_is_elected() {
 
         world.lost = Some((leader, CAMPAIGN_NOW));
         world.transfer_leadership(leader, other);
-        let reply = Mark::LeaderResumes.assert_reached(|| {
+        let reply = RareCase::LeaderResumes.assert_reached(|| {
             world.pass(100);
             let reply = world.ask(leader, "b", "SET lock b NX");
             while world.is_changing(leader) {

@@ -1,7 +1,7 @@
 //! An entry in a reply of LOCKS, and its values as text for a terminal or as JSON.
 
 use crate::base::escape::escape;
-use crate::lock::naming::{java_serialized, readable};
+use crate::lock::recognition::naming::{java_serialized, readable};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::Value;
 

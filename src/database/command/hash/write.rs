@@ -10,7 +10,7 @@ use crate::database::command::lock::log_session_lease;
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
-use crate::lock::forgotten::nested_count;
+use crate::lock::leases::forgotten::nested_count;
 use crate::protocol::reply::Sink;
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);

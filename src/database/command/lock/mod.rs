@@ -12,7 +12,7 @@ use crate::base::time::Deadline;
 use crate::data_types::value::{EncodingLimits, Hash, Value};
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, Renewer, Token};
 use crate::lock::format::hold_key::hold_key;
-use crate::lock::request::{Action, Occupancy};
+use crate::lock::native::request::{Action, Occupancy};
 use crate::lock::{exclusive_owner, fields, has_fields_of};
 use crate::protocol::request::ClientId;
 

@@ -6,9 +6,9 @@ use crate::base::time::Millis;
 use crate::data_types::value::{EncodingLimits, Hash, List, SortedSet};
 use crate::database::command::CommandError;
 use crate::database::keyspace::{DbHandle, Event, Renewer, Token};
-use crate::lock::format::recognition::may_have_owner;
 use crate::lock::format::{Change, Release};
-use crate::lock::request::Occupancy;
+use crate::lock::native::request::Occupancy;
+use crate::lock::recognition::judge::may_have_owner;
 
 const FIELDS_REMOVED: Event = Event::new(EventClasses::HASH, "hdel");
 

@@ -15,7 +15,7 @@ use crate::database::command::CommandError;
 use crate::database::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Renewer, Token};
 use crate::lock::format::hold_key::{SharedHolder, hold_key};
 use crate::lock::format::readers::{self, SHARED_MODE, admits_readers, as_shared};
-use crate::lock::request::{Action, Occupancy};
+use crate::lock::native::request::{Action, Occupancy};
 
 /// What has the name of a hold key.
 #[derive(PartialEq, Eq)]

@@ -14,7 +14,7 @@ use crate::database::command::{
 };
 use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::lock::StringOrigin;
-use crate::lock::acquisition::stores_result_of_release;
+use crate::lock::recognition::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
 use smallvec::SmallVec;
 

@@ -2,10 +2,10 @@
 
 use crate::base::time::Millis;
 use crate::database::keyspace::{Caller, Db, DbHandle, HeldLock, Recorder, State, Token};
-use crate::lock::forgotten::OwnLease;
 use crate::lock::format::{Keys, Lock};
-use crate::lock::lease_info::NEVER;
-use crate::lock::marks::HoldNote;
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::forgotten::OwnLease;
+use crate::lock::leases::lease_info::NEVER;
 use crate::lock::view::observation::Events;
 use crate::lock::{HoldId, StringOrigin};
 use crate::protocol::request::Argv;

@@ -8,7 +8,7 @@ use crate::lock::HoldId;
 use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::format::redisson::{is_token_counter, token_counter};
 use crate::lock::libraries::token_sharing::shared_token;
-use crate::lock::tokens::next_token;
+use crate::lock::native::tokens::next_token;
 
 const COUNTER_RAISED: Event = Event::new(EventClasses::STRING, "incrby");
 

@@ -1,4 +1,4 @@
-//! Tells the rule for [forgotten holds](crate::lock::forgotten) what happens to the items, and carries it out.
+//! Tells the rule for [forgotten holds](crate::lock::leases::forgotten) what happens to the items, and carries it out.
 //!
 //! Followers and a restart learn the same from the entries, with two additions that release 0.10.0 can apply:
 //!
@@ -11,8 +11,8 @@ use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::IntBuffer;
 use crate::database::keyspace::{Db, DbHandle, Recorder, State};
 use crate::lock::HoldId;
-use crate::lock::forgotten::{Grant, OwnLease, count_of, may_be_reentrant};
 use crate::lock::format::Keys;
+use crate::lock::leases::forgotten::{Grant, OwnLease, count_of, may_be_reentrant};
 
 /// The name of the effect of each [`Break`].
 pub(crate) const BREAK_EFFECT: &[u8] = b"EXISTS";

@@ -1,9 +1,9 @@
-//! Lists the holds for [`lock::invariants`](crate::lock::invariants). Only tests compile this file.
+//! Lists the holds for [`lock::invariants`](crate::lock::native::invariants). Only tests compile this file.
 
 use crate::database::keyspace::State;
 use crate::lock::HoldId;
 use crate::lock::format::readers::as_shared;
-use crate::lock::invariants::{Hold, Holds};
+use crate::lock::native::invariants::{Hold, Holds};
 use std::collections::BTreeMap;
 
 impl State {

@@ -6,7 +6,7 @@ use crate::database::keyspace::{DbHandle, State};
 use crate::lock::exclusive_owner;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::format::readers::as_shared;
-use crate::lock::restart::keeps_lease;
+use crate::lock::leases::restart::keeps_lease;
 
 impl State {
     /// The deadline of the hold of `owner`, if that is a lease which only LOCK renews; `None` for a session lock and

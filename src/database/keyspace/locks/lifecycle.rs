@@ -14,9 +14,9 @@ use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::db::{Db, Item, LONG_KEY_BYTES};
 use crate::database::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, State};
 use crate::lock::format::Lock;
-use crate::lock::format::recognition::{has_lock_format, is_lock, is_shown, may_be_scripted_lock};
-use crate::lock::lease_info::NEVER;
-use crate::lock::marks::HoldNote;
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::lease_info::NEVER;
+use crate::lock::recognition::judge::{has_lock_format, is_lock, is_shown, may_be_scripted_lock};
 use crate::lock::{HoldId, LockNames, StringOrigin, Verdict, has_default_name};
 use crate::protocol::request::ClientId;
 

@@ -1,22 +1,22 @@
-//! The [marks](crate::lock::marks) of unusual holds: their notes and identities.
+//! The [marks](crate::lock::leases::extras) of unusual holds: their notes and identities.
 
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::database::keyspace::{DbHandle, State};
 use crate::lock::format::Hold;
 use crate::lock::format::hold_key::is_hold_key;
-use crate::lock::format::recognition::is_lock_if_awaited;
-use crate::lock::identity::Identities;
-use crate::lock::marks::{HoldNote, Marks};
+use crate::lock::leases::extras::{HoldExtras, HoldNote};
+use crate::lock::leases::identity::Identities;
+use crate::lock::recognition::judge::is_lock_if_awaited;
 use ahash::AHashMap;
 
 /// The unusual holds of one database, by the handles of their items. Only an item whose hold has begun has marks.
 #[derive(Default)]
-pub(in crate::database::keyspace) struct MarkedHolds {
-    marks: AHashMap<u32, Marks>,
+pub(in crate::database::keyspace) struct UnusualHolds {
+    marks: AHashMap<u32, HoldExtras>,
 }
 
-impl MarkedHolds {
+impl UnusualHolds {
     /// Forgets a hold that ends.
     #[inline]
     pub(super) fn remove(&mut self, handle: u32) -> Option<HoldNote> {
@@ -31,11 +31,11 @@ impl MarkedHolds {
     }
 
     #[inline]
-    pub(in crate::database::keyspace) fn get(&self, handle: u32) -> Option<&Marks> {
+    pub(in crate::database::keyspace) fn get(&self, handle: u32) -> Option<&HoldExtras> {
         if self.marks.is_empty() { None } else { self.marks.get(&handle) }
     }
 
-    pub(super) fn marks(&mut self, handle: u32) -> &mut Marks {
+    pub(super) fn marks(&mut self, handle: u32) -> &mut HoldExtras {
         self.marks.entry(handle).or_default()
     }
 
@@ -48,7 +48,7 @@ impl MarkedHolds {
     }
 }
 
-/// [Identities](crate::lock::identity).
+/// [Identities](crate::lock::leases::identity).
 impl State {
     /// The number of the identity of a hold; `None` if nobody has looked at it.
     pub(crate) fn identity(&self, hold: &Hold<'_>) -> Option<u64> {

@@ -21,7 +21,7 @@ pub(crate) use clients::Renewer;
 pub(crate) use forgotten::{BREAK_EFFECT, Break};
 pub(super) use forgotten::{Provenance, Recount};
 pub(super) use lifecycle::NewKey;
-pub(super) use marks::MarkedHolds;
+pub(super) use marks::UnusualHolds;
 pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};
 pub(crate) use scan::LockCursor;
 pub(crate) use session_holds::DetachedSessions;

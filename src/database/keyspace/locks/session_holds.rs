@@ -1,4 +1,4 @@
-//! The items that [sessions](crate::lock::sessions) hold.
+//! The items that [sessions](crate::lock::native::sessions) hold.
 //!
 //! Such an item stores a deadline like any other, usually that of its last LOCK. All readers see the lease of its
 //! sessions if that is longer. When the stored deadline passes, the timer leaves the wheel, and the item stays.
@@ -12,12 +12,12 @@
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::{DbHandle, Recorder, State, Token};
-use crate::lock::sessions::{HandedLock, Sessions, longer_of};
+use crate::lock::native::sessions::{HandedLock, SessionLocks, longer_of};
 use crate::lock::{HoldId, LockName};
 use crate::protocol::request::ClientId;
 
 /// The sessions of a State that is being replaced, and the name and token of each of their holds.
-pub(crate) struct DetachedSessions(Sessions, Vec<(HoldId, LockName, u64)>);
+pub(crate) struct DetachedSessions(SessionLocks, Vec<(HoldId, LockName, u64)>);
 
 impl State {
     /// The deadline of an item, with the lease of its sessions but without an extension by the watchdog.

@@ -6,8 +6,8 @@ use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::database::keyspace::State;
 use crate::lock::format::Keys;
-use crate::lock::format::recognition::{Declarations, is_lock};
-use crate::lock::learned::{KnownLocks, is_compared_by_waiters};
+use crate::lock::recognition::judge::{Declarations, is_lock};
+use crate::lock::recognition::learned::{KnownLocks, is_compared_by_waiters};
 use crate::lock::{LockNames, StringOrigin, Verdict, belongs_to_lock};
 
 /// The view.

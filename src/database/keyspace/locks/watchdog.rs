@@ -1,4 +1,4 @@
-//! The items that the [watchdog](crate::lock::watchdog) keeps past their deadline.
+//! The items that the [watchdog](crate::lock::leases::watchdog) keeps past their deadline.
 //!
 //! An *item* is a key with its value, and a *handle* is its number in the database. When the timer of a watched item
 //! fires, it leaves the timer wheel, and an *extension* says how long the item stays. After that time, or when its
@@ -23,10 +23,12 @@ use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::format::named_owners;
-use crate::lock::logged_key::logged_key;
-use crate::lock::naming::shorten_key;
-use crate::lock::values::may_identify_holder;
-use crate::lock::watchdog::{ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers};
+use crate::lock::leases::watchdog::{
+    ExpiryReason, ExtensionEnd, Presence, Rule, Rules, VISIBLE_TTL_MS, WatchedHolds, covers,
+};
+use crate::lock::recognition::logged_key::logged_key;
+use crate::lock::recognition::naming::shorten_key;
+use crate::lock::recognition::values::may_identify_holder;
 use crate::lock::{HoldId, quoted};
 use crate::protocol::request::Argv;
 

@@ -110,10 +110,10 @@ impl Engine {
 
     /// Logs the history when the first agent comes.
     pub(super) fn prepare_receipts(&mut self) -> Result<(), &'static str> {
-        if self.replica.state.receipts.history() == 0 {
+        if self.dataset.state.receipts.history() == 0 {
             self.journal.check_space(WriteClass::Release).map_err(|_| "TRYAGAIN The disk is full")?;
-            let (history, replica) = (self.local.random.random_range(1..=u64::MAX), &mut self.replica);
-            replica.state.receipts.begin_history(history, |effect| replica.recorder.log_before_command(0, effect));
+            let (history, dataset) = (self.local.random.random_range(1..=u64::MAX), &mut self.dataset);
+            dataset.state.receipts.begin_history(history, |effect| dataset.recorder.log_before_command(0, effect));
             self.finish_command();
         }
         Ok(())
@@ -122,9 +122,9 @@ impl Engine {
     /// The present stamp. Its history also changes with a new cluster, and with each start of a single server that may
     /// have lost acknowledged entries.
     pub(super) fn stamp(&self) -> Stamp {
-        let (config, links, receipts) = (&self.local.config, &self.local.links, &self.replica.state.receipts);
+        let (config, links, receipts) = (&self.local.config, &self.local.links, &self.dataset.state.receipts);
         let is_durable = config.appendonly && config.appendfsync == Fsync::Always && !config.repair;
-        let origin = if self.replica.term() > 0 || is_durable { links.cluster } else { links.run };
+        let origin = if self.dataset.term() > 0 || is_durable { links.cluster } else { links.run };
         Stamp { history: receipts.history() ^ origin, count: receipts.count() }
     }
 
@@ -135,7 +135,7 @@ impl Engine {
         }
         let leader = LeaderInfo {
             cluster: self.local.links.cluster,
-            term: self.replica.term(),
+            term: self.dataset.term(),
             run: self.local.links.run,
             is_forwarded: client.session.info.lock().forwarded_by.is_some(),
             reserved: true,
@@ -160,7 +160,7 @@ impl Engine {
         let leader = self.describe_leader(client, ReplyFlags::empty());
         self.close_earlier_link(id);
         let (stamp, mut answer) = (self.stamp(), Vec::new());
-        let flow = match self.replica.state.receipts.missing_replies(id, attach) {
+        let flow = match self.dataset.state.receipts.missing_replies(id, attach) {
             _ if self.local.links.dismissed.contains(&id) => close(&mut answer, CloseReason::Server),
             _ if attach.sent > 0 && attach.stamp.history != stamp.history => close(&mut answer, CloseReason::DataLoss),
             None => close(&mut answer, CloseReason::NoReceipt),
@@ -172,15 +172,15 @@ impl Engine {
                 write_note(&mut answer, Kind::Stamp, &stamp);
                 answer.extend(leader);
                 client.session.clear_flags(SessionFlags::IDENTIFIED);
-                self.replica.recorder.lost_links.restore(id);
+                self.dataset.recorder.lost_links.restore(id);
                 client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
                 debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
                 Flow::Next
             }
         };
-        self.replica.recorder.touch_all();
-        let newest = self.replica.recorder.take_ticket();
+        self.dataset.recorder.touch_all();
+        let newest = self.dataset.recorder.take_ticket();
         let position = if is_made(Mistake::SendUncommittedReceipts) { self.committed() } else { newest };
         let ticket = self.pending_ticket(position).filter(|_| !is_made(Mistake::AttachUnconfirmed));
         // Not as a reply, because receipts may exceed the limit for output before the login.
@@ -201,7 +201,7 @@ impl Engine {
         // The client still waits for its lock, and its agent will repeat the request. No later owner may pass it.
         if let Some(order) = place {
             let kept_ms = self.local.config.lock_session_timeout_ms;
-            self.local.waiters.locks_mut().await_owner(order, self.replica.now, kept_ms);
+            self.local.waiters.locks_mut().await_owner(order, self.dataset.now, kept_ms);
         }
     }
 
@@ -209,7 +209,7 @@ impl Engine {
     pub(in crate::execution::engine) fn add_link(&mut self, session: Arc<Session>) {
         let id = session.link().id;
         self.close_earlier_link(id);
-        self.replica.recorder.lost_links.restore(id);
+        self.dataset.recorder.lost_links.restore(id);
         self.local.links.open.insert(id, session);
         self.local.links.is_stamp_due = true;
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 impl Engine {
     /// Ends a link whose agent will continue through another node. Returns false if it cannot move.
     pub(in crate::execution::engine) fn move_link(&mut self, session: &Arc<Session>) -> bool {
-        let moves = self.local.clients.detach_link(session, self.local.random.random(), self.replica.now);
+        let moves = self.local.clients.detach_link(session, self.local.random.random(), self.dataset.now);
         if moves && session.has(SessionFlags::PAUSED) {
             self.local.pause.drop_client(session.id);
             session.clear_flags(SessionFlags::PAUSED);
@@ -54,7 +54,7 @@ impl Engine {
 
     /// See [`Control::Drain`](crate::agent_protocol::control::Control::Drain).
     pub(super) fn drain_links(&mut self, drained_ms: u32, ids: &[u8]) {
-        let start = Millis(self.replica.now.0 - i64::from(drained_ms));
+        let start = Millis(self.dataset.now.0 - i64::from(drained_ms));
         for id in ids.chunks(size_of::<ConnectionId>()).flat_map(borsh::from_slice::<ConnectionId>) {
             if let Some(session) = self.local.links.open.get(&id.hash()).cloned()
                 && !session.has(SessionFlags::CLOSE_AFTER_REPLY)

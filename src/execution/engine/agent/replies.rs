@@ -93,7 +93,7 @@ impl Engine {
     /// Whether the command that has just run must not run again.
     #[inline]
     fn has_effects(&self, row: &RegisteredCommand) -> bool {
-        let recorder = &self.replica.recorder;
+        let recorder = &self.dataset.recorder;
         let may_publish = || row.is(Flags::MAY_REPLICATE | Flags::RUNS_QUEUE) && !is_made(Mistake::PublishAsRead);
         recorder.entry.effects.len() > recorder.entry.expiries
             || !recorder.is_recording() && recorder.dirty != self.dirty_before_request
@@ -103,7 +103,7 @@ impl Engine {
     /// Adds the unlogged replies to the entry that is appended next.
     #[inline]
     fn log_receipt(&mut self, session: &Session, link: &mut AgentLink) {
-        if self.replica.recorder.entry.effects.is_empty() && !self.can_log(WriteClass::Expiry) {
+        if self.dataset.recorder.entry.effects.is_empty() && !self.can_log(WriteClass::Expiry) {
             // A message must not take the disk space of releases. Without a receipt, no link may follow this one.
             return session.set_flags(SessionFlags::DISMISSED);
         }
@@ -113,9 +113,9 @@ impl Engine {
         if is_made(Mistake::ReceiptInLaterEntry) {
             self.finish_changes();
         }
-        let replica = &mut self.replica;
-        let log = |effect: &[&[u8]]| replica.recorder.log_before_command(0, effect);
-        replica.state.receipts.add(link.id, link.confirmed, link.unlogged.borrowed(), log);
+        let dataset = &mut self.dataset;
+        let log = |effect: &[&[u8]]| dataset.recorder.log_before_command(0, effect);
+        dataset.state.receipts.add(link.id, link.confirmed, link.unlogged.borrowed(), log);
         link.unlogged.clear();
         self.limit_receipts();
     }
@@ -129,7 +129,7 @@ impl Engine {
                 write_request(&mut request, &blocked.request.argv());
             }
             if let Some(deadline) = blocked.deadline.filter(|_| link.waited_ms > 0) {
-                let deadline = Millis(deadline.0 - i64::from(link.waited_ms)).max(self.replica.now);
+                let deadline = Millis(deadline.0 - i64::from(link.waited_ms)).max(self.dataset.now);
                 self.local.waiters.set_deadline(session.id, deadline);
                 self.local.timer.request(deadline);
             }

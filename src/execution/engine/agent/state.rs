@@ -20,9 +20,9 @@ use crate::execution::session::{AgentLink, Client, LinkPhase, RestoreRequests, S
 use crate::execution::tracking::{Mode, Tracker};
 use crate::lock::format::readers::as_shared;
 use crate::lock::libraries::channels::awaited_key_kind;
-use crate::lock::queue::CHANNEL_PREFIX;
-use crate::lock::sessions::HandedLock;
-use crate::lock::tokens::Token;
+use crate::lock::native::queue::CHANNEL_PREFIX;
+use crate::lock::native::sessions::HandedLock;
+use crate::lock::native::tokens::Token;
 use crate::protocol::reply::Sink;
 use crate::protocol::resp::Encoder;
 use smallvec::SmallVec;
@@ -47,18 +47,18 @@ impl Engine {
         };
         let mut has_changed = may_differ && self.update_settings(session, link);
         if has_locks {
-            let (locks, version) = self.replica.state.session_locks_of(session.id);
+            let (locks, version) = self.dataset.state.session_locks_of(session.id);
             has_changed |= std::mem::replace(&mut link.locks_version, version) != version;
             match locks.len() {
                 _ if !has_changed => return false,
-                ..=NAMES_MAX if self.replica.state.has_shared_holds => {
-                    link.state.set_locks(owned(&self.replica.state, locks))
+                ..=NAMES_MAX if self.dataset.state.has_shared_holds => {
+                    link.state.set_locks(owned(&self.dataset.state, locks))
                 }
                 ..=NAMES_MAX => link.state.set_locks(locks),
                 _ => link.state = RestoreRequests::Fixed,
             }
             // The agent must not forget a lock whose release by another client is not committed.
-            self.replica.recorder.touch_all();
+            self.dataset.recorder.touch_all();
         }
         has_changed
     }
@@ -193,17 +193,17 @@ impl Engine {
         let Hold { db, key, token } = hold;
         // `None` stands for other connections of the owner, which may still be on their way.
         let lock = HandedLock { db, key: key.into(), token, clients: vec![None, Some(client.session.id)] };
-        self.replica.state.import_session_lock(&lock, |_| true, self.replica.now);
-        self.local.timer.request_any(self.replica.state.sessions.next_timer());
+        self.dataset.state.import_session_lock(&lock, |_| true, self.dataset.now);
+        self.local.timer.request_any(self.dataset.state.sessions.next_timer());
         client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE | SessionFlags::SESSION_LOCK);
         Flow::Next
     }
 
     /// Whether the hold still exists, and the user may renew it with LOCK.
     fn may_hold(&mut self, client: &Client, Hold { db, key, token }: Hold<'_>) -> bool {
-        let (state, commands) = (&self.replica.state, self.local.commands);
+        let (state, commands) = (&self.dataset.state, self.local.commands);
         let exists = db < state.databases()
-            && state.live_value(db, key, self.replica.now).is_some()
+            && state.live_value(db, key, self.dataset.now).is_some()
             && state.token(db, key) == Some(Token { number: token, session: true });
         if !exists || self.must_log_in(client) {
             return false;

@@ -343,7 +343,7 @@ fn old_receipts_are_forgotten_and_an_idle_connection_stays_ahead_of_them() {
     let mut setup = Setup::new(&[]);
     setup.ask("INCR k");
     setup.pass(RECEIPT_KEPT_MS + 2000).replies();
-    assert_eq!(setup.stage.engine.replica.state.receipts.bytes(), 0);
+    assert_eq!(setup.stage.engine.dataset.state.receipts.bytes(), 0);
     assert_eq!(setup.lose("GET k").replies(), r#""1""#);
     setup.lose("INCR k").pass(2 * RECEIPT_KEPT_MS).assert_closes(CloseReason::NoReceipt);
     setup.stage.assert_replays();
@@ -367,7 +367,7 @@ fn an_idle_link_gets_no_stamp_if_it_is_quiet() {
 
         setup.pass(2 * RECEIPT_KEPT_MS);
         setup.client.deliver(&mut setup.stage);
-        assert!(setup.stage.engine.replica.state.receipts.horizon() > 0);
+        assert!(setup.stage.engine.dataset.state.receipts.horizon() > 0);
         assert_eq!(setup.client.link.as_ref().map(|link| link.to_agent.is_empty()), Some(is_quiet));
 
         if !is_quiet {
@@ -401,9 +401,9 @@ fn all_receipts_together_have_a_limit() {
         let mut client = AgentClient::new(id);
         client.send("GET k; INCR n");
         client.exchange(&mut setup.stage);
-        assert!(setup.stage.engine.replica.state.receipts.bytes() <= crate::base::limits::RECEIPTS_BYTES_MAX);
+        assert!(setup.stage.engine.dataset.state.receipts.bytes() <= crate::base::limits::RECEIPTS_BYTES_MAX);
     }
-    assert!(setup.stage.engine.replica.state.receipts.horizon() > 0);
+    assert!(setup.stage.engine.dataset.state.receipts.horizon() > 0);
 }
 
 #[test]

@@ -17,7 +17,7 @@ impl Engine {
     pub(in crate::execution::engine) fn tend_links(&mut self) {
         // Only after an agent has asked.
         let has_new_members = !self.local.links.members.is_empty() && self.update_members();
-        let (links, receipts, now) = (&mut self.local.links, &self.replica.state.receipts, self.replica.now);
+        let (links, receipts, now) = (&mut self.local.links, &self.dataset.state.receipts, self.dataset.now);
         if links.open.is_empty() && receipts.bytes() == 0 {
             return;
         }
@@ -31,7 +31,7 @@ impl Engine {
         if (is_due || has_new_members || links.is_stamp_due) && self.prepare_receipts().is_ok() {
             self.send_stamps();
         }
-        if horizon > self.replica.state.receipts.horizon() && self.can_log(WriteClass::Expiry) {
+        if horizon > self.dataset.state.receipts.horizon() && self.can_log(WriteClass::Expiry) {
             self.forget_receipts(horizon);
             self.finish_command();
         }
@@ -44,8 +44,8 @@ impl Engine {
             0 => RECEIPTS_BYTES_MAX,
             bytes => RECEIPTS_BYTES_MAX.min(bytes as usize / RECEIPTS_MAXMEMORY_DIVISOR),
         };
-        if self.replica.state.receipts.bytes() > bytes_max {
-            self.forget_receipts(self.replica.state.receipts.horizon_for(bytes_max / 2));
+        if self.dataset.state.receipts.bytes() > bytes_max {
+            self.forget_receipts(self.dataset.state.receipts.horizon_for(bytes_max / 2));
             self.local.links.is_stamp_due = true;
         }
     }
@@ -53,8 +53,8 @@ impl Engine {
     /// Adds the effect to the entry that is appended next.
     #[cold]
     pub(crate) fn forget_receipts(&mut self, horizon: u64) {
-        let replica = &mut self.replica;
-        replica.state.receipts.forget(horizon, |effect| replica.recorder.log_before_command(0, effect));
+        let dataset = &mut self.dataset;
+        dataset.state.receipts.forget(horizon, |effect| dataset.recorder.log_before_command(0, effect));
     }
 
     /// A stamp that counts only committed receipts; `None` until there is one. It can be one question old, because a

@@ -8,8 +8,8 @@ use crate::execution::engine::commands::transaction::add_watch;
 use crate::execution::engine::local::random_hex_id;
 use crate::execution::engine::waiters::Waiters;
 use crate::execution::session::{Client, Session, SessionFlags};
-use crate::lock::sessions::Ending;
-use crate::lock::watchdog::ConnectedHolders;
+use crate::lock::leases::watchdog::ConnectedHolders;
+use crate::lock::native::sessions::Ending;
 use crate::protocol::request::{Argv, ClientId};
 use std::sync::Arc;
 
@@ -21,12 +21,12 @@ impl Engine {
 
     /// The line of a connection in CLIENT LIST. `own` is the client whose request runs, and that request.
     pub(crate) fn describe_session(&self, session: &Session, own: Option<(&Client, Argv<'_>)>) -> Vec<u8> {
-        self.local.clients.describe(session, own, self.local.commands, self.replica.now)
+        self.local.clients.describe(session, own, self.local.commands, self.dataset.now)
     }
 
     /// Makes the I/O thread of `session` continue with its requests.
     pub(crate) fn wake(&mut self, session: &Arc<Session>) {
-        self.local.clients.wake(session, self.replica.now);
+        self.local.clients.wake(session, self.dataset.now);
     }
 
     /// Removes all state of a closed connection.
@@ -35,17 +35,17 @@ impl Engine {
         self.local.clients.unwatch(client);
         if client.session.is_link() && self.local.links.remove(&client.session) {
             let link = client.session.link().id;
-            self.replica.recorder.lost_links.add(link, client.session.id, self.replica.clock.now());
+            self.dataset.recorder.lost_links.add(link, client.session.id, self.dataset.clock.now());
         }
         self.disconnect_holder(&client.session, false);
-        self.remove_client(&client.session, self.replica.clock.now());
+        self.remove_client(&client.session, self.dataset.clock.now());
         client.session.unaccount(&self.local.atomics.client_bytes);
-        if self.local.clients.running() == 0 && self.replica.state.sessions.has_ended() && self.leads() {
-            self.replica.read_clock();
+        if self.local.clients.running() == 0 && self.dataset.state.sessions.has_ended() && self.leads() {
+            self.dataset.read_clock();
             self.finish_command();
         }
         // A script may be running that has already recorded effects.
-        self.replica.recorder.set_recording(self.wants_entries() || !self.replica.recorder.entry.effects.is_empty());
+        self.dataset.recorder.set_recording(self.wants_entries() || !self.dataset.recorder.entry.effects.is_empty());
     }
 
     /// Closes another connection. From now on it gets no message and is not served any more, even before its I/O thread
@@ -53,13 +53,13 @@ impl Engine {
     pub(crate) fn kill(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::KILLED | SessionFlags::DISMISSED);
         self.disconnect_holder(session, true);
-        self.remove_client(session, self.replica.clock.now());
+        self.remove_client(session, self.dataset.clock.now());
         self.wake(session);
     }
 
     /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
-        let (local, lock_sessions) = (&mut self.local, &mut self.replica.state.sessions);
+        let (local, lock_sessions) = (&mut self.local, &mut self.dataset.state.sessions);
         local.leave_queue_channels(session.id, &[], now);
         local.clients.remove(session.id);
         local.waiters.remove(session.id, now, &mut local.timer);
@@ -78,12 +78,12 @@ impl Engine {
     /// Closes all connections. Replies that are not sent yet are discarded, or with `after_replies` sent. Session locks
     /// stay for one lease, and the locks of the watchdog are in doubt.
     pub(in crate::execution::engine) fn close_connections(&mut self, after_replies: bool) {
-        self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
-        self.replica.recorder.holders.iter_mut().for_each(|holders| **holders = ConnectedHolders::default());
+        self.dataset.state.forget_sessions(&mut self.dataset.recorder, self.dataset.now);
+        self.dataset.recorder.holders.iter_mut().for_each(|holders| **holders = ConnectedHolders::default());
         self.local.waiters = Waiters::default();
         self.local.links.clear();
         for session in self.local.clients.close_all(after_replies) {
-            self.remove_client(&session, self.replica.now);
+            self.remove_client(&session, self.dataset.now);
         }
         // New entries will reuse the replication offsets of lost entries.
         self.local.identity.replid = random_hex_id(&mut self.local.random);
@@ -94,7 +94,7 @@ impl Engine {
     pub(crate) fn evict_clients(&mut self, own: Option<ClientId>) {
         if self.local.atomics.clients_overrun() {
             let has_password = self.local.permissions.users.asks_for_password();
-            let evicted = self.local.clients.choose_evicted(own, has_password, &self.replica.state.sessions);
+            let evicted = self.local.clients.choose_evicted(own, has_password, &self.dataset.state.sessions);
             evicted.iter().for_each(|session| self.kill(session));
             self.local.clients.end_eviction(&evicted);
         }
@@ -113,7 +113,7 @@ impl Engine {
             Deferred::Unwatch(session, watched) => self.local.clients.remove_watches(&session, watched),
             Deferred::Reset(session, watched) => {
                 self.local.clients.remove_watches(&session, watched);
-                self.remove_client(&session, self.replica.now);
+                self.remove_client(&session, self.dataset.now);
                 self.local.clients.messages_mut().drop_receiver(&session);
             }
             Deferred::Link(session) => self.add_link(session),

@@ -11,7 +11,7 @@ use crate::base::limits::{LOGIN_OUTPUT_BYTES_MAX, REPLY_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::database::keyspace::Event;
 use crate::execution::pubsub::Kind;
-use crate::execution::session::{Client, Session, SessionFlags, Verdict};
+use crate::execution::session::{Client, OutputLevel, Session, SessionFlags};
 use crate::lock::libraries::turns::SubscriptionId;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::Ticket;
@@ -96,7 +96,8 @@ impl Clients {
             outbox.push_all(&mut client.reply, ticket);
             outbox_bytes = outbox.len();
             let limit = client.session.output_limit(&self.output_limits);
-            if (must_log_in && outbox_bytes > LOGIN_OUTPUT_BYTES_MAX) || outbox.verdict(limit, now) == Verdict::Overrun
+            if (must_log_in && outbox_bytes > LOGIN_OUTPUT_BYTES_MAX)
+                || outbox.verdict(limit, now) == OutputLevel::Overrun
             {
                 self.close_for_output(&client.session);
             }
@@ -240,7 +241,7 @@ impl Clients {
             }
             outbox.push(text, ticket.filter(|_| departure == Departure::AfterCommit));
             let mut scheduled = std::mem::replace(&mut outbox.flush_scheduled, true);
-            if outbox.verdict(limit, now) == Verdict::Overrun {
+            if outbox.verdict(limit, now) == OutputLevel::Overrun {
                 outbox.drop_all();
                 self.close_for_output(&session);
                 // The scheduled flush may wait for the journal, but the connection must close now.

@@ -6,7 +6,7 @@
 
 use super::Clients;
 use crate::execution::session::{Session, SessionFlags};
-use crate::lock::sessions::Sessions;
+use crate::lock::native::sessions::SessionLocks;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ impl Clients {
         &mut self,
         own: Option<ClientId>,
         has_password: bool,
-        locks: &Sessions,
+        locks: &SessionLocks,
     ) -> Vec<Arc<Session>> {
         let limit = self.atomics.client_limit_bytes.load(Ordering::Relaxed) as usize;
         let mut sizes: Vec<(usize, Arc<Session>)> = Vec::new();
@@ -110,7 +110,7 @@ impl Clients {
     /// 3. All others, beginning with the user whose clients among them take the most memory. So a user who opens
     ///    thousands of connections does not end the locks of others. Of each user, first the clients without session
     ///    locks, then the holders; both largest first.
-    fn sort_for_eviction(sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>, locks: &Sessions) {
+    fn sort_for_eviction(sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>, locks: &SessionLocks) {
         const LARGE_BYTES: usize = 16 * 1024;
         let is_holder = |session: &Session| locks.is_holder(session.id);
         let is_small_or_holder = |bytes: usize, session: &Session| bytes < LARGE_BYTES || is_holder(session);

@@ -50,8 +50,8 @@ fn read_or_wait(cx: &mut ServerContext<'_>, has_group: bool, out: &mut dyn Sink)
     let (argv, db, context) = (cx.args, cx.client.db, cx.context);
     let mut read = Read::parse(argv, has_group, |timeout| timeout_ms(timeout).map(drop))?;
     read.creates_idle_consumer = has_group;
-    if has_group && cx.engine.replica.recorder.is_recording() {
-        let effect_bytes = read.effect_bytes(&cx.engine.replica.db_handle(db));
+    if has_group && cx.engine.dataset.recorder.is_recording() {
+        let effect_bytes = read.effect_bytes(&cx.engine.dataset.db_handle(db));
         cx.engine.check_new_data(effect_bytes)?;
         // A poll does not fail only because its consumer does not fit. A later one creates it.
         let with_consumer = effect_bytes.saturating_add(read.consumer_effect_bytes());
@@ -90,10 +90,10 @@ impl Engine {
         let Some(row) = self.lookup(argv).ok().filter(|row| row.spec.name == XREADGROUP.spec.name) else {
             return Ok(());
         };
-        if !self.replica.recorder.is_recording() {
+        if !self.dataset.recorder.is_recording() {
             return Ok(());
         }
-        let bytes = Read::parse(argv, true, |_| Ok(()))?.waiting_effect_bytes(&self.replica.db_handle(db), key);
+        let bytes = Read::parse(argv, true, |_| Ok(()))?.waiting_effect_bytes(&self.dataset.db_handle(db), key);
         if bytes == 0 { Ok(()) } else { self.check_served_write(Request::of_client(db, row, argv), bytes) }
     }
 }

@@ -28,13 +28,13 @@ pub(crate) enum DebugSwitch {
 impl ServerContext<'_> {
     /// The keys of the database that the client has selected.
     pub(crate) fn keys(&mut self) -> DbHandle<'_> {
-        self.engine.replica.db_handle(self.client.db)
+        self.engine.dataset.db_handle(self.client.db)
     }
 
     /// Like [`ServerContext::keys`], but expired keys count as present until they are deleted.
     pub(crate) fn keys_with_expired(&mut self) -> DbHandle<'_> {
-        let replica = &mut self.engine.replica;
-        replica.state.db_handle(&mut replica.recorder, self.client.db, Millis(i64::MIN))
+        let dataset = &mut self.engine.dataset;
+        dataset.state.db_handle(&mut dataset.recorder, self.client.db, Millis(i64::MIN))
     }
 }
 
@@ -42,12 +42,12 @@ impl ServerContext<'_> {
 impl Engine {
     /// Makes the reply wait for the newest change of any key.
     pub(crate) fn depend_on_all_keys(&mut self) {
-        self.replica.recorder.touch_all();
+        self.dataset.recorder.touch_all();
     }
 
     /// The newest entry on which the keys depend that were read since the last request began.
     pub(crate) fn read_position(&self) -> Position {
-        self.replica.recorder.ticket()
+        self.dataset.recorder.ticket()
     }
 
     /// What output must wait for that shows all data.
@@ -72,7 +72,7 @@ impl Engine {
     /// CLIENT PAUSE.
     pub(crate) fn pause_clients(&mut self, mode: PauseMode, until: Millis) {
         self.end_turns();
-        self.local.pause.start(mode, until, self.replica.now);
+        self.local.pause.start(mode, until, self.dataset.now);
         self.request_timer(until);
     }
 
@@ -127,7 +127,7 @@ impl Engine {
         write: impl FnOnce(&State, &mut dyn Sink),
     ) -> &[u8] {
         let messages = self.local.clients.messages_mut();
-        let text = messages.write(false, |out| write(&self.replica.state, out));
+        let text = messages.write(false, |out| write(&self.dataset.state, out));
         if !text.is_empty() {
             sessions.iter().for_each(|session| messages.address(session, text.clone()));
         }
@@ -157,7 +157,7 @@ impl Engine {
 
     /// Builds entries even without a journal, for an observer that now [wants them](Observer::wants_entries).
     pub(crate) fn start_recording(&mut self) {
-        self.replica.recorder.set_recording(true);
+        self.dataset.recorder.set_recording(true);
     }
 
     /// Locks the directories that the server would write to with `config`.
@@ -185,7 +185,7 @@ impl Engine {
 
     /// Adds a sample for the rates of INFO.
     pub(crate) fn sample_rates(&mut self) {
-        self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
+        self.local.stats.sample_rates(&self.local.atomics, self.dataset.clock.now_us());
     }
 
     /// CONFIG RESETSTAT.
@@ -195,7 +195,7 @@ impl Engine {
         self.local.clients.reset_counters();
         self.local.persistence.reset_counters();
         self.local.quota.eviction.evicted_keys = 0;
-        self.replica.recorder.stats = KeyspaceStats::default();
+        self.dataset.recorder.stats = KeyspaceStats::default();
     }
 
     pub(crate) fn clear_acl_log(&mut self) {
@@ -211,7 +211,7 @@ impl Engine {
         let value = match switch {
             DebugSwitch::ActiveExpire => {
                 // The timer deletes the keys that have expired while it was off.
-                self.local.timer.request(self.replica.now);
+                self.local.timer.request(self.dataset.now);
                 &mut self.local.debug.active_expire
             }
             DebugSwitch::PauseTick => &mut self.local.debug.tick_paused,

@@ -64,7 +64,7 @@ impl Engine {
     /// SHUTDOWN. Unless the options contain NOW, a leader first hands over to another node, and a single server drains
     /// its connections. The result is [`ShutdownResult::MustDrain`] only in the second case.
     pub(crate) fn shut_down_on_request(&mut self, options: ShutdownOptions) -> ShutdownResult {
-        if self.replica.term() > 0 && !options.contains(ShutdownOptions::NOW) {
+        if self.dataset.term() > 0 && !options.contains(ShutdownOptions::NOW) {
             self.local.scheduled_shutdown.get_or_insert_default().options = options;
             self.local.env.begin_shutdown();
             return ShutdownResult::Done;
@@ -146,10 +146,10 @@ impl Engine {
         }
         self.storage().cancel_snapshot();
 
-        let (start, dirty) = (self.replica.clock.now(), self.replica.recorder.dirty);
+        let (start, dirty) = (self.dataset.clock.now(), self.dataset.recorder.dirty);
         let mut is_saved = self.journal.records();
         // A server that waits for its cluster has not loaded its data, and must not replace them.
-        let has_data = self.replica.leads() || is_saved;
+        let has_data = self.dataset.leads() || is_saved;
         if has_data && wants_save(&self.local.config, options) {
             if self.save_final_image(options) {
                 is_saved = true;
@@ -162,7 +162,7 @@ impl Engine {
         }
 
         // A drain can make a second save necessary, so none follows a long one.
-        let is_quick = self.replica.clock.now().since(start) <= DRAIN_MS_MAX;
+        let is_quick = self.dataset.clock.now().since(start) <= DRAIN_MS_MAX;
         let has_active_clients = self.has_active_clients();
         if may_drain && is_quick && has_active_clients && !options.intersects(AT_ONCE) {
             let scheduled = self.local.scheduled_shutdown.get_or_insert_default();
@@ -170,14 +170,14 @@ impl Engine {
             return ShutdownResult::MustDrain;
         }
 
-        if !has_active_clients && self.leads() && self.replica.term() == 0 {
+        if !has_active_clients && self.leads() && self.dataset.term() == 0 {
             Breaks::of(self).stop_serving();
         }
         if !is_saved {
             self.log_discarded_locks();
         }
         // A later change would be lost.
-        self.replica.halt();
+        self.dataset.halt();
         self.shut_down(0);
         ShutdownResult::Done
     }
@@ -186,7 +186,7 @@ impl Engine {
     fn save_final_image(&mut self, options: ShutdownOptions) -> bool {
         // A drain begins only after a successful save, unless FORCE has ignored the error.
         let saved = self.local.scheduled_shutdown.as_ref().filter(|it| it.options == options);
-        let is_current = saved.is_some_and(|it| it.dirty_at_drain == Some(self.replica.recorder.dirty));
+        let is_current = saved.is_some_and(|it| it.dirty_at_drain == Some(self.dataset.recorder.dirty));
         if is_current && !options.contains(ShutdownOptions::FORCE) {
             return true;
         }
@@ -197,7 +197,7 @@ impl Engine {
 
     /// Whether a client, except those that have sent SHUTDOWN, may wait for a reply or be about to release a lock.
     fn has_active_clients(&self) -> bool {
-        let (now, has_locks) = (self.replica.clock.now(), self.replica.state.lock_count() > 0);
+        let (now, has_locks) = (self.dataset.clock.now(), self.dataset.state.lock_count() > 0);
         let is_caller = |id| id == self.local.clients.running() || self.awaits_shutdown(id);
         let mut others = self.open_sessions().into_iter().filter(|it| !is_caller(it.id));
         others.any(|it| has_locks || now.since(it.last_active()) < DRAIN_REST_MS || !it.outbox.lock().is_empty())
@@ -205,7 +205,7 @@ impl Engine {
 
     /// Logs the number of keys with a deadline, which are probably locks.
     fn log_discarded_locks(&self) {
-        match (0..self.replica.state.databases()).map(|db| self.replica.state.db(db).volatile()).sum::<usize>() {
+        match (0..self.dataset.state.databases()).map(|db| self.dataset.state.db(db).volatile()).sum::<usize>() {
             0 => {}
             1 => tracing::warn!("1 lock is discarded: appendonly is no"),
             locks => tracing::warn!("{locks} locks are discarded: appendonly is no"),

@@ -95,7 +95,7 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.replica.recorder.output.announcements.client_published(cx.args[2]);
+    cx.engine.dataset.recorder.output.announcements.client_published(cx.args[2]);
     let mut receivers = send_to_subscribers(cx, Kind::Channel);
     receivers += cx.engine.local.clients.publish_to_patterns(cx.args[1], cx.args[2]);
     cx.publish_to_observers();
@@ -226,7 +226,7 @@ impl ServerContext<'_> {
             acknowledge(verbs(kind).0, Some(name), count, out);
             if is_new {
                 self.engine.local.send_missed_messages(
-                    &self.engine.replica.db_handle(self.client.db),
+                    &self.engine.dataset.db_handle(self.client.db),
                     kind,
                     name,
                     session,
@@ -240,7 +240,7 @@ impl ServerContext<'_> {
         let id = self.client.session.id;
         let verb = verbs(kind).1;
         if kind == Kind::Channel {
-            self.engine.local.leave_queue_channels(id, &self.args[1..], self.engine.replica.now);
+            self.engine.local.leave_queue_channels(id, &self.args[1..], self.engine.dataset.now);
         }
         if self.args.len() > 1 {
             for name in &self.args[1..] {
@@ -283,7 +283,7 @@ impl ServerContext<'_> {
 
     /// Notifies observers of PUBLISH or SPUBLISH, because SYNC sends messages to its clients, too.
     fn publish_to_observers(&mut self) {
-        let (recorder, observers) = (&self.engine.replica.recorder, &mut self.engine.local.observers);
+        let (recorder, observers) = (&self.engine.dataset.recorder, &mut self.engine.local.observers);
         if recorder.is_recording() {
             let effects = recorder.entry.effects.len();
             observers.iter_mut().for_each(|observer| observer.message_published(effects, self.client.db, self.args));

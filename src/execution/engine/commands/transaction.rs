@@ -75,7 +75,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
-    let caller = Caller { is_watched, ..*cx.engine.replica.recorder.caller() };
+    let caller = Caller { is_watched, ..*cx.engine.dataset.recorder.caller() };
     Ok(cx.engine.change_data(caller, |engine| run_queue(engine, cx.client, &transaction.queue, out)))
 }
 
@@ -187,7 +187,7 @@ fn expire_watched<'a>(engine: &mut Engine, watched: impl IntoIterator<Item = &'a
     let expired_keys = if can_log { ExpiredKeys::Delete } else { ExpiredKeys::Keep };
     engine.change_data(Caller { expired_keys, ..Caller::SERVER }, |engine| {
         for (db, key) in watched {
-            engine.replica.db_handle(*db).exists(key);
+            engine.dataset.db_handle(*db).exists(key);
         }
     });
 }
@@ -324,6 +324,6 @@ mod tests {
             B= *nil
             "#,
         );
-        assert!(stage.engine.replica.recorder.output.changes.capacity() < 100);
+        assert!(stage.engine.dataset.recorder.output.changes.capacity() < 100);
     }
 }

@@ -4,9 +4,9 @@ use super::LinkId;
 use crate::base::secrets::hash_secrets;
 use crate::config::Fsync;
 use crate::database::command::{CommandResult, apply_effects, clip_word};
+use crate::database::dataset::Dataset;
 use crate::database::exchange::{SourceBatch, SourceChanges, SourceMessage, Unsupported};
 use crate::database::keyspace::{Caller, LibraryChange, Source, SourceProgress};
-use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::messages::Departure;
 use crate::execution::engine::quota::OUT_OF_MEMORY;
@@ -29,9 +29,9 @@ impl Engine {
     /// Applies and logs the next batch of a link. If one of its effects fails, the following stops.
     pub(crate) fn store_from_source(&mut self, link: &LinkId, batch: &SourceBatch) -> Stored {
         let Some(mut source) = self.source_of(link).cloned() else { return Stored::Ended };
-        self.replica.read_clock();
-        self.local.following.status.last_batch = Some(self.replica.now);
-        if self.local.pause.runs(self.replica.now) || self.local.persistence.throttles_cleanup() {
+        self.dataset.read_clock();
+        self.local.following.status.last_batch = Some(self.dataset.now);
+        if self.local.pause.runs(self.dataset.now) || self.local.persistence.throttles_cleanup() {
             return Stored::Later;
         }
         if let Err(error) = self.check_source_changes(&batch.changes) {
@@ -39,7 +39,7 @@ impl Engine {
             return Stored::Later;
         }
         self.local.following.status.error = None;
-        self.local.following.status.last_stored = Some(self.replica.now);
+        self.local.following.status.last_stored = Some(self.dataset.now);
         let offset_before = source.position().map(|position| position.offset);
         source.progress = match self.apply_source_changes(&batch.changes) {
             Ok(()) => batch.progress.clone(),
@@ -48,7 +48,7 @@ impl Engine {
         let stored = report_progress(&source);
         self.set_source(Some(source));
         // While nothing expires, the link takes the share of the journal that the cleanup has otherwise.
-        let bytes = self.replica.recorder.entry.effects.as_bytes().len();
+        let bytes = self.dataset.recorder.entry.effects.as_bytes().len();
         self.storage().throttle_cleanup(bytes);
         self.finish_command();
         if self.local.config.appendfsync != Fsync::Always {
@@ -95,7 +95,7 @@ impl Engine {
     }
 
     fn apply_source_effects(&mut self, changes: &SourceChanges) -> Result<(), String> {
-        let Replica { state, recorder, limits, now, newest_entry, .. } = &mut self.replica;
+        let Dataset { state, recorder, limits, now, newest_entry, .. } = &mut self.dataset;
         // The time of the entry, from which a follower counts the relative TTLs of Redis 6.
         let at = (*now).max(*newest_entry);
         let mut changes_libraries = false;

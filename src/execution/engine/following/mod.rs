@@ -86,7 +86,7 @@ impl Engine {
 
     /// The source that the link must follow; `None` if the link must end.
     pub(crate) fn source_of(&self, link: &LinkId) -> Option<&Source> {
-        self.replica.state.source.as_ref().filter(|_| !link.has_ended() && self.leads())
+        self.dataset.state.source.as_ref().filter(|_| !link.has_ended() && self.leads())
     }
 
     /// Notes that the link has no connection, and the reason.
@@ -100,7 +100,7 @@ impl Engine {
     /// The offset in the stream of the source up to which all changes are committed, and on disk if there is a log;
     /// `None` while these data are incomplete.
     pub(crate) fn committed_source_offset(&self) -> Option<u64> {
-        let stored = self.replica.state.source.as_ref()?.position()?.offset;
+        let stored = self.dataset.state.source.as_ref()?.position()?.offset;
         let (entries, committed) = (&self.local.following.uncommitted, self.committed_on_disk());
         let first = entries.partition_point(|(entry, _)| *entry <= committed);
         entries.get(first).map_or(Some(stored), |(_, before)| *before)
@@ -137,7 +137,7 @@ impl Engine {
 
     fn source_changed(&mut self) {
         self.drop_link();
-        self.local.update_write_restrictions(&mut self.replica);
+        self.local.update_write_restrictions(&mut self.dataset);
         self.request_link();
     }
 
@@ -147,17 +147,17 @@ impl Engine {
 
     fn needs_link(&self) -> bool {
         let continues = |source: &Source| !matches!(source.progress, SourceProgress::Stopped { .. });
-        self.replica.state.source.as_ref().is_some_and(continues) && self.local.following.link.is_none() && self.leads()
+        self.dataset.state.source.as_ref().is_some_and(continues) && self.local.following.link.is_none() && self.leads()
     }
 
     /// Changes the source in State, as part of the next entry.
     fn set_source(&mut self, source: Option<Source>) {
-        let recorder = &mut self.replica.recorder;
+        let recorder = &mut self.dataset.recorder;
         Source::log(source.as_ref(), |effect| recorder.log(0, effect));
         if source.as_ref().and_then(Source::position).is_none() {
             // The offsets of a later full sync may belong to another stream.
             self.local.following.uncommitted.clear();
         }
-        self.replica.state.source = source;
+        self.dataset.state.source = source;
     }
 }

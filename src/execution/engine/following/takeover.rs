@@ -26,7 +26,7 @@ impl Engine {
         row: &RegisteredCommand,
     ) -> CommandResult {
         let mut rows = queued_requests(client, row).filter_map(|request| self.lookup(&request.argv()).ok());
-        if self.replica.state.has_source() || !rows.any(|row| matches!(row.spec.name, "replicaof" | "slaveof")) {
+        if self.dataset.state.has_source() || !rows.any(|row| matches!(row.spec.name, "replicaof" | "slaveof")) {
             return Ok(());
         }
         tracing::warn!(
@@ -43,7 +43,7 @@ impl Engine {
     /// # Errors
     /// This server has data of its own, or the disk is full.
     pub(crate) fn follow_source(&mut self, host: String, port: u16) -> Result<bool, CommandError> {
-        let state = &self.replica.state;
+        let state = &self.dataset.state;
         let progress = match &state.source {
             None if state.key_count() > 0 || !state.libraries().is_empty() => return Err(HAS_DATA),
             None | Some(Source { progress: SourceProgress::Stopped { .. }, .. }) => SourceProgress::Loading,
@@ -73,7 +73,7 @@ impl Engine {
     /// # Errors
     /// The data are incomplete, or the disk is full.
     pub(crate) fn take_over(&mut self, force: bool) -> CommandResult {
-        let Some(source) = self.replica.state.source.clone() else { return Ok(()) };
+        let Some(source) = self.dataset.state.source.clone() else { return Ok(()) };
         if !force {
             self.check_complete(&source)?;
         }
@@ -92,7 +92,7 @@ impl Engine {
         }
         self.change_source(None);
         // From now on keys expire here.
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl Engine {
     fn change_source(&mut self, source: Option<Source>) {
         self.set_source(source);
         // Until this entry is committed, any reply could differ on the next leader.
-        self.replica.recorder.write_all();
+        self.dataset.recorder.write_all();
         self.source_changed();
     }
 }

@@ -47,7 +47,7 @@ fn feed(stage: &mut Stage, link: &LinkId, commands: &[&str]) -> Stored {
     for argv in commands.iter().map(|command| split(command)) {
         Encoder::new(&mut bytes, false).request(&argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
     }
-    let known = stage.engine.replica.state.source.as_ref().and_then(Source::position).cloned();
+    let known = stage.engine.dataset.state.source.as_ref().and_then(Source::position).cloned();
     let mut decoder = StreamDecoder::new(known.unwrap_or_else(start), stage.engine.unsupported_data());
     decoder.decode(&bytes, CLOCK_OFFSET_MS).expect("known commands");
     stage.engine.store_from_source(link, &decoder.take_batch().expect("a batch"))
@@ -309,7 +309,7 @@ fn outdated_data_survive_a_restart_and_a_forced_takeover() {
 fn stream_of_a_full_sync_serves_a_blocked_reader() {
     let mut source = Stage::new();
     source.play("A: XADD s 1-1 f v\nA= \"1-1\"");
-    let keys = source.engine.replica.db_handle(0);
+    let keys = source.engine.dataset.db_handle(0);
     let stream = keys.peek_as::<crate::data_types::value::Stream>(b"s").ok().flatten().expect("a stream");
     let (base, listpack) =
         stream.entries().blocks().map(crate::data_types::rdb::stream::write_node).next().expect("a node");

@@ -13,8 +13,8 @@
 use super::feature_level::common_level;
 use crate::config::Config;
 use crate::database::command::{CommandError, LEVEL_EFFECT};
+use crate::database::dataset::Role;
 use crate::database::keyspace::SettingChange;
-use crate::database::replica::Role;
 use crate::execution::acl::{DEFAULT, UserChange, Users};
 use crate::execution::engine::Engine;
 use crate::execution::engine::request::permissions::with_external_passwords;
@@ -52,7 +52,7 @@ impl Engine {
     /// # Errors
     /// The disk is full.
     pub(crate) fn check_cluster_settings(&self, bytes: impl FnOnce() -> usize) -> Result<(), CommandError> {
-        if self.replica.term() == 0 {
+        if self.dataset.term() == 0 {
             return Ok(());
         }
         self.check_journal(WriteClass::Release)?;
@@ -62,7 +62,7 @@ impl Engine {
     /// Like [`Engine::check_cluster_settings`], for [`Engine::set_users`] with these users. Also checks that all
     /// members can apply their rules.
     pub(crate) fn check_users(&self, users: &Users) -> Result<(), CommandError> {
-        if self.replica.term() == 0 {
+        if self.dataset.term() == 0 {
             return Ok(());
         }
         self.check_user_changes(&self.user_changes(users, self.stores_all_users()))
@@ -79,31 +79,31 @@ impl Engine {
 
     /// Whether a change of a user belongs to a complete set.
     fn stores_all_users(&self) -> bool {
-        !self.replica.state.cluster_settings.users.is_empty()
+        !self.dataset.state.cluster_settings.users.is_empty()
     }
 
     /// What the journal must store if `users` replace the present ones.
     fn user_changes(&self, users: &Users, is_complete: bool) -> Vec<UserChange> {
-        let is_first = is_complete && self.replica.state.cluster_settings.users.is_empty();
+        let is_first = is_complete && self.dataset.state.cluster_settings.users.is_empty();
         users.changes_since((!is_first).then_some(&*self.local.permissions.users))
     }
 
     /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.
     pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
         if config.lock_watchdog != self.local.config.lock_watchdog {
-            self.replica.state.confirm_expiries(self.replica.now);
+            self.dataset.state.confirm_expiries(self.dataset.now);
             config.watchdog_pattern_warnings().for_each(|warning| tracing::warn!("{warning}"));
         }
         self.set_config(config);
-        if self.replica.term() == 0 {
+        if self.dataset.term() == 0 {
             return;
         }
-        let level = self.replica.state.feature_level;
+        let level = self.dataset.state.feature_level;
         let mut values = self.local.config.cluster_values(names);
         // Other members do not know such a setting, so it can only have got its default value.
         values.retain(|(name, _)| FeatureLevel(Config::level_of(name.as_bytes())) <= level);
         for (name, value) in values {
-            if self.replica.state.cluster_settings.values.get(name.as_bytes()).is_none_or(|known| **known != value) {
+            if self.dataset.state.cluster_settings.values.get(name.as_bytes()).is_none_or(|known| **known != value) {
                 self.change_cluster_settings(SettingChange::Set { name: name.as_bytes(), value: &value });
             }
         }
@@ -115,7 +115,7 @@ impl Engine {
     }
 
     fn store_users(&mut self, users: Users, is_complete: bool) {
-        if self.replica.term() > 0 {
+        if self.dataset.term() > 0 {
             for (name, rules) in self.user_changes(&users, is_complete) {
                 self.change_cluster_settings(match rules.as_deref() {
                     rules if !is_complete => SettingChange::OverrideUser { name: &name, rules },
@@ -151,7 +151,7 @@ impl Engine {
         let users = self.local.permissions.users.loaded("users", text, false);
         let users = users.map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
         self.check_user_changes(&self.user_changes(&users, true))?;
-        self.replica.read_clock();
+        self.dataset.read_clock();
         self.store_users(users, true);
         self.finish_command();
         for session in self.open_sessions() {
@@ -162,15 +162,15 @@ impl Engine {
     }
 
     fn change_cluster_settings(&mut self, change: SettingChange<'_>) {
-        self.replica.state.cluster_settings.change(&mut self.replica.recorder, change);
+        self.dataset.state.cluster_settings.change(&mut self.dataset.recorder, change);
         // This server uses the new value already.
-        self.local.node_settings.adopted = Some(self.replica.state.cluster_settings.revision);
+        self.local.node_settings.adopted = Some(self.dataset.state.cluster_settings.revision);
     }
 
     /// Uses the settings and users of the cluster if State has other ones than at the last call. Cheap otherwise.
     pub(super) fn adopt_cluster_settings(&mut self) {
-        let is_single_server = self.replica.role() == Role::Single;
-        let stored = &self.replica.state.cluster_settings;
+        let is_single_server = self.dataset.role() == Role::Single;
+        let stored = &self.dataset.state.cluster_settings;
         let node = &mut self.local.node_settings;
         if is_single_server || node.adopted.replace(stored.revision) == Some(stored.revision) {
             return;
@@ -205,7 +205,7 @@ impl Engine {
 
     /// Tells if the stored user `default` has other passwords than this node's secret files or environment variables.
     pub(crate) fn password_warning(&self) -> Option<&'static str> {
-        let (node, stored) = (&self.local.node_settings, &self.replica.state.cluster_settings);
+        let (node, stored) = (&self.local.node_settings, &self.dataset.state.cluster_settings);
         let is_stored = stored.users.contains_key(DEFAULT) || stored.overrides.contains_key(DEFAULT);
         if !is_stored || node.config.external_passwords().is_empty() {
             return None;
@@ -235,14 +235,14 @@ impl Engine {
     /// It waits for no member, because the handshake refuses those that are too old. It does not wait for disk space
     /// either, because no other entry may get ahead, and the journal keeps a reserve for such short ones.
     pub(super) fn require_minimum_level(&mut self) {
-        if self.replica.state.feature_level < FeatureLevel::MINIMUM {
+        if self.dataset.state.feature_level < FeatureLevel::MINIMUM {
             self.log_feature_level(FeatureLevel::MINIMUM);
         }
     }
 
     fn log_feature_level(&mut self, level: FeatureLevel) {
-        self.replica.state.feature_level = level;
-        self.replica.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
+        self.dataset.state.feature_level = level;
+        self.dataset.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
         self.finish_command();
     }
 
@@ -256,12 +256,12 @@ impl Engine {
         if !self.runs_requests() {
             return;
         }
-        let current = self.replica.state.feature_level;
+        let current = self.dataset.state.feature_level;
         let Some((level, mut obstacle)) = common_level(current, members, name) else { return };
         if level > current && self.check_journal(WriteClass::Release).is_err() {
             obstacle = "the disk is full".to_owned();
         } else if level > current {
-            self.replica.read_clock();
+            self.dataset.read_clock();
             self.log_feature_level(level);
             tracing::info!("The cluster rises to feature level {level}. Versions with a lower level cannot join it");
         }

@@ -9,7 +9,7 @@
 //! A single server has no level, and uses all that its program supports.
 
 use crate::database::command::{CommandError, Flags, effect_level};
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::storage::journal::{Effects, NodeId};
 use crate::storage::replication::{FeatureLevel, LevelSupport};
@@ -38,18 +38,18 @@ pub(super) fn common_level(
 /// Refuses what not all members can apply.
 #[derive(Clone, Copy)]
 pub(crate) struct LevelCheck<'a> {
-    replica: &'a Replica,
+    dataset: &'a Dataset,
     obstacle: &'a str,
 }
 
 impl<'a> LevelCheck<'a> {
-    pub(in crate::execution::engine) fn new(replica: &'a Replica, obstacle: &'a str) -> Self {
-        Self { replica, obstacle }
+    pub(in crate::execution::engine) fn new(dataset: &'a Dataset, obstacle: &'a str) -> Self {
+        Self { dataset, obstacle }
     }
 
     /// On the leader: why the level is lower than its program supports.
     pub(crate) fn obstacle(self) -> Option<&'a str> {
-        (self.replica.state.feature_level < FeatureLevel::SUPPORTED).then_some(self.obstacle)
+        (self.dataset.state.feature_level < FeatureLevel::SUPPORTED).then_some(self.obstacle)
     }
 
     /// Checks that all members can apply `feature`, which this level adds.
@@ -57,8 +57,8 @@ impl<'a> LevelCheck<'a> {
     /// # Errors
     /// The cluster has a lower level. The text names a node that prevents the rise.
     pub(crate) fn check(self, feature: &str, level: FeatureLevel) -> Result<(), CommandError> {
-        let current = self.replica.state.feature_level;
-        if level <= current || self.replica.term() == 0 {
+        let current = self.dataset.state.feature_level;
+        if level <= current || self.dataset.term() == 0 {
             return Ok(());
         }
         let why = self.obstacle;
@@ -75,7 +75,7 @@ impl<'a> LevelCheck<'a> {
 
     /// [`LevelCheck::check`] for effects that come from another server.
     pub(in crate::execution::engine) fn check_effects(self, effects: &Effects) -> Result<(), CommandError> {
-        if self.replica.term() == 0 || self.obstacle().is_none() {
+        if self.dataset.term() == 0 || self.obstacle().is_none() {
             return Ok(());
         }
         effects.borrowed().try_for_each(|(_, argv)| {

@@ -20,9 +20,9 @@
 //! compactions. The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed.
 
 use crate::base::allocator::release_free_memory;
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::time::Millis;
-use crate::database::replica::Role;
+use crate::database::dataset::Role;
 use crate::execution::engine::Engine;
 use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
@@ -35,7 +35,7 @@ impl Engine {
     /// Whether no command may use State, because the role forbids that, or because the journal has lost entries.
     #[inline]
     pub(crate) fn is_stale(&self) -> bool {
-        self.journal.is_lost() || !self.replica.leads()
+        self.journal.is_lost() || !self.dataset.leads()
     }
 
     /// Whether this server runs commands. In a cluster only the leader does.
@@ -44,7 +44,7 @@ impl Engine {
     }
 
     pub(in crate::execution::engine) fn is_halted(&self) -> bool {
-        self.replica.role() == Role::Halted
+        self.dataset.role() == Role::Halted
     }
 
     /// Does what the journal asks for. Returns true if State was stale, whatever the role is now.
@@ -73,7 +73,7 @@ impl Engine {
 
     /// Ends the server with an error. No command runs before that.
     pub(crate) fn halt(&mut self) {
-        self.replica.halt();
+        self.dataset.halt();
         self.shut_down(1);
     }
 
@@ -82,7 +82,7 @@ impl Engine {
         if !self.journal.is_lost() {
             return Ok(());
         }
-        match self.replica.role() {
+        match self.dataset.role() {
             Role::Single => {
                 let start = self.demote("A write did not fit on the disk");
                 self.rebuild()?;
@@ -94,7 +94,7 @@ impl Engine {
                 self.rebuild()
             }
             Role::Follower => {
-                Mark::FollowerDiscardsState.reach();
+                RareCase::FollowerDiscardsState.reach();
                 self.rebuild()
             }
             Role::Halted => Ok(()),
@@ -103,14 +103,14 @@ impl Engine {
 
     /// On a follower, applies the new entries of the leader, and begins to lead if this server was elected.
     fn follow(&mut self) -> Result<(), String> {
-        if self.replica.role() != Role::Follower {
+        if self.dataset.role() != Role::Follower {
             return Ok(());
         }
 
         let mut applied_bytes = 0;
         self.journal.take_committed(&mut |entry| {
             applied_bytes += entry.effects.as_bytes().len();
-            self.replica.apply(&entry)
+            self.dataset.apply(&entry)
         })?;
         self.adopt_cluster_settings();
         self.defragment(applied_bytes);
@@ -118,7 +118,7 @@ impl Engine {
 
         // The journal returns a term only after it has passed on all entries, so State and settings are complete.
         match self.journal.try_lead() {
-            Some(term) if term == self.replica.term() => self.resume(),
+            Some(term) if term == self.dataset.term() => self.resume(),
             Some(term) => self.promote(term),
             None => {}
         }
@@ -132,7 +132,7 @@ impl Engine {
         let handover = self.promote_transfer(term);
 
         // Server time continues from the newest entry here, so each later step counts from the right time.
-        self.replica.promote(term);
+        self.dataset.promote(term);
         tracing::info!("This server leads the cluster in term {term}");
 
         // These parts drop what they know from an earlier term, and read State. They append no entry and do not depend
@@ -142,7 +142,7 @@ impl Engine {
         self.promote_scripts();
         self.await_lock_owners();
         self.restart_following();
-        self.replica.recorder.observed_mut().restart(self.replica.now);
+        self.dataset.recorder.observed_mut().restart(self.dataset.now);
         self.local.view.promote();
         self.local.sweep.restart();
 
@@ -157,14 +157,14 @@ impl Engine {
         if let Some(handover) = handover {
             self.import_clients(handover);
         }
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
     }
 
     /// Leads again in the term in which this server has resigned. No other node has led, so all parts are still right.
     fn resume(&mut self) {
-        Mark::LeaderResumes.reach();
-        self.replica.resume();
-        if !self.replica.state.sessions.has_holds() {
+        RareCase::LeaderResumes.reach();
+        self.dataset.resume();
+        if !self.dataset.state.sessions.has_holds() {
             // `end_transfer` may have closed the connections that held session locks.
             self.await_lock_owners();
         }
@@ -174,10 +174,10 @@ impl Engine {
     /// Makes each part drop what depends on lost changes. The caller must then rebuild State, which also ends the role
     /// of a leader. Returns the server time at which this began.
     fn demote(&mut self, why: &str) -> Millis {
-        Mark::LeaderDiscardsState.reach();
+        RareCase::LeaderDiscardsState.reach();
         tracing::warn!("{why}: closing all connections and loading the data again. No acknowledged change is lost");
-        self.replica.read_clock();
-        let start = self.replica.now;
+        self.dataset.read_clock();
+        let start = self.dataset.now;
 
         // The clients go while the old State still has their session locks. An observer may have paused some of them,
         // so it comes first.
@@ -187,14 +187,14 @@ impl Engine {
 
         // Last, so that nothing which the steps above have recorded reaches the journal. The new recorder has no
         // settings yet.
-        self.replica.restart_recorder(self.wants_entries());
-        self.local.copy_settings(&mut self.replica);
+        self.dataset.restart_recorder(self.wants_entries());
+        self.local.copy_settings(&mut self.dataset);
         start
     }
 
     /// A single server continues after a recovery that began at `start`.
     fn continue_alone(&mut self, start: Millis) {
-        assert_eq!(self.replica.role(), Role::Single, "no other node can take over");
+        assert_eq!(self.dataset.role(), Role::Single, "no other node can take over");
 
         // No holder could renew its lock meanwhile. The clock comes first, because the next steps append entries.
         self.rewind_clock(start);
@@ -206,20 +206,20 @@ impl Engine {
         self.first_snapshot_ended(&Ok(()));
 
         // The rebuilt State has a new timer wheel.
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
     }
 
     /// Loads the data at the start, or when the server joins a cluster. After an error no command or timer runs.
     pub(crate) fn load(&mut self) -> Result<(), String> {
         while let Err(error) = self.rebuild() {
-            let has_new_snapshot = self.replica.role() == Role::Follower && self.journal.is_lost();
+            let has_new_snapshot = self.dataset.role() == Role::Follower && self.journal.is_lost();
             if !has_new_snapshot {
-                self.replica.halt();
+                self.dataset.halt();
                 return Err(error);
             }
         }
         // Some copies also depend on State, for example on its source.
-        self.local.copy_settings(&mut self.replica);
+        self.local.copy_settings(&mut self.dataset);
         Ok(())
     }
 
@@ -227,8 +227,8 @@ impl Engine {
     pub(in crate::execution::engine) fn rebuild(&mut self) -> Result<(), String> {
         // The role comes first, because it decides whose time the new State gets. A node that was elected meanwhile
         // begins to lead once State is complete.
-        if self.journal.try_lead() != Some(self.replica.term()) {
-            self.replica.step_down();
+        if self.journal.try_lead() != Some(self.dataset.term()) {
+            self.dataset.step_down();
         }
 
         // Frees the memory of the old State before the new one needs it. The allocator would keep much of what another
@@ -236,7 +236,7 @@ impl Engine {
         let sessions = self.storage().discard_state();
         release_free_memory();
         self.read_journal()?;
-        self.replica.state.attach_sessions(sessions);
+        self.dataset.state.attach_sessions(sessions);
 
         // The parts that keep something derived from State. The settings come first, because the others use them.
         self.local.node_settings.state_replaced();
@@ -253,9 +253,9 @@ impl Engine {
         let mut left = READINGS_MAX;
         loop {
             left -= 1;
-            match self.replica.install(|take| self.journal.recover(take)) {
+            match self.dataset.install(|take| self.journal.recover(take)) {
                 Err(error) if left > 0 && !self.journal.is_lost() => {
-                    Mark::JournalIsReadAgain.reach();
+                    RareCase::JournalIsReadAgain.reach();
                     tracing::warn!("Cannot read the journal, trying again: {error}");
                 }
                 read => return read,

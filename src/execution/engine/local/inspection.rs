@@ -20,36 +20,36 @@ use std::sync::Arc;
 impl Engine {
     /// The data set. Its keys may have expired, and a reply that shows them needs [`Engine::depend_on_all_keys`].
     pub(crate) fn state(&self) -> &State {
-        &self.replica.state
+        &self.dataset.state
     }
 
     /// The server time of the running request or timer. On a follower, the time of the newest entry.
     pub(crate) fn now(&self) -> Millis {
-        self.replica.now
+        self.dataset.now
     }
 
     /// The newest term in which this server has led; 0 on a single server.
     pub(crate) fn term(&self) -> u64 {
-        self.replica.term()
+        self.dataset.term()
     }
 
     /// Whether this server has the role of the leader. Unlike [`Engine::leads`], also while it must rebuild its data.
     pub(crate) fn has_leader_role(&self) -> bool {
-        self.replica.leads()
+        self.dataset.leads()
     }
 
     pub(crate) fn keyspace_stats(&self) -> &KeyspaceStats {
-        &self.replica.recorder.stats
+        &self.dataset.recorder.stats
     }
 
     /// The number of changes since the start.
     pub(crate) fn change_count(&self) -> u64 {
-        self.replica.recorder.dirty
+        self.dataset.recorder.dirty
     }
 
     /// The number of changes that `dump.rdb` lacks.
     pub(crate) fn unsaved_changes(&self) -> u64 {
-        self.local.persistence.saves().unsaved_changes(&self.replica.recorder)
+        self.local.persistence.saves().unsaved_changes(&self.dataset.recorder)
     }
 }
 

@@ -33,8 +33,8 @@ use super::view::View;
 use super::waiters::Waiters;
 use crate::base::time::{Clock, Millis};
 use crate::config::Config;
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::State;
-use crate::database::replica::Replica;
 use crate::execution::planned_failover::drain::Drains;
 use crate::execution::session::Registry;
 use crate::execution::status::DiskWatch;
@@ -167,9 +167,9 @@ impl Local {
     }
 
     /// Must be called when the settings or the source have changed.
-    pub(super) fn update_write_restrictions(&mut self, replica: &mut Replica) {
-        replica.recorder.settings.has_source = replica.state.has_source();
-        self.restricts_writes = replica.state.has_source() || self.config.requires_replicas();
+    pub(super) fn update_write_restrictions(&mut self, dataset: &mut Dataset) {
+        dataset.recorder.settings.has_source = dataset.state.has_source();
+        self.restricts_writes = dataset.state.has_source() || self.config.requires_replicas();
     }
 
     /// Whether the recorder must report changed keys.

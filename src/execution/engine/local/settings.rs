@@ -6,10 +6,10 @@ use crate::base::time::Millis;
 use crate::config::Config;
 use crate::data_types::value::EncodingLimits;
 use crate::data_types::value::stream::BlockLimits;
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::execution::engine::lock::SCAN_PAUSE_MS;
 use crate::lock::LockNames;
-use crate::lock::watchdog::Rules;
+use crate::lock::leases::watchdog::Rules;
 use std::ops::Deref;
 
 /// A [`Config`] that only [`Local::set_config`] can change.
@@ -30,33 +30,33 @@ impl Deref for Settings {
 }
 
 impl Local {
-    pub(in crate::execution::engine) fn set_config(&mut self, config: Config, replica: &mut Replica) {
+    pub(in crate::execution::engine) fn set_config(&mut self, config: Config, dataset: &mut Dataset) {
         self.config = Settings(config);
-        self.copy_settings(replica);
+        self.copy_settings(dataset);
         // There may be work now, such as the sweep for the keys that match a new pattern of `lock-names`.
-        self.timer.request(replica.now);
+        self.timer.request(dataset.now);
     }
 
     /// Updates all copies of settings.
-    pub(in crate::execution::engine) fn copy_settings(&mut self, replica: &mut Replica) {
+    pub(in crate::execution::engine) fn copy_settings(&mut self, dataset: &mut Dataset) {
         let config = &*self.config;
-        replica.recorder.settings.events = published_events(config);
+        dataset.recorder.settings.events = published_events(config);
         let names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
-        if replica.recorder.locks.names != names {
-            replica.recorder.locks.names = names;
+        if dataset.recorder.locks.names != names {
+            dataset.recorder.locks.names = names;
             self.sweep.restart();
         }
         // `lock-log-slower-than` may be lower now.
-        self.view.next_slow_scan = self.view.next_slow_scan.min(Millis(replica.now.0 + SCAN_PAUSE_MS));
-        replica.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
-        replica.recorder.settings.shares_tokens = config.lock_shared_tokens;
-        replica.recorder.settings.ends_forgotten_holds = config.lock_end_forgotten;
-        replica.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
-        replica.recorder.settings.stream_blocks = block_limits(config);
-        replica.set_session_timeout(config.lock_session_timeout_ms);
-        replica.watchdog = Rules::new(&config.lock_watchdog);
-        replica.update_watchdog();
-        replica.limits = encoding_limits(config);
+        self.view.next_slow_scan = self.view.next_slow_scan.min(Millis(dataset.now.0 + SCAN_PAUSE_MS));
+        dataset.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
+        dataset.recorder.settings.shares_tokens = config.lock_shared_tokens;
+        dataset.recorder.settings.ends_forgotten_holds = config.lock_end_forgotten;
+        dataset.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
+        dataset.recorder.settings.stream_blocks = block_limits(config);
+        dataset.set_session_timeout(config.lock_session_timeout_ms);
+        dataset.watchdog = Rules::new(&config.lock_watchdog);
+        dataset.update_watchdog();
+        dataset.limits = encoding_limits(config);
         self.scripts.apply_config(config);
         self.atomics.set(config);
         self.clients.set_output_limits(config.client_output_buffer_limit);
@@ -65,7 +65,7 @@ impl Local {
         }
         self.observers.iter_mut().for_each(|observer| observer.config_changed(config));
         self.stats.tracks_latency = config.latency_tracking;
-        self.update_write_restrictions(replica);
+        self.update_write_restrictions(dataset);
     }
 }
 

@@ -1,9 +1,9 @@
-//! Tells the rule for [forgotten holds](crate::lock::forgotten) when requests or replies may have been lost.
+//! Tells the rule for [forgotten holds](crate::lock::leases::forgotten) when requests or replies may have been lost.
 
 use crate::base::mistake::{Mistake, is_made};
 use crate::database::keyspace::{Break, Caller};
 use crate::execution::engine::Engine;
-use crate::lock::forgotten::{LATE_MS, LostLinks, Stalls};
+use crate::lock::leases::forgotten::{LATE_MS, LostLinks, Stalls};
 use crate::storage::journal::WriteClass;
 
 /// The events of the engine that begin or end a break.
@@ -17,54 +17,54 @@ impl<'a> Breaks<'a> {
     /// Whether a single server has stopped on purpose, and so recently that no client has given up. Must be asked
     /// before this server logs a step of the wall clock, which is the only one that runs while no server does.
     pub(in crate::execution::engine) fn follows_short_stop(&self) -> bool {
-        let (state, wall_ms) = (&self.0.replica.state, self.0.replica.clock.wall_us() / 1000);
+        let (state, wall_ms) = (&self.0.dataset.state, self.0.dataset.clock.wall_us() / 1000);
         let is_short = |down_ms| down_ms <= LATE_MS || is_made(Mistake::IgnoreLongStop);
         state.provenance.stopped_at.is_some_and(|at| is_short(wall_ms - at.0 - state.wall_offset_ms()))
     }
 
     /// This server begins to run requests. With `is_seamless`, none was lost since the last leader stopped.
     pub(in crate::execution::engine) fn begin_serving(&mut self, is_seamless: bool) {
-        let replica = &mut self.0.replica;
-        (replica.recorder.stalls, replica.recorder.lost_links) = (Stalls::default(), LostLinks::default());
-        replica.state.provenance.stopped_at = None;
+        let dataset = &mut self.0.dataset;
+        (dataset.recorder.stalls, dataset.recorder.lost_links) = (Stalls::default(), LostLinks::default());
+        dataset.state.provenance.stopped_at = None;
 
-        if (!is_seamless || is_made(Mistake::BreakAtPlannedChange)) && replica.state.has_reentrant_holds() {
+        if (!is_seamless || is_made(Mistake::BreakAtPlannedChange)) && dataset.state.has_reentrant_holds() {
             self.record(0, Break::All);
         }
     }
 
     /// This server stops on purpose, and no client waits for it. No request may run afterwards.
     pub(in crate::execution::engine) fn stop_serving(&mut self) {
-        if self.0.replica.state.has_reentrant_holds() {
+        if self.0.dataset.state.has_reentrant_holds() {
             self.record(0, Break::CleanStop);
         }
     }
 
     /// Must be called once a second while this server runs requests.
     pub(in crate::execution::engine) fn tick(&mut self) {
-        let replica = &mut self.0.replica;
-        replica.recorder.stalls.note_running(replica.now);
-        replica.recorder.lost_links.forget_old(replica.now);
+        let dataset = &mut self.0.dataset;
+        dataset.recorder.stalls.note_running(dataset.now);
+        dataset.recorder.lost_links.forget_old(dataset.now);
         self.doubt_late_grants();
     }
 
     /// Must be called after each commit, and with the timers.
     pub(crate) fn doubt_late_grants(&mut self) {
-        if self.0.replica.recorder.stalls.is_empty() || !self.0.runs_requests() {
+        if self.0.dataset.recorder.stalls.is_empty() || !self.0.runs_requests() {
             return;
         }
 
-        self.0.replica.read_clock();
-        let (committed, now) = (self.0.delays_replies().then(|| self.0.committed()), self.0.replica.now);
-        while let Some(grant) = self.0.replica.recorder.stalls.pop_late(committed, now) {
-            let Some(key) = self.0.replica.state.unrenewed_key(grant).map(<[u8]>::to_vec) else { continue };
+        self.0.dataset.read_clock();
+        let (committed, now) = (self.0.delays_replies().then(|| self.0.committed()), self.0.dataset.now);
+        while let Some(grant) = self.0.dataset.recorder.stalls.pop_late(committed, now) {
+            let Some(key) = self.0.dataset.state.unrenewed_key(grant).map(<[u8]>::to_vec) else { continue };
             let before = self.0.journal.last();
             self.record(
                 grant.hold.db(),
                 if is_made(Mistake::DoubtPromptGrant) { Break::All } else { Break::Hold(&key) },
             );
             if committed.is_some() && self.0.journal.last() > before {
-                self.0.replica.recorder.stalls.follow_up(grant, before, now);
+                self.0.dataset.recorder.stalls.follow_up(grant, before, now);
             }
         }
     }

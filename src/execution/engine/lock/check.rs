@@ -12,7 +12,7 @@ use crate::execution::engine::commands::{Context, Flow, ServerCommand, ServerCon
 use crate::execution::engine::request::permissions;
 use crate::execution::engine::waiters::{ANY_STATE, Wait};
 use crate::execution::session::Client;
-use crate::lock::format::recognition::may_have_owner;
+use crate::lock::recognition::judge::may_have_owner;
 use crate::lock::{exclusive_owner, is_revoked};
 use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::{Argv, Owned};
@@ -30,7 +30,7 @@ pub(super) const LOCKCHECK: ServerCommand = ServerCommand::engine(
     |cx, out| {
         // EXEC has checked before its first command, and a later one may have released the lock.
         if cx.context != Context::Exec {
-            check(&mut cx.engine.replica.db_handle(cx.client.db), cx.args)?;
+            check(&mut cx.engine.dataset.db_handle(cx.client.db), cx.args)?;
         }
         out.status("OK");
         Ok(Flow::Next)
@@ -82,11 +82,11 @@ pub(in crate::execution::engine) fn check_queued_locks(
         if row.spec.name == LOCKCHECK.spec.name {
             let allowed = engine.check_permissions(client, row, &argv, Origin::Multi);
             let allowed = allowed.map_err(|denied| CommandError::Owned(permissions::exec_refusal(denied)));
-            allowed.and_then(|()| check(&mut engine.replica.db_handle(db), &argv)).map_err(|error| {
+            allowed.and_then(|()| check(&mut engine.dataset.db_handle(db), &argv)).map_err(|error| {
                 CommandError::quoting(&[b"EXECABORT Transaction discarded because of: ", &error.wire_text()])
             })?;
         }
-        db = selected_db(row, &argv).filter(|db| *db < engine.replica.state.databases()).unwrap_or(db);
+        db = selected_db(row, &argv).filter(|db| *db < engine.dataset.state.databases()).unwrap_or(db);
     }
     Ok(())
 }

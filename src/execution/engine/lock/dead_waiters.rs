@@ -27,14 +27,14 @@ impl Engine {
         // must first reconnect. And while no key may expire, no waiter may be removed either.
         let (may_remove, committed) = (self.expires_keys(), self.committed());
         let search = &mut self.local.dead_waiters;
-        let (term, newest) = std::mem::replace(&mut search.last_round, (self.replica.term(), self.journal.last()));
-        if !may_remove || term != self.replica.term() || committed < newest {
+        let (term, newest) = std::mem::replace(&mut search.last_round, (self.dataset.term(), self.journal.last()));
+        if !may_remove || term != self.dataset.term() || committed < newest {
             search.waiters.restart();
         }
 
-        let state = &self.replica.state;
+        let state = &self.dataset.state;
         let dbs: Vec<_> = (0..state.databases()).filter(|db| !state.db(*db).is_empty()).collect();
-        let free = search.waiters.run_round(state, &dbs, self.local.clients.pubsub().awaited(), self.replica.now);
+        let free = search.waiters.run_round(state, &dbs, self.local.clients.pubsub().awaited(), self.dataset.now);
         let dead_count: usize = free.iter().map(|lock| lock.dead_count).sum();
         if dead_count > 0 {
             tracing::info!(limited = true, "Waiters removed from fair locks, because nobody listens: {dead_count}");

@@ -1,4 +1,4 @@
-//! Runs the [search for deadlocks](crate::lock::deadlock), and carries out its findings.
+//! Runs the [search for deadlocks](crate::lock::native::deadlock), and carries out its findings.
 //!
 //! It runs about once a second while owners wait, and examines only waits that are a second old. So requests pay
 //! nothing for it. It works in slices, between which the engine serves other clients.
@@ -9,10 +9,10 @@ use crate::database::command::CommandError;
 use crate::database::keyspace::State;
 use crate::execution::engine::Engine;
 use crate::execution::session::Client;
-use crate::lock::claim::Order;
-use crate::lock::deadlock::{Cycle, Wait, WaitGraph, describe};
-use crate::lock::queue::Place;
-use crate::lock::request::LockRequest;
+use crate::lock::native::claim::Order;
+use crate::lock::native::deadlock::{Cycle, Wait, WaitGraph, describe};
+use crate::lock::native::queue::Place;
+use crate::lock::native::request::LockRequest;
 use crate::protocol::request::{Argv, ClientId};
 
 /// The time between two searches. It is no multiple of the usual timeouts of BLOCK, so that an owner which repeats its
@@ -89,14 +89,14 @@ impl Engine {
         let search = self.local.waiters.deadlock_search_mut();
         search.has_waits = true;
         if search.next_slice.is_none() {
-            search.next_slice = Some(Millis(self.replica.now.0 + PAUSE_MS));
+            search.next_slice = Some(Millis(self.dataset.now.0 + PAUSE_MS));
             self.local.timer.request_any(search.next_slice);
         }
     }
 
     /// Runs the next slice if it is due.
     pub(super) fn continue_deadlock_search(&mut self) {
-        let now = self.replica.now;
+        let now = self.dataset.now;
         if self.local.waiters.deadlock_search_mut().next_slice.is_none_or(|at| at > now) {
             return;
         }
@@ -121,14 +121,14 @@ impl Engine {
 
     /// Returns what the next slice does; `None` at the end of the search.
     fn run_slice(&mut self, search: &mut DeadlockSearch, phase: Phase) -> Option<Phase> {
-        let now = self.replica.now;
+        let now = self.dataset.now;
         Some(match phase {
             Phase::AddPlaces(after) => self.add_places(search, after),
             Phase::AddAttempts(mut waits) => {
                 waits.by_ref().take(SLICE_STEPS).for_each(|wait| search.add(wait, now));
                 if waits.len() > 0 { Phase::AddAttempts(waits) } else { Phase::ReadHolders }
             }
-            Phase::ReadHolders => match read_holders(&mut search.graph, &self.replica.state, now, SLICE_STEPS) {
+            Phase::ReadHolders => match read_holders(&mut search.graph, &self.dataset.state, now, SLICE_STEPS) {
                 false => Phase::ReadHolders,
                 true if search.graph.has_holds() => Phase::FindOvertakers,
                 true => Phase::Report,
@@ -159,7 +159,7 @@ impl Engine {
     }
 
     fn add_places(&self, search: &mut DeadlockSearch, after: Order) -> Phase {
-        let (now, mut steps) = (self.replica.now, 0);
+        let (now, mut steps) = (self.dataset.now, 0);
         for (order, place) in self.local.waiters.locks().places_after(after) {
             if place.is_waiting() {
                 search.add(wait_of(order, place, now), now);
@@ -174,17 +174,17 @@ impl Engine {
 
     /// Refuses the youngest request of a cycle, if these places are in a deadlock now.
     fn refuse_if_certain(&mut self, knot: &[Order]) {
-        let (mut graph, now) = (WaitGraph::default(), self.replica.now);
+        let (mut graph, now) = (WaitGraph::default(), self.dataset.now);
         for (order, place) in knot.iter().filter_map(|order| Some((*order, self.local.waiters.locks().place(*order)?)))
         {
             graph.add_wait(wait_of(order, place, now));
         }
-        read_holders(&mut graph, &self.replica.state, now, usize::MAX);
+        read_holders(&mut graph, &self.dataset.state, now, usize::MAX);
         let Some(mut cycle) = graph.certain_cycle() else { return };
         let youngest = (0..cycle.len()).max_by_key(|at| cycle[*at].wait.order).expect("a cycle has a wait");
         cycle.rotate_left(youngest);
         // The error shows holds that may not be committed yet.
-        self.replica.recorder.touch_all();
+        self.dataset.recorder.touch_all();
         let order = cycle[0].wait.order.expect("a promise has a place");
         for client in self.local.waiters.locks_mut().refuse(order, &cycle) {
             self.refuse_call(client, &cycle);
@@ -201,7 +201,7 @@ impl Engine {
         request: &LockRequest<'_>,
     ) -> Result<(), CommandError> {
         let Some(cycle) = self.local.waiters.locks_mut().take_refusal(request) else { return Ok(()) };
-        self.replica.recorder.touch_all();
+        self.dataset.recorder.touch_all();
         Err(CommandError::Owned(self.deadlock_error(client.user.as_deref(), argv, &cycle)))
     }
 

@@ -5,15 +5,15 @@ use super::parse::{self, Form};
 use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::command::lock::{self, Terms};
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::{Caller, DbHandle, Renewer};
-use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::quota::LockChange;
-use crate::lock::claim::Order;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::format::readers::as_shared;
-use crate::lock::queue::{KeyState, Next, OtherRequestWaits, Surroundings};
-use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
+use crate::lock::native::claim::Order;
+use crate::lock::native::queue::{KeyState, Next, OtherRequestWaits, Surroundings};
+use crate::lock::native::request::{Acquire, Action, Lease, LockRequest, Occupancy};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::ClientId;
 use crate::storage::journal::WriteClass;
@@ -29,14 +29,14 @@ const OTHER_REQUEST: CommandError =
 
 /// What the queues see of the server while they choose an owner.
 struct Server<'a, F> {
-    replica: &'a mut Replica,
+    dataset: &'a mut Dataset,
     is_open: F,
     may_grant: bool,
 }
 
 impl<F: Fn(ClientId) -> bool> Surroundings for Server<'_, F> {
     fn occupancy(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Occupancy {
-        lock::peek_occupancy(&mut self.replica.db_handle(db), key, owner)
+        lock::peek_occupancy(&mut self.dataset.db_handle(db), key, owner)
     }
 
     fn is_open(&self, client: ClientId) -> bool {
@@ -48,7 +48,7 @@ impl<F: Fn(ClientId) -> bool> Surroundings for Server<'_, F> {
     }
 
     fn now(&self) -> Millis {
-        self.replica.now
+        self.dataset.now
     }
 }
 
@@ -69,7 +69,7 @@ impl Engine {
     ) -> Result<bool, CommandError> {
         let LockRequest { db, keys, owner, mode, lease, acquire, .. } = *request;
         let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.local.config.lock_session_timeout_ms };
-        let mut database = self.replica.db_handle(db);
+        let mut database = self.dataset.db_handle(db);
         let deadline = database.deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
         let (mut actions, mut only_renews) = (SmallVec::<_, 16>::new(), true);
         for key in keys {
@@ -104,7 +104,7 @@ impl Engine {
         }
         let session = (lease == Lease::Session).then_some(client);
         let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session, by: Renewer::Lock };
-        let Replica { state, recorder, limits, now, .. } = &mut self.replica;
+        let Dataset { state, recorder, limits, now, .. } = &mut self.dataset;
         let mut database = state.db_handle(recorder, db, *now);
         if form == Form::CountedKeys {
             out.array(keys.len());
@@ -120,7 +120,7 @@ impl Engine {
 
     /// Whether a renewal would give a session lock unusually many connections.
     fn adds_connection(&self, client: ClientId, request: &LockRequest<'_>) -> bool {
-        let (LockRequest { db, keys, owner, mode, lease, .. }, state) = (*request, &self.replica.state);
+        let (LockRequest { db, keys, owner, mode, lease, .. }, state) = (*request, &self.dataset.state);
         let hold_of = |key: &&[u8]| match mode.is_shared() {
             true => state.session_hold(db, &hold_key(key, owner)),
             false => state.session_hold(db, key),
@@ -135,7 +135,7 @@ impl Engine {
         if !self.wakeups(db, key).is_empty() {
             self.local.waiters.locks_mut().releasing_for_outsiders(db, key);
         }
-        self.replica.db_handle(db)
+        self.dataset.db_handle(db)
     }
 }
 
@@ -149,21 +149,21 @@ impl Engine {
             return;
         }
 
-        let before_bytes = self.replica.recorder.entry.effects.as_bytes().len();
+        let before_bytes = self.dataset.recorder.entry.effects.as_bytes().len();
         self.change_data(Caller::SERVER, |engine| {
-            let Replica { state, recorder, now, .. } = &mut engine.replica;
+            let Dataset { state, recorder, now, .. } = &mut engine.dataset;
             let locks = state.take_ended_holds(recorder, *now);
             if state.sessions.has_ended() {
                 engine.local.timer.request(*now);
             }
             for (db, key) in locks {
                 // The hash of a shared lock ends with its last hold.
-                if engine.replica.state.value(db, &key).and_then(as_shared).is_none() {
+                if engine.dataset.state.value(db, &key).and_then(as_shared).is_none() {
                     lock::delete(&mut engine.begin_release(db, &key), &key);
                 }
             }
         });
-        let bytes = self.replica.recorder.entry.effects.as_bytes().len() - before_bytes;
+        let bytes = self.dataset.recorder.entry.effects.as_bytes().len() - before_bytes;
         self.storage().throttle_cleanup(bytes);
     }
 
@@ -172,18 +172,18 @@ impl Engine {
     #[cold]
     pub(in crate::execution::engine) fn serve_expired_locks(&mut self) {
         // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
-        if !self.local.timer.is_expiry_unfinished && self.replica.is_expiry_due() {
+        if !self.local.timer.is_expiry_unfinished && self.dataset.is_expiry_due() {
             self.expire_due(self.batch.now_us(), EXPIRY_BUDGET_US);
             // Expiry has read the clock again. The request runs at the time up to which all owners have been served.
-            self.replica.now = Millis(self.batch.now_us().div_euclid(1000));
+            self.dataset.now = Millis(self.batch.now_us().div_euclid(1000));
         }
     }
 
     /// Serves the queue of a lock that has changed.
     pub(in crate::execution::engine) fn serve_lock(&mut self, db: usize, key: &[u8]) {
         // Deletes the key if it has expired.
-        let is_held = self.replica.db_handle(db).exists(key);
-        if is_held && self.replica.state.token(db, key).is_none() {
+        let is_held = self.dataset.db_handle(db).exists(key);
+        if is_held && self.dataset.state.token(db, key).is_none() {
             self.local.waiters.locks_mut().taken_by_other_command(db, key);
         }
         let wakeups = if is_held { Vec::new() } else { self.wakeups(db, key) };
@@ -194,11 +194,11 @@ impl Engine {
         };
         let may_grant = self.may_grant_locks();
         let (queues, is_open) = self.local.waiters.locks_and_openness();
-        let next = queues.serve((db, key), state, &mut Server { replica: &mut self.replica, is_open, may_grant });
+        let next = queues.serve((db, key), state, &mut Server { dataset: &mut self.dataset, is_open, may_grant });
         match next {
             Some(Next::Owner(calls)) => {
                 self.grant_locks(calls);
-                if !wakeups.is_empty() && self.replica.state.value(db, key).and_then(as_shared).is_some() {
+                if !wakeups.is_empty() && self.dataset.state.value(db, key).and_then(as_shared).is_some() {
                     // The readers among them can join.
                     self.local.send_wakeups(&wakeups);
                 }
@@ -215,7 +215,7 @@ impl Engine {
     pub(super) fn overtake(&mut self, order: Order) {
         let may_grant = self.may_grant_locks();
         let (queues, is_open) = self.local.waiters.locks_and_openness();
-        let granted = queues.overtake(order, &mut Server { replica: &mut self.replica, is_open, may_grant });
+        let granted = queues.overtake(order, &mut Server { dataset: &mut self.dataset, is_open, may_grant });
         self.grant_locks(granted.unwrap_or_default());
         self.finish_command();
     }
@@ -248,11 +248,11 @@ impl Engine {
 
     /// Ends the sessions, places and turns whose time has passed, serves the next owners, and looks for deadlocks.
     pub(in crate::execution::engine) fn run_lock_timers(&mut self) {
-        let now = self.replica.now;
+        let now = self.dataset.now;
         let is_paused = self.local.pause.take_has_resumed() || self.local.pause.runs(now);
         self.run_watchdog_timer(is_paused);
 
-        self.replica.state.sessions.run_timers(now, is_paused);
+        self.dataset.state.sessions.run_timers(now, is_paused);
         self.local.waiters.locks_mut().run_timers(now);
         self.resume_locks();
         self.finish_turns();
@@ -263,10 +263,10 @@ impl Engine {
     pub(in crate::execution::engine) fn resume_locks(&mut self) {
         if self.local.waiters.locks().has_postponed() && self.may_grant_locks() {
             self.local.waiters.locks_mut().resume();
-            self.local.waiters.locks_mut().review_places(&self.replica.state.places);
+            self.local.waiters.locks_mut().review_places(&self.dataset.state.places);
         }
         let has_places = self.local.waiters.locks().has_unwritten_places();
-        if self.local.waiters.any_signalled() || has_places || self.replica.state.sessions.has_ended() {
+        if self.local.waiters.any_signalled() || has_places || self.dataset.state.sessions.has_ended() {
             self.finish_command();
         }
     }
@@ -283,7 +283,7 @@ mod tests {
         (0..100).for_each(|nth| stage.play(&format!("A: SET {nth} 1 PX 10\nA= +OK")));
         stage.clock.advance_us(20_000);
         stage.engine.run_timers(-1);
-        let keys = stage.engine.replica.state.key_count();
+        let keys = stage.engine.dataset.state.key_count();
         stage.play(&format!("A: DBSIZE\nA= :{keys}"));
         stage.run_due_timers();
         stage.play("A: SET other 1 PX 10\nA= +OK");

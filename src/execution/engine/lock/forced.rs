@@ -5,11 +5,11 @@
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::database::command::lock::{self, Releasable};
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::{Flow, ServerContext, ServerResult};
 use crate::lock::format::{Change, Release};
-use crate::lock::identity::{HAS_ENDED, IS_UNKNOWN, Issuer};
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN, Issuer};
 use crate::lock::libraries::fair_queue::FairQueue;
 use crate::lock::libraries::key_names::signal_of;
 use crate::lock::{NAME_BYTES_MAX, shorten_owner};
@@ -31,13 +31,13 @@ pub(super) fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRe
 impl Engine {
     /// Who gives out the identities of holds now.
     fn identity_issuer(&self) -> Issuer {
-        Issuer::new(&self.local.identity.run_id, self.replica.term())
+        Issuer::new(&self.local.identity.run_id, self.dataset.term())
     }
 
     /// Gives an identity to each hold that LOCKS GET is about to show, after `skipped` owners.
     pub(crate) fn identify_holds(&mut self, db: usize, key: &[u8], skipped: usize) -> Issuer {
         // The sweep may not have reached this key yet.
-        let Replica { state, recorder, now, .. } = &mut self.replica;
+        let Dataset { state, recorder, now, .. } = &mut self.dataset;
         state.judge_new_keys(&recorder.locks.names);
         state.recheck_lock(db, key, recorder, *now);
 
@@ -57,7 +57,7 @@ impl Engine {
         identity: &[u8],
     ) -> Result<Vec<u8>, CommandError> {
         let number = self.identity_issuer().number(identity).ok_or(CommandError::Text(IS_UNKNOWN))?;
-        let mut keys = self.replica.db_handle(db);
+        let mut keys = self.dataset.db_handle(db);
         keys.touch_all();
 
         let hold = keys.peek_lock(key).and_then(|lock| match owner.len() {
@@ -77,7 +77,7 @@ impl Engine {
         identity: &[u8],
     ) -> Result<bool, CommandError> {
         let owner = self.owner_of_shown_hold(db, key, owner, identity)?;
-        let mut keys = self.replica.db_handle(db);
+        let mut keys = self.dataset.db_handle(db);
         let hold = match keys.peek_lock(key).filter(|lock| lock.hold_of(&owner).is_none()) {
             // No owner stands for this hold, so the key itself is in the way.
             Some(lock) => Releasable::OtherFormat(Release::new(lock, vec![Change::DeleteLock])),
@@ -95,7 +95,7 @@ impl Engine {
         if needs_wakeups {
             self.wake_subscribers(db, key);
         }
-        if self.replica.db_handle(db).peek(key).is_some() {
+        if self.dataset.db_handle(db).peek(key).is_some() {
             return;
         }
 
@@ -105,20 +105,20 @@ impl Engine {
         let mut changes: Vec<_> = absent.flat_map(|owner| queue.removal(&owner)).collect();
         let signal = signal_of(key).filter(|list| self.local.waiters.has_blocked_client(db, list));
         changes.extend(signal.map(Change::Signal));
-        lock::apply(&mut self.replica.db_handle(db), key, changes);
+        lock::apply(&mut self.dataset.db_handle(db), key, changes);
     }
 
     /// Returns whether `owner` was in the stored queue of the lock, and absent.
     fn remove_absent_waiter(&mut self, db: usize, key: &[u8], owner: &[u8]) -> bool {
-        self.replica.recorder.touch_all();
+        self.dataset.recorder.touch_all();
         let queue = self.fair_queue(db, key);
         if !queue.has(owner) || !queue.is_absent(owner) {
             return false;
         }
 
         let changes = queue.removal(owner).into();
-        lock::apply(&mut self.replica.db_handle(db), key, changes);
-        if self.replica.db_handle(db).peek(key).is_none() {
+        lock::apply(&mut self.dataset.db_handle(db), key, changes);
+        if self.dataset.db_handle(db).peek(key).is_none() {
             self.wake_subscribers(db, key);
         }
         true
@@ -126,6 +126,6 @@ impl Engine {
 
     /// The waiters that a library has queued for a lock.
     pub(super) fn fair_queue<'a>(&'a self, db: usize, key: &'a [u8]) -> FairQueue<'a> {
-        FairQueue::of(&self.replica.state, self.local.clients.pubsub().awaited(), db, key)
+        FairQueue::of(&self.dataset.state, self.local.clients.pubsub().awaited(), db, key)
     }
 }

@@ -2,7 +2,7 @@
 //! model tests and in the simulator. Only tests compile this file.
 
 use crate::execution::engine::Engine;
-use crate::lock::invariants::Holds;
+use crate::lock::native::invariants::Holds;
 use crate::testing::transcript::Stage;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -19,7 +19,7 @@ impl Engine {
         if queues.places_after(0).nth(VISITS_MAX).is_none() {
             queues.assert_invariants();
         }
-        let (state, term) = (&self.replica.state, self.replica.term());
+        let (state, term) = (&self.dataset.state, self.dataset.term());
         let earlier = self.local.waiters.checked_holds.0.take().filter(|(checked, _)| *checked == term);
         // A follower of a leader or of a Redis applies commands that ran elsewhere.
         if !self.leads() || state.has_source() || state.databases() > VISITS_MAX || state.token_count() > VISITS_MAX {
@@ -30,7 +30,7 @@ impl Engine {
         if let Some((_, earlier)) = earlier {
             holds.assert_tokens_rose(&earlier);
             if self.local.clients.running() == 0 {
-                holds.assert_none_ended_early(&earlier, &state.sessions, self.replica.now);
+                holds.assert_none_ended_early(&earlier, &state.sessions, self.dataset.now);
             }
         }
         self.local.waiters.checked_holds.0 = Some((term, holds));
@@ -47,7 +47,7 @@ fn violation(mut stage: Stage) -> String {
 fn a_hold_that_ends_without_a_cause_is_noticed() {
     let mut stage = Stage::new();
     stage.play("A: LOCK k a PX 1000\nadvance 1000");
-    stage.engine.replica.db_handle(0).delete(b"k");
+    stage.engine.dataset.db_handle(0).delete(b"k");
     assert_eq!(violation(stage), "the hold of k has ended early");
 }
 
@@ -55,7 +55,7 @@ fn a_hold_that_ends_without_a_cause_is_noticed() {
 fn a_token_that_repeats_is_noticed() {
     let mut stage = Stage::new();
     stage.play("A: LOCK j a PX 1000\nA: LOCK k a PX 1000");
-    let state = &mut stage.engine.replica.state;
+    let state = &mut stage.engine.dataset.state;
     state.set_token(0, b"k", state.token(0, b"j").expect("a token"));
     assert!(violation(stage).starts_with("a new hold has the token"));
 }

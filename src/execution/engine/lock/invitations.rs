@@ -9,8 +9,8 @@ use crate::execution::engine::clients::messages::Departure;
 use crate::execution::engine::local::Local;
 use crate::execution::engine::quota::LockChange;
 use crate::execution::pubsub::Kind;
-use crate::lock::queue::{Contact, Message};
-use crate::lock::request::LockRequest;
+use crate::lock::native::queue::{Contact, Message};
+use crate::lock::native::request::LockRequest;
 use crate::protocol::request::{Argv, ClientId};
 
 impl Engine {
@@ -32,7 +32,7 @@ impl Engine {
             }
             self.check_lock_change(LockChange::Enqueue, request)?;
         }
-        let (local, now) = (&mut self.local, self.replica.now);
+        let (local, now) = (&mut self.local, self.dataset.now);
         let contact = Contact { channel: channel.into(), until: ttl_ms.and_then(|ttl_ms| now.checked_add(ttl_ms)) };
         let has_subscriber = local.has_subscriber(channel);
         local.waiters.locks_mut().enqueue(client, request, contact, has_subscriber, now);

@@ -38,7 +38,7 @@ use crate::database::command::{Access, Flags, Group, KeySpec, Spec, lock};
 use crate::execution::session::SessionFlags;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::is_valid_owner;
-use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
+use crate::lock::native::request::{Acquire, Action, Lease, LockRequest, Occupancy};
 use crate::protocol::reply::Sink;
 use parse::Form;
 
@@ -92,7 +92,7 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
         }
         return Ok(Flow::Next);
     }
-    let mut database = cx.engine.replica.db_handle(request.db);
+    let mut database = cx.engine.dataset.db_handle(request.db);
     if request.acquire == Acquire::Never {
         request.keys.iter().for_each(|key| database.report(|events| events.owner_missing(key, request.owner)));
     } else {
@@ -114,7 +114,7 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
 
 #[cold]
 fn mark_leases_final(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) {
-    let mut database = cx.engine.replica.db_handle(request.db);
+    let mut database = cx.engine.dataset.db_handle(request.db);
     for key in request.keys {
         database.mark_lease_final(key);
         if request.mode.is_shared() {
@@ -124,7 +124,7 @@ fn mark_leases_final(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) {
 }
 
 fn count_refusal(cx: &mut ServerContext<'_>, &LockRequest { db, keys, owner, .. }: &LockRequest<'_>) {
-    let mut database = cx.engine.replica.db_handle(db);
+    let mut database = cx.engine.dataset.db_handle(db);
     for key in keys {
         if keys.len() == 1 || !matches!(lock::peek_occupancy(&mut database, key, owner), Occupancy::Own { .. }) {
             database.count_refused_owner(key, owner);
@@ -182,7 +182,7 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
     let (db, engine) = (cx.client.db, &mut *cx.engine);
     if keys.len() > 1 {
         // After an error, nothing may have changed.
-        keys.iter().try_for_each(|key| lock::releasable(&mut engine.replica.db_handle(db), key, owner).map(drop))?;
+        keys.iter().try_for_each(|key| lock::releasable(&mut engine.dataset.db_handle(db), key, owner).map(drop))?;
     }
     let mut released = 0;
     for key in keys {
@@ -190,13 +190,13 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
             calls.into_iter().for_each(|call| engine.end_wait_with(call, |_, out| out.nil()));
             engine.view_mut().queue_left(db, key, owner);
         }
-        let hold = lock::releasable(&mut engine.replica.db_handle(db), key, owner)?;
+        let hold = lock::releasable(&mut engine.dataset.db_handle(db), key, owner)?;
         released += i64::from(hold.is_some());
         match hold {
             Some(hold @ Releasable::OtherFormat(_)) => engine.force_release(db, key, owner, hold),
             Some(hold) => lock::release(&mut engine.begin_release(db, key), key, owner, hold),
             None if !is_valid_owner(owner) => return Err(parse::INVALID_OWNER),
-            None => engine.replica.db_handle(db).report(|events| events.owner_missing(key, owner)),
+            None => engine.dataset.db_handle(db).report(|events| events.owner_missing(key, owner)),
         }
     }
     out.int(released);

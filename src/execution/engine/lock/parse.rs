@@ -5,8 +5,8 @@ use crate::database::command::CommandError;
 use crate::database::command::args::{self, is};
 use crate::execution::engine::commands::blocking::timeout_ms;
 use crate::lock::format::hold_key::can_share_both;
-use crate::lock::queue::CHANNEL_PREFIX;
-use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
+use crate::lock::native::queue::CHANNEL_PREFIX;
+use crate::lock::native::request::{Acquire, Lease, LockRequest, Mode};
 use crate::lock::{NAME_BYTES_MAX, is_valid_owner};
 use crate::protocol::request::Argv;
 

@@ -1,6 +1,6 @@
 //! Writes the places of long waits to the journal, and restores them when this server begins to lead.
 
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::execution::engine::Engine;
 
 impl Engine {
@@ -11,7 +11,7 @@ impl Engine {
             return self.local.waiters.locks_mut().postpone_places();
         }
         let is_enabled = self.journal.records() && self.local.config.is_lock_queue_durable();
-        let Replica { state, recorder, .. } = &mut self.replica;
+        let Dataset { state, recorder, .. } = &mut self.dataset;
         let log = |db, effect: &[&[u8]]| recorder.log_before_command(db, effect);
         self.local.waiters.locks_mut().write_places(&mut state.places, is_enabled, log);
     }
@@ -21,19 +21,19 @@ impl Engine {
     pub(in crate::execution::engine) fn review_places(&mut self) {
         let queues = self.local.waiters.locks_mut();
         queues.postpone_places();
-        queues.review_places(&self.replica.state.places);
+        queues.review_places(&self.dataset.state.places);
     }
 
     /// This server begins to lead, or has rebuilt its State. The owners that hold a session lock or had a place get
     /// time to connect. No effect on a follower.
     pub(in crate::execution::engine) fn await_lock_owners(&mut self) {
-        self.replica.restart_session_locks();
-        if !self.replica.leads() {
+        self.dataset.restart_session_locks();
+        if !self.dataset.leads() {
             return;
         }
-        let (now, kept_ms) = (self.replica.now, self.local.config.lock_session_timeout_ms);
+        let (now, kept_ms) = (self.dataset.now, self.local.config.lock_session_timeout_ms);
         let is_enabled = self.local.config.is_lock_queue_durable();
-        self.local.waiters.locks_mut().restore(&self.replica.state.places, is_enabled, now, kept_ms);
+        self.local.waiters.locks_mut().restore(&self.dataset.state.places, is_enabled, now, kept_ms);
         self.local.timer.request_any(self.local.waiters.locks().next_timer());
     }
 }

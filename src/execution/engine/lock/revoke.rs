@@ -1,4 +1,4 @@
-//! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::revocation) that lasts for the rest of its lease.
+//! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::native::revocation) that lasts for the rest of its lease.
 
 use super::parse::INVALID_OWNER;
 use super::{RELEASES, mark_leases_final};
@@ -7,15 +7,15 @@ use crate::database::command::args::is;
 use crate::database::command::cost::{Added, Cost};
 use crate::database::command::lock::{self, Releasable, Terms};
 use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::{DbHandle, Renewer};
-use crate::database::replica::Replica;
 use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::execution::engine::quota::LockChange;
 use crate::lock::format::Keys;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::is_valid_owner;
-use crate::lock::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
-use crate::lock::revocation::{NOT_REVOCABLE, is_held_by_others, is_revoked, placeholder};
+use crate::lock::native::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
+use crate::lock::native::revocation::{NOT_REVOCABLE, is_held_by_others, is_revoked, placeholder};
 use crate::protocol::reply::Sink;
 
 pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
@@ -48,7 +48,7 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         [owner, word, id] if is(word, "hold") => cx.engine.owner_of_shown_hold(cx.client.db, keys[0], owner, id)?,
         _ => return Err(CommandError::Syntax),
     };
-    let (mut database, placeholder) = (cx.engine.replica.db_handle(cx.client.db), placeholder(owner));
+    let (mut database, placeholder) = (cx.engine.dataset.db_handle(cx.client.db), placeholder(owner));
     let hold = find_hold(&mut database, keys[0], owner)?.filter(|_| !is_revoked(owner));
     let earlier = find_hold(&mut database, keys[0], &placeholder)?;
     // An owner that has shared the lock again gets one placeholder for both holds.
@@ -72,7 +72,7 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             refuses_deadlock: false,
         };
         cx.engine.check_lock_change(LockChange::Renew { adds_connection: false }, &request)?;
-        let Replica { state, recorder, limits, now, .. } = &mut cx.engine.replica;
+        let Dataset { state, recorder, limits, now, .. } = &mut cx.engine.dataset;
         let lease_of = |key: &[u8]| Some(state.stored(request.db, key)?.lease);
         let leases = [
             (keys[0], lease_of(keys[0])),

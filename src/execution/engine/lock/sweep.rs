@@ -2,8 +2,8 @@
 //! become wrong: `lock-names` changes, the use of a name proves it a lock, or a follower becomes the leader.
 
 use crate::base::time::{Clock, Millis};
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::LockCursor;
-use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 
 /// Scans run in slices of this length. The engine serves other clients between them, for at least [`SCAN_PAUSE_MS`].
@@ -47,7 +47,7 @@ impl Sweep {
 impl Engine {
     /// Judges the new keys, and continues the sweep if it is due. Returns whether the keyspace knows all its locks.
     pub(crate) fn find_locks(&mut self) -> bool {
-        let (Replica { state, recorder, clock, now, .. }, sweep) = (&mut self.replica, &mut self.local.sweep);
+        let (Dataset { state, recorder, clock, now, .. }, sweep) = (&mut self.dataset, &mut self.local.sweep);
         state.judge_new_keys(&recorder.locks.names);
         if sweep.cursor.is_none() && recorder.locks.learned.take_change() {
             sweep.next_slice = sweep.next_slice.min(sweep.rest_end.max(*now));

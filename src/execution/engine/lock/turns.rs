@@ -46,7 +46,7 @@ impl Engine {
 
         let flow = self.call(client, row, argv, Context::Direct, out);
         if let Some((attempt, before)) = attempt {
-            let (holders, now) = ([before, self.holder_for(attempt)], self.replica.now);
+            let (holders, now) = ([before, self.holder_for(attempt)], self.dataset.now);
             self.local.waiters.locks_mut().attempted(attempt, holders, self.local.clients.pubsub(), now);
         }
         if client.has_waited_for_turn {
@@ -56,7 +56,7 @@ impl Engine {
     }
 
     fn holder_for(&self, attempt: Attempt<'_>) -> Holder {
-        attempt.holder(self.replica.state.live_value(attempt.db, attempt.key, self.replica.now))
+        attempt.holder(self.dataset.state.live_value(attempt.db, attempt.key, self.dataset.now))
     }
 
     fn follows_delayed_attempt(&mut self, client: &Client, argv: Argv<'_>) -> bool {
@@ -71,7 +71,7 @@ impl Engine {
         let is_idle = |client: ClientId| sessions.get(&client).is_some_and(|session| !session.has(occupied));
 
         let queues = self.local.waiters.locks_mut();
-        let Some(is_first_reader) = queues.delay_attempt(attempt, pubsub, is_idle, self.replica.now) else {
+        let Some(is_first_reader) = queues.delay_attempt(attempt, pubsub, is_idle, self.dataset.now) else {
             return false;
         };
         if is_first_reader {
@@ -88,7 +88,7 @@ impl Engine {
         kind: Kind,
         (db, channel, message): (usize, &[u8], &[u8]),
     ) -> Option<Audience> {
-        let (pubsub, state, now) = (self.local.clients.pubsub(), &self.replica.state, self.replica.now);
+        let (pubsub, state, now) = (self.local.clients.pubsub(), &self.dataset.state, self.dataset.now);
         if !pubsub.has_lock_channels() || !self.local.config.lock_turns {
             return None;
         }
@@ -107,7 +107,7 @@ impl Engine {
     /// A client has unsubscribed from `channel`, as Redisson does when the last caller of a process gives up.
     pub(in crate::execution::engine) fn end_turn_without_subscribers(&mut self, db: usize, channel: &[u8]) {
         if !self.local.clients.pubsub().has_receivers(channel) {
-            self.local.waiters.locks_mut().outsiders_left(db, channel, self.replica.now);
+            self.local.waiters.locks_mut().outsiders_left(db, channel, self.dataset.now);
         }
     }
 
@@ -118,7 +118,7 @@ impl Engine {
         self.local.stats.lock_reader_delays_failed += ended.failed_reader_delays;
 
         for (db, key) in ended.unannounced {
-            if self.replica.state.live_value(db, &key, self.replica.now).is_none_or(admits_readers) {
+            if self.dataset.state.live_value(db, &key, self.dataset.now).is_none_or(admits_readers) {
                 self.wake_subscribers(db, &key);
                 self.local.timer.request_any(self.local.waiters.locks().next_timer());
             }

@@ -9,7 +9,7 @@ use crate::execution::pubsub::Kind;
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::wakeups::{Wakeup, missed_message, wakeups_of};
-use crate::lock::queue::CHANNEL_PREFIX;
+use crate::lock::native::queue::CHANNEL_PREFIX;
 use std::sync::Arc;
 
 /// One subscription of one client.
@@ -48,7 +48,7 @@ impl Engine {
             return Vec::new();
         }
 
-        let keys = self.replica.db_handle(db);
+        let keys = self.dataset.db_handle(db);
         let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
         wakeups_of(key, channels, unix_ms, |key| keys.peek(key))
     }
@@ -61,7 +61,7 @@ impl Engine {
     /// Tells the subscribers of the free locks without a queue, unless a client has done so.
     pub(in crate::execution::engine) fn announce_freed_locks(&mut self) {
         for (db, key) in self.local.waiters.wakeups_mut().take_unannounced() {
-            if self.replica.db_handle(db).peek(&key).is_none() {
+            if self.dataset.db_handle(db).peek(&key).is_none() {
                 self.wake_subscribers(db, &key);
             }
         }
@@ -70,7 +70,7 @@ impl Engine {
     /// Sends the [announcements](crate::lock::libraries::announcements) of the command that ends.
     #[cold]
     pub(in crate::execution::engine) fn send_announcements(&mut self) {
-        let wakeups = self.replica.recorder.output.announcements.take(self.local.clients.pubsub().awaited());
+        let wakeups = self.dataset.recorder.output.announcements.take(self.local.clients.pubsub().awaited());
         self.local.send_wakeups(&wakeups);
     }
 }

@@ -1,4 +1,4 @@
-//! Tells the [watchdog](crate::lock::watchdog) which holders are connected.
+//! Tells the [watchdog](crate::lock::leases::watchdog) which holders are connected.
 //!
 //! I/O threads accept connections without the engine. So the engine identifies a connection at its first request, and
 //! searches for silent ones before it declares any holder gone.
@@ -6,7 +6,7 @@
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
 use crate::execution::session::{Session, SessionFlags};
-use crate::lock::watchdog::{ConnectedHolders, Identity};
+use crate::lock::leases::watchdog::{ConnectedHolders, Identity};
 use crate::protocol::request::ClientId;
 
 /// The connections that are known already, or that count for no holder.
@@ -29,7 +29,7 @@ impl Engine {
     /// Counts a connection for the holder with its present name.
     #[inline(always)]
     pub(in crate::execution::engine) fn identify_holder(&mut self, session: &Session) {
-        if self.replica.recorder.holders.is_some() && !session.has(SKIPPED) {
+        if self.dataset.recorder.holders.is_some() && !session.has(SKIPPED) {
             self.change_holder(session, identify);
         }
     }
@@ -43,25 +43,25 @@ impl Engine {
     #[cold]
     fn change_holder(&mut self, session: &Session, change: fn(&mut ConnectedHolders, &Session, Millis)) {
         // The server's own requests have no connection, so nothing would report their end.
-        if let Some(holders) = &mut self.replica.recorder.holders
+        if let Some(holders) = &mut self.dataset.recorder.holders
             && self.local.clients.sessions().contains_key(&session.id)
         {
-            change(holders, session, self.replica.now);
+            change(holders, session, self.dataset.now);
             self.local.timer.request_any(holders.next_timer());
         }
     }
 
     fn identify_silent_connections(&mut self) {
-        let Some(holders) = &mut self.replica.recorder.holders else { return };
+        let Some(holders) = &mut self.dataset.recorder.holders else { return };
         for session in self.local.clients.sessions().iter().filter(|session| !session.has(SKIPPED)) {
-            identify(holders, &session, self.replica.now);
+            identify(holders, &session, self.dataset.now);
         }
     }
 
     /// A connection has ended. If the server `has_closed` it, that says nothing about its process.
     pub(in crate::execution::engine) fn disconnect_holder(&mut self, session: &Session, has_closed: bool) {
-        let Some(holders) = &mut self.replica.recorder.holders else { return };
-        let now = self.replica.clock.now();
+        let Some(holders) = &mut self.dataset.recorder.holders else { return };
+        let now = self.dataset.clock.now();
         let left_at = if has_closed || session.has(SessionFlags::INTERRUPTED) {
             None
         } else if session.has(SessionFlags::UNREACHABLE) {
@@ -77,8 +77,8 @@ impl Engine {
 
     /// Ends the holders that have not reconnected. `is_paused`: CLIENT PAUSE may have kept them from doing so.
     pub(super) fn run_watchdog_timer(&mut self, is_paused: bool) {
-        let now = self.replica.now;
-        let Some(holders) = &mut self.replica.recorder.holders else { return };
+        let now = self.dataset.now;
+        let Some(holders) = &mut self.dataset.recorder.holders else { return };
         if is_paused || holders.next_timer().is_some_and(|at| now.since(at) > STALL_MS) {
             holders.postpone(now);
         }
@@ -87,13 +87,13 @@ impl Engine {
         }
 
         self.identify_silent_connections();
-        self.replica.recorder.holders.iter_mut().for_each(|holders| holders.end_absent(now));
-        self.replica.state.end_abandoned_extensions();
+        self.dataset.recorder.holders.iter_mut().for_each(|holders| holders.end_absent(now));
+        self.dataset.state.end_abandoned_extensions();
     }
 
     /// Runs once a second. Finds silent connections, which need the short keepalive too.
     pub(in crate::execution::engine) fn tend_watchdog(&mut self) {
-        let holders = self.replica.recorder.holders.as_ref();
+        let holders = self.dataset.recorder.holders.as_ref();
         if holders.is_some_and(|it| it.connection_count() != self.local.clients.sessions().len()) {
             self.identify_silent_connections();
         }
@@ -102,11 +102,11 @@ impl Engine {
     /// Whether a connection that has sent nothing can keep a lock. With a password it cannot, because it could be
     /// anybody's.
     pub(crate) fn counts_silent_connections(&self) -> bool {
-        !self.replica.watchdog.is_empty() && !self.local.permissions.users.asks_for_password()
+        !self.dataset.watchdog.is_empty() && !self.local.permissions.users.asks_for_password()
     }
 
     /// See [`ConnectedHolders::take_keepalive_requests`].
     pub(crate) fn take_keepalive_requests(&mut self) -> Vec<ClientId> {
-        self.replica.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
+        self.dataset.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
     }
 }

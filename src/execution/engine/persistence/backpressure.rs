@@ -123,7 +123,7 @@ impl Storage<'_> {
         }
         if self.own.backpressure.cleanup.waits_for.is_some_and(|entry| self.is_written(entry)) {
             self.own.backpressure.cleanup.waits_for = None;
-            self.timer.request(self.replica.now);
+            self.timer.request(self.dataset.now);
         }
         resumed
     }
@@ -189,7 +189,7 @@ mod tests {
             stage.play(&format!("C{nth}: EVAL \"redis.call('set', ('x'):rep(1e5) .. {nth}, 1, 'px', 10)\" 0"));
         }
         stage.advance(100);
-        assert!(stage.engine.replica.state.key_count() < 25);
+        assert!(stage.engine.dataset.state.key_count() < 25);
     }
 
     #[test]
@@ -198,14 +198,14 @@ mod tests {
         stage.play("A: EVAL \"for n = 1, 100 do redis.call('set', ('x'):rep(1e5) .. n, 1, 'px', 10) end\" 0");
         journal.commit_all();
         stage.advance(100);
-        let left = stage.engine.replica.state.key_count();
+        let left = stage.engine.dataset.state.key_count();
         assert!((50..80).contains(&left), "{left} keys are left");
         for _ in 0..3 {
             journal.commit_all();
             stage.engine.serve_disk_waits();
             stage.run_due_timers();
         }
-        assert_eq!(stage.engine.replica.state.key_count(), 0);
+        assert_eq!(stage.engine.dataset.state.key_count(), 0);
     }
 
     #[test]
@@ -216,13 +216,13 @@ mod tests {
         // Each run of the timer releases some locks.
         let runs = "advance 1\n".repeat(50);
         stage.play(&format!("A.close\n{runs}"));
-        let left = stage.engine.replica.state.key_count();
+        let left = stage.engine.dataset.state.key_count();
         assert!((700..1700).contains(&left), "{left} locks are left");
         for _ in 0..3 {
             journal.commit_all();
             stage.engine.serve_disk_waits();
             stage.play(&runs);
         }
-        assert_eq!(stage.engine.replica.state.key_count(), 0);
+        assert_eq!(stage.engine.dataset.state.key_count(), 0);
     }
 }

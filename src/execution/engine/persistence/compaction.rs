@@ -167,8 +167,8 @@ impl Storage<'_> {
         let compactions = &mut self.own.compactions;
         compactions.count += 1;
         compactions.scheduled = false;
-        compactions.last_start = Some(self.replica.clock.now());
-        compactions.most_keys = self.replica.state.key_count();
+        compactions.last_start = Some(self.dataset.clock.now());
+        compactions.most_keys = self.dataset.state.key_count();
         self.own.background_jobs += 1;
         let error = match self.snapshot_journal(omits_expired_keys) {
             Ok(true) => {

@@ -270,7 +270,7 @@ impl Storage<'_> {
             Ok(()) => {
                 tracing::info!("DB saved on disk");
                 let saves = &mut self.own.saves;
-                saves.note_success(self.replica.recorder.dirty, &self.replica.clock);
+                saves.note_success(self.dataset.recorder.dirty, &self.dataset.clock);
                 saves.failed = false;
                 Ok(())
             }
@@ -291,21 +291,21 @@ impl Storage<'_> {
     fn write_image(&mut self) -> io::Result<()> {
         let guard = self.own.directory_locks.lock(&self.config.dir)?;
         guard.lock_files()?;
-        let (config, offset_ms) = (self.config, self.replica.state.wall_offset_ms());
+        let (config, offset_ms) = (self.config, self.dataset.state.wall_offset_ms());
         keep_foreign_image(&image_path(config))?;
         let temporary = config.dir.join(unfinished_image());
-        let format = image_format(&self.replica.state);
+        let format = image_format(&self.dataset.state);
         let mut image = ImageFile::create_as(format, &image_path(config), temporary, image_options(config), offset_ms)?;
-        image.clock(self.replica.clock_anchor())?;
+        image.clock(self.dataset.clock_anchor())?;
         image.lineage(self.own.lineage.as_ref())?;
-        image.last_token(self.replica.state.last_token())?;
-        image.settings(&SettingNotes::of(&self.replica.state.cluster_settings))?;
-        self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
+        image.last_token(self.dataset.state.last_token())?;
+        image.settings(&SettingNotes::of(&self.dataset.state.cluster_settings))?;
+        self.dataset.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = SaveDelay::new(self.config);
-        for ((db, key, origin), value, deadline, token) in self.replica.state.all_with_marks() {
+        for ((db, key, origin), value, deadline, token) in self.dataset.state.all_with_marks() {
             image.origin(origin)?;
             image.key(db, key, value, deadline, token)?;
-            delay.sleep_after_key(&self.replica.clock);
+            delay.sleep_after_key(&self.dataset.clock);
         }
         image.finish()
     }
@@ -315,15 +315,15 @@ impl Storage<'_> {
         let saves = &mut self.own.saves;
         saves.count += 1;
         saves.scheduled = false;
-        saves.dirty_at_start = self.replica.recorder.dirty;
-        saves.last_attempt = self.replica.clock.now();
+        saves.dirty_at_start = self.dataset.recorder.dirty;
+        saves.last_attempt = self.dataset.clock.now();
         let config = self.config;
         saves.temporary_file = config.dir.join(format!("temp-{}-{}.rdb", std::process::id(), saves.count));
         saves.is_cancelled = Arc::default();
         let (path, temporary, options) = (image_path(config), saves.temporary_file.clone(), image_options(config));
-        let (is_cancelled, offset_ms) = (Arc::clone(&saves.is_cancelled), self.replica.state.wall_offset_ms());
+        let (is_cancelled, offset_ms) = (Arc::clone(&saves.is_cancelled), self.dataset.state.wall_offset_ms());
         let (mut delay, clock, anchor) =
-            (SaveDelay::new(self.config), Arc::clone(&self.replica.clock), self.replica.clock_anchor());
+            (SaveDelay::new(self.config), Arc::clone(&self.dataset.clock), self.dataset.clock_anchor());
         let write = move |stream: SnapshotStream| {
             keep_foreign_image(&path)?;
             // Created on this thread, because the disk may hang.
@@ -372,7 +372,7 @@ impl Storage<'_> {
         match outcome {
             Ok(()) => {
                 tracing::info!("Background saving terminated with success");
-                saves.note_success(saves.dirty_at_start, &self.replica.clock);
+                saves.note_success(saves.dirty_at_start, &self.dataset.clock);
             }
             Err(error) => tracing::warn!("Background saving error: {error}"),
         }
@@ -388,13 +388,13 @@ impl Storage<'_> {
 
     /// Starts a background save if a save point is reached or a save is scheduled.
     pub(crate) fn save_if_due(&mut self) {
-        let (saves, now) = (&self.own.saves, self.replica.clock.now());
+        let (saves, now) = (&self.own.saves, self.dataset.clock.now());
         // The clock can go back when this node becomes the leader, because it takes the previous leader's time.
         let seconds_since = |time: Millis| (now.0 / 1000 - time.0 / 1000).abs();
         if self.own.snapshot.is_some() || (saves.failed && seconds_since(saves.last_attempt) <= RETRY_S) {
             return;
         }
-        let changes = saves.unsaved_changes(&self.replica.recorder);
+        let changes = saves.unsaved_changes(&self.dataset.recorder);
         let reached =
             |seconds: i64, min_changes: u64| changes >= min_changes && seconds_since(saves.last_save) > seconds;
         let point = self.config.save.iter().find(|point| reached(point.seconds, point.changes));

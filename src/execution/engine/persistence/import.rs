@@ -35,8 +35,8 @@ impl Engine {
         }
 
         self.load_source(&stored, source)?;
-        if stored.is_restore(source, self.replica.state.key_count()) {
-            self.replica.state.raise_token_counters(self.replica.now);
+        if stored.is_restore(source, self.dataset.state.key_count()) {
+            self.dataset.state.raise_token_counters(self.dataset.now);
             tracing::info!("These data are from a backup, so the tokens of RFencedLock continue from the present time");
         }
         if source == DataSource::DumpAfterJournal && self.local.config.appendonly {
@@ -50,7 +50,7 @@ impl Engine {
     /// Imports the backup from which a new cluster starts, like [`Engine::open_stored_data`].
     pub(crate) fn import_backup(&mut self) -> Result<(), String> {
         self.open_stored_data()?;
-        let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
+        let (keys, stored) = (self.dataset.state.key_count(), &self.dataset.state.cluster_settings);
         let (users, settings) = (stored.users.len() + stored.overrides.len(), stored.values.len());
         tracing::info!("Loaded a backup for a new cluster: {keys} keys, {users} users, {settings} settings");
         Ok(())
@@ -71,9 +71,9 @@ impl Engine {
         }
 
         // Only the snapshot logs a new offset, because a failed import must leave the journal empty.
-        self.replica.read_clock();
-        if let Some(offset_ms) = self.replica.stepped_wall_offset_ms() {
-            self.replica.state.set_wall_offset(offset_ms);
+        self.dataset.read_clock();
+        if let Some(offset_ms) = self.dataset.stepped_wall_offset_ms() {
+            self.dataset.state.set_wall_offset(offset_ms);
         }
         let dump = image_path(&self.local.config);
         let is_newest = match source {
@@ -98,7 +98,7 @@ impl Engine {
 
         if let Some(Loaded { files, commands, torn }) = loaded {
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
-            let keys = self.replica.state.key_count();
+            let keys = self.dataset.state.key_count();
             tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
         }
         Ok(())
@@ -111,9 +111,9 @@ impl Engine {
             self.finish_command();
             return Ok(());
         };
-        tracing::info!("Writing {} imported keys into the journal", self.replica.state.key_count());
+        tracing::info!("Writing {} imported keys into the journal", self.dataset.state.key_count());
         let mut outcome = Ok(());
-        self.storage().begin_packer().add_all(&self.replica.state, |entry| {
+        self.storage().begin_packer().add_all(&self.dataset.state, |entry| {
             if outcome.is_ok() {
                 outcome = journal_snapshot.push(&entry);
             }

@@ -18,7 +18,7 @@ use super::opening::{fsync_policy, open_wal, warn_of_early_replies};
 use super::{Persistence, SnapshotKind, StoredData};
 use crate::base::time::Millis;
 use crate::config::Config;
-use crate::database::replica::Role;
+use crate::database::dataset::Role;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::local::Local;
 use crate::execution::engine::{Engine, ServerResult, WaitId};
@@ -78,9 +78,9 @@ impl ServerContext<'_> {
 impl Engine {
     /// Starts the journal at the place that is configured.
     pub(crate) fn start_journal(&mut self) {
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
         self.local.persistence.journal_start =
-            Some(JournalStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.replica.now });
+            Some(JournalStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.dataset.now });
         self.open_journal_in_background();
     }
 
@@ -134,7 +134,7 @@ impl Engine {
         let _ = std::fs::create_dir_all(self.local.config.journal_dir());
         match self.storage().use_directories().and_then(|()| self.local.persistence.directory_guard.lock_files()) {
             Ok(()) => {
-                self.local.pause.start_for_new_journal(self.replica.now);
+                self.local.pause.start_for_new_journal(self.dataset.now);
                 self.start_journal();
             }
             Err(error) => {
@@ -194,7 +194,7 @@ impl Engine {
     pub(in crate::execution::engine) fn continue_journal_start(&mut self) {
         self.open_journal_in_background();
         let Some(start) = &mut self.local.persistence.journal_start else { return };
-        start.next_poll = Millis(self.replica.now.0 + POLL_INTERVAL_MS);
+        start.next_poll = Millis(self.dataset.now.0 + POLL_INTERVAL_MS);
         if let Phase::Opening(opened) = &start.phase {
             match opened.try_recv() {
                 Ok(Ok(journal)) => start.phase = Phase::Open(Box::new(journal)),
@@ -238,7 +238,7 @@ impl Engine {
     /// holder could renew them. Returns whether writes have waited.
     fn extend_delayed_leases(&mut self) -> bool {
         let Some(since) = self.local.pause.new_journal_since() else { return false };
-        self.extend_leases(self.replica.now.since(since));
+        self.extend_leases(self.dataset.now.since(since));
         true
     }
 
@@ -291,7 +291,7 @@ impl Engine {
             for session in delayed {
                 self.wake(&session);
             }
-            self.local.timer.request(self.replica.now);
+            self.local.timer.request(self.dataset.now);
         }
     }
 
@@ -310,15 +310,15 @@ impl Engine {
     pub(in crate::execution::engine) fn compact(&mut self) -> io::Result<()> {
         self.report_used_memory();
         let is_full = self.journal.check_space(WriteClass::Growth).is_err() && self.defers_expiry();
-        let omits_expired_keys = is_full && self.replica.has_expired_keys();
+        let omits_expired_keys = is_full && self.dataset.has_expired_keys();
         self.storage().compact(omits_expired_keys)
     }
 
     /// Starts to compact the journal if that is [due](super::compaction::Compactions::is_due).
     pub(in crate::execution::engine) fn compact_if_due(&mut self) {
         self.report_used_memory();
-        let (replica, Persistence { compactions, snapshot, .. }) = (&self.replica, &mut self.local.persistence);
-        let keys = replica.state.key_count();
+        let (dataset, Persistence { compactions, snapshot, .. }) = (&self.dataset, &mut self.local.persistence);
+        let keys = dataset.state.key_count();
         compactions.note_check(keys, snapshot.is_some());
         if snapshot.is_some() {
             return;
@@ -329,8 +329,8 @@ impl Engine {
             return;
         }
         // Only a single server omits expired keys from its snapshots.
-        let omits_keys = replica.has_expired_keys() && replica.role() == Role::Single;
-        let (config, leads, now) = (&*self.local.config, replica.leads(), replica.clock.now());
+        let omits_keys = dataset.has_expired_keys() && dataset.role() == Role::Single;
+        let (config, leads, now) = (&*self.local.config, dataset.leads(), dataset.clock.now());
         if compactions.is_due(&Situation { journal, config, keys, leads, omits_keys, now }) {
             // After an error, which is logged, the next tick tries again.
             let _ = self.compact();
@@ -392,11 +392,11 @@ impl Engine {
         if let Some(on_progress) = &self.local.persistence.on_progress {
             journal.set_on_progress(Callback::clone(on_progress));
         }
-        journal.keep_anchor(self.replica.clock.anchor());
+        journal.keep_anchor(self.dataset.clock.anchor());
         let before = std::mem::replace(&mut self.journal, journal);
         self.local.persistence.journals_changed += 1;
-        self.replica.recorder.set_recording(self.wants_entries());
-        debug_assert!(!self.journal.records() || self.replica.recorder.is_recording(), "the journal gets all changes");
+        self.dataset.recorder.set_recording(self.wants_entries());
+        debug_assert!(!self.journal.records() || self.dataset.recorder.is_recording(), "the journal gets all changes");
         before
     }
 
@@ -428,9 +428,9 @@ impl Engine {
     /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
     /// directories stay locked.
     pub(crate) fn close_journal(&mut self) -> Result<(), String> {
-        self.replica.halt();
+        self.dataset.halt();
         // The entry of a clean stop has the time too, and counts only as the last one.
-        if self.replica.state.provenance.stopped_at.is_none() {
+        if self.dataset.state.provenance.stopped_at.is_none() {
             self.log_time();
         }
         self.local.persistence.journal_start = None;

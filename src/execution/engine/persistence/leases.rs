@@ -44,9 +44,9 @@ impl Engine {
     /// Extends the leases at the start. `stopped_at` is the time of the newest entry, if the data are from the journal.
     pub(super) fn extend_leases_at_start(&mut self, stopped_at: Option<Millis>) {
         let (before, grace_ms) = (self.journal.last(), self.local.config.restart_lease_grace_ms);
-        let has_own_leases = !self.replica.state.has_source();
-        if let Some(stopped_at) = stopped_at.filter(|at| *at < self.replica.now && has_own_leases) {
-            self.extend_leases_at(self.replica.now, Extension::Resume(stopped_at));
+        let has_own_leases = !self.dataset.state.has_source();
+        if let Some(stopped_at) = stopped_at.filter(|at| *at < self.dataset.now && has_own_leases) {
+            self.extend_leases_at(self.dataset.now, Extension::Resume(stopped_at));
         }
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
@@ -54,7 +54,7 @@ impl Engine {
 
         // Otherwise the first renewals would wait until the disk has these entries.
         if self.journal.last() > before {
-            let start = self.replica.clock.now();
+            let start = self.dataset.clock.now();
             self.journal.wait_until_durable();
             self.rewind_clock(start);
         }
@@ -62,13 +62,13 @@ impl Engine {
 
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now.
     pub(in crate::execution::engine) fn extend_leases(&mut self, grace_ms: i64) {
-        self.extend_leases_at(self.replica.now, Extension::Grace(grace_ms));
+        self.extend_leases_at(self.dataset.now, Extension::Grace(grace_ms));
     }
 
     /// Repeats the extensions whose time has not ended. After a loss, the journal may lack them.
     pub(in crate::execution::engine) fn repeat_lease_extension(&mut self) {
         for (at, extension) in std::mem::take(&mut self.local.persistence.lease_extensions) {
-            if self.replica.now.since(at) < extension.lease_ms_max() {
+            if self.dataset.now.since(at) < extension.lease_ms_max() {
                 self.extend_leases_at(at, extension);
             }
         }
@@ -76,12 +76,12 @@ impl Engine {
 
     /// Never shortens a lease. Sets the clock back by the duration of this call, because a million leases take seconds.
     fn extend_leases_at(&mut self, now: Millis, extension: Extension) {
-        let start = self.replica.clock.now();
+        let start = self.dataset.clock.now();
         let extensions = &mut self.local.persistence.lease_extensions;
         extensions.retain(|(at, earlier)| now.since(*at) < earlier.lease_ms_max());
         extensions.push((now, extension));
 
-        let (state, extend) = (&self.replica.state, |old| extension.apply(old, now));
+        let (state, extend) = (&self.dataset.state, |old| extension.apply(old, now));
         let extended = match extension {
             Extension::Grace(_) => state.map_deadlines(extend),
             Extension::Resume(_) => state.map_certain_leases(extend),
@@ -96,11 +96,11 @@ impl Engine {
 
     fn extend_lease(&mut self, db: usize, key: &[u8], deadline: Deadline) {
         self.change_data(Caller::SERVER, |engine| {
-            engine.replica.db_handle(db).extend_lease(key, deadline);
+            engine.dataset.db_handle(db).extend_lease(key, deadline);
 
             // If this is not logged, the next start extends the lease again. GT says that no client has renewed it.
             if engine.journal.check_space(WriteClass::Update).is_ok() && engine.check_entry_size(key.len()).is_ok() {
-                let log = |words: &[&[u8]]| engine.replica.recorder.log(db, &[words, &[b"GT"]].concat());
+                let log = |words: &[&[u8]]| engine.dataset.recorder.log(db, &[words, &[b"GT"]].concat());
                 args::log_words(&[b"PEXPIREAT", key], deadline, log);
             }
         });

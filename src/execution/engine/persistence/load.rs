@@ -4,9 +4,9 @@ use super::image::image_path;
 use super::opening::setting;
 use super::stored_data::DataSource;
 use crate::database::command::{CommandError, args, snapshot};
+use crate::database::dataset::Dataset;
 use crate::database::exchange::{Import, ImportError, KeyCount, Unsupported, export_aof};
 use crate::database::keyspace::{ClusterSettings, LibraryChange};
-use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
@@ -35,17 +35,17 @@ impl Engine {
             return Ok(());
         }
         let has_journal = self.open_stored_data()? == DataSource::Journal;
-        let stopped_at = has_journal.then_some(self.replica.newest_entry);
+        let stopped_at = has_journal.then_some(self.dataset.newest_entry);
         let is_seamless = !has_journal || Breaks::of(self).follows_short_stop();
         if has_journal {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
         }
 
-        self.replica.read_clock();
+        self.dataset.read_clock();
         self.apply_wall_clock_step();
         // The owners of session locks could not connect while the data were loaded.
-        let start = self.replica.clock.now();
+        let start = self.dataset.clock.now();
         self.await_lock_owners();
         self.rewind_clock(start);
         Breaks::of(self).begin_serving(is_seamless);
@@ -56,7 +56,7 @@ impl Engine {
             }
             self.finish_command();
         }
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
         Ok(())
     }
 
@@ -68,12 +68,12 @@ impl Engine {
     pub(crate) fn reload_journal(&mut self) -> Result<(), String> {
         // The journal lacks the changes of the running transaction.
         let is_incomplete =
-            self.local.persistence.is_starting_journal() || !self.replica.recorder.entry.effects.is_empty();
+            self.local.persistence.is_starting_journal() || !self.dataset.recorder.entry.effects.is_empty();
         // A leader could lose its leadership while it reads the journal, and would not notice that.
-        let reads_journal = self.journal.status().is_some() && self.replica.term() == 0;
+        let reads_journal = self.journal.status().is_some() && self.dataset.term() == 0;
         if !reads_journal || is_incomplete || !self.journal.wait_until_durable() {
-            let mut copy = self.replica.copy_state()?;
-            copy.attach_sessions(self.replica.state.detach_sessions());
+            let mut copy = self.dataset.copy_state()?;
+            copy.attach_sessions(self.dataset.state.detach_sessions());
             self.storage().replace_state(copy);
             Libraries::of(self).reload();
         } else if !self.journal.is_lost() {
@@ -81,7 +81,7 @@ impl Engine {
             self.storage().finish_snapshot_scan();
             self.rebuild().inspect_err(|error| self.end_without_data(error))?;
         }
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
         Ok(())
     }
 
@@ -90,14 +90,14 @@ impl Engine {
     /// # Errors
     /// The path, the position and the reason. The server must not start without these data.
     pub(crate) fn load_image(&mut self) -> Result<(), ImportError> {
-        let start_us = self.replica.clock.now_us();
-        self.replica.read_clock();
+        let start_us = self.dataset.clock.now_us();
+        self.dataset.read_clock();
         self.apply_wall_clock_step();
         match self.load_into_state(true) {
             Err(ImportError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
-                let (saves, took_us) = (&self.local.persistence.saves, self.replica.clock.now_us() - start_us);
+                let (saves, took_us) = (&self.local.persistence.saves, self.dataset.clock.now_us() - start_us);
                 tracing::info!("Done loading RDB, keys loaded: {}, keys expired: {}.", saves.loaded, saves.expired);
                 tracing::info!("DB loaded from disk: {:.3} seconds", took_us as f64 / 1e6);
                 Ok(())
@@ -127,35 +127,35 @@ impl Engine {
             self.storage().save_image().map_err(|_| CommandError::Text("ERR"))?;
         }
         let target = if flushes {
-            let mut empty = self.replica.empty_state();
-            empty.set_wall_offset(self.replica.state.wall_offset_ms());
+            let mut empty = self.dataset.empty_state();
+            empty.set_wall_offset(self.dataset.state.wall_offset_ms());
             empty
         } else {
-            self.replica.copy_state().map_err(|error| CommandError::Owned(format!("ERR {error}")))?
+            self.dataset.copy_state().map_err(|error| CommandError::Owned(format!("ERR {error}")))?
         };
         let before = self.storage().replace_state(target);
         if let Err(error) = self.load_into_state(merges) {
             tracing::warn!("{error}");
-            self.replica.state = before;
+            self.dataset.state = before;
             return Err(CommandError::Text("ERR Error trying to load the RDB dump"));
         }
-        self.replica.state.keep_unsaved_data(before);
-        self.replica.update_watchdog();
-        self.replica.find_locks();
+        self.dataset.state.keep_unsaved_data(before);
+        self.dataset.update_watchdog();
+        self.dataset.find_locks();
         tracing::warn!("DB reloaded by DEBUG RELOAD");
         if flushes {
             self.local.clients.invalidate_all();
         }
         self.log_state();
         // The new State has a new timer wheel.
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
         Ok(())
     }
 
     /// A single server uses only its files. If it kept the users of a backup, they would return unexpectedly when it
     /// bootstraps a cluster.
     pub(super) fn drop_settings_if_single(&mut self) {
-        let stored = &mut self.replica.state.cluster_settings;
+        let stored = &mut self.dataset.state.cluster_settings;
         if !self.local.config.is_clustered() && std::mem::take(stored) != ClusterSettings::default() {
             tracing::warn!("The backup has users or settings of a cluster. Only a node with `cluster-nodes` uses them");
         }
@@ -167,8 +167,8 @@ impl Engine {
     /// If a file cannot be written.
     pub(crate) fn export_aof(&mut self, dir: &Path) -> io::Result<usize> {
         self.apply_wall_clock_step();
-        export_aof(&self.replica.state, dir, &setting(&self.local.config, b"appendfilename"))?;
-        Ok(self.replica.state.key_count())
+        export_aof(&self.dataset.state, dir, &setting(&self.local.config, b"appendfilename"))?;
+        Ok(self.dataset.state.key_count())
     }
 
     /// What happens to data of Redis that holdfast cannot store.
@@ -178,14 +178,14 @@ impl Engine {
 
     pub(super) fn begin_import(&mut self) -> Import<'_> {
         let unsupported = self.unsupported_data();
-        let Replica { state, limits, now, .. } = &mut self.replica;
+        let Dataset { state, limits, now, .. } = &mut self.dataset;
         Import::new(state, *now, limits, unsupported)
     }
 
     /// Adds the keys of `dump.rdb` to State. `replaces` allows that a key already exists.
     fn load_into_state(&mut self, replaces: bool) -> Result<(), ImportError> {
         let file = image_path(&self.local.config);
-        let clock = self.replica.clock.anchor();
+        let clock = self.dataset.clock.anchor();
         let KeyCount { loaded, expired } = self.begin_import().rdb(&file, replaces, clock)?;
         self.local.persistence.saves.loaded = loaded;
         self.local.persistence.saves.expired = expired;
@@ -196,17 +196,17 @@ impl Engine {
 
     /// Logs the complete State as one entry, because it has changed without entries.
     pub(super) fn log_state(&mut self) {
-        if !self.replica.recorder.is_recording() {
+        if !self.dataset.recorder.is_recording() {
             return;
         }
         let flush = LibraryChange::Flush.to_effect().iter().map(|word| word.to_vec()).collect();
         let mut effects = vec![(0, vec![b"FLUSHALL".to_vec()]), (0, flush)];
-        snapshot(&self.replica.state, self.replica.now, |entry| {
+        snapshot(&self.dataset.state, self.dataset.now, |entry| {
             effects.extend(entry.effects.iter().map(|effect| (effect.db, effect.argv)));
         });
         for (db, argv) in effects {
-            self.replica.recorder.log(db, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            self.dataset.recorder.log(db, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
         }
-        self.replica.recorder.write_all();
+        self.dataset.recorder.write_all();
     }
 }

@@ -37,7 +37,7 @@ use super::timers::state::Timer;
 use crate::base::time::{Clock, Millis};
 use crate::config::Config;
 use crate::database::command::CommandError;
-use crate::database::replica::Replica;
+use crate::database::dataset::Dataset;
 use crate::storage::journal::{Callback, Entry, Journal, Position};
 use backpressure::Backpressure;
 use compaction::Compactions;
@@ -85,7 +85,7 @@ pub(crate) struct Persistence {
 /// [`Persistence`] with what its work needs.
 pub(crate) struct Storage<'a> {
     own: &'a mut Persistence,
-    replica: &'a mut Replica,
+    dataset: &'a mut Dataset,
     journal: &'a mut dyn Journal,
     config: &'a Config,
     env: &'a dyn Environment,
@@ -120,14 +120,14 @@ impl Persistence {
     #[inline]
     pub(super) fn with<'a>(
         &'a mut self,
-        replica: &'a mut Replica,
+        dataset: &'a mut Dataset,
         journal: &'a mut dyn Journal,
         config: &'a Config,
         env: &'a dyn Environment,
         timer: &'a mut Timer,
         memory: &'a mut MemoryMeter,
     ) -> Storage<'a> {
-        Storage { own: self, replica, journal, config, env, timer, memory }
+        Storage { own: self, dataset, journal, config, env, timer, memory }
     }
 
     pub(crate) fn saves(&self) -> &Saves {
@@ -191,13 +191,13 @@ impl Storage<'_> {
     #[inline]
     pub(super) fn append(&mut self, entry: &Entry) -> Position {
         let (bytes, unlogged_bytes) =
-            (entry.effects.as_bytes().len(), std::mem::take(&mut self.replica.recorder.entry.unlogged_bytes));
+            (entry.effects.as_bytes().len(), std::mem::take(&mut self.dataset.recorder.entry.unlogged_bytes));
         self.journal.count_unlogged(unlogged_bytes);
         let at = self.journal.append(entry);
-        self.replica.newest_entry = entry.at;
+        self.dataset.newest_entry = entry.at;
         self.own.backpressure.count_entry(at, bytes);
         if self.own.compactions.count_entry(bytes + unlogged_bytes) {
-            self.timer.request(self.replica.now);
+            self.timer.request(self.dataset.now);
         }
         self.own.appended = true;
         at

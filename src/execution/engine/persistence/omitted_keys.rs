@@ -44,7 +44,7 @@ impl LastOmission {
 impl Storage<'_> {
     /// The keys to omit from a snapshot that begins now.
     pub(super) fn omit_expired_keys(&mut self) -> OmittedKeys {
-        let (expired_at, (sender, thread)) = (self.replica.now, channel());
+        let (expired_at, (sender, thread)) = (self.dataset.now, channel());
         self.own.last_omission = LastOmission { expired_at: Some(expired_at), thread: Some(thread) };
         OmittedKeys { expired_at, _thread: sender }
     }
@@ -53,14 +53,14 @@ impl Storage<'_> {
     /// may be left.
     pub(in crate::execution::engine) fn set_wall_offset(&mut self, offset_ms: i64) {
         if let Some(expired_at) = self.own.last_omission.expired_at.take()
-            && self.replica.has_expired_keys()
+            && self.dataset.has_expired_keys()
         {
-            let state = &mut self.replica.state;
+            let state = &mut self.dataset.state;
             let fixed = |old: Deadline| (old.wall && old.passed(expired_at)).then_some(Deadline { wall: false, ..old });
             for (db, key, deadline) in state.map_deadlines(fixed) {
-                state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN)).set_deadline(&key, deadline);
+                state.db_handle(&mut self.dataset.recorder, db, Millis(i64::MIN)).set_deadline(&key, deadline);
             }
         }
-        self.replica.state.set_wall_offset(offset_ms);
+        self.dataset.state.set_wall_offset(offset_ms);
     }
 }

@@ -83,7 +83,7 @@ impl Persistence {
 impl Storage<'_> {
     /// Begins the entries of a snapshot of the journal.
     pub(super) fn begin_packer(&self) -> Packer {
-        Packer::begin(&self.replica.state, self.replica.snapshot_time()).with_records()
+        Packer::begin(&self.dataset.state, self.dataset.snapshot_time()).with_records()
     }
 
     /// Starts a snapshot of the current State. A new thread runs `write`; [`Storage::continue_snapshot`] returns its
@@ -95,16 +95,16 @@ impl Storage<'_> {
         if self.own.snapshot.is_some() {
             return Ok(false);
         }
-        self.memory.watch_overhead(&mut self.replica.state, self.journal);
-        let now = self.replica.clock.now();
+        self.memory.watch_overhead(&mut self.dataset.state, self.journal);
+        let now = self.dataset.clock.now();
         let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
         let (result, outcome) = channel();
-        let stream = SnapshotStream::new(batches, self.begin_packer(), &self.replica.state, self.own.lineage.clone());
+        let stream = SnapshotStream::new(batches, self.begin_packer(), &self.dataset.state, self.own.lineage.clone());
         self.env.run_in_background(Box::new(move || {
             // This fails if the engine has cancelled the snapshot.
             let _ = result.send(write(stream));
         }))?;
-        self.replica.state.begin_snapshot_scan();
+        self.dataset.state.begin_snapshot_scan();
         self.own.snapshot = Some(RunningSnapshot {
             purpose,
             start: now,
@@ -112,7 +112,7 @@ impl Storage<'_> {
             more: true,
             captured: Vec::new(),
             outcome,
-            keys: self.replica.state.key_count(),
+            keys: self.dataset.state.key_count(),
             scanned_keys: 0,
             next_slice: now,
         });
@@ -145,7 +145,7 @@ impl Storage<'_> {
             Some(snapshot) if snapshot.purpose == SnapshotKind::Image => self.image_cancelled(),
             Some(_) => {}
         }
-        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.output.garbage);
+        self.dataset.state.end_snapshot_scan(&mut self.dataset.recorder.output.garbage);
     }
 
     /// Cancels the running snapshot, because it contains lost changes, and schedules it again.
@@ -162,8 +162,8 @@ impl Storage<'_> {
     /// Replaces State, and returns the old one. The running snapshot first scans all its remaining keys at once.
     pub(super) fn replace_state(&mut self, state: State) -> State {
         self.finish_snapshot_scan();
-        let before = std::mem::replace(&mut self.replica.state, state);
-        self.replica.update_watchdog();
+        let before = std::mem::replace(&mut self.dataset.state, state);
+        self.dataset.update_watchdog();
         before
     }
 
@@ -171,17 +171,17 @@ impl Storage<'_> {
     pub(in crate::execution::engine) fn discard_state(&mut self) -> DetachedSessions {
         self.cancel_snapshot();
         self.own.last_omission.wait_for_thread();
-        let sessions = self.replica.state.detach_sessions();
-        self.replica.state = self.replica.empty_state();
+        let sessions = self.dataset.state.detach_sessions();
+        self.dataset.state = self.dataset.empty_state();
         sessions
     }
 
     pub(super) fn finish_snapshot_scan(&mut self) {
         if let Some(snapshot) = &mut self.own.snapshot {
-            while self.replica.state.capture_next(
+            while self.dataset.state.capture_next(
                 KEYS_PER_BATCH,
                 &mut snapshot.captured,
-                &mut self.replica.recorder.output.garbage,
+                &mut self.dataset.recorder.output.garbage,
             ) {}
             snapshot.more = false;
             snapshot.scanned_keys = snapshot.keys;
@@ -191,30 +191,30 @@ impl Storage<'_> {
     /// Continues the running snapshot for about `budget_us`. Returns its purpose and its result if it has ended.
     pub(super) fn continue_snapshot(&mut self, budget_us: i64) -> Option<(SnapshotKind, io::Result<()>)> {
         let mut snapshot = self.own.snapshot.take()?;
-        let start_us = self.replica.clock.now_us();
+        let start_us = self.dataset.clock.now_us();
         while snapshot.send_keys() {
             let unsent = snapshot.captured.len();
-            snapshot.more = self.replica.state.capture_next(
+            snapshot.more = self.dataset.state.capture_next(
                 KEYS_PER_STEP,
                 &mut snapshot.captured,
-                &mut self.replica.recorder.output.garbage,
+                &mut self.dataset.recorder.output.garbage,
             );
             snapshot.scanned_keys += snapshot.captured.len() - unsent;
-            if self.replica.clock.now_us() - start_us > budget_us {
+            if self.dataset.clock.now_us() - start_us > budget_us {
                 break;
             }
         }
         let outcome = match snapshot.outcome.try_recv() {
             Ok(outcome) => outcome,
             Err(TryRecvError::Empty) => {
-                snapshot.next_slice = Millis(self.replica.clock.now().0 + SLICE_INTERVAL_MS);
+                snapshot.next_slice = Millis(self.dataset.clock.now().0 + SLICE_INTERVAL_MS);
                 self.own.snapshot = Some(snapshot);
                 return None;
             }
             Err(TryRecvError::Disconnected) => Err(io::Error::other("the thread ended without a result")),
         };
-        self.replica.state.end_snapshot_scan(&mut self.replica.recorder.output.garbage);
-        let took_ms = self.replica.clock.now().since(snapshot.start);
+        self.dataset.state.end_snapshot_scan(&mut self.dataset.recorder.output.garbage);
+        let took_ms = self.dataset.clock.now().since(snapshot.start);
         match snapshot.purpose {
             SnapshotKind::Image => self.image_save_ended(&outcome, took_ms),
             SnapshotKind::Journal => self.own.compactions.ended(&outcome, took_ms),

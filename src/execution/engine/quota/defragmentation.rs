@@ -45,7 +45,7 @@ impl Engine {
         // The eviction of one huge collection must not make the next request wait.
         let work_bytes = WORK_PER_BYTE * turnover_bytes.min(MEASUREMENT_INTERVAL_BYTES);
         if let Some(scan) = &mut self.local.defragmentation.scan
-            && !self.replica.state.defragment(scan, work_bytes)
+            && !self.dataset.state.defragment(scan, work_bytes)
         {
             self.local.defragmentation.scan = None;
             self.local.defragmentation.lasting_waste_bytes = u64::MAX;
@@ -64,7 +64,7 @@ impl Engine {
     /// otherwise keep that until it is busy again, so an idle server would evict each new key.
     pub(super) fn review_resident_memory(&mut self) {
         self.measure_resident_memory();
-        let (now, defragmentation) = (self.replica.now, &mut self.local.defragmentation);
+        let (now, defragmentation) = (self.dataset.now, &mut self.local.defragmentation);
         let may_release = defragmentation.last_release.is_none_or(|at| now.since(at) >= RELEASE_INTERVAL_MS);
         if defragmentation.pressure_bytes > 0 && may_release {
             defragmentation.last_release = Some(now);
@@ -82,7 +82,7 @@ impl Engine {
         let copied_bytes = self.local.persistence.running_snapshot().map_or(0, |_| self.transient_bytes());
         let used_bytes = self.used_memory();
         let hole_bytes = resident_bytes().saturating_sub(used_bytes);
-        let waste_bytes = hole_bytes + self.replica.state.vacant_bytes() as u64;
+        let waste_bytes = hole_bytes + self.dataset.state.vacant_bytes() as u64;
         let (config, defragmentation) = (&self.local.config, &mut self.local.defragmentation);
         defragmentation.unmeasured_bytes = 0;
 

@@ -52,8 +52,8 @@ pub(crate) struct Eviction {
 impl Engine {
     /// Whether the server evicts keys when it leads. A source decides by itself which keys exist.
     pub(crate) fn evicts(&self) -> bool {
-        let (config, replica) = (&self.local.config, &self.replica);
-        config.eviction_policy.evicts() && config.maxmemory_bytes > 0 && !replica.state.has_source()
+        let (config, dataset) = (&self.local.config, &self.dataset);
+        config.eviction_policy.evicts() && config.maxmemory_bytes > 0 && !dataset.state.has_source()
     }
 
     /// Whether eviction is about to free this excess.
@@ -94,13 +94,13 @@ impl Engine {
         if self.local.quota.eviction.setting.is_some() {
             // Below the limit, clients can write new keys that may be evicted.
             self.local.quota.eviction.is_stalled = self.local.quota.eviction.is_stalled && self.due_bytes() > 0;
-            self.local.quota.eviction.grown_before_bytes = self.replica.state.grown_bytes();
+            self.local.quota.eviction.grown_before_bytes = self.dataset.state.grown_bytes();
         }
     }
 
     /// Schedules the eviction for what the last request has added.
     pub(super) fn end_eviction_request(&mut self, before_bytes: i64) {
-        let added_bytes = self.replica.state.grown_bytes().map_or(0, |bytes| (bytes - before_bytes).max(0) as usize);
+        let added_bytes = self.dataset.state.grown_bytes().map_or(0, |bytes| (bytes - before_bytes).max(0) as usize);
         if added_bytes == 0 {
             return;
         }
@@ -129,16 +129,16 @@ impl Engine {
     pub(in crate::execution::engine) fn adopt_eviction_setting(&mut self) {
         let config = &self.local.config;
         let setting =
-            (self.evicts() && self.replica.leads()).then(|| (config.maxmemory_bytes, config.eviction_policy.name()));
+            (self.evicts() && self.dataset.leads()).then(|| (config.maxmemory_bytes, config.eviction_policy.name()));
         let is_same = std::mem::replace(&mut self.local.quota.eviction.setting, setting) == setting;
 
         if setting.is_none() {
             self.local.quota.eviction.is_due = false;
             if self.local.persistence.running_snapshot().is_none() {
-                self.replica.state.count_growth(false);
+                self.dataset.state.count_growth(false);
             }
-        } else if !is_same || self.replica.state.grown_bytes().is_none() {
-            self.local.quota.memory.watch_overhead(&mut self.replica.state, &*self.journal);
+        } else if !is_same || self.dataset.state.grown_bytes().is_none() {
+            self.local.quota.memory.watch_overhead(&mut self.dataset.state, &*self.journal);
             self.review_resident_memory();
             self.local.quota.eviction.is_due = false;
             self.local.quota.eviction.is_stalled = false;
@@ -165,13 +165,13 @@ impl Engine {
         }
         // In small steps, so that no other burst empties the cache either.
         let step_bytes = lasting_bytes.min(self.local.config.margin_bytes());
-        self.local.quota.memory.adjust_overhead(&self.replica.state, &*self.journal, step_bytes);
+        self.local.quota.memory.adjust_overhead(&self.dataset.state, &*self.journal, step_bytes);
 
         if self.evicts() {
             self.review_resident_memory();
             self.local.quota.eviction.backlog_bytes += step_bytes;
             if self.begin_eviction() {
-                self.local.timer.request(self.replica.now);
+                self.local.timer.request(self.dataset.now);
             }
         }
     }
@@ -187,16 +187,16 @@ impl Engine {
             batches = batches.min(batches_for(request_bytes(argv).min(LARGE_BYTES)));
         }
         if (0..batches).all(|_| self.evict_batch()) {
-            self.local.timer.request(self.replica.now);
+            self.local.timer.request(self.dataset.now);
         }
     }
 
     /// Evicts for the writes before a [large](LARGE_BYTES) request, which would otherwise outrun eviction. Returns
     /// false if `budget_us` were not enough. The request then waits for its next batch, so that others run in between.
     pub(in crate::execution::engine) fn evict_before_large_request(&mut self, budget_us: i64) -> bool {
-        let start_us = self.replica.clock.now_us();
+        let start_us = self.dataset.clock.now_us();
         while self.local.quota.eviction.due_batches > 0 && self.evict_batch() {
-            if self.replica.clock.now_us() - start_us > budget_us {
+            if self.dataset.clock.now_us() - start_us > budget_us {
                 return false;
             }
         }
@@ -207,7 +207,7 @@ impl Engine {
     pub(in crate::execution::engine) fn evict_due(&mut self, start_us: i64, budget_us: i64) -> bool {
         self.adopt_eviction_setting();
         while self.evict_batch() {
-            if self.replica.clock.now_us() - start_us > budget_us {
+            if self.dataset.clock.now_us() - start_us > budget_us {
                 return false;
             }
         }
@@ -243,7 +243,7 @@ impl Engine {
         eviction.due_batches = if eviction.is_due { eviction.due_batches.saturating_sub(1) } else { 0 };
 
         if freed_bytes > 0 {
-            let bytes = self.replica.recorder.entry.effects.as_bytes().len();
+            let bytes = self.dataset.recorder.entry.effects.as_bytes().len();
             self.storage().throttle_cleanup(bytes);
             self.finish_command();
             self.defragment(freed_bytes as usize);
@@ -259,7 +259,7 @@ impl Engine {
         let mut freed_bytes = 0;
         let mut visits = VISITS_PER_BATCH;
         while eviction.is_due && freed_bytes < wanted_bytes {
-            match self.replica.db_handle(0).evict_one(&mut eviction.scan, rule, &mut visits) {
+            match self.dataset.db_handle(0).evict_one(&mut eviction.scan, rule, &mut visits) {
                 EvictionStep::Freed(bytes) => {
                     freed_bytes += bytes as u64;
                     eviction.evicted_keys += 1;

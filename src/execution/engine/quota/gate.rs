@@ -25,12 +25,12 @@ use crate::base::limits::{
 use crate::config::Config;
 use crate::database::command::cost::CostContext;
 use crate::database::command::{CommandError, CommandResult, Flags, keys_with_access};
+use crate::database::dataset::Dataset;
 use crate::database::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST, RunId, RunIds};
-use crate::database::replica::Replica;
 use crate::execution::engine::commands::RegisteredCommand;
 use crate::lock::Verdict;
-use crate::lock::acquisition::{ScriptInput, Write};
-use crate::lock::naming::name_of;
+use crate::lock::recognition::acquisition::{ScriptInput, Write};
+use crate::lock::recognition::naming::name_of;
 use crate::protocol::request::Argv;
 use crate::storage::journal::{Effects, Full, Journal, WriteClass};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -81,8 +81,8 @@ pub(super) fn write_class(level: Level) -> WriteClass {
 }
 
 /// The approximate size of the next journal entry after this request.
-pub(super) fn entry_bytes_with(replica: &Replica, argv: Argv<'_>) -> usize {
-    replica.recorder.entry.effects.as_bytes().len() + Effects::bytes_of(argv)
+pub(super) fn entry_bytes_with(dataset: &Dataset, argv: Argv<'_>) -> usize {
+    dataset.recorder.entry.effects.as_bytes().len() + Effects::bytes_of(argv)
 }
 
 pub(super) fn hash_of(value: impl Hash) -> u64 {
@@ -94,7 +94,7 @@ pub(super) struct Gate<'a> {
     pub(super) memory: &'a mut MemoryMeter,
     pub(super) accounts: &'a mut Accounts,
     pub(super) run: &'a mut Option<Box<Run>>,
-    pub(super) replica: &'a mut Replica,
+    pub(super) dataset: &'a mut Dataset,
     pub(super) journal: &'a dyn Journal,
     pub(super) config: &'a Config,
     /// Whether the running script or transaction has changed data.
@@ -105,7 +105,7 @@ pub(super) struct Gate<'a> {
 impl Gate<'_> {
     pub(super) fn cost(&mut self, request: Request<'_>) -> Cost {
         let Request { db, row, argv, script } = request;
-        let keys = self.replica.db_handle(db);
+        let keys = self.dataset.db_handle(db);
         let script_keys = script.map(|script| script.input.keys);
         let mut cx = CostContext { keys, args: argv, script_keys, has_changed_data: self.has_changed_data };
         row.spec.cost_of(&mut cx)
@@ -113,7 +113,7 @@ impl Gate<'_> {
 
     /// Whether a write takes a lock. It `is_watched` if it belongs to a transaction after WATCH.
     pub(super) fn classify(&mut self, Request { db, row, argv, script }: Request<'_>, is_watched: bool) -> Verdict {
-        let Replica { state, recorder, now, .. } = &*self.replica;
+        let Dataset { state, recorder, now, .. } = &*self.dataset;
         let script = script.map(|script| script.input);
         let write = Write { command: row.spec.name, argv, script, is_watched, keys: state, db, now: *now };
         write.judge(state.declarations(&recorder.locks.names))
@@ -121,7 +121,7 @@ impl Gate<'_> {
 
     /// The level of memory after the server has allocated `added_bytes` more, whatever eviction may free.
     fn level_before_eviction(&mut self, added_bytes: usize) -> Level {
-        let excess_bytes = self.memory.excess_bytes(&self.replica.state, self.config, self.journal, added_bytes);
+        let excess_bytes = self.memory.excess_bytes(&self.dataset.state, self.config, self.journal, added_bytes);
         self.level_of(excess_bytes, 0)
     }
 
@@ -129,7 +129,7 @@ impl Gate<'_> {
     /// levels count each byte, because they keep the process below its memory limit.
     pub(super) fn level_of(&mut self, excess_bytes: u64, margin_bytes: u64) -> Level {
         // As the sizing rule says, a snapshot may also copy one huge collection.
-        let spare_bytes_max = self.config.spare_bytes_max() + self.replica.state.largest_change_bytes();
+        let spare_bytes_max = self.config.spare_bytes_max() + self.dataset.state.largest_change_bytes();
         match Level::of_memory(excess_bytes, self.config.memory_level_bytes()) {
             Level::Tight if self.shortage_bytes(excess_bytes, spare_bytes_max) <= margin_bytes => Level::Normal,
             level => level,
@@ -139,7 +139,7 @@ impl Gate<'_> {
     /// The part of an excess that refuses writes or evicts keys. It leaves out what locks and scripts were given, so
     /// that they take no room from others, and up to `spare_bytes_max` that hold no data.
     pub(super) fn shortage_bytes(&mut self, excess_bytes: u64, spare_bytes_max: u64) -> u64 {
-        let spare_bytes = self.memory.spare_bytes(&self.replica.state, self.config, self.journal, spare_bytes_max);
+        let spare_bytes = self.memory.spare_bytes(&self.dataset.state, self.config, self.journal, spare_bytes_max);
         excess_bytes.saturating_sub(spare_bytes + self.accounts.admitted_bytes() as u64)
     }
 
@@ -154,7 +154,7 @@ impl Gate<'_> {
 
     /// Gives back the charges for data that are gone, among the next `count` of each kind.
     pub(super) fn review(&mut self, count: usize) {
-        self.accounts.review(Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() }, count);
+        self.accounts.review(Sizes { state: &self.dataset.state, is_disk_short: self.is_disk_short() }, count);
     }
 
     fn is_disk_short(&self) -> bool {
@@ -163,7 +163,7 @@ impl Gate<'_> {
 
     /// Whether the journal could not compact more data, so that no write may add any.
     pub(super) fn is_data_margin_used_up(&self) -> bool {
-        self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
+        self.dataset.recorder.is_recording() && self.journal.growth_bytes_max() == 0
     }
 
     /// Whether a write with this cost makes a snapshot larger. Some scripts renew a lock with SET, which removes its
@@ -171,7 +171,7 @@ impl Gate<'_> {
     fn adds_data(&self, cost: Cost) -> bool {
         match cost.added {
             Added::Nothing => false,
-            Added::Attribute => !self.replica.recorder.entry.has_removed_deadline,
+            Added::Attribute => !self.dataset.recorder.entry.has_removed_deadline,
             Added::Arguments | Added::Unknown => true,
         }
     }
@@ -192,7 +192,7 @@ impl Gate<'_> {
 
     /// See [`Caller::Script`].
     fn may_hold_lock(&mut self, Request { db, row, argv, .. }: Request<'_>, first_key: Option<&&[u8]>) -> bool {
-        let (keys, database) = (keys_with_access(row.spec, argv), self.replica.db_handle(db));
+        let (keys, database) = (keys_with_access(row.spec, argv), self.dataset.db_handle(db));
         let exists = |key: &[u8]| database.peek(key).is_some();
         let is_lock = |key| {
             database.state.judge_for_reserve(db, key, &database.recorder.locks.names, database.now).may_use_reserve()
@@ -229,14 +229,14 @@ impl Gate<'_> {
 
     /// Notes the keys of a write that is about to run, so that the end of its request can charge their growth.
     pub(super) fn note_write(&mut self, request: Request<'_>, is_first: bool) {
-        let verdict = self.classify(request, self.replica.recorder.caller().is_watched);
+        let verdict = self.classify(request, self.dataset.recorder.caller().is_watched);
         for (at, _) in keys_with_access(request.row.spec, request.argv) {
             self.note_key(request.db, request.argv[at], verdict, is_first);
         }
     }
 
     pub(super) fn note_key(&mut self, db: usize, key: &[u8], verdict: Verdict, is_first: bool) {
-        let sizes = Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() };
+        let sizes = Sizes { state: &self.dataset.state, is_disk_short: self.is_disk_short() };
         self.run.get_or_insert_default().write(sizes, db, key, verdict, is_first);
     }
 }
@@ -256,7 +256,7 @@ impl Gate<'_> {
         if is_limited && request.row.is(Flags::DENYOOM) && cost.highest_memory_level() == Level::Normal {
             self.review(REVIEWS_PER_REQUEST);
             let added_bytes = request_bytes(request.argv).min(SCRIPT_GROWTH_BYTES);
-            let excess_bytes = self.memory.excess_bytes(&self.replica.state, self.config, self.journal, added_bytes);
+            let excess_bytes = self.memory.excess_bytes(&self.dataset.state, self.config, self.journal, added_bytes);
             if !self.reserve_admits_write(request, cost, false) && !self.admits_replacement(cost, excess_bytes) {
                 return Err(OUT_OF_MEMORY);
             }
@@ -294,14 +294,14 @@ impl Gate<'_> {
     fn identify_run(&mut self, request: Request<'_>, script: &ScriptQuota<'_>) -> RunIds {
         let program = self.run.as_ref().and_then(|run| run.transaction).unwrap_or_else(|| hash_of(script.name));
         let key = request.argv.get(1).copied().unwrap_or_default();
-        let has_deadline = self.replica.state.deadline_of(request.db, key).is_some();
+        let has_deadline = self.dataset.state.deadline_of(request.db, key).is_some();
         [Some(RunId(hash_of((program, request.row.id, has_deadline)))), self.counter_id(request)]
     }
 
     /// Some clients put their values into the text of a script, so that each run has a new one. These runs still begin
     /// by moving a counter of one name in one direction. A lock has a deadline, so no renewal gets this id.
     pub(super) fn counter_id(&mut self, request: Request<'_>) -> Option<RunId> {
-        let (Request { db, row, argv, .. }, state) = (request, &self.replica.state);
+        let (Request { db, row, argv, .. }, state) = (request, &self.dataset.state);
         let key = argv.get(1).filter(|key| state.value(db, key).is_some() && state.deadline_of(db, key).is_none())?;
         let is_negative = argv.last().is_some_and(|amount| amount.starts_with(b"-"));
         let changes_counter = row.is(Flags::DENYOOM) && self.cost(request).added == Added::Nothing;
@@ -332,7 +332,7 @@ impl Gate<'_> {
 
     /// Whether the journal can take the entry of a script or transaction with this write.
     fn check_entry(&mut self, request: Request<'_>, cost: Cost) -> CommandResult {
-        let bytes = entry_bytes_with(self.replica, request.argv);
+        let bytes = entry_bytes_with(self.dataset, request.argv);
         if self.has_changed_data && bytes <= ALLOWANCE_BYTES {
             return Ok(());
         }
@@ -365,8 +365,8 @@ impl Gate<'_> {
     fn has_moved_data(&mut self, bytes: usize) -> bool {
         let Some(run) = self.run.as_mut().filter(|run| run.is_charged && self.has_changed_data) else { return false };
         if bytes > ALLOWANCE_BYTES + run.moved_bytes {
-            let grown_bytes = run.grown_bytes(Sizes { state: &self.replica.state, is_disk_short: true });
-            run.moved_bytes = self.replica.recorder.entry.effects.as_bytes().len().saturating_sub(grown_bytes);
+            let grown_bytes = run.grown_bytes(Sizes { state: &self.dataset.state, is_disk_short: true });
+            run.moved_bytes = self.dataset.recorder.entry.effects.as_bytes().len().saturating_sub(grown_bytes);
         }
         bytes <= ALLOWANCE_BYTES + run.moved_bytes
     }
@@ -377,11 +377,11 @@ impl Gate<'_> {
         if self.level_before_eviction(0) < Level::Critical {
             return Ok(());
         }
-        let used_bytes = self.memory.used_bytes(&self.replica.state);
+        let used_bytes = self.memory.used_bytes(&self.dataset.state);
         let start_bytes = *self.run.get_or_insert_default().start_bytes.get_or_insert(used_bytes);
         // The entry fills memory that is allocated already, and the journal copies it.
         let taken_bytes =
-            used_bytes.saturating_sub(start_bytes) + self.replica.recorder.entry.effects.as_bytes().len() as u64;
+            used_bytes.saturating_sub(start_bytes) + self.dataset.recorder.entry.effects.as_bytes().len() as u64;
         if taken_bytes > self.config.script_headroom_bytes() { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
@@ -391,7 +391,7 @@ impl Gate<'_> {
     pub(super) fn settle(&mut self, run: &Run) {
         let has_room = self.level_before_eviction(0) < Level::Exhausted && !self.is_data_margin_used_up();
         let reserve_bytes = self.reserve_bytes();
-        let sizes = Sizes { state: &self.replica.state, is_disk_short: self.is_disk_short() };
+        let sizes = Sizes { state: &self.dataset.state, is_disk_short: self.is_disk_short() };
         let is_exempt = has_room && run.ids.is_some() && run.has_consumed(sizes);
         if !is_exempt {
             self.accounts.charge_growth(sizes, run, reserve_bytes);
@@ -414,7 +414,7 @@ impl Gate<'_> {
 
     /// Whether the format of the journal and its disk can take an entry of `bytes`.
     fn check_large_entry(&mut self, request: Request<'_>, may_grow: bool, bytes: usize) -> CommandResult {
-        if bytes < LARGE_ENTRY_BYTES || !self.replica.recorder.is_recording() {
+        if bytes < LARGE_ENTRY_BYTES || !self.dataset.recorder.is_recording() {
             return Ok(());
         }
         if bytes > ENTRY_BYTES_MAX {
@@ -425,7 +425,7 @@ impl Gate<'_> {
             // A snapshot repeats a key for its deadline.
             let keys = keys_with_access(request.row.spec, request.argv);
             let key_bytes = keys.iter().map(|(at, _)| request.argv[*at].len()).max().unwrap_or(0);
-            self.journal.check_growth(bytes + key_bytes + self.replica.recorder.entry.unlogged_bytes)?;
+            self.journal.check_growth(bytes + key_bytes + self.dataset.recorder.entry.unlogged_bytes)?;
         }
         Ok(self.journal.check_size(bytes)?)
     }

@@ -60,7 +60,7 @@ impl Engine {
     }
 
     fn disk_level(&mut self) -> Level {
-        if !self.replica.leads() {
+        if !self.dataset.leads() {
             // The journal of a follower refuses all writes of clients, whatever space it has.
             let is_full = self.journal.status().is_some_and(|status| status.write_error.is_some());
             return if is_full { Level::Tight } else { Level::Normal };
@@ -75,7 +75,7 @@ impl Engine {
     /// By how much the server exceeds `maxmemory` after it has allocated `added_bytes` more.
     #[inline(always)]
     pub(super) fn excess_bytes(&mut self, added_bytes: usize) -> u64 {
-        self.local.quota.memory.excess_bytes(&self.replica.state, &self.local.config, &*self.journal, added_bytes)
+        self.local.quota.memory.excess_bytes(&self.dataset.state, &self.local.config, &*self.journal, added_bytes)
     }
 
     /// The level of memory after the server has allocated `added_bytes` more.
@@ -106,19 +106,19 @@ impl Engine {
 
     /// Allocated bytes. Also updates the peak.
     pub(crate) fn used_memory(&mut self) -> u64 {
-        self.local.quota.memory.used_bytes(&self.replica.state)
+        self.local.quota.memory.used_bytes(&self.dataset.state)
     }
 
     /// What a snapshot keeps, and the buffers of a burst. 0 unless a snapshot runs or the server evicts.
     pub(crate) fn transient_bytes(&mut self) -> u64 {
-        self.local.quota.memory.transient_bytes(&self.replica.state, &*self.journal)
+        self.local.quota.memory.transient_bytes(&self.dataset.state, &*self.journal)
     }
 
     /// From now on, the used memory is the size of the data plus `overhead_bytes`.
     #[cfg(test)]
     pub(crate) fn simulate_memory(&mut self, overhead_bytes: u64) {
         if self.local.quota.memory.simulated_overhead_bytes.replace(overhead_bytes).is_none() {
-            self.replica.state.count_growth(false);
+            self.dataset.state.count_growth(false);
             self.adopt_eviction_setting();
         }
     }
@@ -127,7 +127,7 @@ impl Engine {
     pub(in crate::execution::engine) fn count_loaded_data(&mut self) {
         let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
         let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
-        self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
+        self.journal.count_unlogged(data_bytes(&self.dataset.state).saturating_sub(file_bytes));
     }
 
     /// Tells the journal how much more memory the server uses than an empty one.
@@ -167,12 +167,12 @@ impl Engine {
 
     /// Sentences for `holdfast status` and the dashboard, without their full stops. Only the leader refuses writes.
     pub(crate) fn quota_warnings(&mut self) -> Vec<String> {
-        if !self.replica.leads() {
+        if !self.dataset.leads() {
             return Vec::new();
         }
         let levels = self.quota_levels();
         let effect = self.describe_effect(levels);
-        let now = self.replica.clock.now();
+        let now = self.dataset.clock.now();
         let has_refused_lock = self.local.quota.reports.last_refused_lock.is_some_and(|at| now.since(at) < WARNING_MS);
 
         let mut warnings = Vec::new();
@@ -203,7 +203,7 @@ impl Engine {
     ) -> CommandError {
         // A transaction counts once, as its write that is least like a lock, because that is why it was refused.
         let mut least: Option<Verdict> = None;
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+        for_each_request(self.local.commands, self.dataset.state.databases(), client, row, argv, |db, row, argv| {
             if row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
                 let verdict = self.classify_for_report(Request::of_client(db, row, argv), !client.watched.is_empty());
                 least = Some(least.map_or(verdict, |least| least.min(verdict)));
@@ -219,7 +219,7 @@ impl Engine {
     /// Counts a refused write of a script or transaction. Returns the error for the client.
     #[cold]
     pub(super) fn refuse_write(&mut self, request: Request<'_>, error: CommandError) -> CommandError {
-        let verdict = self.classify_for_report(request, self.replica.recorder.caller().is_watched);
+        let verdict = self.classify_for_report(request, self.dataset.recorder.caller().is_watched);
         let error = self.count_refused_write(verdict, request_bytes(request.argv), error);
         self.local.quota.run.get_or_insert_default().refusal = Some(error.clone());
         error
@@ -229,8 +229,8 @@ impl Engine {
     fn classify_for_report(&mut self, request: Request<'_>, is_watched: bool) -> Verdict {
         let Some(key) = request.argv.get(1) else { return Verdict::Data };
         let of_write = self.gate().classify(request, is_watched);
-        let (state, known) = (&self.replica.state, &self.replica.recorder.locks);
-        match of_write.max(state.judge_for_reserve(request.db, key, &known.names, self.replica.now)) {
+        let (state, known) = (&self.dataset.state, &self.dataset.recorder.locks);
+        match of_write.max(state.judge_for_reserve(request.db, key, &known.names, self.dataset.now)) {
             verdict if known.names.excludes(key) => verdict.min(Verdict::Possible),
             verdict if verdict.may_use_reserve() => verdict.max(known.learned.usage(key).verdict()),
             verdict => verdict,
@@ -251,7 +251,7 @@ impl Engine {
             reports.wanted_bytes = bytes.min(SCRIPT_GROWTH_BYTES);
         }
         if kind.is_certain() {
-            reports.last_refused_lock = Some(self.replica.now);
+            reports.last_refused_lock = Some(self.dataset.now);
         }
 
         let finds_nothing = self.evicts() && self.local.quota.eviction.is_stalled;

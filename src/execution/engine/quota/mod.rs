@@ -29,7 +29,7 @@ use crate::database::quota::{LARGE_ENTRY_BYTES, Level, REVIEWS_PER_REQUEST};
 use crate::execution::session::Client;
 use crate::lock::Verdict;
 use crate::lock::format::hold_key::hold_key;
-use crate::lock::request::LockRequest;
+use crate::lock::native::request::LockRequest;
 use crate::protocol::request::{Argv, Owned};
 use crate::storage::journal::{Full, WriteClass};
 use accounts::{Accounts, KEY_OVERHEAD_BYTES, Run};
@@ -86,14 +86,14 @@ impl Engine {
         flags: Flags,
         argv: Argv<'_>,
     ) -> CommandResult {
-        let own_bytes = if flags.contains(Flags::WRITE) { entry_bytes_with(&self.replica, argv) } else { 0 };
+        let own_bytes = if flags.contains(Flags::WRITE) { entry_bytes_with(&self.dataset, argv) } else { 0 };
         if self.local.config.effective_maxmemory_bytes() > 0 {
             // As in Redis, a write counts before it runs, so that the data end below the limit. A long one has been
             // counted already, in the buffer of its connection.
             let excess_bytes = self.excess_bytes(own_bytes.min(SCRIPT_GROWTH_BYTES));
             self.begin_eviction_request(flags, excess_bytes > 0);
             if excess_bytes > 0 {
-                let db = database_of(client, self.replica.state.databases());
+                let db = database_of(client, self.dataset.state.databases());
                 self.check_memory(client, Request::of_client(db, row, argv), excess_bytes)?;
             }
             self.check_kept_arguments(client, row, argv)?;
@@ -140,7 +140,7 @@ impl Engine {
             return Ok(());
         }
 
-        if run.is_some() || entry_bytes_with(&self.replica, argv) >= LARGE_ENTRY_BYTES || self.may_lack_headroom() {
+        if run.is_some() || entry_bytes_with(&self.dataset, argv) >= LARGE_ENTRY_BYTES || self.may_lack_headroom() {
             self.check_run(Request::of_client(db, row, argv), false, true)?;
         }
         Ok(())
@@ -158,7 +158,7 @@ impl Engine {
         }
 
         let is_short = is_disk_short || request.script.is_some_and(|script| script.began_above_maxmemory);
-        let bytes = entry_bytes_with(&self.replica, request.argv);
+        let bytes = entry_bytes_with(&self.dataset, request.argv);
         // `client-query-buffer-limit` cannot be less than the size of a large entry.
         let is_long = bytes > SMALL_WRITE_BYTES
             && (bytes >= LARGE_ENTRY_BYTES || request_bytes(request.argv) > SMALL_WRITE_BYTES)
@@ -206,7 +206,7 @@ impl Engine {
             LockChange::Renew { .. }
                 if !self.has_changed_data()
                     && self.gate().is_data_margin_used_up()
-                    && keys.iter().any(|key| self.replica.state.token(db, key).is_none()) =>
+                    && keys.iter().any(|key| self.dataset.state.token(db, key).is_none()) =>
             {
                 Err(Full::no_space().into())
             }
@@ -246,14 +246,14 @@ impl Engine {
     pub(super) fn check_data_size(&mut self, db: usize, row: &RegisteredCommand, argv: Argv<'_>) -> CommandResult {
         self.journal.check_unknown_size()?;
         // The effects of a claim repeat its names for each entry, so they can be larger than all data.
-        if row.spec.group == Group::Stream && self.replica.recorder.is_recording() {
+        if row.spec.group == Group::Stream && self.dataset.recorder.is_recording() {
             let logged_bytes = self.gate().cost(Request::of_client(db, row, argv)).logged_bytes.unwrap_or(0);
             return self.check_new_data(logged_bytes);
         }
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
             let logged_bytes = self.gate().cost(Request::of_client(db, row, argv)).logged_bytes.unwrap_or(0);
-            self.check_entry_size(entry_bytes_with(&self.replica, &[]) + logged_bytes)
+            self.check_entry_size(entry_bytes_with(&self.dataset, &[]) + logged_bytes)
         })
     }
 
@@ -261,7 +261,7 @@ impl Engine {
     /// destination, which may be a new key with a long name.
     pub(super) fn check_destination(&mut self, db: usize, argv: Argv<'_>) -> CommandResult {
         if self.lookup(argv).is_ok_and(|row| row.is(Flags::DENYOOM))
-            && self.replica.db_handle(db).peek(argv[2]).is_none()
+            && self.dataset.db_handle(db).peek(argv[2]).is_none()
         {
             self.journal.check_growth(argv[2].len())?;
         }
@@ -280,12 +280,12 @@ impl Engine {
 
     /// Whether the journal can take and compact `bytes` of new data, besides the changes that its next entry has.
     pub(super) fn check_new_data(&self, bytes: usize) -> CommandResult {
-        let bytes = bytes + entry_bytes_with(&self.replica, &[]);
+        let bytes = bytes + entry_bytes_with(&self.dataset, &[]);
         if bytes > ENTRY_BYTES_MAX {
             return Err(ENTRY_TOO_LARGE);
         }
         if bytes >= LARGE_ENTRY_BYTES {
-            self.journal.check_growth(bytes + self.replica.recorder.entry.unlogged_bytes)?;
+            self.journal.check_growth(bytes + self.dataset.recorder.entry.unlogged_bytes)?;
         }
         self.check_entry_size(bytes)
     }
@@ -325,7 +325,7 @@ impl Engine {
     #[cold]
     fn request_class(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) -> WriteClass {
         let mut class = WriteClass::Deletion;
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+        for_each_request(self.local.commands, self.dataset.state.databases(), client, row, argv, |db, row, argv| {
             class = class.min(self.gate().write_class(Request::of_client(db, row, argv)));
         });
         class
@@ -334,7 +334,7 @@ impl Engine {
     /// Whether the running script or transaction has changed data. If so, no shortage refuses its later writes, so that
     /// it does not end after half of its changes.
     pub(super) fn has_changed_data(&self) -> bool {
-        self.replica.recorder.dirty != self.dirty_before_request
+        self.dataset.recorder.dirty != self.dirty_before_request
     }
 
     /// Whether it is too late to refuse the running script or transaction because `maxmemory` is reached.
@@ -346,7 +346,7 @@ impl Engine {
     fn gate(&mut self) -> Gate<'_> {
         let has_changed_data = self.has_changed_data();
         let (Quota { memory, accounts, run, .. }, config) = (&mut self.local.quota, &self.local.config);
-        Gate { memory, accounts, run, replica: &mut self.replica, journal: &*self.journal, config, has_changed_data }
+        Gate { memory, accounts, run, dataset: &mut self.dataset, journal: &*self.journal, config, has_changed_data }
     }
 
     /// The cost of a request in database 0, in a transaction that has changed data; `None` if it is no write.

@@ -107,7 +107,7 @@ impl Engine {
         let mut names = BTreeSet::new();
         let mut overdraws = Ok(false);
         let mut by_counter = None;
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+        for_each_request(self.local.commands, self.dataset.state.databases(), client, row, argv, |db, row, argv| {
             let Ok(has_overdrawn) = overdraws else { return };
             let request = Request::of_client(db, row, argv);
             let checked = self.check_memory(client, request, excess_bytes);

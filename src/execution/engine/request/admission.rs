@@ -138,7 +138,7 @@ impl Engine {
         let delays_writes = self.local.drains.delays_writes_of(&client.session);
         if delays_writes || self.local.pause.may_delay() {
             let flags = self.declared_flags(client, row, argv);
-            if self.local.pause.delay_if_paused(flags, delays_writes, self.replica.now, client) {
+            if self.local.pause.delay_if_paused(flags, delays_writes, self.dataset.now, client) {
                 return Err(Refusal::Paused);
             }
         }
@@ -156,7 +156,7 @@ impl Engine {
     /// declares.
     fn declared_flags(&mut self, client: &Client, row: &'static RegisteredCommand, argv: Argv<'_>) -> Flags {
         let mut flags = Flags::empty();
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |_, row, argv| {
+        for_each_request(self.local.commands, self.dataset.state.databases(), client, row, argv, |_, row, argv| {
             flags |= ScriptCache::of(self).request_flags(row, argv);
         });
         flags
@@ -171,7 +171,7 @@ impl Engine {
 
     /// Refuses writes while this server follows a source, and if `min-replicas-to-write` requires more replicas.
     pub(crate) fn check_writable(&self) -> Result<(), CommandError> {
-        let (config, has_source) = (&self.local.config, self.replica.state.has_source());
+        let (config, has_source) = (&self.local.config, self.dataset.state.has_source());
         debug_assert_eq!(self.local.restricts_writes, has_source || config.requires_replicas());
         if !self.local.restricts_writes {
             return Ok(());
@@ -224,8 +224,8 @@ impl Engine {
         row: &RegisteredCommand,
         argv: Argv<'_>,
     ) -> Result<(), Denied> {
-        let lock_of = |arg| self.replica.state.lock_of_hold_key(client.db, arg);
-        if !self.replica.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
+        let lock_of = |arg| self.dataset.state.lock_of_hold_key(client.db, arg);
+        if !self.dataset.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
             return Ok(());
         }
         let argv: Vec<_> = argv.iter().map(|arg| lock_of(arg).unwrap_or(arg)).collect();
@@ -247,14 +247,14 @@ impl Engine {
         let mut client_info = self.describe_session(&session, own);
         client_info.pop();
         self.local.stats.denied[reason as usize] += 1;
-        let record = Record { count: 1, reason, origin, object, username, at: self.replica.now, client_info };
+        let record = Record { count: 1, reason, origin, object, username, at: self.dataset.now, client_info };
         self.local.permissions.log.add(record, self.local.config.acllog_max_len);
     }
 
     /// What the feature level of the cluster allows.
     #[inline]
     pub(crate) fn levels(&self) -> LevelCheck<'_> {
-        LevelCheck::new(&self.replica, &self.local.node_settings.level_obstacle)
+        LevelCheck::new(&self.dataset, &self.local.node_settings.level_obstacle)
     }
 }
 

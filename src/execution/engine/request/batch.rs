@@ -92,10 +92,10 @@ impl Engine {
     pub(in crate::execution::engine) fn set_request_time(&mut self) {
         let batch = &mut self.batch;
         if !std::mem::take(&mut batch.is_fresh) {
-            batch.read_us = self.replica.clock.now_us();
+            batch.read_us = self.dataset.clock.now_us();
         }
         batch.start_us.get_or_insert(batch.read_us);
-        self.replica.advance_to(batch.read_us);
+        self.dataset.advance_to(batch.read_us);
     }
 
     /// Moves the replies of a batch into the outbox of the client. The engine must have stayed locked since the first
@@ -108,7 +108,7 @@ impl Engine {
             debug_assert!(client.reply.is_empty(), "the engine was locked between the batches");
             return client.session.outbox.lock().len();
         }
-        let now = self.replica.now;
+        let now = self.dataset.now;
         if self.recover_if_lost() {
             client.reply.clear();
             client.session.set_flags(SessionFlags::KILLED);

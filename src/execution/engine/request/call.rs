@@ -4,8 +4,8 @@
 
 use crate::base::mistake::{Mistake, is_made};
 use crate::database::command::{CommandError, DataContext, Flags};
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::{Caller, ExpiredKeys};
-use crate::database::replica::Replica;
 use crate::execution::engine::commands::connection_context::{ConnectionContext, Runner};
 use crate::execution::engine::commands::observer::{Call, Observer, Observers};
 use crate::execution::engine::commands::{Context, Flow, Function, RegisteredCommand, ServerFunction};
@@ -56,14 +56,14 @@ impl Engine {
                 }
             },
         );
-        if context != Context::Script && self.replica.recorder.has_lock_events() {
+        if context != Context::Script && self.dataset.recorder.has_lock_events() {
             self.report_lock_events(Some(Call { client, row, argv, context }));
         }
         if !self.local.clients.tracking().is_empty() {
             self.local.clients.track_reads(client, row, argv);
         }
 
-        let elapsed_us = self.batch.read_clock(&self.replica.clock) - start_us;
+        let elapsed_us = self.batch.read_clock(&self.dataset.clock) - start_us;
         self.local.stats.called(row.id, elapsed_us, result.is_err());
         self.local.stats.command_us += if context == Context::Direct { elapsed_us } else { 0 };
         if self.local.observers.want_call(elapsed_us, &self.local.config) {
@@ -85,7 +85,7 @@ impl Engine {
     /// Describes a call of the command `row`.
     #[inline(always)]
     fn caller_of(&self, client: &Client, row: &RegisteredCommand, context: Context) -> Caller {
-        let recorder = &self.replica.recorder;
+        let recorder = &self.dataset.recorder;
         let is_data = matches!(row.function, Function::Data(_));
         let may_grow = is_data && row.is(Flags::DENYOOM) && recorder.is_recording();
         Caller {
@@ -119,8 +119,8 @@ impl Engine {
 
     /// How long the running script or transaction has taken so far; 0 unless it is slow.
     fn elapsed_ms(&self, context: Context) -> i64 {
-        let is_slow = context != Context::Direct && self.batch.now_us() >= (self.replica.now.0 + SLOW_MS) * 1000;
-        if is_slow { self.batch.now_us() / 1000 - self.replica.now.0 } else { 0 }
+        let is_slow = context != Context::Direct && self.batch.now_us() >= (self.dataset.now.0 + SLOW_MS) * 1000;
+        if is_slow { self.batch.now_us() / 1000 - self.dataset.now.0 } else { 0 }
     }
 
     /// Runs a data command.
@@ -141,9 +141,9 @@ impl Engine {
         let declared = row.is_renamed.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
         let argv = declared.as_deref().unwrap_or(argv);
 
-        let dirty = self.replica.recorder.begin_command();
+        let dirty = self.dataset.recorder.begin_command();
         let result = run(&mut self.data_context(client.db, argv, reads_all), out);
-        self.replica.recorder.end_command(dirty, client.db, argv);
+        self.dataset.recorder.end_command(dirty, client.db, argv);
         result
     }
 
@@ -154,7 +154,7 @@ impl Engine {
         args: Argv<'a>,
         reads_all: bool,
     ) -> DataContext<'a> {
-        let Replica { state, recorder, limits, now, .. } = &mut self.replica;
+        let Dataset { state, recorder, limits, now, .. } = &mut self.dataset;
         let keys = state.db_handle(recorder, db, *now);
         DataContext { keys, args, random: &mut self.local.random, limits, reads_all }
     }

@@ -6,7 +6,7 @@
 //! entry.
 //!
 //! Two kinds of changes do not pass through here, because no client must learn of them: entries that are applied, and
-//! the corrections of deadlines in `persistence/` and `replica/`, after a start or a step of the wall clock.
+//! the corrections of deadlines in `persistence/` and `dataset/`, after a start or a step of the wall clock.
 
 use crate::database::command::lock::repair_holds;
 use crate::database::keyspace::{Caller, DbHandle, ExpiredKeys};
@@ -22,48 +22,48 @@ impl Engine {
         caller: Caller,
         work: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let outer = self.replica.recorder.enter(caller, self.local.has_listeners());
+        let outer = self.dataset.recorder.enter(caller, self.local.has_listeners());
         if caller.replaces_databases {
-            self.replica.recorder.listened_keys = self.local.listened_keys(&self.replica.state);
+            self.dataset.recorder.listened_keys = self.local.listened_keys(&self.dataset.state);
         }
 
         let result = work(self);
 
         if caller.replaces_databases {
-            self.replica.recorder.listened_keys = Vec::new();
+            self.dataset.recorder.listened_keys = Vec::new();
         }
-        if self.replica.recorder.output.is_due() {
+        if self.dataset.recorder.output.is_due() {
             self.handle_output();
         }
-        self.replica.recorder.leave(outer);
+        self.dataset.recorder.leave(outer);
         result
     }
 
     /// [`Engine::change_data`] for work that needs only the keys of one database.
     pub(crate) fn change_keys<T>(&mut self, caller: Caller, db: usize, work: impl FnOnce(DbHandle<'_>) -> T) -> T {
-        self.change_data(caller, |engine| work(engine.replica.db_handle(db)))
+        self.change_data(caller, |engine| work(engine.dataset.db_handle(db)))
     }
 
     /// Handles what the recorder has collected for the work that ends.
     #[inline(never)]
     fn handle_output(&mut self) {
-        let caller = *self.replica.recorder.caller();
+        let caller = *self.dataset.recorder.caller();
 
-        if let Some(bytes) = self.replica.recorder.output.refused_bytes.take() {
+        if let Some(bytes) = self.dataset.recorder.output.refused_bytes.take() {
             // If a compaction makes space for this command, the journal now asks for one.
             let _ = self.journal.check_growth(bytes);
         }
         // Not only at the end of a script or transaction, which can replace a large value again and again.
         self.discard_garbage();
-        if std::mem::take(&mut self.replica.recorder.output.flushed_all) {
+        if std::mem::take(&mut self.dataset.recorder.output.flushed_all) {
             self.storage().databases_flushed();
         }
 
         // These steps change keys themselves, so they come before the notifications.
-        if !self.replica.recorder.output.moved_session_locks.is_empty() {
-            self.replica.state.renew_moved_tokens(&mut self.replica.recorder, self.replica.now);
+        if !self.dataset.recorder.output.moved_session_locks.is_empty() {
+            self.dataset.state.renew_moved_tokens(&mut self.dataset.recorder, self.dataset.now);
         }
-        if !self.replica.recorder.output.broken_holds.is_empty() {
+        if !self.dataset.recorder.output.broken_holds.is_empty() {
             self.repair_shared_holds(caller);
         }
 
@@ -75,15 +75,15 @@ impl Engine {
     #[cold]
     fn repair_shared_holds(&mut self, caller: Caller) {
         let writer = Caller { expired_keys: ExpiredKeys::Delete, elapsed_ms: 0, ..caller };
-        let outer = self.replica.recorder.enter(writer, self.local.has_listeners());
-        repair_holds(&mut self.replica.db_handle(0));
-        self.replica.recorder.leave(outer);
+        let outer = self.dataset.recorder.enter(writer, self.local.has_listeners());
+        repair_holds(&mut self.dataset.db_handle(0));
+        self.dataset.recorder.leave(outer);
     }
 
     /// Passes the changes to client-side caching, watched keys, blocked clients and keyspace events.
     /// [`Engine::finish_command`] sends the messages and serves the blocked clients.
     fn notify_of_changes(&mut self, author: Option<ClientId>) {
-        let mut changes = std::mem::take(&mut self.replica.recorder.output.changes);
+        let mut changes = std::mem::take(&mut self.dataset.recorder.output.changes);
         if !self.local.clients.tracking().is_empty() {
             self.local.clients.invalidate_changes(&changes, author);
         }
@@ -93,7 +93,7 @@ impl Engine {
                 self.local.waiters.signal(change.db, &change.key);
                 if !self.local.waiters.locks_mut().key_changed(change.db, &change.key)
                     && self.local.clients.pubsub().has_lock_channels()
-                    && self.replica.db_handle(change.db).peek(&change.key).is_none()
+                    && self.dataset.db_handle(change.db).peek(&change.key).is_none()
                 {
                     self.local.waiters.wakeups_mut().key_deleted(change.db, &change.key);
                 }
@@ -108,13 +108,13 @@ impl Engine {
             }
         }
         // The recorder reuses the buffer for the next command.
-        self.replica.recorder.output.changes = changes;
-        self.replica.recorder.output.miss_bytes = 0;
+        self.dataset.recorder.output.changes = changes;
+        self.dataset.recorder.output.miss_bytes = 0;
     }
 
     /// Frees large values on another thread.
     pub(in crate::execution::engine) fn discard_garbage(&mut self) {
-        while let Some(garbage) = self.replica.recorder.output.garbage.pop() {
+        while let Some(garbage) = self.dataset.recorder.output.garbage.pop() {
             self.local.env.discard(garbage);
         }
     }

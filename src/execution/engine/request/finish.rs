@@ -20,36 +20,36 @@ impl Engine {
     /// Appends the effects of a command to the journal and puts its messages into outboxes. A command that is served
     /// from a queue of blocked clients ends here, too.
     pub(in crate::execution::engine) fn finish_changes(&mut self) {
-        debug_assert!(self.replica.recorder.is_recording() || !self.journal.records(), "the journal gets every entry");
-        if self.replica.state.sessions.is_release_due() {
+        debug_assert!(self.dataset.recorder.is_recording() || !self.journal.records(), "the journal gets every entry");
+        if self.dataset.state.sessions.is_release_due() {
             self.release_ended_locks();
         }
-        debug_assert!(self.replica.recorder.output.broken_holds.is_empty(), "no entry leaves half a shared hold");
+        debug_assert!(self.dataset.recorder.output.broken_holds.is_empty(), "no entry leaves half a shared hold");
         if self.local.waiters.locks().has_unwritten_places() {
             self.write_places();
         }
-        if self.replica.recorder.is_recording() {
+        if self.dataset.recorder.is_recording() {
             self.append_entry();
         }
-        if self.replica.recorder.has_lock_events() {
+        if self.dataset.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
-        if !self.replica.recorder.output.announcements.is_empty() {
+        if !self.dataset.recorder.output.announcements.is_empty() {
             self.send_announcements();
         }
         #[cfg(test)]
         self.assert_lock_invariants();
-        self.local.clients.end_invalidations(self.replica.recorder.ticket());
-        self.deliver_messages(self.replica.recorder.ticket());
+        self.local.clients.end_invalidations(self.dataset.recorder.ticket());
+        self.deliver_messages(self.dataset.recorder.ticket());
     }
 
     /// Appends all effects since the last call as one entry.
     fn append_entry(&mut self) {
-        let expiries = std::mem::take(&mut self.replica.recorder.entry.expiries);
+        let expiries = std::mem::take(&mut self.dataset.recorder.entry.expiries);
         // A request runs at the time up to which all waiting clients were served, so `now` can go back a little. The
         // time of entries must not.
-        let now = self.replica.now.max(self.replica.newest_entry);
-        let entry = self.replica.recorder.take_entry(now);
+        let now = self.dataset.now.max(self.dataset.newest_entry);
+        let entry = self.dataset.recorder.take_entry(now);
         if self.local.observers.want_entries() {
             let transaction = entry.as_ref().is_some_and(|entry| {
                 // Redis 7.0 sends deletions of keys that SWAPDB finds expired after SWAPDB, not in a transaction with
@@ -63,8 +63,8 @@ impl Engine {
         if let Some(entry) = entry {
             let at = self.storage().append(&entry);
             self.has_just_appended = true;
-            self.replica.recorder.mark_written(at);
-            self.replica.recorder.reuse(entry);
+            self.dataset.recorder.mark_written(at);
+            self.dataset.recorder.reuse(entry);
         }
     }
 
@@ -73,7 +73,7 @@ impl Engine {
     fn deliver_messages(&mut self, position: Position) {
         if self.local.clients.has_messages() {
             let ticket = self.pending_ticket(position);
-            self.local.clients.deliver(ticket, self.replica.now);
+            self.local.clients.deliver(ticket, self.dataset.now);
         }
     }
 
@@ -90,7 +90,7 @@ impl Engine {
     /// Applies `tracking-table-max-keys`.
     pub(in crate::execution::engine) fn limit_tracking_table(&mut self) {
         self.local.clients.limit_tracking_table(self.local.config.tracking_table_max_keys, &mut self.local.random);
-        self.deliver_messages(self.replica.recorder.ticket());
+        self.deliver_messages(self.dataset.recorder.ticket());
     }
 
     /// What output must wait for that depends on the entry at `position`; `None` if it can be sent at once.
@@ -99,12 +99,12 @@ impl Engine {
     /// have confirmed that this one still led after the last command. If that command has written the newest entry, the
     /// other nodes confirm this with the entry.
     pub(crate) fn pending_ticket(&self, position: Position) -> Option<Ticket> {
-        if !self.replica.recorder.is_recording() {
+        if !self.dataset.recorder.is_recording() {
             return None;
         }
         let mut ticket = Ticket { position, read_index_id: 0 };
         let is_confirmed = || self.has_just_appended && position == self.journal.last();
-        if self.replica.term() > 0 && !is_confirmed() && !is_made(Mistake::ReadLocally) {
+        if self.dataset.term() > 0 && !is_confirmed() && !is_made(Mistake::ReadLocally) {
             ticket.read_index_id = self.journal.confirm_leadership();
             self.local.persistence.has_read_request.set(true);
         }
@@ -113,7 +113,7 @@ impl Engine {
 
     /// The greatest ticket whose output can be sent.
     pub(crate) fn committed_ticket(&self) -> Ticket {
-        let read_index_id = if self.replica.term() > 0 { self.journal.confirmed() } else { 0 };
+        let read_index_id = if self.dataset.term() > 0 { self.journal.confirmed() } else { 0 };
         Ticket { position: self.committed(), read_index_id }
     }
 }

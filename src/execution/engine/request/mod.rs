@@ -51,10 +51,10 @@ impl Engine {
 
         // All changes so far belong to timers or to earlier requests. The reply does not wait for their entries, and
         // these entries cannot confirm that this server still leads when the command runs.
-        self.replica.recorder.take_ticket();
+        self.dataset.recorder.take_ticket();
         self.has_just_appended = false;
-        self.dirty_before_request = self.replica.recorder.dirty;
-        debug_assert!(self.replica.recorder.output.changes.is_empty(), "keys change only in `change_data`");
+        self.dirty_before_request = self.dataset.recorder.dirty;
+        debug_assert!(self.dataset.recorder.output.changes.is_empty(), "keys change only in `change_data`");
 
         self.local.clients.begin_request(client)
     }
@@ -73,7 +73,7 @@ impl Engine {
         }
 
         // The request may contain a Unix time. Reading the wall clock once in each batch is enough.
-        if begins_batch && self.replica.measure_wall_step(self.batch.now_us()).is_some() && self.leads() {
+        if begins_batch && self.dataset.measure_wall_step(self.batch.now_us()).is_some() && self.leads() {
             self.apply_wall_clock_step();
         }
     }
@@ -115,7 +115,7 @@ impl Engine {
         }
         self.local.clients.end_request(&mut reply, start);
         client.reply = reply;
-        client.ticket = client.ticket.max(self.replica.recorder.take_ticket());
+        client.ticket = client.ticket.max(self.dataset.recorder.take_ticket());
     }
 
     #[inline]

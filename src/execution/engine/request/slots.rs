@@ -14,7 +14,7 @@ impl Engine {
     #[inline(never)]
     pub(super) fn count_cross_slot(&mut self, client: &Client, row: &RegisteredCommand, argv: Argv<'_>) {
         let (mut first_slot, mut crosses, mut positions) = (None, false, Vec::new());
-        for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
+        for_each_request(self.local.commands, self.dataset.state.databases(), client, row, argv, |db, row, argv| {
             positions.clear();
             key_positions(row.spec, argv, &mut positions);
             // The common request has one key, and needs no checksum.

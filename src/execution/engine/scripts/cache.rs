@@ -7,8 +7,8 @@
 
 use crate::base::limits::{COMPILE_TIMEOUT_US, STORED_SCRIPT_BYTES_MAX, STORED_SCRIPT_BYTES_MIN};
 use crate::database::command::Flags;
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::{ScriptChange, ScriptSource};
-use crate::database::replica::Replica;
 use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::local::Local;
 use crate::execution::engine::scripts::functions::LoadingHost;
@@ -23,10 +23,10 @@ impl ServerContext<'_> {
     pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
         let engine = &mut *self.engine;
         if ScriptCache::of(engine).are_replicated() {
-            engine.replica.recorder.touch_libraries();
+            engine.dataset.recorder.touch_libraries();
             if engine.check_journal(WriteClass::Growth).is_ok() && engine.check_new_data(text.len()).is_ok() {
                 let bytes_max = ScriptCache::of(engine).stored_bytes_max();
-                engine.replica.state.scripts.add(&mut engine.replica.recorder, &sha.0, text, source, bytes_max);
+                engine.dataset.state.scripts.add(&mut engine.dataset.recorder, &sha.0, text, source, bytes_max);
             }
         }
     }
@@ -35,7 +35,7 @@ impl ServerContext<'_> {
 /// The scripts that this server knows: compiled in its VM, or as texts in State. No script may be running.
 pub(in crate::execution::engine) struct ScriptCache<'a> {
     local: &'a mut Local,
-    replica: &'a mut Replica,
+    dataset: &'a mut Dataset,
     /// The server time when the request began.
     now_us: i64,
 }
@@ -43,11 +43,11 @@ pub(in crate::execution::engine) struct ScriptCache<'a> {
 impl<'a> ScriptCache<'a> {
     #[inline(always)]
     pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
-        Self { local: &mut engine.local, replica: &mut engine.replica, now_us: engine.batch.now_us() }
+        Self { local: &mut engine.local, dataset: &mut engine.dataset, now_us: engine.batch.now_us() }
     }
 
     fn are_replicated(&self) -> bool {
-        self.replica.term() > 0
+        self.dataset.term() > 0
     }
 
     fn vm(&mut self) -> &mut Vm {
@@ -58,7 +58,7 @@ impl<'a> ScriptCache<'a> {
     pub(super) fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
         let vm = self.local.scripts.vm.as_deref_mut().expect("no script runs");
         let until_us = self.now_us + COMPILE_TIMEOUT_US;
-        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.replica.clock, until_us, "it takes too long"))
+        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.dataset.clock, until_us, "it takes too long"))
     }
 
     /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
@@ -102,8 +102,8 @@ impl<'a> ScriptCache<'a> {
         if !self.are_replicated() {
             return compiled;
         }
-        self.replica.recorder.touch_libraries();
-        let stored = self.replica.state.scripts.find(&sha.0);
+        self.dataset.recorder.touch_libraries();
+        let stored = self.dataset.state.scripts.find(&sha.0);
         if compiled.is_some() {
             return compiled;
         }
@@ -118,15 +118,15 @@ impl<'a> ScriptCache<'a> {
         if !self.are_replicated() {
             return self.vm().contains(sha);
         }
-        self.replica.recorder.touch_libraries();
-        self.vm().contains(sha) || self.replica.state.scripts.contains(&sha.0)
+        self.dataset.recorder.touch_libraries();
+        self.vm().contains(sha) || self.dataset.state.scripts.contains(&sha.0)
     }
 
     /// Removes all scripts.
     pub(super) fn flush(&mut self) {
         self.vm().flush();
-        if !self.replica.state.scripts.is_empty() {
-            self.replica.state.scripts.change(&mut self.replica.recorder, ScriptChange::Flush);
+        if !self.dataset.state.scripts.is_empty() {
+            self.dataset.state.scripts.change(&mut self.dataset.recorder, ScriptChange::Flush);
         }
     }
 

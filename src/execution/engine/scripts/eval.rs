@@ -18,7 +18,7 @@ use crate::execution::engine::request::permissions;
 use crate::execution::engine::scripts::error_recorder::ErrorRecorder;
 use crate::execution::engine::scripts::function_stats::RunningFunction;
 use crate::execution::session::Client;
-use crate::lock::acquisition::ScriptInput;
+use crate::lock::recognition::acquisition::ScriptInput;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::script::{self, Host, Interrupt, LogLevel, RunStatus, Script, Sha};
@@ -284,8 +284,8 @@ impl ServerContext<'_> {
         }
         let (db, no_touch) = (self.client.db, self.client.no_touch);
         let (keys, args) = split_keys(self.args)?;
-        let dirty = self.engine.replica.recorder.dirty;
-        self.engine.replica.db_handle(db).begin_script();
+        let dirty = self.engine.dataset.recorder.dirty;
+        self.engine.dataset.db_handle(db).begin_script();
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
         let input = ScriptInput { keys, args };
         let mut host = ScriptHost {
@@ -307,8 +307,8 @@ impl ServerContext<'_> {
         }
         // SELECT inside a script does not affect the client.
         (self.client.db, self.client.no_touch) = (db, no_touch);
-        let has_written = self.engine.replica.recorder.dirty != dirty;
-        self.engine.replica.db_handle(db).end_script(name.as_bytes(), keys, args, has_written);
+        let has_written = self.engine.dataset.recorder.dirty != dirty;
+        self.engine.dataset.db_handle(db).end_script(name.as_bytes(), keys, args, has_written);
         let stats = &mut self.engine.local.stats;
         stats.fails = !error_recorder.errors.is_empty();
         if status.uncounted_error {
@@ -377,7 +377,7 @@ impl ScriptHost<'_> {
             name: name.to_vec(),
             command: argv.iter().map(|word| word.to_vec()).collect(),
             started_us: self.started_us,
-            clock: Arc::clone(&self.engine.replica.clock),
+            clock: Arc::clone(&self.engine.dataset.clock),
             counts: local.scripts.function_counts(),
         })
     }
@@ -504,7 +504,7 @@ impl Host for ScriptHost<'_> {
         }
         // The time that Lua has used so far does not count for the next command. What it uses until then does: it is
         // short, and reading the clock once more for each command would take as long.
-        self.engine.batch.read_clock(&self.engine.replica.clock);
+        self.engine.batch.read_clock(&self.engine.dataset.clock);
         if self.slow {
             self.engine.apply_deferred_changes();
         }

@@ -10,8 +10,8 @@ use crate::base::number;
 use crate::base::time::Clock;
 use crate::data_types::rdb;
 use crate::database::command::{Command, CommandError, Flags, Group, Spec};
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::LibraryChange;
-use crate::database::replica::Replica;
 use crate::execution::engine::Engine;
 use crate::execution::engine::busy::handler::SCRIPT_BUSY;
 use crate::execution::engine::commands::connection_context::Runner;
@@ -115,7 +115,7 @@ const STATS: ServerCommand = ServerCommand::connection(
     |cx, out| {
         match &mut cx.runner {
             Runner::Engine(engine) => {
-                engine.replica.recorder.touch_libraries();
+                engine.dataset.recorder.touch_libraries();
                 write_stats(None, engine.local.scripts.function_counts(), out);
             }
             Runner::BusyHandler(_, running) => {
@@ -180,7 +180,7 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn delete(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let name = cx.args[2];
-    if !cx.engine.replica.state.libraries().contains_key(name) {
+    if !cx.engine.dataset.state.libraries().contains_key(name) {
         return Err(CommandError::Text("ERR Library not found"));
     }
     if let Some(functions) = &mut cx.engine.local.scripts.functions {
@@ -224,7 +224,7 @@ fn list_options<'a>(args: Argv<'a>) -> Result<(Option<&'a [u8]>, bool), CommandE
 
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (pattern, with_code) = list_options(&cx.args[2..])?;
-    cx.engine.replica.recorder.touch_libraries();
+    cx.engine.dataset.recorder.touch_libraries();
     let Some(functions) = &cx.engine.local.scripts.functions else {
         out.array(0);
         return Ok(Flow::Next);
@@ -243,7 +243,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         functions.iter().for_each(|function| write_function(function, out));
         if with_code {
             out.bulk(b"library_code");
-            out.bulk(cx.engine.replica.state.libraries().get(name).map_or(b"", |code| code));
+            out.bulk(cx.engine.dataset.state.libraries().get(name).map_or(b"", |code| code));
         }
     }
     Ok(Flow::Next)
@@ -264,9 +264,9 @@ fn write_function(function: &Function, out: &mut dyn Sink) {
 }
 
 fn dump(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.replica.recorder.touch_libraries();
+    cx.engine.dataset.recorder.touch_libraries();
     let mut payload = Vec::new();
-    for code in cx.engine.replica.state.libraries().values() {
+    for code in cx.engine.dataset.state.libraries().values() {
         payload.push(rdb::FUNCTION);
         rdb::push_string(&mut payload, code, rdb::Strings::Compressed);
     }
@@ -313,7 +313,7 @@ fn restore(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 impl ServerContext<'_> {
     fn fcall(&mut self, read_only: bool, out: &mut dyn Sink) -> ServerResult {
-        self.engine.replica.recorder.touch_libraries();
+        self.engine.dataset.recorder.touch_libraries();
         let found = self.engine.local.scripts.functions.as_ref().and_then(|functions| functions.find(self.args[1]));
         let function = Arc::clone(found.ok_or(CommandError::Text("ERR Function not found"))?);
         if number::parse_int(self.args[2]).is_none() {
@@ -331,12 +331,12 @@ impl ServerContext<'_> {
 /// The libraries of this server: their code in State, and their functions in the VM.
 pub(in crate::execution::engine) struct Libraries<'a> {
     local: &'a mut Local,
-    replica: &'a mut Replica,
+    dataset: &'a mut Dataset,
 }
 
 impl<'a> Libraries<'a> {
     pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
-        Self { local: &mut engine.local, replica: &mut engine.replica }
+        Self { local: &mut engine.local, dataset: &mut engine.dataset }
     }
 
     /// Calls `load` with the VM for functions; creates the VM if there is none.
@@ -345,7 +345,7 @@ impl<'a> Libraries<'a> {
         load: impl FnOnce(&mut Functions, &mut dyn Host) -> Result<T, Vec<u8>>,
     ) -> Result<T, CommandError> {
         let (functions, config) = (&mut self.local.scripts.functions, &self.local.config);
-        let clock = &self.replica.clock;
+        let clock = &self.dataset.clock;
         let vm = functions.get_or_insert_with(|| Box::new(Functions::new(script_limits(config))));
         load(vm, &mut LoadingHost::new(clock, clock.now_us() + FUNCTION_LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
             .map_err(CommandError::from)
@@ -353,13 +353,13 @@ impl<'a> Libraries<'a> {
 
     fn change<'c>(&mut self, changes: impl IntoIterator<Item = LibraryChange<'c>>) {
         for change in changes {
-            self.replica.state.change_libraries(&mut self.replica.recorder, change);
+            self.dataset.state.change_libraries(&mut self.dataset.recorder, change);
         }
         self.count();
     }
 
     fn count(&mut self) {
-        let codes = self.replica.state.library_bytes();
+        let codes = self.dataset.state.library_bytes();
         let functions = self.local.scripts.functions.as_ref();
         self.local.scripts.function_counts = functions.map_or(FunctionCounts::default(), |functions| FunctionCounts {
             libraries: functions.libraries().len(),
@@ -376,7 +376,7 @@ impl<'a> Libraries<'a> {
         const TIMEOUT_US: i64 = 20 * FUNCTION_LOAD_TIMEOUT_US;
         const EXTRA_MEMORY_BYTES: usize = if cfg!(test) { 16 << 20 } else { 1 << 30 };
         self.local.scripts.functions = None;
-        let (libraries, clock) = (self.replica.state.libraries(), &self.replica.clock);
+        let (libraries, clock) = (self.dataset.state.libraries(), &self.dataset.clock);
         if !libraries.is_empty() {
             let limits = script_limits(&self.local.config);
             let memory_bytes = limits.memory_bytes.saturating_add(EXTRA_MEMORY_BYTES);

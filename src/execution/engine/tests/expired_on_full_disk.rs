@@ -52,7 +52,7 @@ fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
         let mut stage = fill_disk("SET held A PX 100000000", "SET", &lifetime);
         stage.advance(2000);
         compact(&mut stage);
-        assert!(stage.engine.replica.state.key_count() > 200);
+        assert!(stage.engine.dataset.state.key_count() > 200);
         stage.clock.step_wall_us(-3_600_000_000);
         assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
         stage.engine.reload_journal().expect("a sound log");
@@ -65,7 +65,7 @@ fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
 fn compaction_keeps_a_session_lock_whose_extension_is_late() {
     let mut stage = fill_disk("LOCK held A SESSION", "SET", "PX 1000");
     stage.clock.advance_us(3_600_000_000);
-    stage.engine.replica.read_clock();
+    stage.engine.dataset.read_clock();
     compact(&mut stage);
     stage.engine.reload_journal().expect("a sound log");
     assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
@@ -91,7 +91,7 @@ fn journal_is_loaded_only_after_the_thread_of_the_compaction_has_ended() {
     }
     stage.engine.storage().cancel_snapshot();
     stage.engine.rebuild().expect("a sound log");
-    assert_eq!(stage.engine.replica.state.key_count(), 1);
+    assert_eq!(stage.engine.dataset.state.key_count(), 1);
 }
 
 #[test]

@@ -326,7 +326,7 @@ fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     fixture.stage.engine.tick();
     fixture.stage.advance(0);
     assert_eq!(fixture.journal.len(), entries + 1);
-    assert_eq!(fixture.stage.engine.replica.state.long_expiring_key_bytes(), 0);
+    assert_eq!(fixture.stage.engine.dataset.state.long_expiring_key_bytes(), 0);
 }
 
 #[test]
@@ -358,7 +358,7 @@ fn read_deletes_only_so_many_expired_keys_that_its_entry_is_small() {
         fixture.script(fill, &[], &[], "nil");
         fixture.stage.advance(2);
         fixture.play(&[(read, reply)]);
-        assert!((700..800).contains(&fixture.stage.engine.replica.state.key_count()), "{read}");
+        assert!((700..800).contains(&fixture.stage.engine.dataset.state.key_count()), "{read}");
     }
 }
 

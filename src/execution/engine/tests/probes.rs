@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 impl Engine {
     pub(crate) fn keys(&mut self, db: usize) -> DbHandle<'_> {
-        self.replica.db_handle(db)
+        self.dataset.db_handle(db)
     }
 
     pub(crate) fn state_mut(&mut self) -> &mut State {
-        &mut self.replica.state
+        &mut self.dataset.state
     }
 
     pub(crate) fn copy_state(&self) -> State {
-        self.replica.copy_state().expect("valid entries")
+        self.dataset.copy_state().expect("valid entries")
     }
 
     pub(crate) fn journal_mut(&mut self) -> &mut dyn Journal {
@@ -23,7 +23,7 @@ impl Engine {
     }
 
     pub(crate) fn is_recording(&self) -> bool {
-        self.replica.recorder.is_recording()
+        self.dataset.recorder.is_recording()
     }
 
     pub(crate) fn is_transferring(&self) -> bool {
@@ -40,18 +40,18 @@ impl Engine {
 
     /// Makes the server behave as a new leader of a cluster that has no other nodes.
     pub(crate) fn lead_cluster(&mut self) {
-        self.replica.step_down();
-        self.replica.promote(1);
+        self.dataset.step_down();
+        self.dataset.promote(1);
     }
 
     pub(crate) fn forget_all_receipts(&mut self) {
-        self.forget_receipts(self.replica.state.receipts.count());
+        self.forget_receipts(self.dataset.state.receipts.count());
         self.finish_command();
     }
 
     /// Deletes one expired key as the timer does, but runs no other timer.
     pub(crate) fn expire_next(&mut self) -> bool {
-        self.replica.read_clock();
+        self.dataset.read_clock();
         self.expire_one()
     }
 }

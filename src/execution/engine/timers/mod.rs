@@ -10,8 +10,8 @@ use super::lock::Breaks;
 use super::persistence::SLICE_US;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
+use crate::database::dataset::CLOCK_STEP_MS;
 use crate::database::keyspace::Caller;
-use crate::database::replica::CLOCK_STEP_MS;
 use crate::storage::journal::WriteClass;
 
 /// The number of expired keys that are deleted between two readings of the clock. Reading it takes a tenth of the time
@@ -30,7 +30,7 @@ impl Engine {
     /// is not after now means at once.
     pub(crate) fn run_timers(&mut self, budget_us: i64) -> Option<Millis> {
         // A slow follower would apply entries much longer than it scans, and never complete its snapshot.
-        let only_scans = !self.replica.leads() && self.local.persistence.scanned_keys().is_some();
+        let only_scans = !self.dataset.leads() && self.local.persistence.scanned_keys().is_some();
         if only_scans || self.recover_if_lost() && self.is_stale() {
             if self.journal.is_lost() || self.is_halted() {
                 return None;
@@ -44,8 +44,8 @@ impl Engine {
             return None;
         }
         self.has_just_appended = false;
-        let start_us = self.replica.clock.now_us();
-        self.replica.read_clock();
+        let start_us = self.dataset.clock.now_us();
+        self.dataset.read_clock();
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.run_lock_timers();
@@ -60,7 +60,7 @@ impl Engine {
         let all_expired = self.expire_due(start_us, budget_us);
         let all_evicted = self.evict_due(start_us, budget_us);
         self.broadcast();
-        if all_expired && all_evicted { self.next_timer() } else { Some(self.replica.now) }
+        if all_expired && all_evicted { self.next_timer() } else { Some(self.dataset.now) }
     }
 
     /// Deletes keys whose deadline has passed; false if `budget_us` since `start_us` were not enough for all.
@@ -68,13 +68,13 @@ impl Engine {
         let mut expired: u32 = 0;
         let mut in_time = true;
         while in_time && self.expires_keys() && self.expire_one() {
-            let bytes = self.replica.recorder.entry.effects.as_bytes().len();
+            let bytes = self.dataset.recorder.entry.effects.as_bytes().len();
             self.storage().throttle_cleanup(bytes);
             // One entry for each key, so that a client that reads one key does not wait for the others.
             self.finish_command();
             expired += 1;
             in_time =
-                !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.replica.clock.now_us() - start_us <= budget_us;
+                !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.dataset.clock.now_us() - start_us <= budget_us;
         }
         self.local.timer.is_expiry_unfinished = !in_time;
         if expired > 0 {
@@ -85,39 +85,39 @@ impl Engine {
 
     /// Deletes one key whose deadline has passed; false if there is none.
     pub(super) fn expire_one(&mut self) -> bool {
-        self.change_data(Caller::SERVER, |engine| engine.replica.expire_one())
+        self.change_data(Caller::SERVER, |engine| engine.dataset.expire_one())
     }
 
     /// Whether the timer deletes expired keys now.
     pub(super) fn expires_keys(&self) -> bool {
-        let is_enabled = self.local.debug.active_expire && !self.replica.state.has_source();
+        let is_enabled = self.local.debug.active_expire && !self.dataset.state.has_source();
         is_enabled && !self.local.persistence.throttles_cleanup() && !self.defers_expiry()
     }
 
     /// Whether expired keys stay in the database for now, and only count as missing: during CLIENT PAUSE, and while the
     /// disk is full. Readers of such a key would otherwise wait for its deletion to be logged.
     pub(super) fn defers_expiry(&self) -> bool {
-        self.local.pause.runs(self.replica.now)
+        self.local.pause.runs(self.dataset.now)
             || self.journal.check_space(WriteClass::Expiry).is_err()
             || !self.can_log_long_keys()
     }
 
     /// Whether the disk has space for the expiry of all very long keys.
     pub(super) fn can_log_long_keys(&self) -> bool {
-        self.check_entry_size(self.replica.state.long_expiring_key_bytes()).is_ok()
+        self.check_entry_size(self.dataset.state.long_expiring_key_bytes()).is_ok()
     }
 
     /// Continues what had to wait because the disk was full or the log was replaced.
     pub(super) fn resume_deferred(&mut self) {
-        if self.expires_keys() && self.replica.is_expiry_due() || self.can_evict() {
-            self.local.timer.request(self.replica.now);
+        if self.expires_keys() && self.dataset.is_expiry_due() || self.can_evict() {
+            self.local.timer.request(self.dataset.now);
         }
         self.resume_locks();
     }
 
     /// The next server time at which [`Engine::run_timers`] has work.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
-        let expiry = if self.expires_keys() { self.replica.state.next_deadline() } else { None };
+        let expiry = if self.expires_keys() { self.dataset.state.next_deadline() } else { None };
         let observers = self.local.observers.iter().filter_map(|observer| observer.next_timer()).min();
         [
             expiry,
@@ -125,9 +125,9 @@ impl Engine {
             self.local.persistence.next_timer(),
             observers,
             Some(self.local.view.next_timer().min(self.local.sweep.next_slice)),
-            self.replica.state.sessions.next_timer(),
-            self.replica.recorder.stalls.next_timer(self.replica.now),
-            self.replica.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
+            self.dataset.state.sessions.next_timer(),
+            self.dataset.recorder.stalls.next_timer(self.dataset.now),
+            self.dataset.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
         ]
         .into_iter()
         .flatten()
@@ -135,13 +135,13 @@ impl Engine {
     }
 
     fn end_expiry(&mut self, start_us: i64) {
-        let elapsed_us = self.replica.clock.now_us() - start_us;
+        let elapsed_us = self.dataset.clock.now_us() - start_us;
         self.notify(|observer, engine| observer.expiry_ended(engine, elapsed_us));
     }
 
     /// The earliest time since the last call for which a command has requested [`Engine::run_timers`].
     pub(crate) fn take_next_wakeup(&mut self) -> Option<Millis> {
-        let next_wakeup = [self.local.timer.take_request(), self.replica.recorder.output.next_wakeup.take()];
+        let next_wakeup = [self.local.timer.take_request(), self.dataset.recorder.output.next_wakeup.take()];
         next_wakeup.into_iter().flatten().min()
     }
 
@@ -160,7 +160,7 @@ impl Engine {
         if self.local.pause.is_transferring() {
             return;
         }
-        self.replica.read_clock();
+        self.dataset.read_clock();
         self.apply_wall_clock_step();
         Breaks::of(self).tick();
         self.resume_deferred();
@@ -168,7 +168,7 @@ impl Engine {
         self.storage().update_directory_locks();
         self.drop_abandoned_sessions();
         if !self.local.debug.tick_paused {
-            self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
+            self.local.stats.sample_rates(&self.local.atomics, self.dataset.clock.now_us());
             self.used_memory();
             self.free_unused_memory();
             self.tend_quota();
@@ -181,7 +181,7 @@ impl Engine {
             self.tend_links();
             self.tend_watchdog();
             self.pass_dead_waiters();
-            self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.replica.now);
+            self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.dataset.now);
             self.finish_turns();
             self.log_time_if_idle();
         }
@@ -192,8 +192,8 @@ impl Engine {
     fn free_unused_memory(&mut self) {
         self.local.clients.shrink_if_sparse();
         self.local.waiters.shrink_if_sparse();
-        self.replica.recorder.output.changes.shrink_if_sparse();
-        self.replica.recorder.observed_mut().events.shrink_if_sparse();
+        self.dataset.recorder.output.changes.shrink_if_sparse();
+        self.dataset.recorder.observed_mut().events.shrink_if_sparse();
         if self.out_of_memory(&[]) {
             self.local.scripts.free_garbage();
         }
@@ -204,11 +204,11 @@ impl Engine {
 impl Engine {
     /// If the wall clock was stepped, adjusts the deadlines that were given as Unix time.
     pub(super) fn apply_wall_clock_step(&mut self) {
-        if let Some(offset_ms) = self.replica.stepped_wall_offset_ms()
+        if let Some(offset_ms) = self.dataset.stepped_wall_offset_ms()
             && self.journal.check_space(WriteClass::Release).is_ok()
         {
             self.storage().set_wall_offset(offset_ms);
-            self.local.timer.request_any(self.replica.state.next_deadline());
+            self.local.timer.request_any(self.dataset.state.next_deadline());
             self.log_clock();
         }
     }
@@ -216,16 +216,16 @@ impl Engine {
     /// Sets server time back to `start`, so that the time since then counts for no lease. No command and no timer may
     /// have run since `start`. Does nothing if at most [`CLOCK_STEP_MS`] have passed.
     pub(super) fn rewind_clock(&mut self, start: Millis) {
-        debug_assert!(self.replica.now <= start, "no entry is newer than the clock");
-        let end = self.replica.clock.now();
+        debug_assert!(self.dataset.now <= start, "no entry is newer than the clock");
+        let end = self.dataset.clock.now();
         if end.since(start) <= CLOCK_STEP_MS {
             return;
         }
         // Both times are rounded down. If the log keeps the old anchor, the clock must return to it: otherwise a
         // restart would shorten leases.
         for time in [start, end] {
-            self.replica.clock.continue_from(Millis(time.0 + 1));
-            if self.journal.keep_anchor(self.replica.clock.anchor()) {
+            self.dataset.clock.continue_from(Millis(time.0 + 1));
+            if self.journal.keep_anchor(self.dataset.clock.anchor()) {
                 break;
             }
         }
@@ -234,15 +234,15 @@ impl Engine {
 
     /// Logs the server time and the offset of the wall clock.
     pub(super) fn log_clock(&mut self) {
-        let offset_ms = self.replica.state.wall_offset_ms().to_string();
-        self.replica.recorder.log(0, &[b"CLOCK", offset_ms.as_bytes()]);
+        let offset_ms = self.dataset.state.wall_offset_ms().to_string();
+        self.dataset.recorder.log(0, &[b"CLOCK", offset_ms.as_bytes()]);
         self.finish_command();
     }
 
     /// Logs the time if any key has a deadline. After a boot, server time continues from the newest entry, so leases
     /// last longer by the time between that entry and the end of the server.
     pub(super) fn log_time(&mut self) {
-        let state = &self.replica.state;
+        let state = &self.dataset.state;
         let is_needed = self.journal.records() && (state.next_deadline().is_some() || state.sessions.has_holds());
         if is_needed && self.journal.check_space(WriteClass::Expiry).is_ok() {
             self.log_clock();
@@ -251,16 +251,16 @@ impl Engine {
 
     /// Logs the time if nothing else was logged for a minute, or in a cluster for a second.
     pub(super) fn log_time_if_idle(&mut self) {
-        let idle_ms = if self.replica.term() > 0 { IDLE_IN_CLUSTER_MS } else { IDLE_MS };
+        let idle_ms = if self.dataset.term() > 0 { IDLE_IN_CLUSTER_MS } else { IDLE_MS };
         let (position, since) = self.local.timer.newest_entry;
         let is_newer = position != self.journal.last();
-        if !is_newer && self.replica.now.since(since) < idle_ms {
+        if !is_newer && self.dataset.now.since(since) < idle_ms {
             return;
         }
         if !is_newer {
             self.log_time();
         }
-        self.local.timer.newest_entry = (self.journal.last(), self.replica.now);
+        self.local.timer.newest_entry = (self.journal.last(), self.dataset.now);
     }
 }
 

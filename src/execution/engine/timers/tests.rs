@@ -171,7 +171,7 @@ fn measured_a_step_of_the_wall_clock_visits_no_key() {
     let mut stage = Stage::new();
     let script = "for n = 1, 50000 do redis.call('SET', n, 1, 'PXAT', '4000000000000') end return 1";
     stage.play(&format!("A: EVAL \"{script}\" 0\nA= :1"));
-    let (state, clock) = (&mut stage.engine.replica.state, Clock::system());
+    let (state, clock) = (&mut stage.engine.dataset.state, Clock::system());
     let start_us = clock.now_us();
     for step in 0..10_000 {
         state.set_wall_offset(step % 2 * 1000);
@@ -293,7 +293,7 @@ impl Observer for SlowExtensions {
 
     fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, _: bool) {
         if entry.is_some_and(|entry| entry.effects.iter().any(|effect| effect.argv[0] == b"PEXPIREAT")) {
-            engine.replica.clock.advance_us(1_000_000);
+            engine.dataset.clock.advance_us(1_000_000);
         }
     }
 }
@@ -325,7 +325,7 @@ fn start_leaves_most_expired_keys_to_the_timer() {
     host.stage = Host::replay(&host.dir, &host.machine, true);
     host.machine.advance_us(1_000_000);
     host.stage.engine.finish_startup(0).expect("sound data");
-    assert_eq!(host.stage.engine.replica.state.key_count(), 2000);
+    assert_eq!(host.stage.engine.dataset.state.key_count(), 2000);
     host.run(1);
     assert_eq!(host.request("DBSIZE"), 0);
 }

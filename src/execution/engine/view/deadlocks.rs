@@ -1,7 +1,7 @@
-//! Records what the [search for deadlocks](crate::lock::deadlock) has found.
+//! Records what the [search for deadlocks](crate::lock::native::deadlock) has found.
 
 use super::{LockView, ViewMut};
-use crate::lock::deadlock::{Cycle, Edge, Wait};
+use crate::lock::native::deadlock::{Cycle, Edge, Wait};
 use crate::lock::view::deadlocks::Deadlock;
 
 impl ViewMut<'_> {

@@ -6,7 +6,7 @@
 use super::LockView;
 use crate::base::limits::{HANDED_HOLD_BYTES_MAX, HANDED_HOLDS_MAX, HANDOVER_SEARCHED_KEYS_MAX, NAME_BYTES_MAX};
 use crate::execution::engine::Engine;
-use crate::lock::clients::HandedHolds;
+use crate::lock::leases::clients::HandedHolds;
 use std::collections::BTreeMap;
 
 impl LockView<'_> {
@@ -31,7 +31,7 @@ impl Engine {
     pub(in crate::execution::engine) fn import_holds(&mut self, holds: &[HandedHolds]) {
         for HandedHolds { client, keys } in holds {
             let id = client.as_ref().map_or(0, |client| client.id);
-            keys.iter().for_each(|(db, key)| self.replica.state.set_client(*db, key, id));
+            keys.iter().for_each(|(db, key)| self.dataset.state.set_client(*db, key, id));
             if let Some(client) = client.as_ref().filter(|_| !self.local.clients.sessions().contains_key(&id)) {
                 self.local.view.labels.remember(client.clone());
             }

@@ -22,17 +22,17 @@ pub(crate) use waits::Waiter;
 use super::clients::Clients;
 use super::{Call, Engine};
 use crate::base::time::Millis;
+use crate::database::dataset::Dataset;
 use crate::database::keyspace::State;
-use crate::database::replica::Replica;
 use crate::execution::session::Session;
-use crate::lock::learned::KnownLocks;
-use crate::lock::marks::HoldNote;
-use crate::lock::queue::Queues;
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::watchdog::Rules;
+use crate::lock::native::queue::Queues;
+use crate::lock::recognition::learned::KnownLocks;
 use crate::lock::view::activity::{KeyEvent, LockEvent};
 use crate::lock::view::deadlocks::DeadlockLog;
 use crate::lock::view::observation::Observation;
 use crate::lock::view::slow::SlowLockLog;
-use crate::lock::watchdog::Rules;
 use attempts::DEPARTURES_PAUSE_MS;
 use clients::ClientLabels;
 use endings::Ending;
@@ -123,14 +123,14 @@ impl ViewMut<'_> {
 impl Engine {
     /// A reply that shows the keys needs [`Engine::find_locks`] first.
     pub(crate) fn view(&self) -> LockView<'_> {
-        let Replica { state, recorder, watchdog, now, .. } = &self.replica;
+        let Dataset { state, recorder, watchdog, now, .. } = &self.dataset;
         let (own, observation, known) = (&self.local.view, recorder.observed(), &recorder.locks);
         let (queues, clients) = (self.local.waiters.locks(), &self.local.clients);
         LockView { own, observation, state, known, watchdog, queues, clients, now: *now }
     }
 
     pub(crate) fn view_mut(&mut self) -> ViewMut<'_> {
-        let Replica { state, recorder, watchdog, now, .. } = &mut self.replica;
+        let Dataset { state, recorder, watchdog, now, .. } = &mut self.dataset;
         let (own, (observation, known)) = (&mut self.local.view, recorder.observed_with_locks());
         let (queues, clients) = (self.local.waiters.locks(), &self.local.clients);
         ViewMut { own, observation, state, known, watchdog, queues, clients, now: *now }
@@ -140,26 +140,26 @@ impl Engine {
     /// has passed, or for a client that had waited.
     #[cold]
     pub(super) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
-        for event in &std::mem::take(&mut self.replica.recorder.observed_mut().events) {
+        for event in &std::mem::take(&mut self.dataset.recorder.observed_mut().events) {
             if matches!(event.what, LockEvent::Refused { .. }) {
                 self.expect_long_wait();
                 if self.local.view.next_departures.is_none() {
-                    self.local.view.next_departures = Some(Millis(self.replica.now.0 + DEPARTURES_PAUSE_MS));
+                    self.local.view.next_departures = Some(Millis(self.dataset.now.0 + DEPARTURES_PAUSE_MS));
                     self.local.timer.request_any(self.local.view.next_departures);
                 }
             }
 
             // A note must end with its hold, also when that is flushed or evicted, so the keyspace keeps it.
             if let Some((db, key, note)) = self.view_mut().record(event, call) {
-                self.replica.state.note_hold(db, &key, |kept| *kept = note);
+                self.dataset.state.note_hold(db, &key, |kept| *kept = note);
             }
         }
         self.view_mut().report_late_holders(call);
     }
 
     pub(super) fn run_view_timers(&mut self) {
-        let (now, leads) = (self.replica.now, self.has_leader_role());
-        self.replica.recorder.observed_mut().stats.advance(now);
+        let (now, leads) = (self.dataset.now, self.has_leader_role());
+        self.dataset.recorder.observed_mut().stats.advance(now);
 
         if self.local.view.next_departures.is_some_and(|next| next <= now) {
             self.view_mut().count_departures(leads);

@@ -1,9 +1,9 @@
-//! Describes a holder that has [returned after its lease](crate::lock::overlap).
+//! Describes a holder that has [returned after its lease](crate::lock::leases::overlap).
 
-use crate::lock::clients::ClientLabel;
-use crate::lock::logged_key::logged_key;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::leases::watchdog::{COSTS, ExpiryReason, Rules};
+use crate::lock::recognition::logged_key::logged_key;
 use crate::lock::view::history::LateReport;
-use crate::lock::watchdog::{COSTS, ExpiryReason, Rules};
 use crate::lock::{LockNames, Verdict, quoted};
 
 impl LateReport {

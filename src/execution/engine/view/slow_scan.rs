@@ -15,7 +15,7 @@ use crate::database::keyspace::{HeldLock, LockCursor};
 use crate::execution::engine::lock::{SCAN_PAUSE_MS, scan_slice};
 use crate::lock::Verdict;
 use crate::lock::format::Lock;
-use crate::lock::logged_key::logged_key;
+use crate::lock::recognition::logged_key::logged_key;
 use crate::lock::view::attempts::Attempts;
 use crate::lock::view::fair_order::fair_order;
 use crate::lock::view::owner::OwnerSource;

@@ -76,7 +76,7 @@ pub(super) enum Outcome {
 
 impl<'a> Acknowledgements<'a> {
     pub(super) fn of(engine: &'a Engine) -> Self {
-        Self { journal: &*engine.journal, config: &engine.local.config, is_clustered: engine.replica.term() > 0 }
+        Self { journal: &*engine.journal, config: &engine.local.config, is_clustered: engine.dataset.term() > 0 }
     }
 
     pub(super) fn outcome(&self, wait: &DiskWait) -> Outcome {

@@ -12,7 +12,7 @@ use crate::base::time::Millis;
 use crate::database::command::{CommandError, DataContext};
 use crate::execution::session::{Session, SessionFlags};
 use crate::lock::libraries::wakeups::Wakeups;
-use crate::lock::queue::Queues;
+use crate::lock::native::queue::Queues;
 use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::{ClientId, Owned};
 use crate::storage::journal::Position;

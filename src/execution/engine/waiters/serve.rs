@@ -16,7 +16,7 @@ use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::request::permissions::client_refusal;
 use crate::execution::engine::{Engine, ServerResult};
 use crate::execution::session::{Session, SessionFlags};
-use crate::lock::request::LockRequest;
+use crate::lock::native::request::LockRequest;
 use crate::protocol::reply::{Reply, Sink};
 use crate::protocol::request::{Argv, ClientId, Owned};
 use crate::protocol::resp::Encoder;
@@ -52,7 +52,7 @@ impl ServerContext<'_> {
     /// Blocks the client until the queues of the locks serve it.
     pub(in crate::execution::engine) fn wait_for_locks(&mut self, request: &LockRequest<'_>, ttl_ms: Option<i64>) {
         let local = &mut self.engine.local;
-        local.waiters.locks.begin_call(self.client.session.id, request, self.engine.replica.now);
+        local.waiters.locks.begin_call(self.client.session.id, request, self.engine.dataset.now);
         local.timer.request_any(local.waiters.locks.next_timer());
         self.engine.expect_long_wait();
         let keys = request.keys.iter().map(|key| Box::from(*key)).collect();
@@ -63,7 +63,7 @@ impl ServerContext<'_> {
     pub(in crate::execution::engine) fn wait(&mut self, wait: Wait) -> WaitId {
         self.client.session.set_blocked(crate::execution::engine::quota::request_bytes(self.args), &wait.keys);
         let local = &mut self.engine.local;
-        let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.replica.now.checked_add(ttl_ms));
+        let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.dataset.now.checked_add(ttl_ms));
         if let Some(deadline) = deadline {
             local.timer.request(deadline);
         }
@@ -80,7 +80,7 @@ impl ServerContext<'_> {
             wanted_type: wait.wanted_type,
             deadline,
             on_timeout: wait.on_timeout,
-            seen: self.engine.replica.recorder.ticket(),
+            seen: self.engine.dataset.recorder.ticket(),
         });
         WaitId { client: self.client.session.id, order: local.waiters.last_order }
     }
@@ -96,10 +96,10 @@ impl Engine {
         key: &[u8],
         out: &mut dyn Sink,
     ) -> Result<bool, CommandError> {
-        let dirty = self.replica.recorder.begin_command();
+        let dirty = self.dataset.recorder.begin_command();
         let served = attempt(&mut self.data_context(db, args, true), key, out);
         debug_assert!(
-            self.replica.recorder.is_recorded(dirty) || !self.replica.recorder.is_recording(),
+            self.dataset.recorder.is_recorded(dirty) || !self.dataset.recorder.is_recording(),
             "a blocking command logs its effects itself"
         );
         served
@@ -109,7 +109,7 @@ impl Engine {
     /// can serve a client. If the disk is full, stops; [`Engine::tick`] tries again.
     pub(in crate::execution::engine) fn serve_blocked_clients(&mut self) {
         // A key that has expired while the command ran serves no client (Redis 7.0).
-        self.replica.read_clock();
+        self.dataset.read_clock();
         self.local.clients.serve(Some(0));
         self.change_data(Caller::SERVER, |engine| {
             while engine.can_log(WriteClass::Release) {
@@ -127,7 +127,7 @@ impl Engine {
         });
         self.finish_changes();
         self.local.clients.serve(None);
-        if self.replica.recorder.has_lock_events() {
+        if self.dataset.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
     }
@@ -137,9 +137,9 @@ impl Engine {
     fn serve_queue(&mut self, db: usize, key: &[u8]) {
         let mut after = 0;
         // Deletes the key if it has expired.
-        self.replica.db_handle(db).exists(key);
+        self.dataset.db_handle(db).exists(key);
         loop {
-            let kinds = self.replica.db_handle(db).peek(key).map(Value::type_name).into_iter().chain([ANY_STATE]);
+            let kinds = self.dataset.db_handle(db).peek(key).map(Value::type_name).into_iter().chain([ANY_STATE]);
             let waiting = kinds.filter_map(|kind| self.local.waiters.next_waiting(db, key, kind, after));
             let Some((order, id)) = waiting.min() else { return };
             if self.journal.check_space(WriteClass::Release).is_err() {
@@ -205,7 +205,7 @@ impl Engine {
         };
 
         self.finish_changes();
-        let ticket = self.replica.recorder.ticket();
+        let ticket = self.dataset.recorder.ticket();
         let served = self.local.clients.serve(Some(0));
         self.send_to_blocked_client(&session, &served.before_reply, ticket);
         self.end_wait(id, &reply, ticket);
@@ -221,12 +221,12 @@ impl Engine {
         work: impl FnOnce(DbHandle<'_>) -> Vec<u8>,
     ) {
         let reply = self.change_data(Caller::client(session.id), |engine| {
-            let reply = work(engine.replica.db_handle(db));
+            let reply = work(engine.dataset.db_handle(db));
             engine.late_reply(session, reply, true)
         });
         self.finish_command();
         if !reply.is_empty() {
-            let ticket = self.pending_ticket(self.replica.recorder.ticket());
+            let ticket = self.pending_ticket(self.dataset.recorder.ticket());
             session.outbox.lock().push_raw(&reply, ticket);
         }
         session.clear_flags(SessionFlags::BLOCKED);
@@ -236,7 +236,7 @@ impl Engine {
     fn send_to_blocked_client(&mut self, session: &Session, output: &[u8], ticket: Position) {
         if !output.is_empty() {
             let is_running = session.id == self.local.clients.running();
-            debug_assert!(!is_running || ticket <= self.replica.recorder.ticket(), "its batch waits for this ticket");
+            debug_assert!(!is_running || ticket <= self.dataset.recorder.ticket(), "its batch waits for this ticket");
             let ticket = if is_running { None } else { self.pending_ticket(ticket) };
             self.local.clients.send_to_blocked(session, output, ticket);
         }
@@ -244,7 +244,7 @@ impl Engine {
 
     /// Ends a wait and sends the result of [`Engine::late_reply`], which waits for `ticket`.
     fn end_wait(&mut self, id: ClientId, reply: &[u8], ticket: Position) {
-        let Some(blocked) = self.local.waiters.remove(id, self.replica.now, &mut self.local.timer) else {
+        let Some(blocked) = self.local.waiters.remove(id, self.dataset.now, &mut self.local.timer) else {
             return;
         };
         self.send_to_blocked_client(&blocked.session, reply, ticket);
@@ -305,15 +305,15 @@ impl Engine {
     /// Sends the replies of all waits that have timed out, and ends the pauses that have timed out.
     pub(in crate::execution::engine) fn end_expired_waits(&mut self) {
         while let Some(&(at, id)) = self.local.waiters.timeouts.first() {
-            if at > self.replica.now {
+            if at > self.dataset.now {
                 break;
             }
             self.end_wait_with(id, |blocked, out| blocked.on_timeout.replay(out));
         }
-        if self.local.pause.until().is_some_and(|until| until <= self.replica.now) {
+        if self.local.pause.until().is_some_and(|until| until <= self.dataset.now) {
             self.end_pause();
         }
-        if self.local.drains.end_due_delays(self.replica.now) {
+        if self.local.drains.end_due_delays(self.dataset.now) {
             let delayed = self.local.pause.unmark_clients();
             self.resume_paused(&delayed);
         }
@@ -353,7 +353,7 @@ impl Engine {
 
     fn resume_paused(&mut self, sessions: &[Arc<Session>]) {
         sessions.iter().for_each(|session| self.wake(session));
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
     }
 
     /// CLIENT UNBLOCK: ends the wait of another client with the reply for a timeout, or with an error. Returns false if

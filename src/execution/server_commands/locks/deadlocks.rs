@@ -3,8 +3,8 @@
 use super::fields::{client_fields, text};
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
-use crate::lock::clients::ClientLabel;
-use crate::lock::deadlock::Edge;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::native::deadlock::Edge;
 use crate::lock::shorten_owner;
 use crate::lock::view::deadlocks::Deadlock;
 use crate::protocol::reply::Reply;

@@ -1,6 +1,6 @@
 //! The parts that the replies of all subcommands have in common.
 
-use crate::lock::clients::ClientLabel;
+use crate::lock::leases::clients::ClientLabel;
 use crate::protocol::reply::Reply;
 
 pub(super) fn text(text: &str) -> Reply {

@@ -5,9 +5,9 @@ use super::fields::{client_fields, map, text};
 use super::search::Search;
 use crate::base::time::Millis;
 use crate::execution::engine::LockView;
-use crate::lock::clients::ClientLabel;
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::leases::watchdog::COSTS;
 use crate::lock::view::history::{LateReport, Participants, PastHold};
-use crate::lock::watchdog::COSTS;
 use crate::protocol::reply::Reply;
 
 /// The options of LOCKS HISTORY.

@@ -7,8 +7,8 @@ use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
 use crate::execution::engine::{LockView, Waiter};
 use crate::lock::format::{Hold, Keys};
-use crate::lock::identity::Issuer;
 use crate::lock::is_revoked;
+use crate::lock::leases::identity::Issuer;
 use crate::lock::view::waiting::awaited_kind;
 use crate::protocol::reply::Reply;
 

@@ -4,9 +4,9 @@ use crate::base::glob;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::lock::NAME_BYTES_MAX;
-use crate::lock::clients::ClientLabel;
-use crate::lock::logged_key::HashedKey;
-use crate::lock::naming::{JAVA_REMARK, readable};
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::recognition::logged_key::HashedKey;
+use crate::lock::recognition::naming::{JAVA_REMARK, readable};
 
 /// Patterns that must all match. A missing one matches everything.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use super::readable::ShowsOwner;
 use super::search::Search;
 use crate::base::secrets::hash_unless_host_name;
 use crate::execution::engine::LockView;
-use crate::lock::clients::ClientLabel;
+use crate::lock::leases::clients::ClientLabel;
 use crate::lock::view::slow::{SlowEntry, SlowKind};
 use crate::protocol::reply::Reply;
 

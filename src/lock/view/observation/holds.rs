@@ -4,7 +4,7 @@
 //!
 //! - A *lock*, which LOCKS lists: its format, its name or the use of its name says so.
 //! - A *candidate*: a string that `SET .. NX` or a script has created. It becomes a lock if clients release the keys of
-//!   its name ([`usage`](crate::lock::usage)), and it is listed for as long as clients wait for it.
+//!   its name ([`usage`](crate::lock::recognition::usage)), and it is listed for as long as clients wait for it.
 //! - A *hold key*, which stores the lease of one [reader](crate::lock::format::readers).
 
 use super::Events;
@@ -14,16 +14,16 @@ use crate::lock::Verdict;
 use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
 use crate::lock::format::readers::has_later_lease;
 use crate::lock::format::readers::{as_shared, oldest_foreign_hold};
-use crate::lock::format::recognition::is_lock_if_awaited;
 use crate::lock::format::{Content, Format, HeldLock, Lock, sole_owner};
-use crate::lock::lease_info::LeaseInfo;
-use crate::lock::marks::{HoldEnd, HoldNote};
-use crate::lock::naming::ANY;
-use crate::lock::overlap::KeyClass;
+use crate::lock::leases::extras::{HoldEnd, HoldNote};
+use crate::lock::leases::lease_info::LeaseInfo;
+use crate::lock::leases::overlap::KeyClass;
+use crate::lock::leases::watchdog::ExpiryReason;
+use crate::lock::recognition::judge::is_lock_if_awaited;
+use crate::lock::recognition::naming::ANY;
 use crate::lock::view::activity::{EndDetails, LockEvent, Stored};
 use crate::lock::view::history::EndedHold;
 use crate::lock::view::owner::OwnerSource;
-use crate::lock::watchdog::ExpiryReason;
 use crate::lock::{HoldId, StringOrigin, is_revoked, shorten_owner};
 
 /// Grants.

@@ -21,10 +21,10 @@ use super::stats::{LockStats, MINUTE_MS, Period};
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, NAME_BYTES_MAX};
 use crate::base::time::Millis;
 use crate::lock::LockName;
-use crate::lock::format::recognition::is_lock_if_awaited;
 use crate::lock::format::{HeldLock, Keys};
-use crate::lock::learned::KnownLocks;
-use crate::lock::overlap::{LateHolder, LostHolds};
+use crate::lock::leases::overlap::{LateHolder, LostHolds};
+use crate::lock::recognition::judge::is_lock_if_awaited;
+use crate::lock::recognition::learned::KnownLocks;
 use crate::protocol::request::ClientId;
 use requests::ScriptTrace;
 

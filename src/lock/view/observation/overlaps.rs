@@ -1,4 +1,4 @@
-//! The events that prove an [overlap](crate::lock::overlap): expired leases, grants, and requests that name an owner.
+//! The events that prove an [overlap](crate::lock::leases::overlap): expired leases, grants, and requests that name an owner.
 
 use super::Events;
 use crate::base::limits::{FAILOVER_DELAY_MS_MAX, NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};
@@ -8,11 +8,11 @@ use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
 use crate::lock::format::readers::as_shared;
 use crate::lock::format::redisson::WRITER_SUFFIX;
 use crate::lock::format::{HeldLock, Lock, Sharing, named_owners, sole_owner};
-use crate::lock::overlap::{Grant, KeyClass, LostHold};
-use crate::lock::usage::Use;
-use crate::lock::values::may_identify_holder;
+use crate::lock::leases::overlap::{Grant, KeyClass, LostHold};
+use crate::lock::leases::watchdog::ExpiryReason;
+use crate::lock::recognition::usage::Use;
+use crate::lock::recognition::values::may_identify_holder;
 use crate::lock::view::history::Grantee;
-use crate::lock::watchdog::ExpiryReason;
 
 /// Calls `visit` with the lock and the owner of the hold that a key stands for, and with whether it is shared. The hash
 /// of readers stands for none, because each has a hold key.

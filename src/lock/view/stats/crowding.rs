@@ -4,7 +4,7 @@
 //! and rarely used. These merge into their family, `user:*`.
 
 use super::Rows;
-use crate::lock::naming::{Name, families};
+use crate::lock::recognition::naming::{Name, families};
 use std::collections::BTreeMap;
 
 /// The family that crowds the table, and those of its members that are no more established than the middle one. `None`

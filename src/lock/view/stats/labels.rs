@@ -6,7 +6,7 @@
 use super::row::{Counts, NameStats};
 use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
 use crate::base::secrets::hash_secrets_of_label;
-use crate::lock::naming::{ANY, label_of, readable};
+use crate::lock::recognition::naming::{ANY, label_of, readable};
 use std::collections::BTreeMap;
 
 const OTHER: &str = "other";

@@ -1,6 +1,6 @@
 //! [`LockStats`]: what has happened to the locks of each name, in each minute of the last hour.
 //!
-//! [`naming`](crate::lock::naming) derives the name from a key, `row.rs` has the minutes of a name, `crowding.rs`
+//! [`naming`](crate::lock::recognition::naming) derives the name from a key, `row.rs` has the minutes of a name, `crowding.rs`
 //! bounds the number of names, and `labels.rs` has the sums for the metrics.
 //!
 //! Each grant and each release comes here, so the usual case derives no name and allocates nothing: a cache maps a hash
@@ -19,8 +19,8 @@ use super::history::EndedHold;
 use crate::base::glob;
 use crate::base::limits::STATS_NAMES_MAX;
 use crate::base::time::Millis;
-use crate::lock::naming::shape_cache::ShapeCache;
-use crate::lock::naming::{ANY, Name, families, mix, name_of, shape_hash};
+use crate::lock::recognition::naming::shape_cache::ShapeCache;
+use crate::lock::recognition::naming::{ANY, Name, families, mix, name_of, shape_hash};
 use indexmap::IndexMap;
 use labels::LabelTotals;
 use row::LongestHold;

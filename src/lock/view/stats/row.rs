@@ -56,7 +56,7 @@ pub(crate) struct LongestHold {
     pub(crate) ms: u64,
     pub(crate) key: Box<[u8]>,
     pub(crate) owner: Box<[u8]>,
-    /// [`LeaseInfo::client`](crate::lock::lease_info::LeaseInfo::client).
+    /// [`LeaseInfo::client`](crate::lock::leases::lease_info::LeaseInfo::client).
     pub(crate) client: u64,
 }
 

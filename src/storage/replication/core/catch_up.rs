@@ -1,7 +1,7 @@
 //! Decides which entries the caller must read from the disk, because a follower lags more than the memory reaches.
 
 use super::{Core, MESSAGE_BYTES, to_entry};
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::storage::journal::{EntryId, NodeId, Span};
 use crate::storage::replication::log_index::Run;
 use crate::storage::replication::work::RaftEntry;
@@ -58,7 +58,7 @@ impl Core {
             return;
         }
 
-        Mark::EntriesAreSentFromDisk.reach();
+        RareCase::EntriesAreSentFromDisk.reach();
 
         // raft-rs builds the message from its store, so the store has the entries for this one call.
         let convert = |(EntryId { term, index }, body)| to_entry(RaftEntry { term, index, body });

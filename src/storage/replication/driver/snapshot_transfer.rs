@@ -10,7 +10,7 @@
 
 use super::Driver;
 use crate::base::allocator::{LARGE_BLOCK_BYTES, reclaim_large_blocks};
-use crate::base::mark::Mark;
+use crate::base::coverage::RareCase;
 use crate::base::mistake::{Mistake, is_made};
 use crate::storage::journal::{NodeId, SoundSnapshot, StoredHardState};
 use crate::storage::replication::jobs::{DownloadJob, DownloadOutcome, Job};
@@ -90,7 +90,7 @@ impl Driver {
         match message {
             SnapshotMessage::Request(part) => self.read_part(from, part),
             // An earlier leader still answers requests. Its parts would restart the download from the new one forever.
-            SnapshotMessage::Send(..) if from != self.core.status().leader => Mark::FormerLeaderSendsPart.reach(),
+            SnapshotMessage::Send(..) if from != self.core.status().leader => RareCase::FormerLeaderSendsPart.reach(),
             SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
                 // This node needs no snapshot. Tell the leader, which would otherwise offer it forever.
                 if self.core.last_durable() >= part.last.index && !is_made(Mistake::IgnoreOldSnapshot) {
@@ -138,7 +138,7 @@ impl Driver {
             // The first offer, or one of another leader or snapshot: begin with the first part.
             _ => {
                 if self.download.is_some() {
-                    Mark::DownloadBeginsAgain.reach();
+                    RareCase::DownloadBeginsAgain.reach();
                 }
                 self.jobs.push(Job::Download(DownloadJob::Begin(part.length)));
                 self.download =

@@ -4,7 +4,7 @@ use super::line::Line;
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::base::time::Millis;
 use crate::lock::format::redisson::is_redisson_owner;
-use crate::lock::values::may_identify_holder;
+use crate::lock::recognition::values::may_identify_holder;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A value that may name a holder. The audit keeps only its hash, so it cannot print stored data.

@@ -10,8 +10,8 @@ use super::finding::Rule;
 use super::statistics::NameStatistics;
 use super::suspects::Suspects;
 use crate::base::time::Millis;
-use crate::lock::overlap::{Grant, KeyClass, LateHolder, LostHold, LostHolds};
-use crate::lock::usage::Use;
+use crate::lock::leases::overlap::{Grant, KeyClass, LateHolder, LostHold, LostHolds};
+use crate::lock::recognition::usage::Use;
 use crate::tools::cli::entry::exact_duration;
 use std::rc::Rc;
 

@@ -3,7 +3,7 @@
 //! 1. **Input:** `source` delivers the bytes of a `server` or a capture, and `reader` turns them into each `line`.
 //! 2. **Meaning:** `traffic` turns a command or a whole `script` into an `action`, and an `event` that names its key.
 //! 3. **Rules:** MONITOR has no replies, so `model` follows each `key` that may be a lock, in a bounded `table`.
-//!    [`crate::lock::overlap`] proves overlaps, and `suspects` guesses where a request names no owner. `demand`
+//!    [`crate::lock::leases::overlap`] proves overlaps, and `suspects` guesses where a request names no owner. `demand`
 //!    notices a key that is never released.
 //! 4. **Result:** `names` has a `statistics` for each name, which decides on each `finding` of the `report`. Each has a
 //!    `remedy`.

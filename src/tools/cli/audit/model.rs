@@ -18,7 +18,7 @@ use super::names::Names;
 use super::table::Table;
 use crate::base::time::Millis;
 use crate::lock::has_word_lock;
-use crate::lock::overlap::LostHolds;
+use crate::lock::leases::overlap::LostHolds;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Default)]

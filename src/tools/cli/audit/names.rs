@@ -6,7 +6,7 @@
 use super::statistics::{NameStatistics, Style};
 use crate::base::glob;
 use crate::base::limits::{AUDIT_FAMILY_MEMBERS_MAX, AUDIT_NAMES_MAX};
-use crate::lock::naming::{Name, families, java_text, name_of};
+use crate::lock::recognition::naming::{Name, families, java_text, name_of};
 use crate::lock::{LockNames, NameRule};
 use ahash::{AHashMap, AHashSet, RandomState};
 use indexmap::IndexMap;

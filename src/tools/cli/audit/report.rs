@@ -8,7 +8,7 @@ use super::statistics::NameStatistics;
 use super::traffic::Traffic;
 use crate::base::time::local_date;
 use crate::lock::Verdict;
-use crate::lock::naming::{Name, label_of};
+use crate::lock::recognition::naming::{Name, label_of};
 use crate::tools::cli::columns::Align::{Left, Right};
 use crate::tools::cli::columns::{Column, table};
 use crate::tools::cli::entry::{exact_duration, shown};

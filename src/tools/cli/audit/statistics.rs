@@ -4,7 +4,7 @@ use super::action::{Form, Owner, OwnerId, Ttl};
 use super::event::{Client, Event, Example};
 use super::finding::{Finding, Rule};
 use crate::lock::Verdict;
-use crate::lock::usage::{Usage, Use};
+use crate::lock::recognition::usage::{Usage, Use};
 
 /// A pattern that is rarer than this, and not the usual one, may be an operator who repairs a lock by hand.
 const PATTERN_COUNT_MIN: u64 = 3;

@@ -3,7 +3,7 @@
 
 use super::event::{Client, Event, Example, Holder};
 use crate::base::time::Millis;
-use crate::lock::overlap::{Grant, LateHolder, LostHold};
+use crate::lock::leases::overlap::{Grant, LateHolder, LostHold};
 
 const REFUSALS_MAX: usize = 4;
 /// A client reacts to a refusal within this time.

@@ -1,7 +1,7 @@
 //! The variables that the command gets, and what a `holdfast lock` inside that command learns from them.
 
 use crate::base::limits::NESTED_OWNER_BYTES_MAX;
-use crate::lock::nesting::SEPARATOR;
+use crate::lock::native::nesting::SEPARATOR;
 use std::ffi::{OsStr, OsString};
 use std::process::Command;
 

@@ -2,7 +2,7 @@
 //! under names that the server cannot tell from data.
 
 use crate::base::limits::LOCKS_COUNT_MAX;
-use crate::lock::logged_key::HashedKey;
+use crate::lock::recognition::logged_key::HashedKey;
 use crate::tools::cli::client::{Client, ClientError, Timing};
 use crate::tools::cli::console;
 use crate::tools::cli::entry::{Entry, duration, meanings_of, shown};

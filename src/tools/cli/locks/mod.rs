@@ -14,7 +14,7 @@ use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::agent_protocol::newcomer::LOCKS_CLIENT_NAME;
 use crate::base::limits::LOCKS_COUNT_MAX;
-use crate::lock::naming::{JAVA_REMARK, name_of};
+use crate::lock::recognition::naming::{JAVA_REMARK, name_of};
 use indexmap::IndexSet;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;

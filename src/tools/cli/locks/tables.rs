@@ -1,7 +1,7 @@
 //! The replies of LOCKS as tables, or as JSON.
 
 use crate::base::time::local_date;
-use crate::lock::watchdog::COSTS;
+use crate::lock::leases::watchdog::COSTS;
 use crate::tools::cli::columns::Align::{Left, Right};
 use crate::tools::cli::columns::{self, table};
 use crate::tools::cli::entry::{Entry, duration, exact_duration};

@@ -2,9 +2,9 @@
 //! removes the waiters for whom nobody listens.
 
 use super::{lookup, tables};
-use crate::lock::clients::UNLOCK_CLIENT_NAME;
-use crate::lock::identity::{HAS_ENDED, IS_UNKNOWN};
-use crate::lock::revocation::NOT_REVOCABLE;
+use crate::lock::leases::clients::UNLOCK_CLIENT_NAME;
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN};
+use crate::lock::native::revocation::NOT_REVOCABLE;
 use crate::tools::cli::arguments::UnlockArguments;
 use crate::tools::cli::client::{Client, ClientError};
 use crate::tools::cli::console;

@@ -4,7 +4,7 @@
 use super::tally::Tally;
 use super::wire::shown_time;
 use crate::base::secrets::hash_secrets;
-use crate::lock::naming::{name_of, shorten_key};
+use crate::lock::recognition::naming::{name_of, shorten_key};
 use crate::tools::cli::connection::Failure;
 use crate::tools::cli::entry::shown;
 use std::fmt;

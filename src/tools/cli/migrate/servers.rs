@@ -4,7 +4,7 @@ use super::error::{Error, Result, Server};
 use super::record::{Operation, Record};
 use super::wire::{Ends, Wire, within};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
-use crate::lock::clients::MIGRATE_CLIENT_NAME;
+use crate::lock::leases::clients::MIGRATE_CLIENT_NAME;
 use crate::node::net::endpoint::{Socket, Stream};
 use crate::node::net::silence::SilenceWatch;
 use crate::node::net::tls::{Connector, Side};

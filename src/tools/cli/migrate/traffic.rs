@@ -5,7 +5,7 @@ use super::wire::Ends;
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
-use crate::lock::naming::{Name, name_of};
+use crate::lock::recognition::naming::{Name, name_of};
 use crate::protocol::request::Argv;
 use crate::tools::cli::frames::leading_strings;
 use ahash::{AHashMap, AHashSet};

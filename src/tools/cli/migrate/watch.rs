@@ -15,7 +15,7 @@ use super::traffic::{OwnRequests, remember};
 use super::wire::Wire;
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
-use crate::lock::naming::{Name, name_of};
+use crate::lock::recognition::naming::{Name, name_of};
 use crate::protocol::request::Argv;
 use crate::tools::cli::audit::line::{Line, SCRIPT};
 use crate::tools::cli::audit::reader::CaptureReader;

@@ -19,7 +19,7 @@ impl Setup {
     fn stop_node(&mut self) -> &mut Self {
         let engine = &mut self.stage.engine;
         let links = engine.open_sessions().into_iter().filter(|session| session.is_link());
-        engine.drain(links.map(|session| (session, false)), engine.replica.now);
+        engine.drain(links.map(|session| (session, false)), engine.dataset.now);
         self.client.deliver(&mut self.stage);
         self.client.read(usize::MAX);
         assert!(self.client.link.is_none());

@@ -416,7 +416,7 @@ fn expiry_by_the_timer_changes_a_watched_key() {
     stage.play("A: RPUSH k 1\nA= :1");
     let deadline = crate::base::time::Deadline::after(stage.clock.now(), 10).expect("no overflow");
     let now = stage.clock.now();
-    stage.engine.replica.state.db_handle(&mut stage.engine.replica.recorder, 0, now).set_deadline(b"k", deadline);
+    stage.engine.dataset.state.db_handle(&mut stage.engine.dataset.recorder, 0, now).set_deadline(b"k", deadline);
     stage.play(
         r#"
         A: WATCH k

@@ -67,8 +67,8 @@ fn a_new_command_is_refused_everywhere_until_the_level_rises() {
 fn a_log_of_a_later_level_asks_for_an_upgrade() {
     let (mut stage, mut entry) = (Stage::new(), Entry::default());
     entry.effects.push(0, &[LEVEL_EFFECT, b"999"]);
-    let replica = &mut stage.engine.replica;
-    let error = apply(&mut replica.state, &entry, &replica.limits).expect_err("an unknown level");
+    let dataset = &mut stage.engine.dataset;
+    let error = apply(&mut dataset.state, &entry, &dataset.limits).expect_err("an unknown level");
     assert!(error.contains("has feature level 999") && error.ends_with("Upgrade it"), "{error}");
 }
 

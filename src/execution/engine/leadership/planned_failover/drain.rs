@@ -20,7 +20,7 @@ impl Engine {
         if !self.runs_requests() {
             return Progress::LeaderChanges;
         }
-        self.replica.read_clock();
+        self.dataset.read_clock();
         let mut progress = Progress::Done;
         for (session, has_output) in connections.filter(|(it, _)| !it.has(SessionFlags::CLOSE_AFTER_REPLY)) {
             if self.awaits_shutdown(session.id) {
@@ -29,7 +29,7 @@ impl Engine {
             progress = Progress::Running;
             if !session.is_link() {
                 self.drain_client(&session, start, has_output);
-            } else if !(self.replica.term() > 0 && self.move_link(&session)) && session.try_fix() {
+            } else if !(self.dataset.term() > 0 && self.move_link(&session)) && session.try_fix() {
                 // The agent restores the connection through another node, or after the restart of a single server.
                 self.close_after_replies(&session);
             }
@@ -44,7 +44,7 @@ impl Engine {
         start: Millis,
         has_output: bool,
     ) {
-        match self.local.drains.next_step(session, start, self.replica.now, has_output) {
+        match self.local.drains.next_step(session, start, self.dataset.now, has_output) {
             None => {}
             Some(Step::EndWait) => {
                 self.refuse_wait(session);
@@ -66,7 +66,7 @@ impl Engine {
 
     fn close_after_replies(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-        self.local.waiters.remove(session.id, self.replica.now, &mut self.local.timer);
+        self.local.waiters.remove(session.id, self.dataset.now, &mut self.local.timer);
         self.wake(session);
     }
 
@@ -88,7 +88,7 @@ mod tests {
     use crate::testing::transcript::Stage;
 
     fn drain_all(stage: &mut Stage) {
-        let now = stage.engine.replica.now;
+        let now = stage.engine.dataset.now;
         stage.engine.drain(stage.engine.open_sessions().into_iter().map(|session| (session, false)), now);
     }
 
@@ -96,7 +96,7 @@ mod tests {
     fn attempts_wait_while_a_subscriber_is_replaced() {
         let mut stage = Stage::new();
         stage.play("S: SUBSCRIBE channel\nS~ [\nI: PING\nI= +PONG");
-        let (drained, start) = (stage.engine.open_sessions(), stage.engine.replica.now);
+        let (drained, start) = (stage.engine.open_sessions(), stage.engine.dataset.now);
         let closed_after = |stage: &mut Stage, transcript: &str| {
             stage.play(transcript);
             stage.engine.drain(drained.iter().map(|session| (session.clone(), false)), start);

@@ -110,7 +110,7 @@ impl Engine {
                 && !self.local.clients.sessions().contains_key(&session.id)
             {
                 self.add_link(Arc::clone(&session));
-                self.local.clients.register_detached(&session, handover, self.replica.now);
+                self.local.clients.register_detached(&session, handover, self.dataset.now);
             }
         }
     }

@@ -38,9 +38,9 @@ impl Engine {
 
         // The holders come before the waiters, so that no waiter gets a lock that is still held.
         self.import_holds(&handover.holds);
-        let now = self.replica.now;
+        let now = self.dataset.now;
         for lock in &handover.session_locks {
-            self.replica.state.import_session_lock(lock, |client| sessions.contains_key(&client), now);
+            self.dataset.state.import_session_lock(lock, |client| sessions.contains_key(&client), now);
         }
 
         // The places come before the blocked commands, so that each of these finds its place again.
@@ -69,7 +69,7 @@ impl Engine {
         let absent: BTreeSet<_> =
             waits.iter().map(|wait| wait.client).filter(|it| !sessions.contains_key(it)).collect();
         let kept_ms = self.local.config.lock_session_timeout_ms;
-        self.local.waiters.locks_mut().await_owners(|client| absent.contains(&client), self.replica.now, kept_ms);
+        self.local.waiters.locks_mut().await_owners(|client| absent.contains(&client), self.dataset.now, kept_ms);
         self.resume_queued_places();
 
         for wait in waits {
@@ -85,7 +85,7 @@ impl Engine {
     /// Ends the detached sessions whose connection does not arrive. An agent can still restore its connections, so
     /// their places wait as after a crash.
     pub(in crate::execution::engine) fn drop_abandoned_sessions(&mut self) {
-        let (now, kept_ms) = (self.replica.now, self.local.config.lock_session_timeout_ms);
+        let (now, kept_ms) = (self.dataset.now, self.local.config.lock_session_timeout_ms);
         let abandoned = self.local.clients.take_abandoned(now);
         let links: BTreeSet<_> = abandoned.iter().filter(|it| it.is_link()).map(|it| it.id).collect();
         abandoned.into_iter().for_each(|session| self.disconnect(&mut Client::of(session)));
@@ -103,7 +103,7 @@ impl Engine {
         watches: Vec<(ClientId, Vec<WatchedKey>)>,
     ) -> Vec<(Arc<Session>, HandedSession)> {
         if is_made(Mistake::ExpireBeforeWatch) {
-            self.expire_due(self.replica.clock.now_us(), i64::MAX);
+            self.expire_due(self.dataset.clock.now_us(), i64::MAX);
         }
         let (local, mut watches) = (&mut self.local, BTreeMap::from_iter(watches));
         let prepare = |handed: HandedSession| {
@@ -133,7 +133,7 @@ impl Engine {
             session.import_link(link);
             self.add_link(Arc::clone(&session));
         }
-        self.local.clients.import(&session, handed, self.replica.now);
+        self.local.clients.import(&session, handed, self.dataset.now);
         Some(session)
     }
 

@@ -11,7 +11,7 @@
 
 use super::CopiedSession;
 use super::handover::{Handover, current_entries};
-use crate::database::replica::Role;
+use crate::database::dataset::Role;
 use crate::execution::engine::Engine;
 use crate::execution::engine::local::Local;
 use crate::storage::journal::{NodeId, WriteClass};
@@ -37,7 +37,7 @@ impl Engine {
     /// The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
     /// wheels, and no key would expire if it led again at an earlier time.
     fn log_transfer_time(&mut self) {
-        self.replica.read_clock();
+        self.dataset.read_clock();
         if self.journal.check_space(WriteClass::Release).is_ok() {
             self.log_clock();
         }
@@ -66,14 +66,14 @@ impl Engine {
         let links = sessions.iter().filter_map(|(session, _)| Some((session.id, session.export_link()?))).collect();
 
         Some(Handover {
-            term: self.replica.term(),
+            term: self.dataset.term(),
             entry: *current_entries(&*self.journal).end(),
             sessions: sessions.into_iter().map(|(_, handed)| handed).collect(),
             links,
             watches: clients.export_watches(),
             confirmations,
             copies: Vec::new(),
-            session_locks: self.replica.state.export_session_locks(),
+            session_locks: self.dataset.state.export_session_locks(),
             holds: self.view().export_holds(),
             places: waiters.locks().export(),
             waits: waiters.export(),
@@ -86,7 +86,7 @@ impl Engine {
         let is_started = self.local.pause.is_transferring() && self.leads() && self.journal.transfer_leadership(to);
         if is_started {
             self.storage().restart_snapshot();
-            self.replica.resign();
+            self.dataset.resign();
         }
         is_started
     }
@@ -105,17 +105,17 @@ impl Engine {
 
         waiting.iter().for_each(|session| self.wake(session));
         if std::mem::take(&mut self.local.handovers.is_exported) {
-            self.local.clients.cancel_export(self.replica.now);
+            self.local.clients.cancel_export(self.dataset.now);
             // The other node still has the handover. After this entry, it does not fit any more.
             self.log_transfer_time();
         }
-        self.local.timer.request(self.replica.now);
+        self.local.timer.request(self.dataset.now);
     }
 
     /// This server is about to lead in `term`. Returns the handover of the leader before it, if that fits.
     pub(in crate::execution::engine) fn promote_transfer(&mut self, term: u64) -> Option<Handover> {
         // If its own transfer has not ended yet, another node may have led since, and served the clients of this one.
-        if self.local.pause.is_transferring() && term > self.replica.term() + 1 {
+        if self.local.pause.is_transferring() && term > self.dataset.term() + 1 {
             self.local.pause.set_transferring(false);
             self.release_clients();
         }
@@ -125,7 +125,7 @@ impl Engine {
     /// Makes the connections of the handover leave for the next leader. All others close after their replies.
     fn release_clients(&mut self) {
         // A server that halts has not waited until all replies were safe.
-        if std::mem::take(&mut self.local.handovers.is_exported) && self.replica.role() == Role::Follower {
+        if std::mem::take(&mut self.local.handovers.is_exported) && self.dataset.role() == Role::Follower {
             self.local.clients.complete_export();
         }
         self.close_connections(true);

@@ -39,7 +39,7 @@ struct SlowRecovery;
 
 impl Observer for SlowRecovery {
     fn journal_lost(&mut self, engine: &mut Engine) {
-        engine.replica.clock.advance_us(60_000_000);
+        engine.dataset.clock.advance_us(60_000_000);
     }
 }
 
@@ -73,7 +73,7 @@ fn a_log_that_changes_during_the_recovery_is_read_again() {
     let (mut stage, journal) = with_uncommitted_change(Config::default());
     journal.fail_recoveries(READINGS_MAX - 1);
     journal.lose();
-    Mark::JournalIsReadAgain.assert_reached(|| stage.play("B: PING\nB! nothing\nN: GET k\nN= \"1\""));
+    RareCase::JournalIsReadAgain.assert_reached(|| stage.play("B: PING\nB! nothing\nN: GET k\nN= \"1\""));
 }
 
 thread_local! {
@@ -165,10 +165,10 @@ fn image_from_before_the_loss_is_saved_again() {
     let dir = Scratch::new();
     let (mut stage, journal) = with_uncommitted_change(saving_in(&dir));
     stage.play("B: SAVE\nB= +OK");
-    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.replica.recorder), 0);
+    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.dataset.recorder), 0);
     journal.lose();
     assert!(stage.engine.recover_if_lost());
-    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.replica.recorder), 1);
+    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.dataset.recorder), 1);
     stage.clock.advance_us(3_000_000);
     stage.engine.tick();
     assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(SnapshotKind::Image));

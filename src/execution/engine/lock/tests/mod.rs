@@ -513,7 +513,7 @@ fn place_of_a_closed_connection_gets_a_timer() {
     stage.engine.take_next_wakeup();
     stage.play("B.close");
     stage.engine.tick();
-    assert_eq!(stage.engine.take_next_wakeup().map(|at| at.since(stage.engine.replica.now)), Some(1000));
+    assert_eq!(stage.engine.take_next_wakeup().map(|at| at.since(stage.engine.dataset.now)), Some(1000));
 }
 
 /// The server has saved its data or closed its log, so the lock would be free after a restart.

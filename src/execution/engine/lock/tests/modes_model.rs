@@ -311,7 +311,7 @@ impl Pair {
         }
         let locks: BTreeSet<_> = self.model.holds.keys().map(|(key, _)| key).collect();
         let hold_keys = self.model.holds.values().filter(|hold| hold.is_shared).count();
-        assert_eq!(self.stage.engine.replica.state.key_count(), locks.len() + hold_keys);
+        assert_eq!(self.stage.engine.dataset.state.key_count(), locks.len() + hold_keys);
         for (key, owner) in self.model.holds.keys().copied().collect::<Vec<_>>() {
             let token = self.tokens[&self.model.holds[&(key, owner)].number];
             assert_eq!(self.ask(&format!("LOCKCHECK k{key} o{owner} TOKEN {token}")), "+OK");

@@ -149,7 +149,7 @@ fn replaced_database_reports_only_the_locks_for_which_redisson_waits() {
     for (key, channel) in [("a:b", "{a:b}"), ("{a}:b", "{a}:b"), ("a:b", "{a:b}:uuid:1"), ("{a}", "{a}:uuid:1")] {
         let mut stage = crate::testing::transcript::Stage::new();
         stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{channel}\nR~ [\nA: MSET {key} 1 other 1\nA= +OK"));
-        let keys = stage.engine.local.listened_keys(&stage.engine.replica.state);
+        let keys = stage.engine.local.listened_keys(&stage.engine.dataset.state);
         assert_eq!(keys, [(0, key.as_bytes().into())]);
     }
     for request in ["FLUSHALL", "FLUSHDB", "SWAPDB 0 1", "SWAPDB 1 0"] {

@@ -163,7 +163,7 @@ fn observers_of_an_election_see_no_leader_and_no_lease_counts_as_expired() {
         O= :0
         "#,
     );
-    assert_eq!(stage.engine.replica.recorder.observed().totals.expired, 0);
+    assert_eq!(stage.engine.dataset.recorder.observed().totals.expired, 0);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Locks that last as long as a connection.
 
 use crate::config::Config;
-use crate::lock::sessions::Ending;
+use crate::lock::native::sessions::Ending;
 use crate::testing::transcript::{Scratch, Stage, check, replay};
 
 #[test]
@@ -146,7 +146,7 @@ fn the_ttl_of_a_session_lock_does_not_depend_on_their_number() {
         stage.play(&format!("advance {ms}\nA: PTTL 1\nA= :10000\nA: PTTL 30000\nA= :10000\nA: DBSIZE\nA= :30000"));
     }
     stage.play("A: INFO keyspace\nA~ .*avg_ttl=10000");
-    assert_eq!(stage.engine.replica.state.next_deadline(), None, "idle locks need no timer");
+    assert_eq!(stage.engine.dataset.state.next_deadline(), None, "idle locks need no timer");
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();
     (0..1500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
     stage.play("W.close");
-    stage.engine.replica.state.sessions.run_timers(stage.engine.replica.now, false);
+    stage.engine.dataset.state.sessions.run_timers(stage.engine.dataset.now, false);
     stage.pipeline("B", &["UNKNOWN", "LOCK job:1499 b PX 1000 BLOCK 1000"]);
     stage.play("B~ -ERR unknown\nB~ :");
 }
@@ -357,7 +357,7 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
 fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
     let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
     stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1\nB= +OK");
-    stage.engine.replica.restart_session_locks();
+    stage.engine.dataset.restart_session_locks();
     stage.play("advance 5000\nB: LOCK lock b PX 1000\nB= nil");
 }
 
@@ -366,8 +366,8 @@ fn extension_never_shortens_a_lease() {
     let mut stage = Stage::new();
     stage.play("A: LOCK lock a SESSION\nA~ :");
     for (ttl_ms, left_ms) in [(2_000_000, 2_000_000), (1_000_000, 2_000_000), (3_000_000, 3_000_000)] {
-        let deadline = crate::base::time::Deadline::after(stage.engine.replica.now, ttl_ms).expect("no overflow");
-        stage.engine.replica.db_handle(0).extend_session_leases(deadline);
+        let deadline = crate::base::time::Deadline::after(stage.engine.dataset.now, ttl_ms).expect("no overflow");
+        stage.engine.dataset.db_handle(0).extend_session_leases(deadline);
         stage.play(&format!("A: PTTL lock\nA= :{left_ms}"));
     }
 }
@@ -378,7 +378,7 @@ fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
         let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
         stage.play("A: LOCK lock a SESSION\nA~ :\nA: CONFIG SET lock-session-timeout 1\nA= +OK");
         stage.engine.close_connections(false);
-        stage.engine.replica.restart_session_locks();
+        stage.engine.dataset.restart_session_locks();
         stage.play(attempt);
         stage.play("advance 59999\nC: LOCK lock c PX 1000\nC= nil\nadvance 2\nC: LOCK lock c PX 1000\nC~ :");
     }
@@ -388,9 +388,9 @@ fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
 fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     let mut stage = Stage::new();
     (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
-    stage.engine.replica.state.sessions.end_client(1, Ending::Closed, stage.engine.replica.now);
+    stage.engine.dataset.state.sessions.end_client(1, Ending::Closed, stage.engine.dataset.now);
     stage.engine.finish_command();
-    assert!((400..500).contains(&stage.engine.replica.state.key_count()));
+    assert!((400..500).contains(&stage.engine.dataset.state.key_count()));
     (0..10).for_each(|_| stage.advance(1));
     stage.play("B: DBSIZE\nB= :0");
 }
@@ -402,7 +402,7 @@ fn deleted_session_locks_do_not_accumulate() {
     for _ in 0..100 {
         stage.play("B: LOCK key b SESSION\nB~ :\nB: DEL key\nB= :1");
     }
-    assert_eq!(stage.engine.replica.state.sessions.holds().count(), 1);
+    assert_eq!(stage.engine.dataset.state.sessions.holds().count(), 1);
     stage.advance(60_000);
     stage.play("C: EXISTS held\nC= :1");
 }
@@ -411,7 +411,7 @@ fn deleted_session_locks_do_not_accumulate() {
 fn disconnect_visits_only_some_of_many_session_locks() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil\nA.close");
-    assert!(stage.engine.replica.state.sessions.holds().count() > 20_000);
+    assert!(stage.engine.dataset.state.sessions.holds().count() > 20_000);
     (0..40).for_each(|_| stage.advance(1));
     stage.play("B: DBSIZE\nB= :0");
 }

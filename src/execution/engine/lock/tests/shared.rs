@@ -251,7 +251,7 @@ fn sessions_keep_the_hash_as_long_as_their_holds_and_through_a_restart() {
     play(&mut stage, "advance 9000\nA2: LOCK k a SESSION SHARED", "A2= :1700000000000000");
     play(&mut stage, "advance 60000\nW2: LOCK k w PX 1000 BLOCK 0", "W2! nothing");
     play(&mut stage, "A2.close", "W2~ :");
-    assert_eq!(stage.engine.replica.state.key_count(), 1);
+    assert_eq!(stage.engine.dataset.state.key_count(), 1);
     stage.assert_replays();
 }
 

@@ -78,7 +78,7 @@ fn messages_about_a_semaphore_share_their_text() {
     let (mut stage, name) = (Stage::new(), "s".repeat(10_000));
     stage.play(&format!("A: SET {name} 100\nA= +OK"));
     let (session, channel) = (stage.engine.open_sessions().remove(0), format!("redisson_sc:{{{name}}}"));
-    let keys = stage.engine.replica.db_handle(0);
+    let keys = stage.engine.dataset.db_handle(0);
     stage.engine.local.send_missed_messages(
         &keys,
         crate::execution::pubsub::Kind::Channel,

@@ -45,17 +45,17 @@ fn script(body: &str) -> String {
 #[track_caller]
 fn assert_lasts(mut stage: Stage, ms: i64) -> Stage {
     stage.advance(BEGINNING.0 + ms - stage.clock.now().0);
-    assert!(stage.engine.replica.state.live_value(0, b"k", stage.clock.now()).is_some(), "it has ended early");
+    assert!(stage.engine.dataset.state.live_value(0, b"k", stage.clock.now()).is_some(), "it has ended early");
     stage.assert_replays();
     stage.assert_reloads();
 
     stage.advance(1);
-    assert!(stage.engine.replica.state.value(0, b"k").is_none(), "it lasts too long");
+    assert!(stage.engine.dataset.state.value(0, b"k").is_none(), "it lasts too long");
     stage
 }
 
 fn ends(stage: &Stage) -> Vec<(&str, &str, u64)> {
-    stage.engine.replica.recorder.observed().extensions.series().filter(|(.., count)| *count > 0).collect()
+    stage.engine.dataset.recorder.observed().extensions.series().filter(|(.., count)| *count > 0).collect()
 }
 
 #[test]
@@ -196,10 +196,10 @@ fn lasts_after_renewal(rules: &str, take: &str, doubt: Doubt, renewal: &str) -> 
     let mut stage = with_rules(rules, take);
     doubt(&mut stage);
     stage.play(&format!("C: CLIENT SETNAME c\nD: CLIENT SETNAME d\n{renewal}\nadvance 3000"));
-    assert!(stage.engine.replica.state.value(0, b"k").is_some(), "the holder is connected");
+    assert!(stage.engine.dataset.state.value(0, b"k").is_some(), "the holder is connected");
 
     stage.play("C.close\nD.close\nadvance 1000");
-    stage.engine.replica.state.extension_ms(0, b"k", stage.clock.now()).map_or(0, |(past, left)| past + left)
+    stage.engine.dataset.state.extension_ms(0, b"k", stage.clock.now()).map_or(0, |(past, left)| past + left)
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn recovered(dir: &Scratch) -> State {
     let copy = copy_of_journal(dir);
     let config = config(&copy, "yes");
     let (journal, _) = open_journal(&config, &DirectoryGuard::default()).expect("a sound journal");
-    Stage::with_journal(config, journal).engine.replica.state
+    Stage::with_journal(config, journal).engine.dataset.state
 }
 
 fn copy_of_journal(dir: &Scratch) -> Scratch {
@@ -105,13 +105,13 @@ fn config_set_replies_when_the_journal_contains_all_data() {
     stage.finish_journal_start();
     stage.engine.serve_disk_waits();
     stage.play("A= +OK\nB= [:1, :0]\nC= +OK");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
     let written = stage.engine.journal.last();
     stage.play("B: SET meanwhile 2\nA: GET meanwhile\nA! nothing\nB! nothing\nC: GET before\nC= \"1\"");
     assert_eq!(stage.engine.committed(), written);
     stage.write_journal();
     stage.play("A= \"2\"\nB= +OK");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 /// The engine throttles clients by the written position, so that it also does so during the first snapshot.
@@ -147,7 +147,7 @@ fn crash_during_the_start_keeps_the_old_journal() {
             stage.finish_journal_start();
             stage.play("A= +OK");
             older = recovered(&dir);
-            assert_eq!(older, stage.engine.replica.state, "round {round}");
+            assert_eq!(older, stage.engine.dataset.state, "round {round}");
             stage.play("A: CONFIG SET appendonly no\nA= +OK");
         } else {
             stage.play("B: CONFIG SET appendonly no\nB= +OK\nA~ -ERR appendonly was set to no.*");
@@ -175,7 +175,7 @@ fn clients_are_served_while_the_first_snapshot_is_written() {
     jobs.start_next();
     stage.finish_journal_start();
     stage.play("A= +OK\nB: DBSIZE\nB= :50000");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn journal_can_be_started_and_stopped_repeatedly() {
     stage.play("A= +OK\nA: RPUSH queue x\nA! nothing\nW! nothing");
     stage.write_journal();
     stage.play("A= :1\nW= [\"queue\", \"x\"]");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn writes_are_refused_while_a_deleted_journal_cannot_be_replaced() {
     stage.play("A: SET other a NX");
     stage.write_journal();
     stage.play("A= +OK");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn journal_whose_directory_was_replaced_is_written_anew() {
     stage.tick_until(|stage| !stage.engine.local.persistence.journal_is_deleted);
     stage.write_journal();
     stage.play("A= :1");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn journal_reloaded_in_a_transaction_has_its_changes() {
     );
     stage.write_journal();
     stage.play("A= [+OK, +OK, -WRONGTYPE Operation against a key holding the wrong kind of value]");
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
     stage.play("A: MULTI\nA= +OK\nA: SET k w\nA= +QUEUED\nA: CONFIG SET appendonly no\nA= +QUEUED\nA: SET l w");
     stage.play("A= +QUEUED\nA: EXEC\nA= [+OK, +OK, +OK]");
 }
@@ -341,7 +341,7 @@ fn shutdown_waits_until_a_deleted_journal_is_replaced() {
     assert_eq!(stage.engine.run_scheduled_shutdown(), crate::execution::engine::ShutdownResult::Retry);
     stage.finish_journal_start();
     assert_eq!(stage.engine.run_scheduled_shutdown(), crate::execution::engine::ShutdownResult::Done);
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -418,7 +418,7 @@ fn start_is_refused_after_a_crash_while_a_deleted_journal_was_replaced() {
     let repairing = config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
     assert_eq!((open(&repairing), open(&normal)), (Ok(()), Ok(())));
     stage.finish_journal_start();
-    assert_eq!(recovered(&dir), stage.engine.replica.state);
+    assert_eq!(recovered(&dir), stage.engine.dataset.state);
 }
 
 #[test]
@@ -457,7 +457,7 @@ fn damaged_old_journal_is_replaced() {
             stage.play("A: SET third c\nA= +OK\nA: CONFIG SET appendonly yes");
             stage.finish_journal_start();
             stage.play("A= +OK");
-            assert_eq!(recovered(&dir), stage.engine.replica.state, "{suffix}, removed: {is_removed}");
+            assert_eq!(recovered(&dir), stage.engine.dataset.state, "{suffix}, removed: {is_removed}");
         }
     }
 }

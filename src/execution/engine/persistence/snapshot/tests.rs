@@ -332,7 +332,7 @@ fn journal_can_be_exported_while_the_server_writes_it() {
     }
     let reader = WalReader::open(&dir.path().join("journal")).expect("it is there");
     let mut copy = Stage::with_journal(Config::default(), Box::new(reader));
-    assert_eq!(copy.engine.replica.state, stage.engine.replica.state);
+    assert_eq!(copy.engine.dataset.state, stage.engine.dataset.state);
     assert_eq!(copy.engine.export_aof(&dir.path().join("aof")).ok(), Some(2));
     assert!(dir.path().join("aof/appendonly.aof.manifest").exists());
 }
@@ -462,10 +462,10 @@ fn push_during_a_snapshot_does_not_copy_the_list() {
 
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for n = 1, 100 do redis.call('RPUSH', 'jobs', 'job number ' .. n) end\" 0\nA= nil");
-    stage.engine.replica.state.begin_snapshot_scan();
+    stage.engine.dataset.state.begin_snapshot_scan();
     stage.play("A: RPUSH jobs last\nA= :101");
 
-    let (state, mut items) = (&mut stage.engine.replica.state, Vec::new());
+    let (state, mut items) = (&mut stage.engine.dataset.state, Vec::new());
     while state.scan_snapshot(1, &mut items, &mut Vec::new()) {}
     let (Value::List(saved), Some(Value::List(list))) = (&items[0].value, state.value(0, b"jobs")) else {
         panic!("both are lists")

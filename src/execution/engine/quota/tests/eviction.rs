@@ -62,10 +62,10 @@ fn named_server(dir: &Scratch) -> Stage {
 
 /// Replaces State by what a compaction and a restart make of it.
 fn compact(stage: &mut Stage, is_packed: bool) {
-    let replica = &stage.engine.replica;
-    let copy = if is_packed { replica.copy_state().expect("valid entries") } else { stage.copy_of_state() };
-    stage.engine.replica.state = copy;
-    stage.engine.replica.update_watchdog();
+    let dataset = &stage.engine.dataset;
+    let copy = if is_packed { dataset.copy_state().expect("valid entries") } else { stage.copy_of_state() };
+    stage.engine.dataset.state = copy;
+    stage.engine.dataset.update_watchdog();
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn evictions_do_not_turn_a_cache_into_locks() {
     for nth in 0..3000 {
         assert_eq!(stage.ask(&format!("SET :1:price:{nth} {} NX EX 9000", "v".repeat(200))), "+OK");
     }
-    assert_eq!((stage.engine.replica.state.lock_count(), stage.ask("LOCKS HISTORY")), (0, "[]".to_owned()));
+    assert_eq!((stage.engine.dataset.state.lock_count(), stage.ask("LOCKS HISTORY")), (0, "[]".to_owned()));
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn lower_limit_is_reached_in_slices_while_writes_continue() {
     let pairs: String = (0..1000).map(|nth| format!(" page:{nth} html")).collect();
     stage.send("A", split(&format!("MSET{pairs}")));
     stage.play("A= +OK\nA: CONFIG SET maxmemory 10kb\nA= +OK\nA: SET page:new html\nA= +OK");
-    assert!(stage.engine.replica.state.key_count() > 900);
+    assert!(stage.engine.dataset.state.key_count() > 900);
     stage.advance(1);
     assert!((9 << 10..=10 << 10).contains(&stage.engine.used_memory()));
 }
@@ -346,7 +346,7 @@ fn nothing_is_evicted_for_other_memory_until_it_has_stayed() {
             stage.engine.tick();
             stage.advance(100);
         }
-        stage.engine.replica.state.key_count()
+        stage.engine.dataset.state.key_count()
     };
     assert_eq!([keys_after(2), keys_after(30)], [10, 6]);
 }
@@ -372,12 +372,12 @@ fn burst_of_other_memory_does_not_empty_the_cache() {
     let mut stage = Stage::with_simulated_memory(&LRU);
     stage.turn_cache_over();
     stage.advance(1);
-    let keys = stage.engine.replica.state.key_count();
+    let keys = stage.engine.dataset.state.key_count();
     stage.engine.simulate_memory(50 << 20);
     stage.play("A: SET page html\nA= +OK");
     stage.engine.tick();
     stage.advance(500);
-    assert!(stage.engine.replica.state.key_count() >= keys - 3);
+    assert!(stage.engine.dataset.state.key_count() >= keys - 3);
 }
 
 #[test]

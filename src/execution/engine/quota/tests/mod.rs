@@ -7,7 +7,7 @@ mod workers;
 
 use super::LockChange;
 use crate::config::Config;
-use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
+use crate::lock::native::request::{Acquire, Lease, LockRequest, Mode};
 use crate::storage::journal::{Memory, WriteClass};
 use crate::testing::transcript::Stage;
 

@@ -69,7 +69,7 @@ impl FullServer {
     }
 
     fn changes(&self) -> u64 {
-        self.stage.engine.replica.recorder.dirty
+        self.stage.engine.dataset.recorder.dirty
     }
 }
 

@@ -17,12 +17,12 @@ fn full_server(requests: &[String]) -> Stage {
 
 /// Whether the transaction has run. It must run whole, or fail as a whole.
 fn exec(stage: &mut Stage, requests: &[&str]) -> bool {
-    let changes = stage.engine.replica.recorder.dirty;
+    let changes = stage.engine.dataset.recorder.dirty;
     for request in ["MULTI"].iter().chain(requests) {
         stage.ask(request);
     }
     let reply = stage.ask("EXEC");
-    let is_aborted = reply.starts_with("-EXECABORT") && stage.engine.replica.recorder.dirty == changes;
+    let is_aborted = reply.starts_with("-EXECABORT") && stage.engine.dataset.recorder.dirty == changes;
     assert!(is_aborted || reply.starts_with('[') && !reply.contains("OOM"), "{reply}");
     !is_aborted
 }

@@ -3,7 +3,7 @@
 use super::holds::{read, run, server};
 use super::stats::{pass, stock};
 use super::{OTHER, OWNER, ask, redisson_lock, send};
-use crate::lock::identity::{HAS_ENDED, IS_UNKNOWN};
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN};
 use crate::testing::transcript::{BEGINNING, Stage};
 
 pub(super) const SYMFONY: [&str; 2] =

@@ -5,7 +5,7 @@ use super::{Remarks, list};
 use crate::base::secrets::hash_secrets;
 use crate::data_types::rdb::Payload;
 use crate::data_types::value::EncodingLimits;
-use crate::lock::naming::{Name, name_of};
+use crate::lock::recognition::naming::{Name, name_of};
 use crate::lock::{LockNames, NameRule};
 use crate::tools::cli::entry::shown;
 use crate::tools::cli::migrate::copy::{DumpedKey, read_keys};

@@ -1,0 +1,14 @@
+//! Whether a key is a lock, judged by its format, its name and its use, and how much of it a log may therefore show.
+
+pub(crate) mod acquisition;
+pub(crate) mod judge;
+pub(crate) mod learned;
+pub(crate) mod logged_key;
+pub(super) mod names;
+pub(crate) mod naming;
+pub(super) mod origin;
+pub(super) mod quoting;
+pub(super) mod spelling;
+pub(crate) mod usage;
+pub(crate) mod values;
+pub(super) mod verdict;
