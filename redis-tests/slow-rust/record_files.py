@@ -1,18 +1,25 @@
 """Records the files that a release writes, and its replies to requests for their data. tests/upgrade.rs opens them.
 
-    HOLDFAST_BIN=PROGRAM redis-tests/lib/python redis-tests/slow-rust/record_files.py DIRECTORY LEVEL [single]
+    HOLDFAST_BIN=PROGRAM redis-tests/lib/python redis-tests/slow-rust/record_files.py DIRECTORY LEVEL [KIND]
+
+KIND is `cluster`, which is the default, `single`, or `restored` for a cluster with a complete set of users.
 
 Each kind of data is written twice: before a snapshot of the first node, and after it. The files are copied while the
 servers run, as a crash leaves them. Only the reserves and the zeros at the end of each segment are left out.
 """
 
+import binascii
 import os
+import queue
 import shlex
+import socketserver
 import struct
 import sys
+import threading
 import time
 from pathlib import Path
 
+from lib import ROOT
 from lib.nodes import Cluster, Node
 from lib.resp import Error, Status, TypedConnection, encode
 from lib.server import Server
@@ -20,6 +27,16 @@ from lib.waiting import wait_until
 
 # Ten years, because a lease continues while a server is down.
 LEASE = "PX 315360000000"
+# The year 2100.
+UNIX_MS = 4102444800000
+COPY_BY_DUMP = "return redis.call('RESTORE', KEYS[2], ARGV[1], redis.call('DUMP', KEYS[1]), 'ABSTTL')"
+# `\v` stands for a line end.
+LIBRARY = "#!lua name=old\vredis.register_function('f', function() end)"
+ACQUIRE, RELEASE = ((ROOT / "benches" / name).read_text() for name in ("acquire.lua", "release.lua"))
+THREAD = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
+YEAR_MS = 31_536_000_000
+# The places of the waiters outlast the restarts.
+OPTIONS = ["--lock-session-timeout", 600]
 # For each feature level: writes, then `?`, then the requests that show them. `@` stands for a prefix.
 DATA = {
     0: f"""
@@ -49,7 +66,27 @@ DATA = {
     8: """
         SET @page a ; MSET @menu b @footer c ? MGET @page @menu @footer
         SETRANGE @edited 2000 a ; APPEND @edited b ? STRLEN @edited""",
+    11: f"""
+        SET @dated a PXAT {UNIX_MS} ; SET @dated b KEEPTTL ? GET @dated ; EXPIRETIME @dated
+        SET @taken a NX ; PEXPIREAT @taken {UNIX_MS} ? EXPIRETIME @taken
+        WATCH @w ; MULTI ; SET @plain:lock a ; SET @timed:lock a PXAT {UNIX_MS} ; EXEC ? MGET @plain:lock @timed:lock
+        SET @swapped:lock a NX {LEASE} ; WATCH @w ; MULTI ; SET @swapped:lock b KEEPTTL ; EXEC ? GET @swapped:lock
+        HSET @fields a 1 b 2 ; HPEXPIREAT @fields {UNIX_MS} FIELDS 1 a ? HEXPIRETIME @fields FIELDS 2 a b
+        HSETEX @fields PXAT {UNIX_MS} FIELDS 1 c 3 ; HDEL @fields b ? HEXPIRETIME @fields FIELDS 2 b c
+        MSETEX 2 @one a @two b PXAT {UNIX_MS} ? MGET @one @two ; EXPIRETIME @two
+        EVAL "{COPY_BY_DUMP}" 2 @list @restored {UNIX_MS} ? LRANGE @restored 0 -1 ; EXPIRETIME @restored
+        PFADD @dense a b ; PFDEBUG TODENSE @dense ? PFCOUNT @dense ; STRLEN @dense
+        FUNCTION FLUSH ; FUNCTION LOAD "{LIBRARY}" ; FUNCTION DELETE old ? FUNCTION LIST
+        SCRIPT LOAD "return 1" ; SCRIPT FLUSH ? SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db""",
 }
+# What Redis 8.8 and Valkey 9 send to a replica. No client of holdfast can cause the effects of the last four.
+FROM_SOURCE = [
+    "SET followed a", "SET flushed a", "XGROUP CREATE events g 0 MKSTREAM",
+    *(f"XADD events {number}-1 a b" for number in range(1, 5)),
+    "XCLAIM events g c 0 2-1 3-1 4-1 TIME 1 RETRYCOUNT 1 FORCE JUSTID LASTID 4-1",
+    "XDELEX events DELREF IDS 1 1-1", "XACKDEL events g KEEPREF IDS 1 2-1", "XNACK events g FAIL IDS 1 3-1",
+    f"CLUSTER FLUSHSLOT {binascii.crc_hqx(b'flushed', 0) % 16384} SYNC",
+]
 REPLY_FRAME, STAMP_FRAME = 0, 3
 # Only a cluster stores users and settings.
 OF_CLUSTER = {
@@ -57,6 +94,7 @@ OF_CLUSTER = {
     7: 'CONFIG SET lock-watchdog "@scripted 5m" ? CONFIG GET lock-watchdog',
     8: "CONFIG SET lock-memory-reserve no ? CONFIG GET lock-memory-reserve",
     9: "CONFIG SET cache-names @cached:* ? CONFIG GET cache-names",
+    11: "ACL SETUSER @gone on ; ACL DELUSER @gone ? ACL USERS",
 }
 
 
@@ -86,20 +124,78 @@ def text(reply):
     return "nil" if reply is None else f":{reply}"
 
 
+class Master(socketserver.StreamRequestHandler):
+    """Answers the handshake of a replica, sends an empty image and the next commands of the server's `streams`."""
+
+    def handle(self):
+        while header := self.rfile.readline():
+            _, name, *_ = [self.rfile.readline().strip() for _ in range(2 * int(header[1:]))]
+            if name == b"PSYNC":
+                break
+            self.wfile.write(encode(*divmod(time.time_ns() // 1000, 1_000_000)) if name == b"TIME" else b"+OK\r\n")
+        else:
+            return
+
+        commands = ["SELECT 0", *self.server.streams.get()]
+        self.wfile.write(b"+FULLRESYNC %s 0\r\n$18\r\nREDIS0010\xff%s" % (os.urandom(20).hex().encode(), bytes(8)))
+        self.wfile.write(b"".join(encode(*command.split()) for command in commands))
+        time.sleep(2)
+        self.server.streams.task_done()
+
+
 def take_over_from_redis(server):
-    with Server("--repl-diskless-sync-delay", 0, binary="redis-server") as source:
-        source.ask("SET", "followed", "a")
-        server.ask("REPLICAOF", source.host, source.port)
-        wait_until("it follows", lambda: b"master_link_status:up" in server.ask("INFO", "replication"))
-        server.ask("REPLICAOF", "NO", "ONE")
+    """The link passes through each of its states: it needs a second full sync, stops, and then follows to the end."""
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Master) as source:
+        source.streams, source.daemon_threads = queue.Queue(), True
+        threading.Thread(target=source.serve_forever, daemon=True).start()
+        for commands in ["SET outdated a"], ["SET word a", "INCR word"], FROM_SOURCE:
+            source.streams.put(commands)
+            server.ask("REPLICAOF", *source.server_address)
+            source.streams.join()
+        server.ask("REPLICAOF", "NO", "ONE", "FORCE")
+        source.shutdown()
 
 
-def enqueue(server, key, owner):
+def enqueue(server, key, owner, *mode):
     waiter = server.connect()
-    waiter.send("LOCK", key, owner, "PX", 600_000, "BLOCK", 0)
+    waiter.send("LOCK", key, owner, "PX", 600_000, "BLOCK", 0, *mode)
     # The server logs a place when it is one second old.
     time.sleep(3)
     return waiter
+
+
+def write_passing_effects(server):
+    """Effects that leave no trace: a session lock, the place of a reader, and the eviction of a script."""
+    with server.connect() as holder:
+        holder.ask("LOCK", "passing", "a", "SESSION")
+        with enqueue(server, "passing", "b", "SHARED") as reader:
+            holder.ask("UNLOCK", "passing", "a")
+            reader.reply()
+        holder.ask("UNLOCK", "passing", "b")
+        holder.ask_all([("EVAL", f"--{number}", 0) for number in range(501)])
+        holder.ask("SCRIPT", "FLUSH")
+
+
+def interrupt(server, crash):
+    """Causes breaks, and deadlines that the server moves. `crash` kills the server, and returns when it leads again."""
+    def lock(key, lease_ms):
+        return "EVAL", ACQUIRE, 1, key, lease_ms, THREAD
+
+    with server.connect(timeout=30) as connection:
+        connection.ask(*lock("forgotten", 5 * YEAR_MS))
+        connection.ask("LOCK", "resumed", "a", "PX", 50_000)
+        server.stop()
+        connection.send(*lock("stalled", 10 * YEAR_MS))
+        time.sleep(3.5)
+        server.resume()
+        time.sleep(1)
+    crash()
+
+    # The reentry would extend the hold to 20 years, but its release restores the hold's own deadline.
+    server.ask(*lock("forgotten", 20 * YEAR_MS))
+    server.ask("EVAL", RELEASE, 3, "forgotten", "channel", "latch", 0, 20 * YEAR_MS, THREAD, "PUBLISH", 1000)
+    assert 0 < server.ask("PTTL", "forgotten") <= 5 * YEAR_MS
+    server.ask("DEL", "resumed", "stalled", "latch")
 
 
 def read_frame(link, wanted):
@@ -126,26 +222,41 @@ def write_with_receipt(server, key, file):
     return link
 
 
-def record(servers, level, target):
-    leader, reads, waiters = servers[0], ["DBSIZE", "GET followed"], []
-    lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().splitlines()]
+def record(servers, level, target, crash):
+    leader, waiters = servers[0], []
+    reads = ["DBSIZE", "MGET followed flushed outdated word", "XRANGE events - +", "XPENDING events g",
+             f"PEXPIRE forgotten {10 * YEAR_MS} LT", "STRLEN large", "STRLEN long"]
+    lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().split("\n")]
     lines += [line for needed, line in OF_CLUSTER.items() if needed <= level and len(servers) > 1]
     take_over_from_redis(leader)
-    client = TypedConnection(leader.port)
+    write_passing_effects(leader)
+    if len(servers) == 1:
+        # A snapshot has effects of its own for the origin of such large strings. Each node would keep a copy of them.
+        leader.ask("SET", "large", "a" * (1 << 20))
+        leader.ask("EVAL", "redis.call('SET', KEYS[1], ('a'):rep(70000))", 1, "long")
+
     for prefix in "early:", "late:":
+        client = TypedConnection(leader.port)
         for line in lines:
             writes, requests = (part.split(" ; ") for part in line.replace("@", prefix).split(" ? "))
-            text(client.ask_all([shlex.split(write) for write in writes]))
+            text(client.ask_all([shlex.split(write.replace("\v", "\n")) for write in writes]))
             reads += requests
         waiters.append(enqueue(leader, f"{prefix}lock", "first"))
         waiters.append(write_with_receipt(leader, f"{prefix}receipt", target / f"{prefix[:-1]}.attach"))
         if prefix == "early:":
             leader.ask("BGREWRITEAOF")
             wait_until("the log is compacted", leader.has_snapshot)
+            interrupt(leader, crash)
+
+    save(servers, reads, target)
+
+
+def save(servers, reads, target):
     # The copy comes first, because a renewal among the requests would write its lock again.
     time.sleep(1)
     for number, server in enumerate(servers):
         copy_files(server.directory, target / str(number))
+    client = TypedConnection(servers[0].port)
     (target / "replies.txt").write_text("".join(f"{read} => {text(client.ask(*read.split()))}\n" for read in reads))
 
 
@@ -158,15 +269,48 @@ def copy_files(directory, target):
             (target / file.relative_to(directory)).write_bytes(content.rstrip(b"\0" if file.suffix == ".log" else b""))
 
 
+def record_single_server(level, target):
+    def crash():
+        server.terminate()
+        server.start()
+        server.kill()
+        time.sleep(1)
+        server.start()
+
+    with Server("--appendonly", "yes", *OPTIONS) as server:
+        record([server], level, target, crash)
+
+
+def restart(cluster, *options):
+    for node in cluster.nodes:
+        node.kill()
+    for node in cluster.nodes:
+        node.options += options
+        node.start(cluster.nodes)
+    cluster.lead(cluster.nodes[0])
+
+
+def record_restored_users(cluster, target):
+    restart(cluster, "--user", "restored", "on", "+ping", "--user", "gone", "on", "--restore-users")
+    leader = cluster.nodes[0]
+    leader.ask("BGREWRITEAOF")
+    wait_until("the log is compacted", leader.has_snapshot)
+    leader.ask("ACL", "DELUSER", "gone")
+    save(cluster.nodes, ["ACL USERS", "ACL DRYRUN restored PING"], target)
+
+
 def main(target, level, kind="cluster"):
     if kind == "single":
-        with Server("--appendonly", "yes") as server:
-            record([server], int(level), Path(target))
-    else:
-        with FixedCluster(options=["--cluster-feature-level-max", level]) as cluster:
-            cluster.wait_for_level(int(level))
-            cluster.lead(cluster.nodes[0])
-            record(cluster.nodes, int(level), Path(target))
+        record_single_server(int(level), Path(target))
+        return
+
+    with FixedCluster(options=["--cluster-feature-level-max", level, *OPTIONS]) as cluster:
+        cluster.wait_for_level(int(level))
+        cluster.lead(cluster.nodes[0])
+        if kind == "restored":
+            record_restored_users(cluster, Path(target))
+        else:
+            record(cluster.nodes, int(level), Path(target), lambda: restart(cluster))
 
 
 main(*sys.argv[1:])
