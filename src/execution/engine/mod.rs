@@ -91,7 +91,7 @@ pub(crate) use request::pause::PauseMode;
 pub(crate) use request::permissions::catalog;
 pub(crate) use request::permissions::read_acl_file;
 pub(crate) use scripts::ScriptMemory;
-pub(crate) use view::{LockView, PAGE_CLIENT_NAME, Waiter};
+pub(crate) use view::{Confidence, LockView, PAGE_CLIENT_NAME, Waiter};
 pub(crate) use waiters::WaitId;
 
 use crate::base::time::Clock;

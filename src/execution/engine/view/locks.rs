@@ -1,13 +1,27 @@
 //! Which keys the view lists, and how sure it is of each.
 //!
-//! It lists the keys that the keyspace has judged to be locks, and adds the *awaited* strings: those that were taken
-//! like a lock, for as long as clients keep trying to take them.
+//! These are two questions, because the view also shows keys that may be data:
+//!
+//! 1. **Is the key listed?** [`LockView::lock`] returns each key that the keyspace has judged to be a lock. It also
+//!    returns a string that looks like a lock, for as long as clients keep trying to take it.
+//! 2. **How sure is that?** [`LockView::confidence`] answers on one scale, from which follows what may be reported.
 
 use super::LockView;
 use crate::database::keyspace::HeldLock;
 use crate::lock::Verdict;
 use crate::lock::format::{Hold, Keys, Lock};
 use crate::lock::view::stuck::Stuck;
+
+/// How sure the view is that a key is a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Confidence {
+    /// Only failed attempts suggest it, and a rate limiter or a duplicate filter causes those, too.
+    Unconfirmed,
+    /// It behaves like a lock, but so do some caches and tokens.
+    Likely,
+    /// Its format, `lock-names` or its releases prove it, so it may reach a log, a metric or an alert.
+    Certain,
+}
 
 impl<'a> LockView<'a> {
     /// An item with the keys beside it.
@@ -26,11 +40,22 @@ impl<'a> LockView<'a> {
         self.state.lock_count() + tried.filter(|item| self.observation.is_awaited_string(*item)).count()
     }
 
+    /// The finer scale that the whole server uses. Of a free lock, only the name counts.
     pub(crate) fn verdict(self, db: usize, key: &[u8]) -> Verdict {
         self.state.judge_shown(db, key, self.known, self.now)
     }
 
-    /// Whether only failed attempts suggest that a key is a lock.
+    pub(crate) fn confidence(self, db: usize, key: &[u8]) -> Confidence {
+        if self.is_unconfirmed(db, key) {
+            Confidence::Unconfirmed
+        } else if self.verdict(db, key).is_certain() {
+            Confidence::Certain
+        } else {
+            Confidence::Likely
+        }
+    }
+
+    /// Whether the confidence is [`Confidence::Unconfirmed`]. This is cheaper, because it needs no verdict.
     pub(crate) fn is_unconfirmed(self, db: usize, key: &[u8]) -> bool {
         self.state.is_unconfirmed_lock(db, key, self.known, self.now)
     }
@@ -38,8 +63,13 @@ impl<'a> LockView<'a> {
     /// Why the `oldest` hold of a lock may be stuck now; `None` also if the key may just as well be data.
     pub(crate) fn stuck(self, lock: Lock<'_>, oldest: Option<&Hold<'_>>) -> Option<Stuck> {
         let HeldLock { db, key, .. } = lock.item;
-        let may_be_data = self.is_unconfirmed(db, key) || !lock.item.was_taken() && !self.verdict(db, key).is_certain();
-        if !self.observation.lists(lock.item) || may_be_data {
+        let may_be_data = match self.confidence(db, key) {
+            Confidence::Unconfirmed => true,
+            // A key that was stored with neither a deadline nor NX is normally meant to stay.
+            Confidence::Likely => !lock.item.was_taken(),
+            Confidence::Certain => false,
+        };
+        if may_be_data || !self.observation.lists(lock.item) {
             return None;
         }
         Stuck::of(lock, oldest, self.count_waiters(db, key), self.observation.slow_ms)

@@ -17,6 +17,7 @@ mod slow_scan;
 mod waits;
 
 pub(crate) use endings::PAGE_CLIENT_NAME;
+pub(crate) use locks::Confidence;
 pub(crate) use waits::Waiter;
 
 use super::clients::Clients;

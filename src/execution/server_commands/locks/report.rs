@@ -5,7 +5,7 @@ use super::held::Held;
 use super::readable::ShowsOwner;
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
-use crate::execution::engine::{LockView, Waiter};
+use crate::execution::engine::{Confidence, LockView, Waiter};
 use crate::lock::format::{Hold, Keys};
 use crate::lock::is_revoked;
 use crate::lock::leases::identity::Issuer;
@@ -82,10 +82,10 @@ impl LockView<'_> {
         let common = holds.iter().map(|hold| self.mark(hold)).reduce(|one, other| one.filter(|_| one == other));
         pairs.extend(common.flatten().map(|mark| (mark, Reply::Int(1))));
 
-        if self.is_unconfirmed(db, key) {
-            pairs.push(("unconfirmed", Reply::Int(1)));
-        } else if is_lock && !self.verdict(db, key).is_certain() {
-            pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]);
+        match self.confidence(db, key) {
+            Confidence::Unconfirmed => pairs.push(("unconfirmed", Reply::Int(1))),
+            Confidence::Likely if is_lock => pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]),
+            Confidence::Likely | Confidence::Certain => {}
         }
         if let Some((past_ms, left_ms)) = self.state.extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
