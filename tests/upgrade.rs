@@ -107,6 +107,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.8.0/single",
         "tests/old-data/0.9.0/single",
         "tests/old-data/0.10.0/single",
+        "tests/old-data/0.11.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -150,12 +151,13 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.8.0/level-9",
         "tests/old-data/0.9.0/level-9",
         "tests/old-data/0.10.0/level-10",
+        "tests/old-data/0.11.0/level-11",
     ];
     for files in recordings {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
         let files = recorded(files);
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [10, 11] {
+        for level in [11, 12] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
@@ -173,10 +175,76 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
     }
 }
 
+#[test]
+fn complete_set_of_users_opens_with_its_later_changes() {
+    let files = recorded("tests/old-data/0.11.0/restored-users");
+    let mut cluster = old_cluster("upgrade-users", &files);
+    (0..3).for_each(|node| restart(&mut cluster, node, ""));
+    for node in [1, 0] {
+        cluster.make_leader(node);
+        assert_recorded_replies(&mut cluster.connect_to_leader(), &files);
+    }
+}
+
+/// Whether the bytes of a file have an effect of this form, in which `_` stands for any word. The journal stores the
+/// number of words, and then each word after its length.
+fn has_effect(file: &[u8], form: &str) -> bool {
+    let words: Vec<_> = form.split(' ').collect();
+    let skip_word = |rest: &[u8], expected: &str| -> Option<usize> {
+        let (length, rest) = rest.split_first_chunk()?;
+        let word = rest.get(..u32::from_le_bytes(*length) as usize)?;
+        (expected == "_" || word == expected.as_bytes()).then_some(length.len() + word.len())
+    };
+
+    let count = u32::try_from(words.len()).expect("a short form").to_le_bytes();
+    let starts = file.windows(count.len()).enumerate().filter(|(_, bytes)| *bytes == count);
+    starts
+        .map(|(at, _)| at + count.len())
+        .any(|start| words.iter().try_fold(start, |at, word| Some(at + skip_word(&file[at..], word)?)).is_some())
+}
+
+/// Otherwise the tests above would not notice if this version could no longer read one of these forms.
+#[test]
+fn files_of_the_last_release_have_each_effect_that_is_no_command_of_redis() {
+    // A start applies only the entries after the newest snapshot. Node 1 has none, and the single server has written
+    // the effects of its list afterwards.
+    const IN_CLUSTER: &str = "CLOCK _, TOKEN _, TOKEN _ _, TOKEN _ _ SESSION, REQUIRE-FEATURE-LEVEL _, CONFIG SET _ _, \
+        OVERRIDE-USER _, OVERRIDE-USER _ _, LIBRARY LOAD _ _, LIBRARY DELETE _, LIBRARY FLUSH, SCRIPT LOAD _ _, \
+        SCRIPT EVAL _ _, SCRIPT REMOVE _, SCRIPT FLUSH, PLACE _, PLACE _ _ EXCLUSIVE _ _, PLACE _ _ SHARED _ _, \
+        SOURCE, SOURCE _ _ LOADING, SOURCE _ _ OUTDATED, SOURCE _ _ AT _ _, SOURCE _ _ AT _ _ _, \
+        SOURCE _ _ STOPPED _, RECEIPT _ _, FORGET-RECEIPTS _, SCRIPTED _, EXISTS BREAK, PEXPIREAT _ _ LT, \
+        PEXPIREAT _ _ WALL, HPEXPIREAT _ _ WALL FIELDS _ _, RESTORE _ _ _ ABSTTL WALL, PUT _ _, PUT _ _ KEEPTTL, \
+        PUT _ _ PXAT _ WALL, MPUT _ _ _ _, SET _ _ PLAIN, SET _ _ PLAIN KEEPTTL, SET _ _ PLAIN PXAT _ WALL, \
+        FLUSHSLOT _ SYNC, XDELEX _ DELREF IDS _ _, XACKDEL _ _ KEEPREF IDS _ _, XNACK _ _ FAIL IDS _ _";
+    const WITH_RESTORED_USERS: &str = "ACL SETUSER _ _, ACL DELUSER _";
+    const IN_SINGLE_SERVER: &str = "EXISTS BREAK _, EXISTS STOP, PEXPIREAT _ _ GT";
+    const IN_SNAPSHOT: &str = "CLOCK _, TOKEN _, RESERVE-KEYS _, PACKED-KEYS _, CACHED _, SCRIPTED _, PUT _ _, \
+        FIELD-DEADLINES _ _ _, XLOAD _ _ _ _, XLOADNODES _ _ _, XLOADGROUPS _ _ _ _, XLOADCONSUMERS _ _ _ _, \
+        XLOADPENDING _ _ _ _ _ _, PLACE _ _ EXCLUSIVE _ _, RECEIPT _ _, FORGET-RECEIPTS _";
+    const IN_SNAPSHOT_OF_NODE: &str = "REQUIRE-FEATURE-LEVEL _, CONFIG SET _ _, OVERRIDE-USER _, OVERRIDE-USER _ _";
+
+    for (server, extension, forms) in [
+        ("level-11/1", "log", IN_CLUSTER),
+        ("restored-users/1", "log", WITH_RESTORED_USERS),
+        ("single/0", "log", IN_SINGLE_SERVER),
+        ("single/0", "snapshot", IN_SNAPSHOT),
+        ("level-11/0", "snapshot", IN_SNAPSHOT_OF_NODE),
+    ] {
+        let files = fs::read_dir(recorded("tests/old-data/0.11.0").join(server).join("appendonlydir"));
+        let files = files.expect("a directory").flatten().map(|file| file.path());
+        let files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
+        let bytes: Vec<u8> = files.flat_map(|file| fs::read(file).expect("a file")).collect();
+
+        let missing: Vec<_> = forms.split(", ").filter(|form| !has_effect(&bytes, form)).collect();
+        assert!(missing.is_empty(), "no {extension} of {server} has {missing:?}");
+        assert!(!has_effect(&bytes, "EXISTS BREAK _ _"), "the search finds a form that no release writes");
+    }
+}
+
 /// Three nodes of 0.1.1 wrote these files and were killed.
 #[test]
 fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() {
-    const HOLD_BACK: &str = "--cluster-feature-level-max 10";
+    const HOLD_BACK: &str = "--cluster-feature-level-max 11";
     let mut cluster = old_cluster("upgrade-files", &recorded("tests/old-cluster/level-0"));
     (0..3).for_each(|node| restart(&mut cluster, node, if node == 2 { HOLD_BACK } else { "" }));
     for node in [1, 0] {
@@ -191,10 +259,10 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
     }
     let (port, why) = (cluster.ports[0].0, format!("@{} has the option cluster-feature-level-max", cluster.ports[2].1));
     wait_for_reply(port, "INFO replication", &why);
-    wait_for_reply(port, "INFO replication", "cluster_feature_level:10");
+    wait_for_reply(port, "INFO replication", "cluster_feature_level:11");
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
-        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:11");
+        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:12");
     }
 }
 
@@ -222,7 +290,7 @@ fn old_cluster_has_all_features_of_the_minimum_level_although_a_member_is_missin
     let mut cluster = old_cluster("upgrade-minimum", &recorded("tests/old-cluster/level-0"));
     (0..2).for_each(|node| restart(&mut cluster, node, ""));
     let mut client = cluster.connect_to_leader();
-    assert_eq!(info(&mut client, "cluster_feature_level"), "10");
+    assert_eq!(info(&mut client, "cluster_feature_level"), "11");
     assert!(client.ask("LOCK shared a PX 600000 SHARED").starts_with(':'));
     assert_eq!(client.ask("CONFIG SET lock-turns no"), "+OK");
     assert_eq!(client.ask("LRANGE late 0 -1"), "[\"x\", \"y\"]");

@@ -142,23 +142,19 @@ def test_last_release_opens_a_journal_with_breaks():
 
 def test_forgotten_hold_ends_after_a_failover_beside_a_node_of_the_last_release():
     with Cluster(binaries=[BINARY, BINARY, releases.program()]) as cluster:
-        first, second, old = cluster.nodes
+        first, _, old = cluster.nodes
         cluster.lead(first).close()
         begin_job(first)
         first.ask(*lock("stock", 20_000))
         cluster.wait_for_followers()
 
-        # Only a node of this release may be elected, because the other one does not know the rule.
-        old.stop()
         first.kill()
         first.start(cluster.nodes)
-        wait_until("a node of this release leads", lambda: first.leads() or second.leads())
-        old.resume()
-        leader = first if first.leads() else second
+        leader = cluster.leader()
         assert order(leader, "stock")
 
-        # The doubt outlasts a planned failover.
-        successor = second if leader is first else first
+        # The doubt outlasts a planned failover to the other version.
+        successor = first if leader is old else old
         with cluster.lead(successor):
             assert_only_forgotten_hold_ends(successor)
         cluster.wait_for_followers()

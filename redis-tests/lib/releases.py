@@ -9,11 +9,11 @@ from pathlib import Path
 from lib import ROOT
 
 # Only the last release can run beside this version. The tests of Kubernetes take deployment files from the others.
-COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.10.0": "4606a52f"}
-LAST = "0.10.0"
+COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.11.0": "a15457a2"}
+LAST = "0.11.0"
 # The feature level of the last release, and that of this version.
-LAST_LEVEL = 10
-LEVEL = 11
+LAST_LEVEL = 11
+LEVEL = 12
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 

@@ -7,8 +7,8 @@ use crate::base::number::parse_int;
 pub(super) fn parse_level_max(text: &[u8]) -> Result<Option<u16>, &'static str> {
     match parse_int(text) {
         Some(-1) => Ok(None),
-        Some(0..10) => Err("the lowest level is 10, because a rollback goes back only to version 0.10.0. Remove the \
-                           option, or set it to 10"),
+        Some(0..11) => Err("the lowest level is 11, because a rollback goes back only to version 0.11.0. Remove the \
+                           option, or set it to 11"),
         level => level.and_then(|level| level.try_into().ok()).map(Some).ok_or("expected a feature level, or -1"),
     }
 }

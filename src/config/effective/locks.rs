@@ -30,14 +30,10 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         "On a hot lock of Redisson, waiting callers [take turns](../guides/redisson.md#turns-on-a-hot-lock). With \
          `no`, they race, as on Redis.",
     ),
-    yes_no("lock-end-forgotten", "yes")
-        .replicated()
-        .needs_level(11)
-        .effect(|s, v| s.lock_end_forgotten = v.bool())
-        .about(
-            "After a crash or a stall, a reentry does not extend a hold that its thread [may have \
+    yes_no("lock-end-forgotten", "yes").replicated().effect(|s, v| s.lock_end_forgotten = v.bool()).about(
+        "After a crash or a stall, a reentry does not extend a hold that its thread [may have \
          forgotten](../concepts/guarantees.md#forgotten-holds).",
-        ),
+    ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(
         "Every `RFencedLock` of Redisson draws its fencing tokens from the counter of `LOCK`, so they keep \
          growing even after the loss of all data. Your storage then needs 64 bits for a token.",
