@@ -14,10 +14,8 @@
   </licenses>
 
   <properties>
-    <!-- The oldest version that is supported. The same jar runs on the later ones. -->
-    <boot.version>3.2.12</boot.version>
-    <!-- Boot 3.2 cannot read newer class files. The library still needs Java 25 at run time. -->
-    <maven.compiler.release>23</maven.compiler.release>
+    <boot.version>4.2.1</boot.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
@@ -61,13 +59,13 @@
     <dependency>
       <groupId>org.mybatis</groupId>
       <artifactId>mybatis</artifactId>
-      <version>3.5.19</version>
+      <version>3.6.0</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.mybatis</groupId>
       <artifactId>mybatis-spring</artifactId>
-      <version>3.0.5</version>
+      <version>4.1.0</version>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -93,28 +91,19 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>5.16.0</version>
+      <version>7.12.0</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-actuator</artifactId>
+      <artifactId>spring-boot-health</artifactId>
       <optional>true</optional>
     </dependency>
+    <!-- Without it, the compiler warns about the annotations of Boot's class Health. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
       <scope>provided</scope>
-    </dependency>
-    <!-- Boot 4 has its health indicators here. -->
-    <dependency>
-      <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-health</artifactId>
-      <version>4.2.1</version>
-      <optional>true</optional>
-      <exclusions>
-        <exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion>
-      </exclusions>
     </dependency>
 
     <dependency>
@@ -232,7 +221,7 @@
             <path>
               <groupId>org.springframework.boot</groupId>
               <artifactId>spring-boot-configuration-processor</artifactId>
-              <version>4.2.1</version>
+              <version>${boot.version}</version>
             </path>
           </annotationProcessorPaths>
         </configuration>
@@ -240,13 +229,6 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.7.0</version>
-        <configuration>
-          <classpathDependencyExcludes>org.springframework.boot:spring-boot-health</classpathDependencyExcludes>
-          <!-- Without this, the Mockito of Boot 3.2 refuses to run on Java 25. -->
-          <systemPropertyVariables>
-            <net.bytebuddy.experimental>true</net.bytebuddy.experimental>
-          </systemPropertyVariables>
-        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>

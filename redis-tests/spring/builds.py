@@ -12,9 +12,8 @@ from lib.packages import BUILT, SOURCES, copy_source, digest, packages
 HERE = Path(__file__).resolve().parent
 SHOP = ROOT / "docs/examples/shop"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-# With each Boot, a ShedLock, a Redisson, a MyBatis and a MyBatis-Spring of its time.
-BOOTS = {"3.2.12": ("5.16.0", "3.37.0", "3.5.19", "3.0.3"), "3.5.16": ("6.9.2", "3.52.0", "3.5.19", "3.0.5"),
-         "4.2.1": ("7.12.0", "4.9.0", "3.6.0", "4.1.0")}
+# The oldest and the newest Boot, each with a ShedLock, a Redisson, a MyBatis and a MyBatis-Spring of its time.
+BOOTS = {"4.0.11": ("7.5.0", "4.1.0", "3.5.19", "4.0.0"), "4.2.1": ("7.12.0", "4.9.0", "3.6.0", "4.1.0")}
 
 
 def state(project):

@@ -12,15 +12,13 @@ from spring import shop
 from spring.builds import BOOTS, builds, java
 from spring.databases import MariaDB, MySQL, PostgreSQL
 
-OLDEST, MIDDLE, NEWEST = BOOTS
+OLDEST, NEWEST = BOOTS
 # What an application may lack.
 OPTIONAL = {
     "JPA": r"hibernate|jpa|persistence|spring-orm|spring-data|spring-aspects|shedlock|mybatis",
     "any optional dependency": r"hibernate|jpa|persistence|spring-orm|spring-data|aspect|shedlock|jdbc|actuator|health"
                                r"|micrometer-(?!observation|commons)|mybatis|spring-web|servlet|dynamic-data|jedis",
 }
-# Without this, the Mockito of Boot 3.2 refuses to run on Java 25.
-NEWER_JAVA = "-Dnet.bytebuddy.experimental=true"
 
 
 def starter(client, path, database_type, tests=()):
@@ -35,7 +33,7 @@ def starter(client, path, database_type, tests=()):
                        "SPRING_DATA_REDIS_PORT": str(server.port), "TLS_ADDRESS": f"localhost:{tls_port}",
                        "TLS_FILES": str(certificates), "HOLDFAST_BIN": str(BINARY),
                        **(database.environment if database else {})}
-        command = java([builds.tests, *path], NEWER_JAVA, TAP, "holdfast.spring", *tests)
+        command = java([builds.tests, *path], TAP, "holdfast.spring", *tests)
         client.tap(command, certificates, "", environment, 900)
 
 
@@ -67,8 +65,8 @@ def test_recipes_are_tested(page):
 
 
 @pytest.mark.parametrize(("boot", "database", "beside"), [
-    pytest.param(OLDEST, PostgreSQL, "alone", marks=pytest.mark.gate),
-    (MIDDLE, MariaDB, "redisson"), (MIDDLE, MySQL, "alone"), (NEWEST, None, "redisson"),
+    pytest.param(NEWEST, PostgreSQL, "alone", marks=pytest.mark.gate),
+    (OLDEST, MariaDB, "redisson"), (NEWEST, MySQL, "alone"), (NEWEST, None, "redisson"),
 ])
 def test_starter(client, boot, database, beside):
     """The same jar on each version of Boot, also beside Redisson's starter. Without a database, it uses H2."""
@@ -77,12 +75,12 @@ def test_starter(client, boot, database, beside):
 
 @pytest.mark.gate
 def test_fenced_calls_with_mybatis_on_mysql(client):
-    starter(client, builds.class_path(OLDEST), MySQL, ["MyBatisPatternsTest"])
+    starter(client, builds.class_path(NEWEST), MySQL, ["MyBatisPatternsTest"])
 
 
 @pytest.mark.parametrize(("lack", "test"), [*zip(OPTIONAL, ("JdbcTransactionTest", "AnnotationTest"), strict=True)])
 def test_starter_without(client, lack, test):
-    starter(client, [jar for jar in builds.class_path(OLDEST) if not re.search(OPTIONAL[lack], jar.name)], None, [test])
+    starter(client, [jar for jar in builds.class_path(NEWEST) if not re.search(OPTIONAL[lack], jar.name)], None, [test])
 
 
 @pytest.mark.parametrize(("database", "fence"), [

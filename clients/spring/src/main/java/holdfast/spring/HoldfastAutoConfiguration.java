@@ -21,6 +21,9 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.Health;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.boot.ssl.SslManagerBundle;
 import org.springframework.context.annotation.Bean;
@@ -36,15 +39,11 @@ import org.springframework.util.StringUtils;
 
 /** Creates the client, the template and the advice of {@link DistributedLock}, and adapters for what is installed. */
 // Among advisors of the same order, the one that is defined last is the innermost.
-@AutoConfiguration(afterName = {
-    "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration",
-    "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration"})
+@AutoConfiguration(afterName = "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration")
 @EnableConfigurationProperties(HoldfastProperties.class)
-@Import({HoldfastAutoConfiguration.Proxies.class, Boot3Health.class, Boot4Health.class})
+@Import(HoldfastAutoConfiguration.Proxies.class)
 public class HoldfastAutoConfiguration {
     static final String RUNNER = "holdfastLockRunner";
-    static final String HEALTH_IS_ENABLED =
-            "${management.health.holdfast.enabled:${management.health.defaults.enabled:true}}";
 
     @Bean
     @ConditionalOnMissingBean
@@ -144,6 +143,23 @@ public class HoldfastAutoConfiguration {
         @Bean
         BusyResolver holdfastBusyResolver() {
             return new BusyResolver();
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HealthIndicator.class)
+    static class Actuator {
+        @Bean
+        @ConditionalOnEnabledHealthIndicator("holdfast")
+        @ConditionalOnMissingBean(name = "holdfastHealthIndicator")
+        HealthIndicator holdfastHealthIndicator(LockClient client, HoldfastProperties properties) {
+            return () -> {
+                try {
+                    return Health.up().withDetail("node", client.ping(properties.timeout())).build();
+                } catch (LockException failed) {
+                    return Health.down().withException(failed).build();
+                }
+            };
         }
     }
 

@@ -30,6 +30,7 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.scheduling.annotation.EnableScheduling;
@@ -197,9 +198,7 @@ class ApplicationTest extends WithServer {
         theirs.unlock();
     }
 
-    /** Boot 3 and 4 have different types for this. */
-    private static String health(BeanFactory beans) throws Exception {
-        Object indicator = beans.getBean("holdfastHealthIndicator");
-        return indicator.getClass().getInterfaces()[0].getMethod("health").invoke(indicator).toString();
+    private static String health(BeanFactory beans) {
+        return beans.getBean("holdfastHealthIndicator", HealthIndicator.class).health().toString();
     }
 }
