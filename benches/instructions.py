@@ -34,7 +34,7 @@ PIPELINE = 16
 SUBSCRIBERS = 500
 # So many, because the server also checks each connection periodically, which adds more on a busy machine.
 MESSAGES = max(CYCLES // 40, 1)
-APPLY = "holdfast::database::command::apply"
+APPLY = "holdfast::database::effect::apply::apply"
 OWNER = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
 ACQUIRE, RELEASE = ((Path(__file__).parent / name).read_text() for name in ("acquire.lua", "release.lua"))
 DELETE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end"

@@ -4,6 +4,8 @@
 //! samples, to prove that it can fail. Exceptions are lists next to the rule. An exception that is no longer needed is
 //! a violation too, so the lists can only shrink.
 
+#[path = "tidy/effects.rs"]
+mod effects;
 #[path = "tidy/guides.rs"]
 mod guides;
 #[path = "tidy/layers.rs"]
@@ -38,7 +40,9 @@ struct Rule {
 }
 
 fn rules() -> impl Iterator<Item = &'static Rule> {
-    [layers::RULES, libraries::RULES, platform::RULES, words::RULES, shape::RULES, guides::RULES].into_iter().flatten()
+    [layers::RULES, effects::RULES, libraries::RULES, platform::RULES, words::RULES, shape::RULES, guides::RULES]
+        .into_iter()
+        .flatten()
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Small building blocks that know nothing about keys or clients.
 //!
 //! - `limits`: the fixed limits, each with its reason. Every module may use them.
-//! - `coverage` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every module
-//!   may use them too.
+//! - `coverage` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every
+//!   module may use them too.
 //! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
 //! - `histogram`, `secrets` and `escape`: durations and keys, as the metrics and the log may show them.
 //! - `allocator` and `shrink`: return memory that is not used.

@@ -72,6 +72,17 @@ impl Deadline {
     }
 }
 
+/// The deadline of a key after its value is replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NewDeadline {
+    /// The old deadline (KEEPTTL, INCR, SORT .. STORE onto itself).
+    Unchanged,
+    /// The key becomes persistent.
+    None,
+    /// This deadline (SET .. PX). It may already have passed.
+    At(Deadline),
+}
+
 /// Relates server time to the monotonic clock during one boot of a machine. The log stores it, so that server time
 /// continues after a restart as if the server had never stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -90,7 +90,7 @@ pub(crate) fn config_of(options: &[&str]) -> Config {
 pub(crate) fn state_of(entries: &[Entry]) -> State {
     let mut state = State::new(Config::default().databases, BEGINNING);
     for entry in entries {
-        crate::database::command::apply(&mut state, entry, &EncodingLimits::default())
+        crate::database::effect::apply::apply(&mut state, entry, &EncodingLimits::default())
             .unwrap_or_else(|error| panic!("{error} in {entry:?}"));
     }
     state

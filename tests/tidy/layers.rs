@@ -34,7 +34,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("script", &[]),
     ("storage", &["journal", "replication"]),
     ("agent_protocol", &[]),
-    ("database", &["quota", "keyspace", "command", "dataset", "exchange"]),
+    ("database", &["quota", "effect", "keyspace", "command", "apply", "dataset", "exchange"]),
     ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_failover", "engine", "server_commands"]),
     ("node", &["net", "cluster", "server"]),
     ("tools", &["agent", "cli", "dispatch"]),
@@ -72,6 +72,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("replication", &["allocator", "time", "journal"]),
     ("agent_protocol", &["time", "reply", "request", "resp", "lock"]),
     ("quota", &["shrink"]),
+    ("effect", &["number", "time", "request", "lock", "journal", "replication", "agent_protocol"]),
     (
         "keyspace",
         &[
@@ -90,6 +91,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "journal",
             "replication",
             "agent_protocol",
+            "effect",
         ],
     ),
     // `journal` declares `Entry`, which `apply` runs as commands.
@@ -108,11 +110,22 @@ const MODULES: &[(&str, &[&str])] = &[
             "journal",
             "replication",
             "quota",
+            "effect",
             "keyspace",
         ],
     ),
-    ("dataset", &["time", "value", "lock", "journal", "keyspace", "command"]),
-    ("exchange", &["number", "secrets", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
+    (
+        "apply",
+        &["number", "time", "reply", "request", "value", "journal", "replication", "effect", "keyspace", "command"],
+    ),
+    ("dataset", &["time", "value", "lock", "journal", "keyspace", "command", "apply"]),
+    (
+        "exchange",
+        &[
+            "number", "secrets", "time", "resp", "value", "rdb", "script", "journal", "effect", "keyspace", "command",
+            "apply",
+        ],
+    ),
     ("status", &["time"]),
     ("pubsub", &["glob", "shrink", "request", "lock"]),
     ("tracking", &["shrink", "reply", "request"]),
@@ -143,8 +156,10 @@ const MODULES: &[(&str, &[&str])] = &[
             "replication",
             "agent_protocol",
             "quota",
+            "effect",
             "keyspace",
             "command",
+            "apply",
             "dataset",
             "exchange",
             "status",
@@ -159,8 +174,8 @@ const MODULES: &[(&str, &[&str])] = &[
         "server_commands",
         &[
             "number", "glob", "secrets", "platform", "time", "reply", "request", "resp", "config", "value", "rdb",
-            "lock", "journal", "keyspace", "command", "exchange", "status", "pubsub", "tracking", "acl", "session",
-            "engine",
+            "lock", "journal", "effect", "keyspace", "command", "apply", "exchange", "status", "pubsub", "tracking",
+            "acl", "session", "engine",
         ],
     ),
     (
@@ -487,7 +502,13 @@ fn group_of(module: &str) -> Option<&'static str> {
 }
 
 /// Where a module must be: its directory, or its file without `.rs`.
+/// The one module that lies inside another: effects are written below the keyspace, and applied above the commands.
+const APPLY_PATH: &str = "src/database/effect/apply";
+
 fn module_path(module: &str) -> String {
+    if module == "apply" {
+        return APPLY_PATH.to_owned();
+    }
     group_of(module).map_or(format!("src/{module}"), |folder| format!("src/{folder}/{module}"))
 }
 
@@ -496,6 +517,7 @@ fn module(path: &str) -> Option<&str> {
     let mut names = path.strip_prefix("src/")?.trim_end_matches(".rs").split('/');
     match names.next()? {
         "lib" | "main" => None,
+        _ if path.starts_with(APPLY_PATH) => Some("apply"),
         folder if is_group(folder) => names.next().filter(|name| *name != "mod"),
         module => Some(module),
     }
@@ -545,7 +567,9 @@ fn imported(code: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     for (at, name, rest) in root_names(code) {
         match rest.strip_prefix("::").filter(|_| is_group(name)) {
-            Some(path) => found.extend(first_names(path).into_iter().map(|(module, _)| (at, module))),
+            Some(path) => found.extend(first_names(path).into_iter().map(|(module, rest)| {
+                (at, if module == "effect" && rest.starts_with("::apply") { "apply" } else { module })
+            })),
             None => found.push((at, name)),
         }
     }

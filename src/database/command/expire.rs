@@ -6,8 +6,9 @@ use super::lock::{allowed_deadline, is_shared_hold_key};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::base::event::EventClasses;
 use crate::base::time::Deadline;
-use crate::database::keyspace::{Event, Renewer};
+use crate::database::keyspace::{DbHandle, Event, Renewer};
 use crate::protocol::reply::Sink;
+use std::cmp::Ordering;
 
 pub(super) const COMMANDS: &[DataCommand] =
     &[EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT, TTL, PTTL, EXPIRETIME, PEXPIRETIME, PERSIST];
@@ -115,16 +116,26 @@ impl Conditions {
     }
 }
 
+const SET: Event = Event::new(EventClasses::GENERIC, "expire");
+
+/// Applies a deadline that the server has moved in this direction. That is no renewal.
+pub(crate) fn move_deadline(keys: &mut DbHandle<'_>, key: &[u8], to: Deadline, direction: Ordering) {
+    // A persistent key has an infinite TTL.
+    if keys.deadline(key).is_some_and(|old| old.map_or(Ordering::Less, |old| to.at.cmp(&old.at)) == direction) {
+        keys.set_deadline_by(key, to, Renewer::Server);
+        keys.changed(key, SET);
+    }
+}
+
 /// If the deadline has already passed, deletes the key with event `del`.
 fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command: &'static str) -> CommandResult {
-    const SET: Event = Event::new(EventClasses::GENERIC, "expire");
     let key = cx.args[1];
     let is_executing = !cx.keys.recorder.is_applying();
     let conditions = Conditions::parse(&cx.args[3..], !is_executing)?;
     let mut deadline = unit.deadline(args::int(cx.args[2])?, &cx.keys, command)?;
     deadline.wall |= conditions.wall;
     let old = cx.keys.deadline(key).filter(|old| conditions.allow(*old, deadline));
-    let may_change_hold = cx.keys.state.has_shared_holds && is_executing && old.is_some();
+    let may_change_hold = cx.keys.state.locks.has_shared_holds() && is_executing && old.is_some();
     let deadline = if may_change_hold { allowed_deadline(&cx.keys, key, deadline) } else { Some(deadline) };
     let (Some(old), Some(deadline)) = (old, deadline) else {
         out.int(0);
@@ -135,9 +146,7 @@ fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command:
         cx.keys.delete(key);
         cx.keys.log(&[b"DEL", key]);
     } else {
-        // Only the server logs a condition.
-        let is_by_server = !is_executing && (conditions.later || conditions.sooner);
-        cx.keys.set_deadline_by(key, deadline, if is_by_server { Renewer::Server } else { Renewer::Anyone });
+        cx.keys.set_deadline(key, deadline);
         cx.keys.changed(key, SET);
         args::log_until(&mut cx.keys, &[b"PEXPIREAT", key], deadline);
     }

@@ -1,5 +1,5 @@
-//! The effects that only snapshots have. `PACKED-KEYS records` stores a lock in less than half the bytes of the
-//! commands that create it, and loads it with one lookup. `RESERVE-KEYS count` announces the keys of a database.
+//! The records in which a snapshot stores small keys. A lock takes less than half the bytes of the commands that create
+//! it, and loads with one lookup.
 //!
 //! ```text
 //! record  flags 1, key; then value, deadline and token, if the flags name them
@@ -8,14 +8,11 @@
 //!
 //! Numbers are LEB128, and bytes follow their length. Earlier effects create the key of a record without a value.
 
-use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{EncodingLimits, Hash, IntBuffer, StringValue, Value};
-use crate::database::keyspace::{DbHandle, NewDeadline, State, StringOrigin, Token};
+use crate::database::effect::Effect;
+use crate::database::keyspace::{DbHandle, NewDeadline, StringOrigin, Token};
 use crate::storage::journal::Effects;
-
-pub(super) const EFFECT: &[u8] = b"PACKED-KEYS";
-pub(super) const RESERVE_EFFECT: &[u8] = b"RESERVE-KEYS";
 
 /// The number of records whose keys are prefetched together.
 const GROUP_LEN: usize = 32;
@@ -120,7 +117,7 @@ impl PackedKeys {
     /// Moves all records to `effects`.
     pub(super) fn flush(&mut self, effects: &mut Effects) {
         if !self.records.is_empty() {
-            effects.push(self.db, &[EFFECT, &self.records]);
+            Effect::PackedKeys(&self.records).push_to(self.db, effects);
             self.records.clear();
         }
     }
@@ -165,8 +162,8 @@ impl Record<'_> {
     }
 }
 
-/// Applies the argument of [`EFFECT`]; `None` if it is invalid.
-pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLimits) -> Option<()> {
+/// Applies the records of [`Effect::PackedKeys`]; `None` if they are invalid.
+pub(crate) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLimits) -> Option<()> {
     let (mut reader, mut group) = (RecordDecoder(records), Vec::with_capacity(GROUP_LEN));
     while !reader.0.is_empty() {
         group.push(reader.record(limits)?);
@@ -176,11 +173,6 @@ pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLim
         }
     }
     Some(())
-}
-
-/// Applies the argument of [`RESERVE_EFFECT`]; `None` if it is invalid.
-pub(super) fn reserve(state: &mut State, db: usize, count: &[u8]) -> Option<()> {
-    u32::try_from(parse_int(count)?).ok().map(|count| state.reserve_keys(db, count))
 }
 
 impl Flags {
@@ -253,13 +245,14 @@ impl<'a> RecordDecoder<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::database::keyspace::State;
     use crate::storage::journal::Entry;
     use proptest::prelude::*;
 
     fn apply_records(records: &[u8]) -> Result<State, String> {
         let (mut state, mut entry) = (State::new(1, Millis(0)), Entry::default());
-        entry.effects.push(0, &[EFFECT, records]);
-        crate::database::command::apply(&mut state, &entry, &EncodingLimits::default()).map(|()| state)
+        Effect::PackedKeys(records).push_to(0, &mut entry.effects);
+        crate::database::effect::apply::apply(&mut state, &entry, &EncodingLimits::default()).map(|()| state)
     }
 
     /// Snapshots on disks contain these bytes.

@@ -1,7 +1,7 @@
 //! The slot of a key in Redis Cluster, and the effect that deletes the keys of a slot.
 
-use super::{Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args};
-use crate::protocol::reply::Sink;
+use super::{CommandError, CommandResult, args};
+use crate::database::keyspace::DbHandle;
 use crc::{CRC_16_XMODEM, Crc};
 
 /// The number of slots.
@@ -21,19 +21,14 @@ pub(crate) fn valid_slot(number: i64) -> Option<u16> {
     u16::try_from(number).ok().filter(|slot| *slot < SLOTS)
 }
 
-/// No client can send them, so they write no reply.
-pub(super) const EFFECTS: &[DataCommand] = &[FLUSHSLOT];
-
-/// `FLUSHSLOT slot [ASYNC | SYNC]` is `CLUSTER FLUSHSLOT` of Valkey 9. It applies to all databases.
-const FLUSHSLOT: DataCommand = Command::new(Spec::new("flushslot", -2, Group::Cluster, Flags::WRITE), flushslot);
-
-fn flushslot(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
-    let slot = valid_slot(args::int(cx.args[1])?).ok_or(CommandError::Text("ERR Invalid slot"))?;
+/// `CLUSTER FLUSHSLOT` of Valkey 9. It applies to all databases.
+pub(crate) fn flush(handle: &mut DbHandle<'_>, slot: &[u8]) -> CommandResult {
+    let slot = valid_slot(args::int(slot)?).ok_or(CommandError::Text("ERR Invalid slot"))?;
     // Also keys whose deadline has passed: while this server follows a source, only that deletes them.
-    let in_slot = cx.keys.state.all().filter(|(_, key, ..)| key_slot(key) == slot);
+    let in_slot = handle.state.all().filter(|(_, key, ..)| key_slot(key) == slot);
     let keys: Vec<_> = in_slot.map(|(db, key, ..)| (db, key.to_vec())).collect();
     for (db, key) in keys {
-        cx.keys.state.db_handle(cx.keys.recorder, db, cx.keys.now).delete(&key);
+        handle.state.db_handle(handle.recorder, db, handle.now).delete(&key);
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! Deadlines, tokens, short strings and hashes of up to four fields are packed (`packed_keys.rs`). Other values are
 //! stored as the commands that create them.
 
-use super::LEVEL_EFFECT;
 use super::args::log_words;
 use super::hash::stored_deadlines;
 use super::packed_keys::{self, PackedKeys};
@@ -12,9 +11,8 @@ use super::string::LONGEST;
 use crate::base::number::format_double;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Scalar, Value};
-use crate::database::keyspace::{
-    CACHED_EFFECT, LibraryChange, SCRIPTED_EFFECT, ScriptChange, Source, State, StoredScript, Token,
-};
+use crate::database::effect::{Effect, LibraryChange, ScriptChange};
+use crate::database::keyspace::{NewDeadline, State, StoredScript, Token};
 use crate::lock::StringOrigin;
 use crate::storage::journal::{Effects, Entry};
 use crate::storage::replication::FeatureLevel;
@@ -52,24 +50,28 @@ impl Packer {
         if state.feature_level > FeatureLevel::ZERO {
             // The snapshot has the format of this version, even if its data come from an older one.
             let level = state.feature_level.max(FeatureLevel::MINIMUM);
-            effects.push(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
+            Effect::Level(level).push_to(0, &mut effects);
         }
-        effects.push(0, &[b"CLOCK", state.wall_offset_ms().to_string().as_bytes()]);
-        effects.push(0, &[b"TOKEN", state.last_token().to_string().as_bytes()]);
+        Effect::Clock { wall_offset_ms: state.wall_offset_ms() }.push_to(0, &mut effects);
+        Effect::LastToken(state.last_token()).push_to(0, &mut effects);
+
         for (name, code) in state.libraries() {
-            effects.push(0, &LibraryChange::Load { name, code }.to_effect());
+            Effect::Library(LibraryChange::Load { name, code }).push_to(0, &mut effects);
         }
-        state.cluster_settings.changes().for_each(|change| effects.push(0, &change.to_effect()));
-        state.places.iter().for_each(|(order, claim)| claim.log(order, |effect| effects.push(claim.db, effect)));
+        state.cluster_settings.changes().for_each(|change| Effect::Setting(change).push_to(0, &mut effects));
+        for (order, claim) in state.locks.places().iter() {
+            Effect::Place(order, Some(Box::new(claim.clone()))).push_to(claim.db, &mut effects);
+        }
         if let Some(source) = &state.source {
-            Source::log(Some(source), |effect| effects.push(0, effect));
+            Effect::Source(Some(Box::new(source.clone()))).push_to(0, &mut effects);
         }
+
         let mut receipts = Vec::<Effects>::new();
         state.receipts.log_all(|effect| {
             if receipts.last().is_none_or(|last| last.as_bytes().len() >= ENTRY_BYTES) {
                 receipts.push(Effects::default());
             }
-            receipts.last_mut().expect("it was just added").push(0, effect);
+            effect.push_to(0, receipts.last_mut().expect("it was just added"));
         });
         let key_counts = (0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0);
         Self {
@@ -91,14 +93,14 @@ impl Packer {
     /// Announces that all keys will be added, if the format allows that, so that they load faster.
     pub(crate) fn announce(&mut self) {
         for (db, count) in self.key_counts.iter().filter(|_| self.packed.is_some()) {
-            self.effects.push(*db, &[packed_keys::RESERVE_EFFECT, count.to_string().as_bytes()]);
+            Effect::ReserveKeys(*count as u32).push_to(*db, &mut self.effects);
         }
     }
 
     /// Adds all keys of `state`, and finishes.
     pub(crate) fn add_all(mut self, state: &State, mut take: impl FnMut(Entry)) {
         self.announce();
-        for (key, value, deadline, token) in state.all_with_marks() {
+        for (key, value, deadline, token) in state.all_with_origin_and_token() {
             self.add_of_origin(key, value, deadline, token, &mut take);
         }
         self.finish().for_each(take);
@@ -148,8 +150,8 @@ impl Packer {
                 take(Entry { at: self.at, effects: std::mem::take(effects) });
             }
         };
-        let mut push = |words: &[&[u8]]| {
-            self.effects.push(db, words);
+        let mut push = |effect: &Effect<'_>| {
+            effect.push_to(db, &mut self.effects);
             take_if_full(&mut self.effects);
         };
 
@@ -157,14 +159,16 @@ impl Packer {
         let is_value_packed = self.packed.is_some() && packed_keys::fits(value) && origin != StringOrigin::Edited;
         if !is_value_packed {
             push_value(key, value, origin, &mut push);
-            origin_effects(value, origin).for_each(|name| push(&[name, key]));
+            origin_effects(key, value, origin).for_each(|effect| push(&effect));
         }
 
         // The deadline and the token follow their value. In the packed format, a record has them in either case.
         match &mut self.packed {
             None => {
-                deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));
-                token.into_iter().for_each(|token| token.log(key, &mut push));
+                if let Some(deadline) = deadline {
+                    log_words(&[b"PEXPIREAT", key], deadline, |words| push(&Effect::Command(words)));
+                }
+                token.into_iter().for_each(|token| push(&Effect::Token { key, token }));
             }
             Some(packed) if is_value_packed || deadline.is_some() || token.is_some() => {
                 packed.add((db, key, origin), is_value_packed.then_some(value), deadline, token, &mut self.effects);
@@ -185,7 +189,7 @@ impl Packer {
             let effects = unfinished.as_mut()?;
             while effects.as_bytes().len() < FULL_ENTRY_BYTES {
                 let Some(StoredScript { sha, text, source }) = scripts.next() else { return unfinished.take() };
-                effects.push(0, &ScriptChange::Add { sha: &sha, text: &text, source }.to_effect());
+                Effect::Script(ScriptChange::Add { sha: &sha, text: &text, source }).push_to(0, effects);
             }
             Some(std::mem::take(effects))
         });
@@ -193,49 +197,57 @@ impl Packer {
     }
 }
 
-/// The names of the effects that restore what [`push_value`] cannot say about the origin of a string.
-fn origin_effects(value: &Value, origin: StringOrigin) -> impl Iterator<Item = &'static [u8]> {
-    let scripted = (origin == StringOrigin::Script).then_some(SCRIPTED_EFFECT);
+/// The effects that restore what [`push_value`] cannot say about the origin of a string.
+fn origin_effects<'a>(key: &'a [u8], value: &Value, origin: StringOrigin) -> impl Iterator<Item = Effect<'a>> {
+    let scripted = (origin == StringOrigin::Script).then_some(Effect::Scripted(key));
 
     // A long string is written in pieces. These look like the edits of a bitmap, which is never evicted.
     let is_evictable = matches!(origin, StringOrigin::Cache | StringOrigin::Nx | StringOrigin::Script);
-    let cached = (is_evictable && value.len() >= ENTRY_BYTES).then_some(CACHED_EFFECT);
+    let cached = (is_evictable && value.len() >= ENTRY_BYTES).then_some(Effect::Cached(key));
     scripted.into_iter().chain(cached)
 }
 
 /// Calls `push` with the effects that create the value.
-pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut push: impl FnMut(&[&[u8]])) {
-    let mut push_string = |bytes: &[u8]| match origin.effect() {
-        (name, Some(word)) => push(&[name, key, bytes, word]),
-        (name, None) => push(&[name, key, bytes]),
-    };
+pub(super) fn push_value(key: &[u8], value: &Value, origin: StringOrigin, mut push: impl FnMut(&Effect<'_>)) {
+    let mut push_command = |name: &[u8], words: &[&[u8]]| push(&Effect::Command(&[&[name, key], words].concat()));
     // Each effect on a packed collection reads all of it again, so these get fewer and longer effects.
     let is_packed = value.encoding().starts_with("listpack");
     let bytes_max = if is_packed { effect_bytes(key).max(ENTRY_BYTES) } else { effect_bytes(key) };
+
     match value {
-        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) || origin == StringOrigin::Edited => {
-            if matches!(origin, StringOrigin::Nx | StringOrigin::Plain | StringOrigin::Cache) {
-                push_string(b"");
-            }
-            let piece_bytes = effect_bytes(key);
-            // The last piece first, so that the string is allocated once.
-            for (nth, piece) in string.scalar().bytes(&mut IntBuffer::new()).chunks(piece_bytes).enumerate().rev() {
-                push(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]);
-            }
+        Value::String(string) => push_string(key, string.bytes(&mut IntBuffer::new()), origin, push),
+        Value::List(list) => {
+            in_parts(effect_bytes(key), list.iter().map(|it| [Word::from(it)]), |words| push_command(b"RPUSH", words));
         }
-        Value::String(string) => push_string(string.bytes(&mut IntBuffer::new())),
-        Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [Word::from(element)]), push),
-        Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [Word::from(member)]), push),
+        Value::Set(set) => {
+            in_parts(effect_bytes(key), set.iter().map(|it| [Word::from(it)]), |words| push_command(b"SADD", words));
+        }
         Value::Hash(fields) => {
             let pairs = fields.iter().map(|(field, value)| [Word::Stored(field), Word::from(value)]);
-            push_in_parts(bytes_max, b"HSET", key, pairs, &mut push);
-            push_in_parts(bytes_max, stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
+            in_parts(bytes_max, pairs, |words| push_command(b"HSET", words));
+            in_parts(bytes_max, stored_deadlines::words(fields), |pairs| push(&Effect::FieldDeadlines { key, pairs }));
         }
         Value::SortedSet(set) => {
             let pairs = set.iter().map(|(member, score)| [Word::number(&format_double(score)), Word::Stored(member)]);
-            push_in_parts(bytes_max, b"ZADD", key, pairs, push);
+            in_parts(bytes_max, pairs, |words| push_command(b"ZADD", words));
         }
         Value::Stream(stream) => push_stream(key, stream, push),
+    }
+}
+
+fn push_string(key: &[u8], value: &[u8], origin: StringOrigin, mut push: impl FnMut(&Effect<'_>)) {
+    let deadline = NewDeadline::None;
+    if !(ENTRY_BYTES..=LONGEST).contains(&value.len()) && origin != StringOrigin::Edited {
+        return push(&Effect::String { key, value, origin, deadline });
+    }
+
+    if matches!(origin, StringOrigin::Nx | StringOrigin::Plain | StringOrigin::Cache) {
+        push(&Effect::String { key, value: b"", origin, deadline });
+    }
+    // The last piece first, so that the string is allocated once.
+    let piece_bytes = effect_bytes(key);
+    for (nth, piece) in value.chunks(piece_bytes).enumerate().rev() {
+        push(&Effect::Command(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]));
     }
 }
 
@@ -270,25 +282,13 @@ impl AsRef<[u8]> for Word<'_> {
 }
 
 /// The approximate memory for the data of one effect. Each effect repeats the key, so one with a long key has more.
-fn effect_bytes(key: &[u8]) -> usize {
+pub(super) fn effect_bytes(key: &[u8]) -> usize {
     key.len().max(1024) * 32
 }
 
-/// Calls `push` with effects that have the command, the key, and some of the elements each.
-pub(super) fn push_elements<const N: usize>(
-    command: &[u8],
-    key: &[u8],
-    elements: impl Iterator<Item = [impl AsRef<[u8]>; N]>,
-    push: impl FnMut(&[&[u8]]),
-) {
-    push_in_parts(effect_bytes(key), command, key, elements, push);
-}
-
-/// [`push_elements`] with about `bytes_max` of memory for each effect.
-fn push_in_parts<const N: usize>(
+/// Calls `push` with the words of some elements at a time, which have about `bytes_max` of memory.
+pub(super) fn in_parts<const N: usize>(
     bytes_max: usize,
-    command: &[u8],
-    key: &[u8],
     elements: impl Iterator<Item = [impl AsRef<[u8]>; N]>,
     mut push: impl FnMut(&[&[u8]]),
 ) {
@@ -299,7 +299,7 @@ fn push_in_parts<const N: usize>(
         bytes += element.iter().map(|word| WORD_BYTES + word.as_ref().len()).sum::<usize>();
         words.extend(element);
         if bytes >= bytes_max || elements.peek().is_none() {
-            push(&[command, key].into_iter().chain(words.iter().map(AsRef::as_ref)).collect::<Vec<_>>());
+            push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>());
             words.clear();
             bytes = 0;
         }

@@ -14,7 +14,8 @@
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
-use crate::database::command::{Packer, apply, apply_with, fits_level};
+use crate::database::command::Packer;
+use crate::database::effect::apply::{apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, ScanOrder, State};
 use crate::lock::leases::watchdog::Rules;
 use crate::storage::journal::Entry;
@@ -64,7 +65,7 @@ pub(crate) struct Dataset {
     /// The setting `lock-session-timeout`.
     session_timeout_ms: i64,
     /// The setting `lock-watchdog`.
-    pub(crate) watchdog: Rules,
+    watchdog: Rules,
     role: Role,
     term: u64,
 }
@@ -134,7 +135,7 @@ impl Dataset {
         self.role = Role::Follower;
         // Later entries may have any time after this.
         self.now = self.newest_entry;
-        self.state.sessions.suspend();
+        self.state.locks.sessions_mut().suspend();
     }
 
     /// Leads again after [`Dataset::resign`], in the same term.
@@ -201,7 +202,7 @@ impl Dataset {
     pub(crate) fn advance_to(&mut self, now_us: i64) {
         if self.leads() {
             self.now = Millis(now_us.div_euclid(1000));
-            self.state.sessions.extend(self.now, self.session_timeout_ms);
+            self.state.locks.sessions_mut().extend(self.now, self.session_timeout_ms);
         }
     }
 
@@ -211,11 +212,16 @@ impl Dataset {
         self.advance_to(self.now.0 * 1000);
     }
 
-    /// Applies `lock-watchdog`, after a change of that setting or of the whole State.
+    pub(crate) fn set_watchdog(&mut self, rules: Rules) {
+        self.watchdog = rules;
+        self.update_watchdog();
+    }
+
+    /// Applies `lock-watchdog` to a State that has replaced the earlier one.
     pub(crate) fn update_watchdog(&mut self) {
         self.state.set_watchdog_rules(self.watchdog.clone());
         if !self.watchdog.is_empty() {
-            self.recorder.holders.get_or_insert_default();
+            self.recorder.locks.follow_holders();
         }
     }
 
@@ -240,7 +246,7 @@ impl Dataset {
     /// Whether State may contain expired keys. The locks of an ended session expire without a timer. A source may still
     /// renew a key whose deadline has passed here.
     pub(crate) fn has_expired_keys(&self) -> bool {
-        !self.state.has_source() && (self.is_expiry_due() || self.state.sessions.has_ended())
+        !self.state.has_source() && (self.is_expiry_due() || self.state.locks.sessions().has_ended())
     }
 
     /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.

@@ -5,7 +5,7 @@ use super::translate::{UnixClock, push_command};
 use super::{Import, ImportError, open};
 use crate::base::number::parse_int;
 use crate::data_types::rdb::is_image;
-use crate::database::command::apply;
+use crate::database::effect::apply::apply;
 use crate::protocol::resp::split_quoted;
 use crate::storage::journal::{Effects, Entry};
 use std::fs;

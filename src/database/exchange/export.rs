@@ -239,7 +239,7 @@ impl<W: Write> ImageFile<W> {
         self.last_token(state.last_token())?;
         self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
-        for ((db, key, origin), value, deadline, token) in state.all_with_marks() {
+        for ((db, key, origin), value, deadline, token) in state.all_with_origin_and_token() {
             self.origin(origin)?;
             let pairs = match value {
                 Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.without_deadlines())),

@@ -1,6 +1,7 @@
 //! Converts FUNCTION commands of an append-only file to changes of the libraries.
 
 use crate::data_types::rdb;
+use crate::database::effect::Effect;
 use crate::database::keyspace::LibraryChange;
 use crate::script;
 use crate::storage::journal::Effects;
@@ -15,13 +16,13 @@ pub(super) fn push_function(effects: &mut Effects, argv: &[Vec<u8>]) -> Result<(
     let subcommand = argv.get(1).map(|word| word.to_ascii_uppercase()).unwrap_or_default();
     match (subcommand.as_slice(), &argv[argv.len().min(2)..]) {
         (b"LOAD", [.., code]) => load(effects, code)?,
-        (b"DELETE", [name]) => effects.push(0, &LibraryChange::Delete(name).to_effect()),
-        (b"FLUSH", _) => effects.push(0, &LibraryChange::Flush.to_effect()),
+        (b"DELETE", [name]) => Effect::Library(LibraryChange::Delete(name)).push_to(0, effects),
+        (b"FLUSH", _) => Effect::Library(LibraryChange::Flush).push_to(0, effects),
         (b"RESTORE", [sealed, policy @ ..]) => {
             let payload = rdb::unseal(sealed).ok_or("FUNCTION RESTORE of a damaged payload")?;
             let codes = rdb::read_libraries(payload).map_err(|error| format!("FUNCTION RESTORE: {error}"))?;
             if policy.iter().any(|word| word.eq_ignore_ascii_case(b"FLUSH")) {
-                effects.push(0, &LibraryChange::Flush.to_effect());
+                Effect::Library(LibraryChange::Flush).push_to(0, effects);
             }
             codes.iter().try_for_each(|code| load(effects, code))?;
         }
@@ -31,7 +32,7 @@ pub(super) fn push_function(effects: &mut Effects, argv: &[Vec<u8>]) -> Result<(
 }
 
 fn load(effects: &mut Effects, code: &[u8]) -> Result<(), String> {
-    effects.push(0, &LibraryChange::Load { name: &name_of(code)?, code }.to_effect());
+    Effect::Library(LibraryChange::Load { name: &name_of(code)?, code }).push_to(0, effects);
     Ok(())
 }
 

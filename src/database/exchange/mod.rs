@@ -26,7 +26,6 @@ pub(crate) use settings::{OMITTED_USERS_NOTE, SettingNotes};
 pub(crate) use source_batch::{SourceBatch, SourceChanges, SourceMessage};
 pub(crate) use source_image::{SourceImageError, read_source_image};
 pub(crate) use source_stream::StreamDecoder;
-pub(crate) use translate::remove_comparison;
 pub(crate) use unsupported::Unsupported;
 
 use crate::base::limits::RESTORED_TOKEN_MAX;
@@ -215,7 +214,7 @@ impl<'a> Import<'a> {
         let expires = self.expires && !is_session_lock;
         if expires && matches!(keep, NewDeadline::At(deadline) if deadline.passed(self.now)) {
             self.count.expired += 1;
-            self.state.freed_locks.add(db, &name, &value, self.now);
+            self.state.locks.freed_locks_mut().add(db, &name, &value, self.now);
             return Ok(());
         }
         self.count.loaded += 1;

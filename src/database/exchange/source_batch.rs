@@ -1,5 +1,6 @@
 //! [`SourceBatch`]: changes of the Redis server that this one follows. The engine stores them as one entry.
 
+use crate::database::effect::Effect;
 use crate::database::keyspace::{LibraryChange, SourceProgress};
 use crate::storage::journal::Effects;
 
@@ -48,7 +49,7 @@ impl SourceBatch {
     pub(crate) fn reset() -> Self {
         let mut batch = Self::of(SourceProgress::Loading);
         batch.changes.effects.push(0, &[b"FLUSHALL"]);
-        batch.changes.effects.push(0, &LibraryChange::Flush.to_effect());
+        Effect::Library(LibraryChange::Flush).push_to(0, &mut batch.changes.effects);
         batch
     }
 }

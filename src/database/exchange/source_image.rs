@@ -9,6 +9,7 @@ use super::translate::UnixClock;
 use crate::data_types::rdb::{Error, ImageError, Item, read_any_image};
 use crate::data_types::value::EncodingLimits;
 use crate::database::command::Packer;
+use crate::database::effect::Effect;
 use crate::database::keyspace::{LibraryChange, SourceProgress};
 use crate::storage::journal::Effects;
 use std::io::{self, Read};
@@ -88,7 +89,7 @@ impl<F: FnMut(SourceBatch) -> bool> Batches<F> {
             }
             Item::Function(code) => {
                 let (name, mut effects) = (name_of(&code).map_err(SourceImageError::Unusable)?, Effects::default());
-                effects.push(0, &LibraryChange::Load { name: &name, code: &code }.to_effect());
+                Effect::Library(LibraryChange::Load { name: &name, code: &code }).push_to(0, &mut effects);
                 send(effects, &mut self.store)
             }
             Item::Note { .. } => Ok(()),

@@ -7,7 +7,8 @@ use super::translate::{UnixClock, push_command};
 use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::base::number::parse_int;
 use crate::base::secrets::hash_secrets;
-use crate::database::command::{Flags, clip_word, effect_spec};
+use crate::database::command::{Flags, clip_word, find};
+use crate::database::effect::{Effect, Hint};
 use crate::database::keyspace::{SourceProgress, StreamPosition};
 use crate::protocol::resp::{Limits, Parsed, Parser};
 use crate::storage::journal::Effects;
@@ -118,14 +119,21 @@ impl StreamDecoder {
 
 /// Adds the effect of a data command. No other effect may come from the source: some change users and settings.
 fn push_write(changes: &mut SourceChanges, db: Option<usize>, argv: &[&[u8]]) -> Result<(), String> {
-    let Some(spec) = effect_spec(argv) else {
+    let adds_data = match Effect::parse(0, argv) {
+        Ok(Effect::Command(_)) => (find(argv[0]).map(|it| &it.spec).filter(|spec| spec.accepts(argv.len())))
+            .map(|spec| spec.flags.contains(Flags::DENYOOM) || !spec.flags.contains(Flags::WRITE)),
+        Ok(Effect::String { .. }) => Some(true),
+        Ok(Effect::LaterCommand(..) | Effect::Hint(Hint::Extended { .. } | Hint::Shortened { .. })) => Some(false),
+        _ => None,
+    };
+    let Some(adds_data) = adds_data else {
         let key =
             argv.get(1).map(|key| format!(" '{}'", clip_word(&hash_secrets(key)).escape_ascii())).unwrap_or_default();
         return Err(format!("the command {}{key} is not supported", clip_word(argv[0]).escape_ascii()));
     };
     // A master sends SELECT before its first write. A replica only passes on the stream of its master.
     let db = db.ok_or("the source is a replica, which is not supported. Follow its master")?;
-    changes.adds_data |= spec.flags.contains(Flags::DENYOOM) || !spec.flags.contains(Flags::WRITE);
+    changes.adds_data |= adds_data;
     changes.effects.push(db, argv);
     Ok(())
 }

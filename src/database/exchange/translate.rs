@@ -10,6 +10,7 @@ use super::libraries::push_function;
 use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::rdb::{self, Foreign};
+use crate::database::effect::apply::redis::remove_comparison;
 use crate::storage::journal::Effects;
 
 type Words = Vec<Vec<u8>>;
@@ -106,14 +107,6 @@ fn as_sets(argv: &[Vec<u8>]) -> Option<impl Iterator<Item = Words>> {
     let time = options.iter().filter(|word| !is(word, "NX") && !is(word, "XX")).take(2).cloned();
     let time: Words = time.collect();
     Some(pairs.chunks(2).map(move |pair| [&[b"SET".to_vec()], pair, &time].concat()))
-}
-
-/// Removes IFEQ and its relatives from SET.
-pub(crate) fn remove_comparison(argv: &mut Words) {
-    let compares = |word: &Vec<u8>| ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().any(|name| is(word, name));
-    while let Some(at) = argv.iter().skip(3).position(compares).map(|at| at + 3).filter(|at| at + 1 < argv.len()) {
-        argv.drain(at..at + 2);
-    }
 }
 
 /// `HSETEX key [time] FIELDS count field value ..`, from a command with conditions and with its parts in any order.

@@ -2,18 +2,14 @@
 
 use super::field_expiry::FieldExpiry;
 use super::key::{AccessTime, Key};
-use super::locks::UnusualHolds;
+use super::locks::LockTables;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use crate::base::hash_index::HashIndex;
 use crate::base::time::{Deadline, Millis};
 use crate::base::wheel::{Timer, Timers, Wheel};
 use crate::data_types::value::Value;
-use crate::lock::leases::forgotten::ReentrantHolds;
 use crate::lock::leases::lease_info::LeaseInfo;
-use crate::lock::leases::watchdog::WatchedHolds;
-use crate::lock::libraries::announcements::AnnouncedLocks;
-use crate::lock::native::tokens::Tokens;
 use rand::rngs::SmallRng;
 
 /// The deletion of a longer key may not fit into the space that the journal has reserved.
@@ -73,18 +69,7 @@ pub(crate) struct Db {
     volatile: usize,
     /// The bytes of the keys with a deadline that are longer than [`LONG_KEY_BYTES`].
     pub(super) long_expiring_key_bytes: usize,
-    /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
-    pub(super) lock_count: usize,
-    /// The number of other strings that `SET .. NX` created. They may be locks under an unknown name.
-    pub(super) unlisted_nx_count: usize,
-    pub(super) marked: UnusualHolds,
-    /// The items that may be locks without a deadline, until [`State::judge_new_keys`](super::State::judge_new_keys).
-    pub(super) new_keys: Vec<super::locks::NewKey>,
-    pub(super) tokens: Tokens,
-    /// `None` until a script creates a string, or the watchdog has a lock.
-    pub(super) watched: Option<Box<WatchedHolds>>,
-    pub(super) announced_locks: AnnouncedLocks,
-    pub(super) reentrant: ReentrantHolds,
+    pub(super) locks: LockTables,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,
 }
@@ -101,14 +86,7 @@ impl Db {
             wall_offset_ms,
             volatile: 0,
             long_expiring_key_bytes: 0,
-            lock_count: 0,
-            unlisted_nx_count: 0,
-            marked: UnusualHolds::default(),
-            new_keys: Vec::new(),
-            tokens: Tokens::default(),
-            watched: None,
-            announced_locks: AnnouncedLocks::default(),
-            reentrant: ReentrantHolds::default(),
+            locks: LockTables::default(),
             snapshot: None,
         }
     }
@@ -170,12 +148,9 @@ impl Db {
         handle
     }
 
+    /// The [`LockTables`] must have forgotten the item.
     pub(super) fn remove(&mut self, hash: u64, handle: u32) -> Item {
         self.clear_deadline(handle);
-        self.tokens.remove(handle);
-        if let Some(watched) = &mut self.watched {
-            watched.remove(handle);
-        }
         if let Some(expiry) = &mut self.field_expiry {
             expiry.remove(handle);
         }
@@ -215,14 +190,6 @@ impl Db {
         after_deadline(wheel.wake_for(at), offset_ms)
     }
 
-    /// The deadline that the watchdog may have extended is replaced or removed.
-    #[inline]
-    pub(super) fn end_extension(&mut self, handle: u32) {
-        if let Some(watched) = &mut self.watched {
-            watched.end_extension(handle);
-        }
-    }
-
     fn remove_timer(&mut self, handle: u32) {
         match &mut self.wall_wheel {
             Some(wheel) if self.items.timer(handle).wall() => wheel.remove(&mut self.items, handle),
@@ -252,7 +219,7 @@ impl Db {
             return false;
         }
         self.remove_timer(handle);
-        self.end_extension(handle);
+        self.locks.end_extension(handle);
         self.volatile -= 1;
         self.long_expiring_key_bytes -= self.long_key_bytes(handle);
         debug_assert!(
@@ -274,7 +241,7 @@ impl Db {
         let next = |wheel: &Wheel, offset_ms| wheel.next_deadline().map(|at| after_deadline(at, offset_ms));
         let wall = self.wall_wheel.as_ref().and_then(|wheel| next(wheel, self.wall_offset_ms));
         let fields = self.field_expiry.as_ref().and_then(|expiry| expiry.next_deadline(self.wall_offset_ms));
-        let extensions = self.watched.as_ref().and_then(|watched| watched.next_timer());
+        let extensions = self.locks.next_timer();
         next(&self.wheel, 0).into_iter().chain(wall).chain(fields).chain(extensions).min()
     }
 

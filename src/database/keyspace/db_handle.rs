@@ -8,23 +8,13 @@ use super::recorder::{Change, ChangeKind, Event, Recorder};
 use super::state::State;
 use super::typed::{Typed, WrongType};
 use crate::base::event::EventClasses;
-use crate::base::time::{Deadline, Millis};
+use crate::base::time::{Deadline, Millis, NewDeadline};
 use crate::data_types::value::Value;
+use crate::database::effect::Effect;
 use crate::lock::StringOrigin;
-use crate::lock::leases::extras::HoldEnd;
+use crate::lock::leases::hold_end::HoldEnd;
 use crate::storage::journal::Effects;
 use rand::rngs::SmallRng;
-
-/// The deadline of a key after its value is replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NewDeadline {
-    /// The old deadline (KEEPTTL, INCR, SORT .. STORE onto itself).
-    Unchanged,
-    /// The key becomes persistent.
-    None,
-    /// This deadline (SET .. PX). It may already have passed.
-    At(Deadline),
-}
 
 const EXPIRED: Event = Event::new(EventClasses::EXPIRED, "expired");
 pub(super) const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
@@ -228,13 +218,13 @@ impl DbHandle<'_> {
         let (handle, logged_origin) = match found {
             None => {
                 let handle = self.create(hash, key, value);
-                (handle, self.mark_created(handle, key, by))
+                (handle, self.set_origin_of_new(handle, key, by))
             }
             Some(handle) => {
                 self.capture_before_change(handle);
                 self.before_write(handle);
                 let loses_deadline = deadline == NewDeadline::None && self.db_mut().items[handle].has_deadline();
-                let logged_origin = self.mark_replaced(handle, &value, by, loses_deadline);
+                let logged_origin = self.set_origin_of_replaced(handle, &value, by, loses_deadline);
                 if loses_deadline {
                     self.recorder.entry.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
@@ -262,7 +252,7 @@ impl DbHandle<'_> {
         self.update_lease(handle, deadline, by);
 
         let db = self.db_mut();
-        db.end_extension(handle);
+        db.locks.end_extension(handle);
         let wake = db.set_deadline(handle, deadline);
         self.recorder.wake_at(wake);
     }
@@ -289,7 +279,7 @@ impl DbHandle<'_> {
     pub(crate) fn delete_compared(&mut self, key: &[u8], owner: &[u8]) -> bool {
         let (hash, Some(handle)) = self.find(key) else { return false };
         let Item { value, .. } = self.remove_deleted_item(hash, handle, true);
-        self.recorder.locks.learned.judge_releases(&[key], &[owner]);
+        self.recorder.locks.known_mut().learned.judge_releases(&[key], &[owner]);
         self.discard(value);
         self.changed(key, DELETED);
         true
@@ -440,6 +430,12 @@ impl DbHandle<'_> {
         self.recorder.log(self.db, argv);
     }
 
+    /// Logs `effect` instead of the running command.
+    #[inline]
+    pub(crate) fn log_effect(&mut self, effect: &Effect<'_>) {
+        self.recorder.log_effect(self.db, effect);
+    }
+
     /// Drops a value; a large one is freed by another thread.
     pub(crate) fn discard(&mut self, value: Value) {
         /// Smaller values are cheaper to free than to pass to another thread, which has to be woken.
@@ -521,9 +517,8 @@ impl DbHandle<'_> {
         self.recorder.touch_all();
         self.record_replaced(&[db]);
         self.recorder.record(db, b"", None, ChangeKind::Flushed);
-        // Each string of `SET .. NX` may be a lock.
-        let Db { lock_count, unlisted_nx_count, .. } = self.state.dbs[db];
-        self.report(|events| events.flushed(db, lock_count, lock_count + unlisted_nx_count));
+        let (locks, possible_locks) = self.state.dbs[db].locks.counts();
+        self.report(|events| events.flushed(db, locks, possible_locks));
         let dropped = self.state.take_db(db, now);
         let count = dropped.len();
         if count > 0 {
@@ -564,8 +559,7 @@ impl DbHandle<'_> {
             }
         }
         if !self.recorder.is_applying() {
-            let locks = self.state.session_locks().into_iter().filter(|(db, ..)| [a, b].contains(db));
-            self.recorder.output.moved_session_locks.extend(locks.map(|(db, key, _)| (a + b - db, key)));
+            self.note_swapped_session_locks(a, b);
         }
         self.state.capture_tokens(a);
         self.state.capture_tokens(b);

@@ -13,7 +13,6 @@ use super::db::{Db, Item, top};
 use crate::base::allocator::LARGE_BLOCK_BYTES;
 use crate::data_types::value::{Scalar, Value};
 use crate::lock::belongs_to_lock;
-use crate::lock::leases::forgotten::count_of;
 
 /// The passes in which each block moves once.
 const PASSES: usize = 8;
@@ -99,18 +98,14 @@ impl Db {
         let item = &self.items[handle];
         let may_be_lock = item.lease.is_lock()
             || item.lease.is_candidate()
-            || self.tokens.get(handle).is_some()
-            || self.marked.get(handle).is_some()
-            || self.announced_locks.contains(handle)
-            || self.watched.as_ref().is_some_and(|watched| watched.knows(handle))
-            || self.reentrant.knows(handle) && count_of(&item.value).is_some()
+            || self.locks.refers_to(handle, &item.value)
             || belongs_to_lock(item.key.as_bytes());
         !may_be_lock && !item.value.has_field_deadlines() && self.snapshot.is_none()
     }
 
     /// Moves an item to the lowest vacant cell.
     fn move_item(&mut self, hash: u64, handle: u32) {
-        self.reentrant.remove(handle);
+        self.locks.forget_hold(handle);
         let deadline = self.deadline(handle);
         // The hold of a key with a deadline continues, although its timer is removed for a moment.
         let lease = std::mem::take(&mut self.items[handle].lease);

@@ -1,8 +1,8 @@
 //! Which keys eviction may take, and the search for those that have been idle longest.
 //!
 //! Unless an operator has declared a cache, only strings are evicted, so queues and the locks of Redisson stay. A short
-//! string must be marked as a cache entry, because any other one may be a lock. A long one is no lock unless its name
-//! says so. Numbers, bitmaps and HyperLogLogs stay, because they are stock, permits and fencing counters.
+//! string must have the flag of a cache entry, because any other one may be a lock. A long one is no lock unless its
+//! name says so. Numbers, bitmaps and HyperLogLogs stay, because they are stock, permits and fencing counters.
 //!
 //! The search visits the items of all databases in the order of their memory, which is much faster than random samples.
 //! In each such *round* it samples the keys that stay. The next round evicts all keys that have not been used since the
@@ -113,8 +113,8 @@ impl Item {
     #[inline(always)]
     fn may_be_cache_entry(&self) -> bool {
         let Value::String(string) = &self.value else { return false };
-        let is_marked = self.key.is_cache_entry() || is_made(Mistake::EvictShortStrings);
-        is_marked || string.len() > TOKEN_BYTES_MAX && !string.is_edited()
+        let has_flag = self.key.is_cache_entry() || is_made(Mistake::EvictShortStrings);
+        has_flag || string.len() > TOKEN_BYTES_MAX && !string.is_edited()
     }
 }
 
@@ -211,7 +211,7 @@ impl DbHandle<'_> {
         let is_declared = rule.cache_names.iter().any(|pattern| glob::matches(pattern, key));
         (is_declared || self.is_cached_string(db, handle))
             && key.len() <= LONG_KEY_BYTES
-            && !self.state.is_kept(db, handle, &self.recorder.locks, self.now)
+            && !self.state.is_kept(db, handle, self.recorder.locks.known(), self.now)
     }
 
     /// Whether an item is a string that was written as caches do, and that counts nothing.

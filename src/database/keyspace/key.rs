@@ -1,7 +1,7 @@
 //! The key of an item: up to 17 bytes are stored inline, longer keys on the heap. It takes 22 bytes and has alignment
 //! 1.
 //!
-//! Four bytes store the time of the last access, for OBJECT IDLETIME and eviction, and the mark of a cache entry. With
+//! Four bytes store the time of the last access, for OBJECT IDLETIME and eviction, and the flag of a cache entry. With
 //! three more inline bytes, an item would take 64 bytes instead of 56; the usual key of a lock (`lock:order:123456`)
 //! fits.
 
@@ -14,7 +14,7 @@ const TICKS_PER_SECOND: u32 = 16;
 /// The bits of an [`AccessTime`]. It wraps after four years.
 const TICKS: u32 = u32::MAX >> 1;
 /// The other bit.
-const CACHE_MARK: u32 = !TICKS;
+const CACHE_FLAG: u32 = !TICKS;
 /// A longer idle time means that the clock was set back.
 const IDLE_TICKS_MAX: u32 = TICKS - 24 * 3600 * TICKS_PER_SECOND;
 
@@ -111,7 +111,7 @@ impl Key {
     /// Whether only plain writes have stored the value, so that it cannot be a lock.
     #[inline]
     pub(super) fn is_cache_entry(&self) -> bool {
-        self.stamp() & CACHE_MARK != 0
+        self.stamp() & CACHE_FLAG != 0
     }
 
     /// Notes an access that changes nothing.
@@ -123,14 +123,14 @@ impl Key {
     /// Notes an access that can change the value.
     #[inline]
     pub(super) fn set_written(&mut self, at: AccessTime, is_cache_entry: bool) {
-        let stamp = at.0 | if is_cache_entry { CACHE_MARK } else { 0 };
+        let stamp = at.0 | if is_cache_entry { CACHE_FLAG } else { 0 };
         match &mut self.0 {
             Repr::Inline { accessed, .. } | Repr::Heap { accessed, .. } => *accessed = stamp.to_ne_bytes(),
         }
     }
 
     #[inline]
-    pub(super) fn mark_cache_entry(&mut self) {
+    pub(super) fn set_cache_entry(&mut self) {
         self.set_written(self.accessed(), true);
     }
 
@@ -166,7 +166,7 @@ mod tests {
             let bytes = vec![7; len];
             let mut key = Key::new(&bytes, AccessTime(5));
             assert_eq!((key.as_bytes(), key.accessed(), key.is_cache_entry()), (&bytes[..], AccessTime(5), false));
-            key.mark_cache_entry();
+            key.set_cache_entry();
             key.set_accessed(AccessTime(TICKS));
             assert_eq!((key.as_bytes(), key.accessed(), key.is_cache_entry()), (&bytes[..], AccessTime(TICKS), true));
         }

@@ -31,29 +31,29 @@ mod tickets;
 mod typed;
 
 pub(crate) use crate::base::histogram::{BOUNDS_MS, Histogram};
+pub(crate) use crate::base::time::NewDeadline;
+pub(crate) use crate::database::effect::{
+    LibraryChange, ScriptChange, ScriptSource, SettingChange, Source, SourceProgress, StreamPosition,
+};
 pub(crate) use crate::lock::StringOrigin;
 pub(crate) use crate::lock::format::HeldLock;
-pub(crate) use crate::lock::leases::extras::HoldEnd;
+pub(crate) use crate::lock::leases::hold_end::HoldEnd;
 pub(crate) use crate::lock::leases::lease_info::LeaseInfo;
 pub(crate) use crate::lock::native::tokens::Token;
 pub(crate) use caller::{Caller, ExpiredKeys};
-pub(crate) use cluster_settings::{ClusterSettings, OVERRIDE_USER_EFFECT, SettingChange};
+pub(crate) use cluster_settings::ClusterSettings;
 pub(crate) use db::Db;
-pub(crate) use db_handle::{DbHandle, NewDeadline};
+pub(crate) use db_handle::DbHandle;
 pub(crate) use defragmentation::DefragmentationScan;
 pub(crate) use eviction::{EvictionRule, EvictionScan, EvictionStep};
 pub(crate) use garbage::Garbage;
 pub(crate) use garbage::{PendingGarbage, pending_garbage_bytes};
-pub(crate) use libraries::LibraryChange;
 pub(crate) use locks::LockCursor;
-pub(crate) use locks::{
-    BREAK_EFFECT, Break, BrokenHold, CACHED_EFFECT, DetachedSessions, HoldPart, Renewer, SCRIPTED_EFFECT,
-};
-pub(crate) use receipts::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
+pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart, Renewer};
+pub(crate) use receipts::Receipts;
 pub(crate) use recorder::{Change, ChangeKind, Event, KeyspaceStats, Recorder};
 pub(crate) use scan_order::ScanOrder;
-pub(crate) use scripts::{ScriptChange, ScriptSource, StoredScript};
+pub(crate) use scripts::StoredScript;
 pub(crate) use snapshot_scan::CapturedItem;
-pub(crate) use source::{SOURCE_EFFECT, Source, SourceProgress, StreamPosition};
 pub(crate) use state::State;
 pub(crate) use typed::{Typed, WrongType};

@@ -12,13 +12,8 @@ use crate::agent_protocol::replies::{Replies, RepliesRef};
 use crate::base::limits::RECEIPT_BYTES_MAX;
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::shrink::Shrink;
+use crate::database::effect::Effect;
 use ahash::AHashMap;
-
-/// `RECEIPT head frames` adds replies to a row. The head has the hash of the id, the number of the last reply that the
-/// agent has confirmed, that of the last frame, and the stamp.
-pub(crate) const RECEIPT_EFFECT: &[u8] = b"RECEIPT";
-/// `FORGET-RECEIPTS head` removes the rows up to a new horizon. The head has the history, the count and the horizon.
-pub(crate) const FORGET_EFFECT: &[u8] = b"FORGET-RECEIPTS";
 
 /// The approximate memory of a row without its frames.
 const ROW_BYTES: usize = 128;
@@ -70,20 +65,20 @@ impl Receipts {
         Some((frames?, replies.last().max(attach.answered)))
     }
 
-    pub(crate) fn begin_history(&mut self, history: u64, log: impl FnOnce(&[&[u8]])) {
+    pub(crate) fn begin_history(&mut self, history: u64, log: impl FnOnce(&Effect<'_>)) {
         self.history = history;
         self.log_horizon(log);
     }
 
     /// Adds `newer` to the row of `id`, and drops the replies up to `confirmed`.
     #[inline]
-    pub(crate) fn add(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, log: impl FnOnce(&[&[u8]])) {
+    pub(crate) fn add(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, log: impl FnOnce(&Effect<'_>)) {
         self.store(id, confirmed, newer, self.count + 1);
-        log_receipt(id, confirmed, newer, self.count, log);
+        log(&Effect::Receipt { id, confirmed, replies: newer, stamp: self.count });
     }
 
     /// Removes the rows with a stamp up to `horizon`. O(rows).
-    pub(crate) fn forget(&mut self, horizon: u64, log: impl FnOnce(&[&[u8]])) {
+    pub(crate) fn forget(&mut self, horizon: u64, log: impl FnOnce(&Effect<'_>)) {
         self.horizon = horizon;
         self.rows.retain(|_, row| row.stamp > horizon);
         self.rows.shrink_if_sparse();
@@ -104,32 +99,24 @@ impl Receipts {
     }
 
     /// Passes the effects that rebuild all receipts to `log`; none if no agent has ever come.
-    pub(crate) fn log_all(&self, mut log: impl FnMut(&[&[u8]])) {
+    pub(crate) fn log_all(&self, mut log: impl FnMut(&Effect<'_>)) {
         if self.history != 0 || self.count != 0 {
             self.log_horizon(&mut log);
-            self.rows.iter().for_each(|(id, row)| log_receipt(*id, 0, row.replies.borrowed(), row.stamp, &mut log));
+            for (id, row) in &self.rows {
+                log(&Effect::Receipt { id: *id, confirmed: 0, replies: row.replies.borrowed(), stamp: row.stamp });
+            }
         }
     }
 
-    /// Applies an effect. Returns false for an effect of another kind, and for an invalid one.
-    pub(crate) fn apply(&mut self, effect: &[&[u8]]) -> bool {
-        match *effect {
-            [RECEIPT_EFFECT, head, frames] => {
-                let Ok((id, confirmed, last, stamp)) = borsh::from_slice(head) else { return false };
-                RepliesRef::parse(last, frames).map(|newer| self.store(id, confirmed, newer, stamp)).is_some()
-            }
-            [FORGET_EFFECT, head] => {
-                let Ok((history, count, horizon)) = borsh::from_slice(head) else { return false };
-                (self.history, self.count) = (history, count);
-                self.forget(horizon, |_| ());
-                true
-            }
-            _ => false,
-        }
+    /// Applies [`Effect::ForgetReceipts`].
+    pub(crate) fn restore(&mut self, history: u64, count: u64, horizon: u64) {
+        (self.history, self.count) = (history, count);
+        self.forget(horizon, |_| ());
     }
 
+    /// Applies [`Effect::Receipt`].
     #[inline]
-    fn store(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, stamp: u64) {
+    pub(crate) fn store(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, stamp: u64) {
         let row = self.rows.entry(id).or_default();
         self.frame_bytes -= row.replies.frames().len();
         row.replies.drop_through(confirmed);
@@ -139,17 +126,7 @@ impl Receipts {
         (row.stamp, self.count) = (stamp, self.count.max(stamp));
     }
 
-    fn log_horizon(&self, log: impl FnOnce(&[&[u8]])) {
-        log(&[FORGET_EFFECT, [self.history, self.count, self.horizon].map(u64::to_le_bytes).as_flattened()]);
+    fn log_horizon(&self, log: impl FnOnce(&Effect<'_>)) {
+        log(&Effect::ForgetReceipts { history: self.history, count: self.count, horizon: self.horizon });
     }
-}
-
-#[inline]
-fn log_receipt(id: IdHash, confirmed: u64, replies: RepliesRef<'_>, stamp: u64, log: impl FnOnce(&[&[u8]])) {
-    let mut head = [0; 40];
-    head[..16].copy_from_slice(&id.to_le_bytes());
-    head[16..24].copy_from_slice(&confirmed.to_le_bytes());
-    head[24..32].copy_from_slice(&replies.last.to_le_bytes());
-    head[32..].copy_from_slice(&stamp.to_le_bytes());
-    log(&[RECEIPT_EFFECT, &head, replies.frames]);
 }

@@ -4,21 +4,18 @@
 //! [`DbHandle`](super::DbHandle) writes here, and the engine takes the output after each command. It is not part of
 //! `State`. `caller.rs` has the inputs, and `tickets.rs` finds the position that the reply must wait for.
 
-use super::BrokenHold;
 use super::caller::{Caller, ExpiredKeys, RecorderSettings};
 use super::garbage::Garbage;
-use super::locks::Recount;
+use super::locks::{LockOutput, LockRecorder};
 use super::tickets::Tickets;
 use crate::base::event::EventClasses;
 use crate::base::histogram::Histogram;
 use crate::base::limits::REPORTED_BYTES_MAX;
 use crate::base::time::Millis;
-use crate::lock::leases::forgotten::{LostLinks, Stalls};
-use crate::lock::leases::watchdog::ConnectedHolders;
-use crate::lock::libraries::announcements::Announcements;
+use crate::database::effect::Effect;
 use crate::lock::recognition::learned::KnownLocks;
 use crate::lock::view::observation::Observation;
-use crate::storage::journal::{Effects, Entry, Position};
+use crate::storage::journal::{Effects, Entry};
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,18 +92,9 @@ pub(crate) struct Output {
     pub(crate) refused_bytes: Option<usize>,
     /// Whether FLUSHALL ran.
     pub(crate) flushed_all: bool,
-    /// The locks that SWAPDB has moved and that last as long as a connection: their new database and their key.
-    pub(crate) moved_session_locks: Vec<(usize, Box<[u8]>)>,
-    /// The shared holds of which the work has removed a part.
-    pub(crate) broken_holds: Vec<BrokenHold>,
     /// Dropped values that are too large to be freed immediately.
     pub(crate) garbage: Vec<Garbage>,
-    /// The messages for the clients that wait for a lock on a channel. They are sent when the whole request ends.
-    pub(crate) announcements: Announcements,
-    /// Whether the running script has changed a lock whose holder the watchdog does not know.
-    pub(super) has_claimed: bool,
-    /// The last reentry or inner release of the running script or entry.
-    pub(super) recount: Option<Recount>,
+    pub(crate) locks: LockOutput,
     /// The earliest time at which a timer wheel needs a call, for the deadlines that were set since the engine last
     /// read this.
     pub(crate) next_wakeup: Option<Millis>,
@@ -116,8 +104,8 @@ impl Output {
     /// Whether anything must be handled before the next command, also inside a script or transaction.
     #[inline(always)]
     pub(crate) fn is_due(&self) -> bool {
-        let items = self.changes.len() | self.moved_session_locks.len() | self.broken_holds.len() | self.garbage.len();
-        items > 0 || self.flushed_all || self.refused_bytes.is_some()
+        let items = self.changes.len() | self.garbage.len();
+        items > 0 || self.locks.needs_repair() || self.flushed_all || self.refused_bytes.is_some()
     }
 }
 
@@ -134,7 +122,7 @@ pub(crate) struct NextEntry {
     pub(crate) has_removed_deadline: bool,
     /// Set by [`Recorder::log`]: the running command has logged other effects instead of itself.
     is_logged: bool,
-    /// See [`Recorder::log_after_command`].
+    /// See [`Recorder::add_effect_after_command`].
     later_effects: Effects,
 }
 
@@ -155,24 +143,19 @@ pub(crate) struct Recorder {
     /// The keys that clients watch or wait for, with their databases, while the caller
     /// [may replace databases](Caller::replaces_databases). Such a command records changes of these keys only.
     pub(crate) listened_keys: Vec<(usize, Box<[u8]>)>,
-    /// Who is connected, so that a grant can record its holder. `None` until the watchdog is turned on.
-    pub(crate) holders: Option<Box<ConnectedHolders>>,
-    /// The connections whose holds are in doubt.
-    pub(crate) lost_links: LostLinks,
 
     // Output, which the engine takes.
     pub(crate) output: Output,
     pub(crate) entry: NextEntry,
     pub(super) tickets: Tickets,
-    /// The grants whose replies may turn out to be late.
-    pub(crate) stalls: Stalls<Position>,
+
+    // Both.
+    pub(crate) locks: LockRecorder,
 
     // Statistics, which outlive the commands.
     pub(crate) stats: KeyspaceStats,
     /// The number of changes, counted like `server.dirty` of Redis.
     pub(crate) dirty: u64,
-    /// Which keys are locks: by the settings, and by what clients have done with them.
-    pub(crate) locks: KnownLocks,
     /// Where the keyspace reports what clients do with locks; `None` while entries are applied.
     pub(crate) observation: Option<Box<Observation>>,
 }
@@ -193,15 +176,12 @@ impl Recorder {
             scope: Scope { caller: Caller::ENTRY, has_listeners: false },
             settings: RecorderSettings::default(),
             listened_keys: Vec::new(),
-            holders: None,
-            lost_links: LostLinks::default(),
             output: Output::default(),
             entry: NextEntry::default(),
             tickets: Tickets::default(),
-            stalls: Stalls::default(),
             stats: KeyspaceStats::default(),
             dirty: 0,
-            locks: KnownLocks::default(),
+            locks: LockRecorder::default(),
             observation: None,
         }
     }
@@ -261,7 +241,7 @@ impl Recorder {
     /// See [`Recorder::observed`].
     #[inline]
     pub(crate) fn observed_with_locks(&mut self) -> (&mut Observation, &KnownLocks) {
-        (self.observation.as_deref_mut().expect("no command runs while an entry is applied"), &self.locks)
+        (self.observation.as_deref_mut().expect("no command runs while an entry is applied"), self.locks.known())
     }
 
     /// Whether changes must be logged, and the journal must learn by how much they enlarge the data.
@@ -289,10 +269,25 @@ impl Recorder {
         }
     }
 
-    /// Like [`Recorder::log_before_command`], for an effect that must follow those of the running command.
-    pub(super) fn log_after_command(&mut self, db: usize, argv: &[&[u8]]) {
+    /// Like [`Recorder::log`], for an effect that is no command.
+    #[inline]
+    pub(crate) fn log_effect(&mut self, db: usize, effect: &Effect<'_>) {
+        self.entry.is_logged = true;
+        self.add_effect(db, effect);
+    }
+
+    /// Like [`Recorder::log_before_command`], for an effect that is no command.
+    #[inline]
+    pub(crate) fn add_effect(&mut self, db: usize, effect: &Effect<'_>) {
         if self.is_logging() {
-            self.entry.later_effects.push(db, argv);
+            effect.push_to(db, &mut self.entry.effects);
+        }
+    }
+
+    /// Like [`Recorder::add_effect`], for an effect that must follow those of the running command.
+    pub(super) fn add_effect_after_command(&mut self, db: usize, effect: &Effect<'_>) {
+        if self.is_logging() {
+            effect.push_to(db, &mut self.entry.later_effects);
         }
     }
 

@@ -6,61 +6,10 @@
 
 use super::recorder::Recorder;
 use crate::base::limits::{EVAL_SCRIPTS_MAX, LOADED_SCRIPTS_MAX};
+use crate::database::effect::{Effect, ScriptChange, ScriptSource};
 use ahash::AHashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The command that made a script known.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ScriptSource {
-    /// SCRIPT LOAD.
-    Load,
-    /// EVAL.
-    Eval,
-}
-
-/// A change of the stored scripts. Scripts are named by their SHA-1 in hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ScriptChange<'a> {
-    /// Adds a script. One of SCRIPT LOAD replaces the same one of EVAL.
-    Add {
-        /// Its name.
-        sha: &'a [u8],
-        /// Its text.
-        text: &'a [u8],
-        /// The command that made it known.
-        source: ScriptSource,
-    },
-    /// Removes a script.
-    Remove(&'a [u8]),
-    /// Removes all scripts.
-    Flush,
-}
-
-const SCRIPT: &[u8] = b"SCRIPT";
-
-impl<'a> ScriptChange<'a> {
-    /// The journal effect for this change. No data command has this name.
-    pub(crate) fn to_effect(self) -> Vec<&'a [u8]> {
-        match self {
-            Self::Add { sha, text, source: ScriptSource::Load } => vec![SCRIPT, &b"LOAD"[..], sha, text],
-            Self::Add { sha, text, source: ScriptSource::Eval } => vec![SCRIPT, &b"EVAL"[..], sha, text],
-            Self::Remove(sha) => vec![SCRIPT, &b"REMOVE"[..], sha],
-            Self::Flush => vec![SCRIPT, &b"FLUSH"[..]],
-        }
-    }
-
-    /// The change that an effect describes; `None` if it is not about scripts.
-    pub(crate) fn from_effect(argv: &[&'a [u8]]) -> Option<Self> {
-        match *argv {
-            [SCRIPT, b"LOAD", sha, text] => Some(Self::Add { sha, text, source: ScriptSource::Load }),
-            [SCRIPT, b"EVAL", sha, text] => Some(Self::Add { sha, text, source: ScriptSource::Eval }),
-            [SCRIPT, b"REMOVE", sha] => Some(Self::Remove(sha)),
-            [SCRIPT, b"FLUSH"] => Some(Self::Flush),
-            _ => None,
-        }
-    }
-}
 
 /// A stored script.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,7 +104,7 @@ impl Scripts {
 
     /// Makes a change and logs it.
     pub(crate) fn change(&mut self, recorder: &mut Recorder, change: ScriptChange<'_>) {
-        recorder.log(0, &change.to_effect());
+        recorder.log_effect(0, &Effect::Script(change));
         recorder.write_scripts();
         match change {
             ScriptChange::Add { sha, text, source } => {

@@ -78,7 +78,7 @@ impl Db {
         let seen =
             |stored| extenders.db.map_or(stored, |db| extenders.sessions.deadline(HoldId::new(db, handle), stored));
         let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
-        let token = self.tokens.get(handle);
+        let token = self.locks.token(handle);
         CapturedItem {
             item: SnapshotItem { db: snapshot.db, key: item.key.as_bytes().into(), value, deadline, token },
             origin: self.stored_origin(handle),
@@ -151,7 +151,7 @@ impl State {
         garbage: &mut Vec<Garbage>,
     ) -> bool {
         let Some(scan) = &mut self.snapshot_scan else { return false };
-        let extenders = Extenders { sessions: &self.sessions, watchdog: &self.watchdog, db: None };
+        let extenders = Extenders { sessions: self.locks.sessions(), watchdog: self.locks.watchdog(), db: None };
         out.append(&mut scan.captured);
         if let Some((mut db, bytes)) = scan.flushed_dbs.pop() {
             if db.scan_snapshot(count, out, extenders) {
@@ -183,7 +183,7 @@ impl State {
     /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
     #[cold]
     pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
-        let extenders = Extenders { sessions: &self.sessions, watchdog: &self.watchdog, db: Some(db) };
+        let extenders = Extenders { sessions: self.locks.sessions(), watchdog: self.locks.watchdog(), db: Some(db) };
         if let (Some(captured), Some(scan)) =
             (self.dbs[db].capture_before_change(handle, extenders), &mut self.snapshot_scan)
         {

@@ -6,27 +6,22 @@ use super::db::{Db, top};
 use super::db_handle::DbHandle;
 use super::growth::Growth;
 use super::libraries::Libraries;
-use super::locks::Provenance;
+use super::locks::LockState;
 use super::recorder::Recorder;
 use super::scan_order::ScanOrder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
-use super::source::Source;
 use super::{Receipts, StringOrigin, Token};
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::Value;
-use crate::lock::leases::watchdog::Rules;
-use crate::lock::libraries::announcements::FreedLocks;
-use crate::lock::native::claim::StoredPlaces;
-use crate::lock::native::sessions::SessionLocks;
-use crate::lock::native::tokens::Tokens;
+use crate::database::effect::Source;
 use crate::storage::replication::FeatureLevel;
 use ahash::RandomState;
 use smallvec::SmallVec;
 use std::hash::{BuildHasher, Hasher};
 
 /// The database, name and origin of a key; then its value, deadline and token.
-type MarkedItem<'a> = ((usize, &'a [u8], StringOrigin), &'a Value, Option<Deadline>, Option<Token>);
+type DescribedItem<'a> = ((usize, &'a [u8], StringOrigin), &'a Value, Option<Deadline>, Option<Token>);
 
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
 /// libraries, scripts and cluster settings are equal.
@@ -37,22 +32,13 @@ pub(crate) struct State {
     hasher: RandomState,
     pub(crate) scan_order: ScanOrder,
     wall_offset_ms: i64,
-    pub(super) last_token: u64,
     /// Whether a long key has ever had a deadline. If not, no database needs to be asked.
     pub(super) had_long_expiring_key: bool,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
     growth: Option<Growth>,
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
-    pub(crate) freed_locks: FreedLocks,
-    /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
-    pub(crate) sessions: SessionLocks,
-    /// The active rules of `lock-watchdog`. They are here because they decide whether a key has expired.
-    pub(super) watchdog: Rules,
-    /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
-    pub(crate) has_shared_holds: bool,
-    /// The places of owners that have waited for a lock for some time.
-    pub(crate) places: StoredPlaces,
+    pub(crate) locks: LockState,
     /// The scripts that the next leader of the cluster must know.
     pub(crate) scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
@@ -63,7 +49,6 @@ pub(crate) struct State {
     pub(crate) source: Option<Source>,
     /// The replies that agents may lack.
     pub(crate) receipts: Receipts,
-    pub(crate) provenance: Provenance,
 }
 
 impl State {
@@ -76,23 +61,17 @@ impl State {
             hasher: RandomState::new(),
             scan_order: ScanOrder::new(RandomState::new().hash_one(0)),
             wall_offset_ms: 0,
-            last_token: 0,
             had_long_expiring_key: false,
             snapshot_scan: None,
             growth: None,
             libraries: Libraries::new(),
             library_bytes: 0,
-            freed_locks: FreedLocks::default(),
-            sessions: SessionLocks::default(),
-            watchdog: Rules::default(),
-            has_shared_holds: false,
-            places: StoredPlaces::default(),
+            locks: LockState::default(),
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
             feature_level: FeatureLevel::ZERO,
             source: None,
             receipts: Receipts::default(),
-            provenance: Provenance::default(),
         }
     }
 
@@ -237,10 +216,10 @@ impl State {
     pub(super) fn swap(&mut self, a: usize, b: usize) {
         self.settle_growth();
         self.dbs.swap(a, b);
-        self.sessions.swap_databases(a, b);
+        self.locks.sessions_mut().swap_databases(a, b);
         // Under a name that another lock may have had, they could be smaller than that lock's.
-        self.dbs[a].tokens = Tokens::default();
-        self.dbs[b].tokens = Tokens::default();
+        self.dbs[a].locks.clear_tokens();
+        self.dbs[b].locks.clear_tokens();
     }
 
     pub(super) fn take_db(&mut self, index: usize, now: Millis) -> Db {
@@ -252,7 +231,6 @@ impl State {
     /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens and the sessions of
     /// unchanged locks, the places, the receipts, and the scripts and settings of a cluster.
     pub(crate) fn keep_unsaved_data(&mut self, mut before: Self) {
-        self.raise_last_token(before.last_token);
         for (db, key, value, _) in before.all() {
             if let Some(token) = before.token(db, key)
                 && self.value(db, key) == Some(value)
@@ -262,21 +240,22 @@ impl State {
         }
         self.attach_sessions(before.detach_sessions());
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
-        (self.feature_level, self.places, self.source) = (before.feature_level, before.places, before.source);
+        (self.feature_level, self.source) = (before.feature_level, before.source);
+        self.locks.keep_unsaved(before.locks);
         self.receipts = before.receipts;
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
     pub(crate) fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
-        self.all_with_marks().map(|((db, key, _), value, deadline, _)| (db, key, value, deadline))
+        self.all_with_origin_and_token().map(|((db, key, _), value, deadline, _)| (db, key, value, deadline))
     }
 
     /// As [`State::all`], with the origin and the token of each key.
-    pub(crate) fn all_with_marks(&self) -> impl Iterator<Item = MarkedItem<'_>> {
+    pub(crate) fn all_with_origin_and_token(&self) -> impl Iterator<Item = DescribedItem<'_>> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
             db.items.iter().map(move |(handle, item)| {
                 let key = (index, item.key.as_bytes(), db.stored_origin(handle));
-                (key, &item.value, self.deadline(index, handle), db.tokens.get(handle))
+                (key, &item.value, self.deadline(index, handle), db.locks.token(handle))
             })
         })
     }
@@ -284,7 +263,7 @@ impl State {
     /// The sum of `measure` over all keys. Its arguments are the key, the value, and how many of deadline and token the
     /// key has.
     pub(crate) fn sum_over_keys(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
-        let items = self.dbs.iter().flat_map(|db| db.items.iter().map(|(handle, item)| (item, db.tokens.get(handle))));
+        let items = self.dbs.iter().flat_map(|db| db.items.iter().map(|(handle, item)| (item, db.locks.token(handle))));
         let sizes = items.map(|(item, token)| {
             measure(item.key.as_bytes(), &item.value, usize::from(item.has_deadline()) + usize::from(token.is_some()))
         });
@@ -331,12 +310,11 @@ impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         self.dbs.len() == other.dbs.len()
             && self.wall_offset_ms == other.wall_offset_ms
-            && self.last_token == other.last_token
+            && self.locks == other.locks
             && self.libraries == other.libraries
             && self.scripts == other.scripts
             && self.cluster_settings == other.cluster_settings
             && self.feature_level == other.feature_level
-            && self.places == other.places
             && self.source == other.source
             && self.receipts == other.receipts
             && self.dbs.iter().zip(&other.dbs).all(|(a, b)| a.len() == b.len())
@@ -348,7 +326,7 @@ impl PartialEq for State {
                     // The leader extends such a lock without an entry.
                     let extended = token.is_some_and(|token| token.session) && deadline.is_some();
                     item.value == *value
-                        && other_db.tokens.get(handle) == token
+                        && other_db.locks.token(handle) == token
                         && (other_deadline == deadline || (extended && other_deadline.is_some()))
                 })
             })

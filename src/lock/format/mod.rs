@@ -57,7 +57,8 @@ pub(crate) struct Format {
     pub(in crate::lock) sharing: Sharing,
     pub(in crate::lock) content: Content,
     pub(in crate::lock) renewal: Renewal,
-    /// Whether the [watchdog](super::leases::watchdog) may extend a hash of this format. For a string, its origin decides.
+    /// Whether the [watchdog](super::leases::watchdog) may extend a hash of this format. For a string, its origin
+    /// decides.
     pub(in crate::lock) is_extendable: bool,
     /// Whether only a key with a deadline is certainly in this format, because data may look like it.
     pub(in crate::lock) needs_deadline: bool,

@@ -1,9 +1,10 @@
-//! What the keyspace knows of a hold besides its item.
+//! The *extras* of a hold: what the keyspace knows about it besides its item.
 
+use super::hold_end::EndReason;
 use super::identity::Identities;
 use crate::base::time::{Deadline, Millis};
 
-/// The marks of an unusual hold. They end with it.
+/// Only an unusual hold has extras. They end with it.
 #[derive(Default)]
 pub(crate) struct HoldExtras {
     pub(crate) note: Option<HoldNote>,
@@ -12,26 +13,13 @@ pub(crate) struct HoldExtras {
     pub(crate) identities: Identities,
 }
 
-/// How a hold ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HoldEnd {
-    /// The key was deleted, or given another owner.
-    Released,
-    /// The deadline passed.
-    Expired,
-}
-
 /// What the history must know of a hold besides its item. Most holds have no note.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct HoldNote {
     /// How long the holder has waited for the lock.
     pub(crate) waited_ms: i64,
-    /// Whether the lock is about to be released because its sessions have ended.
-    pub(crate) is_session_closed: bool,
-    /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
-    pub(crate) is_planned: bool,
-    /// Whether the lock is about to expire because its thread has [forgotten](super::forgotten) it.
-    pub(crate) is_forgotten: bool,
+    /// Why the hold is about to end, unless a client or its deadline is the only cause.
+    pub(crate) end_reason: Option<EndReason>,
     /// Whether another caller has tried to store the same value, which therefore identifies no holder.
     pub(crate) has_common_value: bool,
     /// When a caller was last refused.

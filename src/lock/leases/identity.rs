@@ -1,7 +1,8 @@
 //! The *identity* of a hold, with which an operator releases exactly the hold that was shown.
 //!
 //! The owner is not enough, because a pooled thread or a constant value takes the same lock again. So the leader gives
-//! a hold a number when somebody first looks at it, and keeps that among its [marks](super::extras) until the hold ends.
+//! a hold a number when somebody first looks at it, and keeps that among its [extras](super::extras) until the hold
+//! ends.
 //! A grant pays nothing, and no entry stores the number.
 //!
 //! A hold can end and begin again in a key that stays, as in a group of locks. The new hold needs a write, so the

@@ -8,7 +8,7 @@ use crate::lock::StringOrigin;
 /// deadline, or if `SET .. NX` created it.
 ///
 /// From the lowest bit: 22 bits of the client's id, 2 bits of origin, 11 bits of the length of the lease as mantissa
-/// and exponent (rounded up by at most 1.6 %), one bit for locks, and 28 bits of time in steps of 16 ms. The time wraps
+/// and exponent (rounded up by at most 1.6 %), the *lock flag*, and 28 bits of time in steps of 16 ms. The time wraps
 /// after 49 days, so `limit_age` must be called for each key at least every 24 days.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LeaseInfo([u8; 8]);
@@ -64,8 +64,8 @@ impl LeaseInfo {
     }
 
     /// Makes a string without an origin a candidate.
-    pub(crate) fn mark_scripted(&mut self) {
-        debug_assert_eq!(self.origin(), StringOrigin::Unknown, "the mark takes the place of the origin");
+    pub(crate) fn set_scripted(&mut self) {
+        debug_assert_eq!(self.origin(), StringOrigin::Unknown, "this takes the place of the origin");
         *self = Self::from_bits(self.bits() | SCRIPTED);
     }
 

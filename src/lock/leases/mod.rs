@@ -3,6 +3,7 @@
 pub(crate) mod clients;
 pub(crate) mod extras;
 pub(crate) mod forgotten;
+pub(crate) mod hold_end;
 pub(crate) mod identity;
 pub(crate) mod lease_info;
 pub(crate) mod overlap;

@@ -1,16 +1,13 @@
-//! [`Claim`]: what an owner waits for, and the effect PLACE, which stores that in the journal.
+//! [`Claim`]: what an owner waits for, as the journal and a handover store it.
 //!
-//! `PLACE order since-ms <EXCLUSIVE | SHARED> owner key [key ...]` stores a place, and `PLACE order` removes it. The
-//! limit of a semaphore is not stored: each call brings it.
+//! Its words are `order since-ms <EXCLUSIVE | SHARED> owner key [key ...]`. The limit of a semaphore is not stored:
+//! each call brings it.
 
 use super::request::{LockRequest, Mode};
 use crate::base::time::Millis;
 use crate::lock::Name;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-
-/// The name of the effect.
-pub(crate) const PLACE_EFFECT: &[u8] = b"PLACE";
 
 /// Identifies a place. Owners with lower numbers get their locks first. The places of all locks have one order, so two
 /// requests are in the same order in each queue that has both.
@@ -43,17 +40,17 @@ impl Claim {
             && request.keys.iter().all(has)
     }
 
-    /// Calls `log` with the effect that stores this claim.
-    pub(crate) fn log<T>(&self, order: Order, log: impl FnOnce(&[&[u8]]) -> T) -> T {
+    /// Calls `take` with the words of this claim.
+    pub(crate) fn with_words<T>(&self, order: Order, take: impl FnOnce(&[&[u8]]) -> T) -> T {
         let (order, since) = (order.to_string(), self.since.0.to_string());
         let mode: &[u8] = if self.mode.is_shared() { b"SHARED" } else { b"EXCLUSIVE" };
-        let head = [PLACE_EFFECT, order.as_bytes(), since.as_bytes(), mode, &self.owner];
-        log(&head.into_iter().chain(self.keys.iter().map(|key| &**key)).collect::<Vec<_>>())
+        let head = [order.as_bytes(), since.as_bytes(), mode, &self.owner];
+        take(&head.into_iter().chain(self.keys.iter().map(|key| &**key)).collect::<Vec<_>>())
     }
 
-    /// Reads what [`Claim::log`] has written; `None` for other effects.
-    pub(in crate::lock) fn from_effect(db: usize, effect: &[&[u8]]) -> Option<(Order, Self)> {
-        let [PLACE_EFFECT, order, since, mode, owner, keys @ ..] = effect else { return None };
+    /// The opposite of [`Claim::with_words`].
+    pub(crate) fn from_words(db: usize, words: &[&[u8]]) -> Option<(Order, Self)> {
+        let [order, since, mode, owner, keys @ ..] = words else { return None };
         let mode = match *mode {
             b"EXCLUSIVE" => Mode::Exclusive,
             b"SHARED" => Mode::SHARED,
@@ -64,7 +61,7 @@ impl Claim {
     }
 }
 
-pub(in crate::lock) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+pub(crate) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
@@ -73,26 +70,25 @@ pub(in crate::lock) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 pub(crate) struct StoredPlaces(BTreeMap<Order, Claim>);
 
 impl StoredPlaces {
-    /// Applies a PLACE effect. Returns false for any other effect.
-    pub(crate) fn apply(&mut self, db: usize, effect: &[&[u8]]) -> bool {
-        match effect {
-            [PLACE_EFFECT, order] => number(order).map(|order| self.0.remove(&order)).is_some(),
-            _ => Claim::from_effect(db, effect).map(|(order, claim)| self.0.insert(order, claim)).is_some(),
-        }
+    /// Stores a place, or with `None` removes it.
+    pub(crate) fn apply(&mut self, order: Order, claim: Option<Claim>) {
+        match claim {
+            Some(claim) => self.0.insert(order, claim),
+            None => self.0.remove(&order),
+        };
     }
 
-    /// Stores a place, or with `None` removes it. If that changes anything, calls `log` with the database and the
-    /// effect.
-    pub(crate) fn set(&mut self, order: Order, claim: Option<&Claim>, log: impl FnOnce(usize, &[&[u8]])) {
-        let write = |db, effect: &[&[u8]], places: &mut Self| {
-            assert!(places.apply(db, effect), "a restart can read the effect");
-            log(db, effect);
+    /// Like [`StoredPlaces::apply`]. If that changes anything, calls `log` with the database and the change.
+    pub(crate) fn set(&mut self, order: Order, claim: Option<&Claim>, log: impl FnOnce(usize, Order, Option<&Claim>)) {
+        let db = match (claim, self.0.get(&order)) {
+            (Some(claim), None) | (None, Some(claim)) => claim.db,
+            (Some(_), Some(_)) | (None, None) => return,
         };
-        match (claim, self.0.get(&order).map(|stored| stored.db)) {
-            (Some(claim), None) => claim.log(order, |effect| write(claim.db, effect, self)),
-            (None, Some(db)) => write(db, &[PLACE_EFFECT, order.to_string().as_bytes()], self),
-            (Some(_), Some(_)) | (None, None) => {}
-        }
+
+        // As after a restart, a semaphore has no limit here.
+        let stored = claim.and_then(|claim| claim.with_words(order, |words| Claim::from_words(db, words)));
+        self.apply(order, stored.map(|(_, claim)| claim));
+        log(db, order, claim);
     }
 
     /// All places, first to last.

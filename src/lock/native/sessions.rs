@@ -173,8 +173,8 @@ impl SessionLocks {
         }
     }
 
-    /// The timer runs: ends the graces that have passed, and allows the next [`SessionLocks::take_ended`]. `is_paused`: a
-    /// pause delays the requests of clients, or has done so since the last call.
+    /// The timer runs: ends the graces that have passed, and allows the next [`SessionLocks::take_ended`]. `is_paused`:
+    /// a pause delays the requests of clients, or has done so since the last call.
     pub(crate) fn run_timers(&mut self, now: Millis, is_paused: bool) {
         self.is_release_unfinished = false;
         if is_paused {
@@ -207,8 +207,8 @@ impl SessionLocks {
         links.into_iter().for_each(|(hold, id)| self.link(hold, id));
     }
 
-    /// The leader before has handed over a hold, with its [`SessionLocks::clients_of`]. For clients that have not come to
-    /// this server, it lasts as after a restart.
+    /// The leader before has handed over a hold, with its [`SessionLocks::clients_of`]. For clients that have not come
+    /// to this server, it lasts as after a restart.
     pub(crate) fn import(
         &mut self,
         hold: HoldId,

@@ -12,15 +12,6 @@ pub(crate) struct Token {
     pub(crate) session: bool,
 }
 
-impl Token {
-    /// Calls `log` with the effect that gives `key` this token.
-    pub(crate) fn log(self, key: &[u8], log: impl FnOnce(&[&[u8]])) {
-        let mut number = itoa::Buffer::new();
-        let words: &[&[u8]] = &[b"TOKEN", key, number.format(self.number).as_bytes(), b"SESSION"];
-        log(&words[..words.len() - usize::from(!self.session)]);
-    }
-}
-
 /// The token after `last`. It is at least the Unix time in microseconds. So tokens grow even after a backup was
 /// restored or the data was lost, unless the wall clock was set back.
 pub(crate) fn next_token(last: u64, unix_ms: i64) -> u64 {

@@ -93,7 +93,8 @@ pub(in crate::lock) fn is_short_string(value: &Value) -> bool {
     matches!(value, Value::String(owner) if owner.len() <= STRING_LOCK_OWNER_BYTES_MAX)
 }
 
-/// Whether a value that a script stores together with a deadline becomes a [candidate](crate::lock::recognition::learned).
+/// Whether a value that a script stores together with a deadline becomes a
+/// [candidate](crate::lock::recognition::learned).
 #[inline]
 pub(crate) fn may_be_scripted_lock(key: &[u8], value: &Value) -> bool {
     is_short_string(value) && !is_auxiliary_string(key)

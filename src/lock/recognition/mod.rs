@@ -6,7 +6,7 @@ pub(crate) mod learned;
 pub(crate) mod logged_key;
 pub(super) mod names;
 pub(crate) mod naming;
-pub(super) mod origin;
+pub(crate) mod origin;
 pub(super) mod quoting;
 pub(super) mod spelling;
 pub(crate) mod usage;

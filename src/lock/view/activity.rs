@@ -7,7 +7,8 @@ use super::history::EndedHold;
 use super::owner::OwnerSource;
 use crate::base::histogram::Histogram;
 use crate::lock::Verdict;
-use crate::lock::leases::extras::{HoldEnd, HoldNote};
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::hold_end::HoldEnd;
 
 /// Something that happened to one lock.
 pub(crate) struct KeyEvent {

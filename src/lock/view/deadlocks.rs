@@ -1,4 +1,5 @@
-//! [`DeadlockLog`]: what the [search](crate::lock::native::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
+//! [`DeadlockLog`]: what the [search](crate::lock::native::deadlock) has found, for LOCKS DEADLOCKS, the log and the
+//! metrics.
 
 use crate::base::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::base::time::Millis;

@@ -3,9 +3,9 @@
 use crate::base::time::Millis;
 use smallvec::SmallVec;
 
-/// One effect: a command in absolute terms, in one database.
+/// The words of one effect, and its database. `database/effect/` says what they mean.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Effect {
+pub(crate) struct RawEffect {
     /// Index of the database it applies to.
     pub(crate) db: usize,
     /// Command name and arguments.
@@ -80,8 +80,8 @@ impl Effects {
     }
 
     /// Copies of the effects, in order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Effect> + '_ {
-        self.borrowed().map(|(db, argv)| Effect { db, argv: argv.iter().map(|arg| arg.to_vec()).collect() })
+    pub(crate) fn iter(&self) -> impl Iterator<Item = RawEffect> + '_ {
+        self.borrowed().map(|(db, argv)| RawEffect { db, argv: argv.iter().map(|arg| arg.to_vec()).collect() })
     }
 
     /// The database and the arguments of each effect, in order.

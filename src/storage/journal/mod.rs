@@ -24,7 +24,7 @@ mod wal;
 #[cfg(test)]
 mod conformance;
 
-pub(crate) use entry::{Effect, Effects, Entry};
+pub(crate) use entry::{Effects, Entry, RawEffect};
 #[cfg(test)]
 pub(crate) use flaky::Flaky;
 pub(crate) use memory::Memory;

@@ -5,7 +5,8 @@ use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
-use crate::database::keyspace::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
+use crate::database::effect::Effect;
+use crate::database::keyspace::Receipts;
 use crate::storage::journal::Memory;
 use crate::testing::transcript::{AgentClient, AgentLink, Stage};
 
@@ -80,16 +81,26 @@ pub(super) fn agent_frames() -> Target {
 
 pub(super) fn receipts() -> Target {
     const HEAD_BYTES: usize = 40;
+    fn apply(receipts: &mut Receipts, words: &[&[u8]]) -> bool {
+        match Effect::parse(0, words) {
+            Ok(Effect::Receipt { id, confirmed, replies, stamp }) => receipts.store(id, confirmed, replies, stamp),
+            Ok(Effect::ForgetReceipts { history, count, horizon }) => receipts.restore(history, count, horizon),
+            _ => return false,
+        }
+        true
+    }
+
     let mut samples = Vec::new();
-    after_a_fault().0.engine.state().receipts.log_all(|effect| samples.push(effect[1..].concat()));
+    let mut keep = |words: &[&[u8]]| samples.push(words[1..].concat());
+    after_a_fault().0.engine.state().receipts.log_all(|effect| effect.write(&mut keep));
     Target::new(samples.clone(), move |input| {
         let (mut receipts, mut copy) = (Receipts::default(), Receipts::default());
         let is_accepted =
             samples.iter().map(Vec::as_slice).chain([input]).all(|bytes| match bytes.split_at_checked(HEAD_BYTES) {
-                Some((head, frames)) => receipts.apply(&[RECEIPT_EFFECT, head, frames]),
-                None => receipts.apply(&[FORGET_EFFECT, bytes]),
+                Some((head, frames)) => apply(&mut receipts, &[b"RECEIPT", head, frames]),
+                None => apply(&mut receipts, &[b"FORGET-RECEIPTS", bytes]),
             });
-        receipts.log_all(|effect| assert!(copy.apply(effect)));
+        receipts.log_all(|effect| effect.write(&mut |words| assert!(apply(&mut copy, words))));
         is_accepted
     })
 }

@@ -220,7 +220,7 @@ fn store(keys: &mut DbHandle<'_>, key: &[u8], result: Value, event_name: &'stati
         return;
     }
     if keys.recorder.is_logging() {
-        push_value(key, &result, StringOrigin::Unknown, |effect| keys.log(effect));
+        push_value(key, &result, StringOrigin::Unknown, |effect| keys.log_effect(effect));
     }
     keys.put(key, result, NewDeadline::None);
     keys.changed(key, Event::new(EventClasses::SORTED_SET, event_name));

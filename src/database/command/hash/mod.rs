@@ -7,7 +7,7 @@ mod field_args;
 mod field_change;
 mod pick;
 mod read;
-pub(super) mod stored_deadlines;
+pub(crate) mod stored_deadlines;
 #[cfg(test)]
 mod tests;
 mod write;

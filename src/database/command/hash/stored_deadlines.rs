@@ -1,13 +1,11 @@
-//! The effect with which a snapshot stores the deadlines of fields: `FIELD-DEADLINES key field time ..`. With one
-//! HPEXPIREAT for each deadline, a snapshot would repeat the key for each field.
+//! The words with which a snapshot stores the deadlines of many fields in one effect. With one HPEXPIREAT for each
+//! deadline, it would repeat the key for each field.
 
 use crate::base::number::parse_int;
 use crate::data_types::value::{FieldDeadline, Hash, IntBuffer};
 use crate::database::command::snapshot::Word;
 use crate::database::keyspace::DbHandle;
 use smallvec::SmallVec;
-
-pub(in crate::database::command) const EFFECT: &[u8] = b"FIELD-DEADLINES";
 
 /// Precedes a Unix time. Other times are server time.
 const UNIX: &[u8] = b"@";
@@ -22,7 +20,7 @@ pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [
 }
 
 /// Applies the effect with these words after the key; `None` if they are invalid.
-pub(in crate::database::command) fn apply(mut keys: DbHandle<'_>, key: &[u8], words: &[&[u8]]) -> Option<()> {
+pub(crate) fn apply(mut keys: DbHandle<'_>, key: &[u8], words: &[&[u8]]) -> Option<()> {
     let (hash, (pairs, [])) = (keys.write_as::<Hash>(key).ok()??, words.as_chunks()) else { return None };
     let deadlines = pairs.iter().map(|[field, time]| {
         let unix = time.strip_prefix(UNIX);

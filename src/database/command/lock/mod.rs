@@ -84,7 +84,7 @@ fn current_holds(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<(H
         if matches!(occupancy, Occupancy::Shared(_)) {
             keys.depend_on(&hold_key(key, owner));
         }
-        if keys.recorder.output.broken_holds.is_empty() {
+        if keys.recorder.output.locks.broken_holds_mut().is_empty() {
             return Ok((holder, occupancy));
         }
         repair_holds(keys);
@@ -134,7 +134,7 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
         && let Some(hold) = keys.state.session_hold(keys.db, lease_key)
         && let Some(Some(deadline)) = keys.deadline(lease_key)
     {
-        keys.state.sessions.adopt(hold, deadline, keys.now);
+        keys.state.locks.sessions_mut().adopt(hold, deadline, keys.now);
     }
     set_deadline(keys, lease_key, terms.deadline, if terms.is_shared { Renewer::Holder } else { terms.by });
     let number = old.map_or_else(|| keys.next_lock_token(key), |token| token.number);
@@ -158,7 +158,7 @@ fn set_deadline(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline, by: Ren
 
 fn add_to_session(keys: &mut DbHandle<'_>, key: &[u8], client: ClientId) {
     let hold = keys.state.session_hold(keys.db, key).expect("the key has just got such a token");
-    keys.state.sessions.add_hold(hold, client, keys.now);
+    keys.state.locks.sessions_mut().add_hold(hold, client, keys.now);
 }
 
 /// Deletes a lock or a hold key, if it exists.

@@ -56,7 +56,7 @@ fn releasable_in_other_format(
     error: Option<CommandError>,
 ) -> Result<Option<Releasable>, CommandError> {
     let Some(lock) = keys.peek_lock(key) else { return Ok(None) };
-    if !may_have_owner(lock, &keys.recorder.locks.names) {
+    if !may_have_owner(lock, keys.recorder.locks.names()) {
         return error.map_or(Ok(None), Err);
     }
     Ok(lock.release(owner).map(Releasable::OtherFormat))

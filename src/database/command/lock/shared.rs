@@ -123,14 +123,18 @@ pub(super) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
 
     // The keyspace has reported the hold as broken when its first part went, but nothing is left to repair.
     let db = keys.db;
-    keys.recorder.output.broken_holds.retain(|hold| (hold.db, &*hold.key, &*hold.owner) != (db, key, owner));
+    keys.recorder
+        .output
+        .locks
+        .broken_holds_mut()
+        .retain(|hold| (hold.db, &*hold.key, &*hold.owner) != (db, key, owner));
 }
 
 /// Removes the other part of each hold that has lost its field or its hold key.
 #[cold]
 pub(crate) fn repair_holds(keys: &mut DbHandle<'_>) {
     let selected = keys.db;
-    while let Some(BrokenHold { db, key, owner, lost }) = keys.recorder.output.broken_holds.pop() {
+    while let Some(BrokenHold { db, key, owner, lost }) = keys.recorder.output.locks.broken_holds_mut().pop() {
         keys.db = db;
         let has_field = keys.peek(&key).and_then(as_shared).is_some_and(|hash| hash.contains(&owner));
         match lost {

@@ -1,13 +1,13 @@
 //! The effects that Redis 8.2 to 8.8 write into an append-only file and send to a replica, and that Redis 7.0 lacks.
 //! No client can send them, so they write no reply.
 
-use super::{event, ids, spec, unix_ms};
+use super::{event, ids, unix_ms};
 use crate::data_types::rdb::stream::NO_CONSUMER;
 use crate::data_types::value::Stream;
 use crate::data_types::value::stream::{Delivery, StreamId, Threshold};
 use crate::database::command::args::{self, is};
-use crate::database::command::{Command, CommandError, CommandResult, DataCommand, DataContext, Flags};
-use crate::protocol::reply::Sink;
+use crate::database::command::{CommandError, CommandResult};
+use crate::database::keyspace::DbHandle;
 use crate::protocol::request::Argv;
 
 /// What the removal of an entry means for the groups that have not acknowledged it.
@@ -93,16 +93,16 @@ impl Options {
     }
 }
 
-/// `XDELEX key [references] IDS count id..`
-pub(super) const XDELEX: DataCommand = Command::new(spec("xdelex", -5, Flags::WRITE), |cx, _| delete(cx, None));
-
-/// `XACKDEL key group [references] IDS count id..` deletes the entries that it acknowledges.
-pub(super) const XACKDEL: DataCommand =
-    Command::new(spec("xackdel", -6, Flags::WRITE), |cx, _| delete(cx, Some(cx.args[2])));
-
-fn delete(cx: &mut DataContext<'_>, group: Option<&[u8]>) -> CommandResult {
-    let Options { ids, references, .. } = Options::parse(&cx.args[2 + usize::from(group.is_some())..])?;
-    let Some(stream) = cx.keys.write_as::<Stream>(cx.args[1])? else { return Ok(()) };
+/// `XDELEX key [references] IDS count id..`. With a `group` it is XACKDEL, which deletes the entries that it
+/// acknowledges.
+pub(crate) fn delete_entries(
+    keys: &mut DbHandle<'_>,
+    key: &[u8],
+    group: Option<&[u8]>,
+    options: Argv<'_>,
+) -> CommandResult {
+    let Options { ids, references, .. } = Options::parse(options)?;
+    let Some(stream) = keys.write_as::<Stream>(key)? else { return Ok(()) };
     for id in ids {
         let is_chosen = group.is_none_or(|name| stream.group_mut(name).is_some_and(|(group, _)| group.acknowledge(id)));
         if is_chosen && !references.protects(stream, id) {
@@ -110,17 +110,21 @@ fn delete(cx: &mut DataContext<'_>, group: Option<&[u8]>) -> CommandResult {
             stream.entries_mut().delete(id);
         }
     }
-    cx.keys.changed(cx.args[1], event("xdel"));
+    keys.changed(key, event("xdel"));
     Ok(())
 }
 
 /// `XNACK key group <SILENT | FAIL | FATAL> IDS count id.. [RETRYCOUNT count] [FORCE]` takes pending entries from their
 /// consumers, so that any consumer can claim them at once.
-pub(super) const XNACK: DataCommand = Command::new(spec("xnack", -7, Flags::WRITE), xnack);
-
-fn xnack(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
-    let (mode, options, now_unix_ms) = (cx.args[3], Options::parse(&cx.args[4..])?, unix_ms(&cx.keys));
-    let (group, entries) = super::write_group(&mut cx.keys, cx.args[1], cx.args[2])?;
+pub(crate) fn release_entries(
+    keys: &mut DbHandle<'_>,
+    key: &[u8],
+    group: &[u8],
+    mode: &[u8],
+    options: Argv<'_>,
+) -> CommandResult {
+    let (options, now_unix_ms) = (Options::parse(options)?, unix_ms(keys));
+    let (group, entries) = super::write_group(keys, key, group)?;
     for id in options.ids {
         let before = match group.pending().get(id) {
             Some(pending) => pending.delivery.count,
@@ -131,6 +135,6 @@ fn xnack(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
         group.see_consumer(NO_CONSUMER, now_unix_ms);
         group.assign(id, NO_CONSUMER, Delivery { unix_ms: 0, count: options.count.unwrap_or(count) });
     }
-    cx.keys.changed_unobserved(cx.args[1], None, 1);
+    keys.changed_unobserved(key, None, 1);
     Ok(())
 }

@@ -19,6 +19,8 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use later_versions::{delete_entries, release_entries};
+pub(crate) use snapshot::load;
 pub(super) use snapshot::{push_stream, snapshot_bytes};
 
 use super::{Access, CommandError, DataCommand, Flags, Group, KeySpec, Spec, clip_word};
@@ -42,18 +44,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     claim::XCLAIM,
     claim::XAUTOCLAIM,
     info::XINFO,
-];
-
-/// Effects that no client can send.
-pub(super) const EFFECTS: &[DataCommand] = &[
-    snapshot::XLOAD,
-    snapshot::XLOADNODES,
-    snapshot::XLOADGROUPS,
-    snapshot::XLOADCONSUMERS,
-    snapshot::XLOADPENDING,
-    later_versions::XDELEX,
-    later_versions::XACKDEL,
-    later_versions::XNACK,
 ];
 
 const READ: Access = Access::RO.union(Access::ACCESS);

@@ -1,7 +1,8 @@
 //! Transcripts of the stream commands, and their effects. `redis-tests/compare` compares all replies with Redis.
 
 use crate::data_types::value::Value;
-use crate::database::command::{apply, snapshot};
+use crate::database::command::snapshot;
+use crate::database::effect::apply::apply;
 use crate::storage::journal::Entry;
 use crate::testing::transcript::{BEGINNING, Stage, check, replay, replay_with, split};
 

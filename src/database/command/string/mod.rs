@@ -8,7 +8,7 @@ mod number;
 mod set;
 
 pub(super) use digest::has_digest;
-pub(super) use set::EFFECTS;
+pub(crate) use set::{store_by, store_pairs};
 
 use crate::base::event::EventClasses;
 use crate::base::limits::TOKEN_BYTES_MAX;

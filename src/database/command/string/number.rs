@@ -7,6 +7,7 @@ use crate::database::command::cost::{Added, Cost, CostContext, Purpose};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Group, KeySpec, Spec, args,
 };
+use crate::database::effect::Effect;
 use crate::database::keyspace::{Event, NewDeadline, StringOrigin};
 use crate::protocol::reply::Sink;
 
@@ -33,7 +34,7 @@ fn draw_token(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let token = cx.keys.token_after(count.ok_or(CommandError::NotInteger)?).ok_or(TOO_LARGE)?;
     cx.keys.state.raise_last_token(token);
     cx.keys.set_token_counter(key, token);
-    cx.keys.log(&[b"TOKEN", token.to_string().as_bytes()]);
+    cx.keys.log_effect(&Effect::LastToken(token));
     out.int(token as i64);
     Ok(())
 }

@@ -12,17 +12,12 @@ use crate::database::command::lock::{is_shared_hold_key, log_session_lease};
 use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
+use crate::database::effect::Effect;
 use crate::database::keyspace::{DbHandle, Event, NewDeadline};
 use crate::lock::StringOrigin;
 use crate::lock::recognition::acquisition::stores_result_of_release;
 use crate::protocol::reply::Sink;
 use smallvec::SmallVec;
-
-/// SET and MSET of cache entries, in the journal. Their own names cost no more bytes than the commands.
-pub(in crate::database::command) const EFFECTS: &[DataCommand] = &[
-    Command::new(Spec::new("put", -3, Group::String, WRITE), put),
-    Command::new(Spec::new("mput", -3, Group::String, WRITE), |cx, _| store_pairs(cx, &MSET.spec, StringOrigin::Cache)),
-];
 
 const SET_EVENT: Event = event("set");
 const EXPIRE_EVENT: Event = Event::new(EventClasses::GENERIC, "expire");
@@ -95,8 +90,6 @@ pub(super) struct Options<'a> {
     keeps_deadline: bool,
     lifetime: Option<(TimeUnit, &'a [u8])>,
     wall: bool,
-    /// Only in an entry: a plain SET has changed the origin of the key.
-    is_plain: bool,
 }
 
 impl<'a> Options<'a> {
@@ -109,7 +102,6 @@ impl<'a> Options<'a> {
             keeps_deadline: false,
             lifetime: None,
             wall: false,
-            is_plain: false,
         };
         let mut rest = argv.iter().copied();
         while let Some(word) = rest.next() {
@@ -125,8 +117,6 @@ impl<'a> Options<'a> {
                 options.keeps_deadline = true;
             } else if args::is_wall(word, keys) {
                 options.wall = true;
-            } else if word == b"PLAIN" && keys.recorder.is_applying() {
-                options.is_plain = true;
             } else {
                 options.add_condition(word, &mut rest)?;
             }
@@ -217,7 +207,6 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     let by = match options.condition {
         Condition::Missing => StringOrigin::Nx,
-        Condition::Always if options.is_plain => StringOrigin::Plain,
         Condition::Always => match unconditional(cx) {
             // Like GETSET, with which some libraries take over a lock.
             StringOrigin::Cache if options.answers_old => StringOrigin::Plain,
@@ -229,12 +218,6 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if !options.answers_old {
         out.status("OK");
     }
-    Ok(())
-}
-
-fn put(cx: &mut DataContext<'_>, _: &mut dyn Sink) -> CommandResult {
-    let keep = Options::parse(&cx.args[3..], &cx.keys)?.new_deadline(&cx.keys, "set")?;
-    store_by(cx, cx.args[1], cx.args[2], keep, StringOrigin::Cache);
     Ok(())
 }
 
@@ -306,24 +289,16 @@ fn store_unlogged(
     origin
 }
 
-/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself,
-/// unless the effect must name an origin that the command does not show.
-pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: StringOrigin) {
-    let origin = store_unlogged(cx, key, value, keep, by);
-    let keys = &mut cx.keys;
-    match (keep, origin) {
-        (NewDeadline::At(until), _) => {
-            keys.notify(key, EXPIRE_EVENT);
-            match origin.effect() {
-                (name, Some(word)) => args::log_until(keys, &[name, key, value, word, b"PXAT"], until),
-                (name, None) => args::log_until(keys, &[name, key, value, b"PXAT"], until),
-            }
-        }
-        (NewDeadline::None, StringOrigin::Cache) => keys.log(&[b"PUT", key, value]),
-        (NewDeadline::None, StringOrigin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN"]),
-        (NewDeadline::Unchanged, StringOrigin::Cache) => keys.log(&[b"PUT", key, value, b"KEEPTTL"]),
-        (NewDeadline::Unchanged, StringOrigin::Plain) => keys.log(&[b"SET", key, value, b"PLAIN", b"KEEPTTL"]),
-        _ => {}
+/// Stores the value with events `set` and `expire`. The command itself is logged, unless its time is relative or it
+/// does not show the origin that its effect must name.
+pub(crate) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], deadline: NewDeadline, by: StringOrigin) {
+    let origin = store_unlogged(cx, key, value, deadline, by);
+    let has_new_deadline = matches!(deadline, NewDeadline::At(_));
+    if has_new_deadline {
+        cx.keys.notify(key, EXPIRE_EVENT);
+    }
+    if has_new_deadline || matches!(origin, StringOrigin::Cache | StringOrigin::Plain) {
+        cx.keys.log_effect(&Effect::String { key, value, origin, deadline });
     }
 }
 
@@ -504,7 +479,10 @@ pub(super) const MSET: DataCommand = Command::new(
 );
 
 fn mset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    store_pairs(cx, &MSET.spec, unconditional(cx))?;
+    let (pairs, []) = cx.args[1..].as_chunks() else {
+        return Err(args::arity(&MSET.spec));
+    };
+    store_pairs(cx, pairs, unconditional(cx));
     out.status("OK");
     Ok(())
 }
@@ -527,7 +505,7 @@ fn msetnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     };
     let are_free = are_all_missing(&mut cx.keys, pairs);
     if are_free {
-        store_pairs(cx, &MSETNX.spec, StringOrigin::Nx)?;
+        store_pairs(cx, pairs, StringOrigin::Nx);
     }
     out.int(i64::from(are_free));
     Ok(())
@@ -542,26 +520,19 @@ pub(super) fn are_all_missing(keys: &mut DbHandle<'_>, pairs: &[[&[u8]; 2]]) -> 
     taken.is_none()
 }
 
-fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec, by: StringOrigin) -> CommandResult {
-    let (pairs, []) = cx.args[1..].as_chunks() else {
-        return Err(args::arity(spec));
-    };
+pub(crate) fn store_pairs(cx: &mut DataContext<'_>, pairs: &[[&[u8]; 2]], by: StringOrigin) {
     let origins: SmallVec<StringOrigin, 16> =
         pairs.iter().map(|[key, value]| store_unlogged(cx, key, value, NewDeadline::None, by)).collect();
     if !cx.keys.recorder.is_logging() {
-        return Ok(());
+        return;
     }
 
     if origins.iter().all(|origin| *origin == StringOrigin::Cache) {
-        cx.keys.log(&[&[&b"MPUT"[..]], &cx.args[1..]].concat());
+        cx.keys.log_effect(&Effect::CacheEntries(pairs));
     } else if origins.iter().any(|origin| *origin != StringOrigin::Unknown) {
         // The keys can have different origins, and the command cannot name any, so each key gets its own effect.
         for ([key, value], origin) in pairs.iter().zip(origins) {
-            match origin.effect() {
-                (name, Some(word)) => cx.keys.log(&[name, key, value, word]),
-                (name, None) => cx.keys.log(&[name, key, value]),
-            }
+            cx.keys.log_effect(&Effect::String { key, value, origin, deadline: NewDeadline::None });
         }
     }
-    Ok(())
 }

@@ -16,7 +16,7 @@ impl Recorder {
     pub(super) fn lock_events<'a>(&'a mut self, state: &'a State, db: usize, now: Millis) -> Option<Events<'a>> {
         let Caller { client, is_scripted, .. } = *self.caller();
         let tables = self.observation.as_deref_mut()?;
-        Some(Events { tables, known: &mut self.locks, keys: state, db, client, is_scripted, now })
+        Some(Events { tables, known: &mut self.locks.known, keys: state, db, client, is_scripted, now })
     }
 
     /// Whether the running command has something to tell the view.
@@ -56,27 +56,27 @@ impl DbHandle<'_> {
     /// A script begins.
     #[inline]
     pub(crate) fn begin_script(&mut self) {
-        self.recorder.output.has_claimed = false;
+        self.recorder.locks.has_claimed = false;
         self.report(|events| events.script_began());
     }
 
     /// The script or function with this name has ended.
     #[inline]
     pub(crate) fn end_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
-        if self.recorder.output.recount.is_some() {
+        if self.recorder.locks.recount.is_some() {
             self.enforce_own_deadline();
         }
-        if self.recorder.output.has_claimed {
+        if self.recorder.locks.has_claimed {
             self.confirm_claims(keys, args);
         }
-        self.recorder.locks.learned.judge_releases(keys, args);
+        self.recorder.locks.known.learned.judge_releases(keys, args);
         self.report(|events| events.script_ended(name, keys, args, has_written));
     }
 
     /// A command has used the value of `key` in a way in which no lock is used.
     pub(crate) fn used_as_data(&mut self, key: &[u8]) {
         if let Some(item) = self.state.stored(self.db, key).filter(|_| !self.recorder.is_applying()) {
-            self.recorder.locks.used_as_data(item, self.recorder.caller().is_scripted);
+            self.recorder.locks.known.used_as_data(item, self.recorder.caller().is_scripted);
         }
     }
 }
@@ -133,7 +133,7 @@ impl Keys for State {
     }
 
     fn note(&self, db: usize, key: &[u8]) -> Option<HoldNote> {
-        self.dbs[db].marked.find_note(self.handle_of(db, key)?)
+        self.dbs[db].locks.unusual.find_note(self.handle_of(db, key)?)
     }
 
     fn own_lease(&self, db: usize, key: &[u8]) -> Option<OwnLease> {

@@ -3,6 +3,7 @@
 use crate::base::event::EventClasses;
 use crate::base::time::Millis;
 use crate::data_types::value::{StringValue, Value};
+use crate::database::effect::Effect;
 use crate::database::keyspace::{DbHandle, Event, NewDeadline, Recorder, State, Token};
 use crate::lock::HoldId;
 use crate::lock::format::hold_key::is_hold_key;
@@ -15,17 +16,17 @@ const COUNTER_RAISED: Event = Event::new(EventClasses::STRING, "incrby");
 impl State {
     /// The largest fencing token so far.
     pub(crate) fn last_token(&self) -> u64 {
-        self.last_token
+        self.locks.last_token
     }
 
     /// Makes all later tokens greater than `number`.
     pub(crate) fn raise_last_token(&mut self, number: u64) {
-        self.last_token = self.last_token.max(number);
+        self.locks.last_token = self.locks.last_token.max(number);
     }
 
     /// The token for the next lock: greater than all before, and at least the Unix time in microseconds.
     pub(crate) fn next_token(&self, now: Millis) -> u64 {
-        next_token(self.last_token, now.0.saturating_add(self.wall_offset_ms()))
+        next_token(self.locks.last_token, now.0.saturating_add(self.wall_offset_ms()))
     }
 
     /// After a restore: lets each counter of Redisson continue from the next token, because the server of the backup
@@ -47,29 +48,16 @@ impl State {
     /// The token of a key; `None` if the key is not a lock that LOCK took.
     pub(crate) fn token(&self, db: usize, key: &[u8]) -> Option<Token> {
         let db = &self.dbs[db];
-        if db.tokens.is_empty() {
+        if db.locks.tokens.is_empty() {
             return None;
         }
-        db.tokens.get(db.find(self.hash(key), key)?)
-    }
-
-    /// Applies an effect of the form `TOKEN last` or `TOKEN key number [SESSION]`. Returns false for any other effect.
-    pub(crate) fn apply_token(&mut self, db: usize, effect: &[&[u8]]) -> bool {
-        let number = |word: &[u8]| str::from_utf8(word).ok()?.parse().ok();
-        match effect {
-            [b"TOKEN", last] => number(last).map(|last| self.raise_last_token(last)).is_some(),
-            [b"TOKEN", key, word, rest @ ..] => {
-                let token = number(word).map(|number| Token { number, session: rest == [b"SESSION"] });
-                token.map(|token| self.set_token(db, key, token)).is_some()
-            }
-            _ => false,
-        }
+        db.locks.tokens.get(db.find(self.hash(key), key)?)
     }
 
     /// Copies the locks of a database that is about to lose its tokens for a snapshot that has not visited them yet.
     pub(in crate::database::keyspace) fn capture_tokens(&mut self, db: usize) {
         if self.dbs[db].snapshot.is_some() {
-            let handles: Vec<_> = self.dbs[db].tokens.handles().collect();
+            let handles: Vec<_> = self.dbs[db].locks.tokens.handles().collect();
             handles.into_iter().for_each(|handle| self.capture_before_change(db, handle));
         }
     }
@@ -79,11 +67,11 @@ impl State {
         self.raise_last_token(token.number);
         let hash = self.hash(key);
         if let Some(handle) = self.dbs[db].find(hash, key) {
-            self.dbs[db].tokens.set(handle, token);
-            self.has_shared_holds |= is_hold_key(key);
+            self.dbs[db].locks.tokens.set(handle, token);
+            self.locks.has_shared_holds |= is_hold_key(key);
             if !token.session {
                 // The key has just got a lease of its own.
-                self.sessions.remove_hold(HoldId::new(db, handle));
+                self.locks.sessions.remove_hold(HoldId::new(db, handle));
             }
         }
     }
@@ -93,7 +81,7 @@ impl DbHandle<'_> {
     /// Sets the token of a key that exists, and logs it.
     pub(crate) fn set_token(&mut self, key: &[u8], token: Token) {
         self.state.set_token(self.db, key, token);
-        token.log(key, |words| self.log(words));
+        self.log_effect(&Effect::Token { key, token });
     }
 
     /// Removes the token of a lock that loses its owner.
@@ -108,10 +96,10 @@ impl DbHandle<'_> {
     /// Removes the token of an item that stays. It no longer belongs to any session.
     #[inline]
     pub(in crate::database::keyspace) fn remove_item_token(&mut self, handle: u32) {
-        if !self.state.dbs[self.db].tokens.is_empty() {
+        if !self.state.dbs[self.db].locks.tokens.is_empty() {
             self.break_shared_holds(handle);
             self.leave_sessions(handle);
-            self.state.dbs[self.db].tokens.remove(handle);
+            self.state.dbs[self.db].locks.tokens.remove(handle);
         }
     }
 
@@ -135,7 +123,7 @@ impl DbHandle<'_> {
         if !is_token_counter(key) || self.recorder.is_applying() {
             return false;
         }
-        self.recorder.settings.shares_tokens || self.state.last_token > 0 && self.count_of(key).is_none()
+        self.recorder.settings.shares_tokens || self.state.locks.last_token > 0 && self.count_of(key).is_none()
     }
 
     /// Gives a counter a token of the server. The entry contains the result, so it depends on no setting or clock.

@@ -3,16 +3,17 @@
 //! The journal does not contain this, so the lease counts as expired after a restart or a change of the leader.
 
 use crate::database::keyspace::{DbHandle, HoldEnd};
+use crate::lock::leases::hold_end::EndReason;
 
 impl DbHandle<'_> {
     /// Notes that the present deadline of `key` is planned. A later renewal sets another one, which is not.
-    pub(crate) fn mark_lease_final(&mut self, key: &[u8]) {
+    pub(crate) fn note_final_lease(&mut self, key: &[u8]) {
         let (hash, db) = (self.state.hash(key), &mut self.state.dbs[self.db]);
         if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun())
             && let Some(deadline) = db.deadline(handle)
         {
-            db.marked.note(handle);
-            db.marked.marks(handle).final_deadline = Some(deadline);
+            db.locks.unusual.note(handle);
+            db.locks.unusual.entry(handle).final_deadline = Some(deadline);
         }
     }
 
@@ -20,14 +21,14 @@ impl DbHandle<'_> {
     pub(in crate::database::keyspace) fn end_of_lease(&mut self, handle: u32) -> HoldEnd {
         let db = &mut self.state.dbs[self.db];
         if db.is_forgotten(handle) {
-            db.marked.note(handle).is_forgotten = true;
+            db.locks.unusual.note(handle).end_reason = Some(EndReason::Forgotten);
         }
 
-        let planned = db.marked.get(handle).and_then(|marks| marks.final_deadline);
+        let planned = db.locks.unusual.get(handle).and_then(|extras| extras.final_deadline);
         if planned.is_none() || planned != db.deadline(handle) {
             return HoldEnd::Expired;
         }
-        db.marked.note(handle).is_planned = true;
+        db.locks.unusual.note(handle).end_reason.get_or_insert(EndReason::Planned);
         HoldEnd::Released
     }
 }

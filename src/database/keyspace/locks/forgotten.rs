@@ -1,52 +1,15 @@
 //! Tells the rule for [forgotten holds](crate::lock::leases::forgotten) what happens to the items, and carries it out.
 //!
-//! Followers and a restart learn the same from the entries, with two additions that release 0.10.0 can apply:
-//!
-//! - A [`Break`] is the command EXISTS, which changes nothing and is never logged otherwise.
-//! - A deadline that the server has moved is PEXPIREAT with LT or GT. That of a client is logged without a condition.
+//! Followers and a restart learn the same from the entries, and from the [hints](Hint) among them.
 
 use super::Renewer;
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::{Deadline, Millis};
-use crate::data_types::value::IntBuffer;
+use crate::database::effect::{Effect, Hint};
 use crate::database::keyspace::{Db, DbHandle, Recorder, State};
 use crate::lock::HoldId;
 use crate::lock::format::Keys;
 use crate::lock::leases::forgotten::{Grant, OwnLease, count_of, may_be_reentrant};
-
-/// The name of the effect of each [`Break`].
-pub(crate) const BREAK_EFFECT: &[u8] = b"EXISTS";
-
-/// What the journal says about the requests and replies that may have been lost.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Break<'a> {
-    /// Any of them.
-    All,
-    /// Those for the hold of this key.
-    Hold(&'a [u8]),
-    /// None so far, because the server stops on purpose.
-    CleanStop,
-}
-
-impl<'a> Break<'a> {
-    fn effect(self) -> Vec<&'a [u8]> {
-        match self {
-            Self::All => vec![BREAK_EFFECT, b"BREAK"],
-            Self::Hold(key) => vec![BREAK_EFFECT, b"BREAK", key],
-            Self::CleanStop => vec![BREAK_EFFECT, b"STOP"],
-        }
-    }
-
-    #[inline]
-    pub(crate) fn from_effect(effect: &[&'a [u8]]) -> Option<Self> {
-        match *effect {
-            [BREAK_EFFECT, b"BREAK"] => Some(Self::All),
-            [BREAK_EFFECT, b"BREAK", key] => Some(Self::Hold(key)),
-            [BREAK_EFFECT, b"STOP"] => Some(Self::CleanStop),
-            _ => None,
-        }
-    }
-}
 
 /// The running script or entry has changed the count of a hold.
 #[derive(Clone, Copy)]
@@ -61,14 +24,14 @@ pub(in crate::database::keyspace) struct Recount {
 pub(crate) struct Provenance {
     /// The time of the last snapshot that was loaded. Its effects look like grants, but its holds may have any age.
     pub(crate) snapshot_at: Option<Millis>,
-    /// The time of the newest entry, if that is [`Break::CleanStop`].
+    /// The time of the newest entry, if that is [`Hint::CleanStop`].
     pub(crate) stopped_at: Option<Millis>,
 }
 
 impl Db {
     /// Whether an item has its own deadline in place of a later one.
     pub(in crate::database::keyspace) fn is_forgotten(&self, handle: u32) -> bool {
-        self.reentrant.own_lease(handle).is_some_and(OwnLease::is_enforced)
+        self.locks.reentrant.own_lease(handle).is_some_and(OwnLease::is_enforced)
     }
 
     /// The deadline and the count of a hold to which the rule applies.
@@ -81,48 +44,68 @@ impl State {
     /// Must be called before the effects of each entry are applied.
     #[inline]
     pub(crate) fn begin_entry(&mut self, recorder: &mut Recorder) {
-        (self.provenance.stopped_at, recorder.output.recount) = (None, None);
+        (self.locks.provenance.stopped_at, recorder.locks.recount) = (None, None);
+    }
+
+    /// The entries with this time are a snapshot.
+    pub(crate) fn note_snapshot(&mut self, at: Millis) {
+        self.locks.provenance.snapshot_at = Some(at);
     }
 
     /// Whether a break can concern any hold. O(1) without such holds, and visits no key.
     pub(crate) fn has_reentrant_holds(&self) -> bool {
-        self.dbs.iter().any(|db| !db.reentrant.is_empty())
+        self.dbs.iter().any(|db| !db.locks.reentrant.is_empty())
     }
 
     /// The key of a grant, if it is still held and was never renewed.
     pub(crate) fn unrenewed_key(&self, grant: Grant) -> Option<&[u8]> {
         let lock = self.by_id(grant.hold).filter(|lock| lock.lease.began_at(grant.at))?;
-        let has_first_lease = self.dbs[lock.db].reentrant.has_first_lease(grant.hold.item());
+        let has_first_lease = self.dbs[lock.db].locks.reentrant.has_first_lease(grant.hold.item());
         (has_first_lease && count_of(lock.value).is_some()).then_some(lock.key)
     }
 
     pub(super) fn own_lease_of(&self, db: usize, key: &[u8]) -> Option<OwnLease> {
         let handle = self.handle_of(db, key)?;
-        self.dbs[db].reentrant.own_lease(handle).copied().filter(|_| self.dbs[db].reentrant_lease(handle).is_some())
+        self.dbs[db]
+            .locks
+            .reentrant
+            .own_lease(handle)
+            .copied()
+            .filter(|_| self.dbs[db].reentrant_lease(handle).is_some())
     }
 }
 
 impl DbHandle<'_> {
-    /// Applies a break, and logs it before the running command.
-    pub(crate) fn log_break(&mut self, event: Break<'_>) {
-        self.apply_break(event);
+    /// Logs a hint about a break before the running command.
+    pub(crate) fn log_break(&mut self, hint: Hint<'_>) {
         if !is_made(Mistake::ForgetBreak) {
-            self.recorder.log_before_command(self.db, &event.effect());
+            self.recorder.add_effect(self.db, &Effect::Hint(hint));
         }
     }
 
-    pub(crate) fn apply_break(&mut self, event: Break<'_>) {
-        match event {
-            Break::All => self.state.dbs.iter_mut().for_each(|db| db.reentrant.doubt_untouched()),
-            Break::Hold(key) => {
-                if let Some(handle) = self.state.handle_of(self.db, key)
-                    && let Some((deadline, count)) = self.state.dbs[self.db].reentrant_lease(handle)
-                {
-                    self.state.dbs[self.db].reentrant.doubt(handle, deadline, count);
-                }
-            }
-            Break::CleanStop => self.state.provenance.stopped_at = Some(self.now),
+    /// This server begins to run requests, so it has no late grants and no lost links yet.
+    pub(crate) fn forget_breaks(&mut self) {
+        (self.recorder.locks.stalls, self.recorder.locks.lost_links) = Default::default();
+        self.state.locks.provenance.stopped_at = None;
+    }
+
+    /// Applies [`Hint::Break`].
+    pub(crate) fn doubt_all_holds(&mut self) {
+        self.state.dbs.iter_mut().for_each(|db| db.locks.reentrant.doubt_untouched());
+    }
+
+    /// Applies [`Hint::BreakOfHold`].
+    pub(crate) fn doubt_hold(&mut self, key: &[u8]) {
+        if let Some(handle) = self.state.handle_of(self.db, key)
+            && let Some((deadline, count)) = self.state.dbs[self.db].reentrant_lease(handle)
+        {
+            self.state.dbs[self.db].locks.reentrant.doubt(handle, deadline, count);
         }
+    }
+
+    /// Applies [`Hint::CleanStop`].
+    pub(crate) fn note_clean_stop(&mut self) {
+        self.state.locks.provenance.stopped_at = Some(self.now);
     }
 
     /// A command such as PEXPIRE is about to begin the hold of an item. RESTORE, COPY and RENAME store a value together
@@ -134,17 +117,17 @@ impl DbHandle<'_> {
         }
 
         if self.recorder.is_applying() {
-            let is_loaded = self.state.provenance.snapshot_at == Some(self.now) || self.state.has_source();
+            let is_loaded = self.state.locks.provenance.snapshot_at == Some(self.now) || self.state.has_source();
             if is_loaded && !is_made(Mistake::DoubtLoadedHold) {
                 return;
             }
         } else if self.recorder.caller().is_scripted {
             let grant = Grant { hold: HoldId::new(self.db, handle), at: self.now };
-            if let Some(at) = self.recorder.stalls.granted(grant, self.recorder.last_position()) {
+            if let Some(at) = self.recorder.locks.stalls.granted(grant, self.recorder.last_position()) {
                 self.recorder.wake_at(at);
             }
         }
-        self.state.dbs[self.db].reentrant.add(handle);
+        self.state.dbs[self.db].locks.reentrant.add(handle);
     }
 
     /// A reentry or its release has changed the count of the lock `key`.
@@ -157,20 +140,21 @@ impl DbHandle<'_> {
         let Some(handle) = self.state.handle_of(self.db, key) else { return };
         let Some(deadline) = self.state.dbs[self.db].deadline(handle) else { return };
 
-        if self.state.dbs[self.db].reentrant.own_lease(handle).is_none() {
+        if self.state.dbs[self.db].locks.reentrant.own_lease(handle).is_none() {
             let lease = self.state.dbs[self.db].items[handle].lease;
-            let is_lost = self.recorder.lost_links.has_granted(lease) || is_made(Mistake::DoubtAnyClient);
+            let is_lost = self.recorder.locks.lost_links.has_granted(lease) || is_made(Mistake::DoubtAnyClient);
             if is_lost && !self.recorder.is_applying() {
-                self.log_break(Break::Hold(key));
+                self.doubt_hold(key);
+                self.log_break(Hint::BreakOfHold(key));
             }
 
             let renewed_at = Millis(self.now.0 - lease.renewed_ms(self.now, deadline));
-            self.state.dbs[self.db].reentrant.reenter(handle, OwnLease::new(deadline, before, renewed_at));
+            self.state.dbs[self.db].locks.reentrant.reenter(handle, OwnLease::new(deadline, before, renewed_at));
         }
 
-        let lease = self.state.dbs[self.db].reentrant.own_lease_mut(handle).expect("it was just added");
+        let lease = self.state.dbs[self.db].locks.reentrant.own_lease_mut(handle).expect("it was just added");
         lease.recount(before, after, self.now);
-        self.recorder.output.recount = Some(Recount { hold: HoldId::new(self.db, handle), has_set_ttl: false });
+        self.recorder.locks.recount = Some(Recount { hold: HoldId::new(self.db, handle), has_set_ttl: false });
     }
 
     /// A hold that the rule knows is about to get another deadline.
@@ -178,13 +162,13 @@ impl DbHandle<'_> {
     pub(super) fn note_new_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         let db = &mut self.state.dbs[self.db];
         if matches!(by, Renewer::Server) && !is_made(Mistake::RenewByExtension) {
-            if let (Some(old), Some(lease)) = (db.deadline(handle), db.reentrant.own_lease_mut(handle)) {
+            if let (Some(old), Some(lease)) = (db.deadline(handle), db.locks.reentrant.own_lease_mut(handle)) {
                 lease.adjust(old, deadline);
             }
             return;
         }
 
-        if let Some(recount) = &mut self.recorder.output.recount
+        if let Some(recount) = &mut self.recorder.locks.recount
             && recount.hold == HoldId::new(self.db, handle)
             && !std::mem::replace(&mut recount.has_set_ttl, true)
             && !is_made(Mistake::RenewByReentry)
@@ -192,12 +176,12 @@ impl DbHandle<'_> {
             return;
         }
 
-        let is_known_to_thread = match db.reentrant.own_lease_mut(handle) {
+        let is_known_to_thread = match db.locks.reentrant.own_lease_mut(handle) {
             Some(lease) => count_of(&db.items[handle].value).is_none_or(|count| lease.renew(deadline, count, self.now)),
             None => !is_made(Mistake::DoubtRenewedHold),
         };
         if is_known_to_thread {
-            db.reentrant.remove(handle);
+            db.locks.reentrant.remove(handle);
         }
     }
 
@@ -205,18 +189,17 @@ impl DbHandle<'_> {
     /// own deadline back, which may have passed. Not earlier, because the script may still need the key.
     #[cold]
     pub(super) fn enforce_own_deadline(&mut self) {
-        let Some(Recount { hold, .. }) = self.recorder.output.recount.take() else { return };
+        let Some(Recount { hold, .. }) = self.recorder.locks.recount.take() else { return };
         let (db, handle) = (&self.state.dbs[hold.db()], hold.item());
-        let limit = db.reentrant.own_lease(handle).and_then(|lease| {
+        let limit = db.locks.reentrant.own_lease(handle).and_then(|lease| {
             let (deadline, count) = db.reentrant_lease(handle)?;
             lease.limit(deadline, count)
         });
         let Some(limit) = limit.filter(|_| self.recorder.settings.ends_forgotten_holds) else { return };
 
         // The script has already told the watchers and the tickets that this key has changed.
-        let (key, mut at) = (db.items[handle].key.as_bytes(), IntBuffer::new());
-        let effect: [&[u8]; 5] = [b"PEXPIREAT", key, at.format(limit.at.0), b"LT", b"WALL"];
-        self.recorder.log_before_command(hold.db(), &effect[..4 + usize::from(limit.wall)]);
+        let key = db.items[handle].key.as_bytes();
+        self.recorder.add_effect(hold.db(), &Effect::Hint(Hint::Shortened { key, deadline: limit }));
         self.state.db_handle(self.recorder, hold.db(), self.now).set_item_deadline(handle, limit, Renewer::Server);
     }
 }

@@ -28,7 +28,7 @@ impl State {
         &self,
         map: impl Fn(Deadline) -> Option<Deadline>,
     ) -> Vec<(usize, Vec<u8>, Deadline)> {
-        let with_locks = self.dbs.iter().enumerate().filter(|(_, db)| db.lock_count > 0);
+        let with_locks = self.dbs.iter().enumerate().filter(|(_, db)| db.locks.lock_count > 0);
         let items = with_locks.flat_map(|(index, db)| db.items.iter().map(move |(handle, _)| (index, db, handle)));
         let mapped = items.filter_map(|(index, db, handle)| {
             let (new, item) = (map(db.deadline(handle)?)?, db.as_lock(index, handle));

@@ -6,8 +6,8 @@
 //! Any other key without a deadline is *adopted* if it is a lock by its name or format, as after an import. That
 //! happens a little later, because most such keys get a deadline with the next command.
 //!
-//! This file keeps the marks of each item and the counts of each database, and reports each beginning and end.
-//! Followers run it too, but report nothing, and a new leader checks the marks again.
+//! This file keeps the lock flag of each item and the counts of each database, and reports each beginning and end.
+//! Followers run it too, but report nothing, and a new leader checks the flags again.
 
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};
@@ -40,7 +40,7 @@ impl State {
     #[inline(never)]
     fn judge_new_keys_of(&mut self, db: usize, names: &LockNames) {
         // The newest comes first, because it has the client of a reused handle.
-        while let Some(new) = self.dbs[db].new_keys.pop() {
+        while let Some(new) = self.dbs[db].locks.new_keys.pop() {
             let Some(item) = self.dbs[db].items.get(new.handle).filter(|item| !item.has_deadline()) else { continue };
 
             // Each write of data comes here, so cheap tests come first. A plain SET has already looked at the name.
@@ -75,27 +75,25 @@ impl Db {
         let after = usize::from(is_lock);
 
         // A string of `SET .. NX` is always in exactly one of the two counts.
-        self.lock_count = self.lock_count + after - before;
+        self.locks.lock_count = self.locks.lock_count + after - before;
         if lease.origin() == StringOrigin::Nx {
-            self.unlisted_nx_count = self.unlisted_nx_count + before - after;
+            self.locks.unlisted_nx_count = self.locks.unlisted_nx_count + before - after;
         }
         lease.set_lock(is_lock);
     }
 
-    /// Erases the marks of a hold, and returns them; `None` if the item has no hold. The item keeps its origin.
+    /// Erases what is known about a hold, and returns that; `None` if the item has no hold. The item keeps its origin.
     #[inline(always)]
     fn take_hold(&mut self, handle: u32) -> Option<(LeaseInfo, Option<HoldNote>)> {
-        let marks = &mut self.items[handle].lease;
-        let lease = marks.has_begun().then(|| marks.end())?;
+        let stored = &mut self.items[handle].lease;
+        let lease = stored.has_begun().then(|| stored.end())?;
         if lease.is_lock() {
-            self.lock_count -= 1;
+            self.locks.lock_count -= 1;
         } else {
-            self.unlisted_nx_count -= usize::from(lease.origin() == StringOrigin::Nx);
+            self.locks.unlisted_nx_count -= usize::from(lease.origin() == StringOrigin::Nx);
         }
 
-        // These must go, because the next item may get the same handle.
-        self.reentrant.remove(handle);
-        Some((lease, self.marked.remove(handle)))
+        Some((lease, self.locks.forget_hold(handle)))
     }
 }
 
@@ -109,7 +107,7 @@ impl DbHandle<'_> {
                 item.note_other_client(by, self.recorder);
             }
             if item.has_deadline() {
-                if self.state.dbs[self.db].reentrant.knows(handle) {
+                if self.state.dbs[self.db].locks.reentrant.knows(handle) {
                     self.note_new_deadline(handle, deadline, by);
                 }
                 return;
@@ -129,7 +127,7 @@ impl DbHandle<'_> {
         let Item { key, value, .. } = &db.items[handle];
         self.state.had_long_expiring_key |= key.as_bytes().len() > LONG_KEY_BYTES;
         if self.recorder.caller().is_scripted || self.recorder.is_applying() {
-            db.announced_locks.leased(handle, key.as_bytes(), value);
+            db.locks.announced_locks.leased(handle, key.as_bytes(), value);
         }
     }
 
@@ -149,18 +147,22 @@ impl DbHandle<'_> {
     /// Remembers an item that has got a value without a deadline, for [`State::judge_new_keys`].
     #[inline(always)]
     pub(in crate::database::keyspace) fn note_new_key(&mut self, handle: u32) {
-        if self.state.dbs[self.db].new_keys.len() == NEW_KEYS_MAX {
-            self.state.judge_new_keys_of(self.db, &self.recorder.locks.names);
+        if self.state.dbs[self.db].locks.new_keys.len() == NEW_KEYS_MAX {
+            self.state.judge_new_keys_of(self.db, &self.recorder.locks.known.names);
         }
-        self.state.dbs[self.db].new_keys.push(NewKey { handle, client: self.recorder.caller().client, at: self.now });
+        self.state.dbs[self.db].locks.new_keys.push(NewKey {
+            handle,
+            client: self.recorder.caller().client,
+            at: self.now,
+        });
     }
 
     /// An item has lost its deadline. Its hold ends, unless it is a lock without one too.
     pub(in crate::database::keyspace) fn deadline_removed(&mut self, handle: u32) {
-        self.state.dbs[self.db].reentrant.remove(handle);
+        self.state.dbs[self.db].locks.reentrant.remove(handle);
 
         let lock = self.state.lock_at(self.db, handle, self.now);
-        if !lock.item.is_nx() && !is_shown(lock, &self.recorder.locks.names) {
+        if !lock.item.is_nx() && !is_shown(lock, &self.recorder.locks.known.names) {
             self.end_hold(handle, HoldEnd::Released);
         }
     }
@@ -179,18 +181,18 @@ impl DbHandle<'_> {
             && lease.origin() == StringOrigin::Unknown
             && may_be_scripted_lock(key.as_bytes(), value)
         {
-            lease.mark_scripted();
+            lease.set_scripted();
         }
 
         // Format and name come first, so that most locks need no lookup of their usage.
-        let names = &recorder.locks.names;
+        let names = &recorder.locks.known.names;
         let Item { key, value, lease, .. } = &self.state.dbs[self.db].items[handle];
         let item = HeldLock { db: self.db, key: key.as_bytes(), value, deadline, lease: *lease };
         let verdict = match recorder.is_applying() {
             _ if names.excludes(item.key) => Verdict::Data,
             _ if matches!(by, Renewer::Lock | Renewer::Placeholder) => Verdict::Declared,
             _ if is_lock(Lock { item, keys: self.state, now: self.now }, names) => Verdict::Declared,
-            false => recorder.locks.judge_new_hold(item),
+            false => recorder.locks.known.judge_new_hold(item),
             true => Verdict::Data,
         };
 
@@ -198,9 +200,9 @@ impl DbHandle<'_> {
         let lease = &mut db.items[handle].lease;
         lease.begin(recorder.caller().client, self.now, deadline, verdict.is_listed());
         if verdict.is_listed() {
-            db.lock_count += 1;
+            db.locks.lock_count += 1;
         } else {
-            db.unlisted_nx_count += usize::from(lease.origin() == StringOrigin::Nx);
+            db.locks.unlisted_nx_count += usize::from(lease.origin() == StringOrigin::Nx);
         }
 
         if !matches!(by, Renewer::Placeholder)
@@ -219,7 +221,7 @@ impl DbHandle<'_> {
         if let Some(mut events) = self.recorder.lock_events(self.state, self.db, self.now) {
             let db = &self.state.dbs[self.db];
             let item = HeldLock { lease, ..db.as_lock(self.db, handle) };
-            events.ended(item, end, note, || db.expiry_reason(handle, &self.state.watchdog));
+            events.ended(item, end, note, || db.expiry_reason(handle, &self.state.locks.watchdog));
         }
     }
 
@@ -233,7 +235,11 @@ impl DbHandle<'_> {
     ) -> Item {
         let db = &self.state.dbs[self.db];
         if db.items[handle].lease.is_candidate() && !self.recorder.is_applying() {
-            self.recorder.locks.deleted(db.as_lock(self.db, handle), self.recorder.caller().is_scripted, has_compared);
+            self.recorder.locks.known.deleted(
+                db.as_lock(self.db, handle),
+                self.recorder.caller().is_scripted,
+                has_compared,
+            );
         }
         self.remove_item(hash, handle, HoldEnd::Released)
     }
@@ -244,7 +250,7 @@ impl DbHandle<'_> {
         // A snapshot that is being written must still get the item.
         self.capture_before_change(handle);
 
-        // In this order, because the end of the hold erases the mark of a lock.
+        // In this order, because the end of the hold erases the lock flag.
         self.count_extension(handle, end);
         self.end_hold(handle, end);
 
@@ -261,11 +267,12 @@ impl DbHandle<'_> {
     /// Ends all that refers to an item by its handle, which is free for another key afterwards.
     #[inline(always)]
     fn unlink_item(&mut self, hash: u64, handle: u32) -> Item {
-        if self.state.dbs[self.db].announced_locks.remove(handle) {
+        // First, because this reads the token.
+        self.break_shared_holds(handle);
+        if self.state.dbs[self.db].locks.forget_item(handle) {
             self.announce_deletion(handle);
         }
-        self.break_shared_holds(handle);
-        self.state.sessions.remove_hold(HoldId::new(self.db, handle));
+        self.state.locks.sessions.remove_hold(HoldId::new(self.db, handle));
         self.state.dbs[self.db].remove(hash, handle)
     }
 
@@ -273,8 +280,8 @@ impl DbHandle<'_> {
     #[inline(never)]
     fn announce_deletion(&mut self, handle: u32) {
         let Item { key, value, .. } = &self.state.dbs[self.db].items[handle];
-        if self.state.freed_locks.add(self.db, key.as_bytes(), value, self.now) && !self.recorder.is_applying() {
-            self.recorder.output.announcements.lock_freed(key.as_bytes());
+        if self.state.locks.freed_locks.add(self.db, key.as_bytes(), value, self.now) && !self.recorder.is_applying() {
+            self.recorder.output.locks.announcements.lock_freed(key.as_bytes());
         }
     }
 }

@@ -1,7 +1,11 @@
 //! Connects the items of the databases to [`lock`](crate::lock), which has the rules. This module grants no lock.
+//!
+//! A database, State and the recorder each keep what they know about locks in one struct, whose fields only this folder
+//! can reach: `tables.rs`, `state.rs` and `recording.rs`.
 
 mod clients;
 mod events;
+mod extras;
 mod fencing;
 mod final_leases;
 mod forgotten;
@@ -9,20 +13,20 @@ mod forgotten;
 mod invariants;
 mod leases;
 mod lifecycle;
-mod marks;
 mod origin;
+mod recording;
 mod scan;
 mod session_holds;
 mod shared_holds;
+mod state;
+mod tables;
 mod verdicts;
 mod watchdog;
 
 pub(crate) use clients::Renewer;
-pub(crate) use forgotten::{BREAK_EFFECT, Break};
-pub(super) use forgotten::{Provenance, Recount};
-pub(super) use lifecycle::NewKey;
-pub(super) use marks::UnusualHolds;
-pub(crate) use origin::{CACHED_EFFECT, SCRIPTED_EFFECT};
+pub(super) use recording::{LockOutput, LockRecorder};
 pub(crate) use scan::LockCursor;
 pub(crate) use session_holds::DetachedSessions;
 pub(crate) use shared_holds::{BrokenHold, HoldPart};
+pub(super) use state::LockState;
+pub(super) use tables::LockTables;

@@ -3,21 +3,18 @@
 //! A string keeps its origin until it is deleted, or until a plain SET stores another value. So each way to renew a
 //! lock keeps it.
 //!
-//! A cache entry has a mark of its own, because it must also have been *created* by a plain write, which the journal
-//! has as the effect PUT or MPUT. Any other write removes that mark. Snapshots and `dump.rdb` store it, and also which
+//! A cache entry has a flag of its own, because it must also have been *created* by a plain write, which the journal
+//! has as an effect of its own. Any other write removes that flag. Snapshots and `dump.rdb` store it, and also which
 //! long strings were changed in place.
 
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::base::mistake::{Mistake, is_made};
 use crate::data_types::value::Value;
+use crate::database::effect::Effect;
 use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
+use crate::lock::recognition::origin::Replacement;
 use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
-
-/// `SCRIPTED key` follows the effect with which a script has created a string.
-pub(crate) const SCRIPTED_EFFECT: &[u8] = b"SCRIPTED";
-/// In a snapshot, `CACHED key` follows the pieces of a large string that eviction may take.
-pub(crate) const CACHED_EFFECT: &[u8] = b"CACHED";
 
 impl Db {
     /// The origin for a snapshot, which also says whether eviction may take the key.
@@ -32,21 +29,24 @@ impl Db {
     }
 
     pub(in crate::database::keyspace) fn origin(&self, handle: u32) -> StringOrigin {
-        let is_scripted = self.watched.as_ref().is_some_and(|watched| watched.is_scripted(handle));
+        let is_scripted = self.locks.watched.as_ref().is_some_and(|watched| watched.is_scripted(handle));
         if is_scripted { StringOrigin::Script } else { self.items[handle].lease.origin() }
     }
 }
 
 impl State {
-    /// Applies [`SCRIPTED_EFFECT`] or [`CACHED_EFFECT`]. Returns false for any other effect.
-    pub(crate) fn apply_mark(&mut self, db: usize, argv: &[&[u8]]) -> bool {
-        let [name @ (SCRIPTED_EFFECT | CACHED_EFFECT), key] = *argv else { return false };
-        match self.dbs[db].find(self.hash(key), key) {
-            Some(handle) if name == CACHED_EFFECT => self.dbs[db].items[handle].key.mark_cache_entry(),
-            Some(handle) => self.dbs[db].watched_mut().mark_scripted(handle),
-            None => {}
+    /// Applies [`Effect::Scripted`].
+    pub(crate) fn set_scripted(&mut self, db: usize, key: &[u8]) {
+        if let Some(handle) = self.handle_of(db, key) {
+            self.dbs[db].watched_mut().set_scripted(handle);
         }
-        true
+    }
+
+    /// Applies [`Effect::Cached`].
+    pub(crate) fn set_cache_entry(&mut self, db: usize, key: &[u8]) {
+        if let Some(handle) = self.handle_of(db, key) {
+            self.dbs[db].items[handle].key.set_cache_entry();
+        }
     }
 
     /// The origin of a key; [`StringOrigin::Unknown`] if it is missing.
@@ -57,30 +57,31 @@ impl State {
 }
 
 impl DbHandle<'_> {
-    /// Marks an item that a command of the kind `by` has created. Returns the origin that its effect must name.
+    /// Sets the origin of an item that a command of the kind `by` has created. Returns the origin that its effect must
+    /// name.
     #[inline(always)]
-    pub(in crate::database::keyspace) fn mark_created(
+    pub(in crate::database::keyspace) fn set_origin_of_new(
         &mut self,
         handle: u32,
         key: &[u8],
         by: StringOrigin,
     ) -> StringOrigin {
-        let origin = Self::next_origin(key, StringOrigin::Unknown, by, false);
+        let origin = StringOrigin::Unknown.after_write(key, by, false);
         if origin != StringOrigin::Unknown {
             self.state.dbs[self.db].items[handle].lease.set_origin(origin);
         }
 
         match by {
             StringOrigin::Nx => self.watch_grant(handle),
-            StringOrigin::Script => self.mark_scripted(handle, key),
-            StringOrigin::Cache => self.state.dbs[self.db].items[handle].key.mark_cache_entry(),
+            StringOrigin::Script => self.set_scripted(handle, key),
+            StringOrigin::Cache => self.state.dbs[self.db].items[handle].key.set_cache_entry(),
             _ => {}
         }
         if by == StringOrigin::Cache { by } else { origin }
     }
 
-    /// Like [`DbHandle::mark_created`], for an item that is about to get `value`. It loses its token.
-    pub(in crate::database::keyspace) fn mark_replaced(
+    /// Like [`DbHandle::set_origin_of_new`], for an item that is about to get `value`. It loses its token.
+    pub(in crate::database::keyspace) fn set_origin_of_replaced(
         &mut self,
         handle: u32,
         value: &Value,
@@ -102,16 +103,16 @@ impl DbHandle<'_> {
         }
     }
 
-    /// A script has created a string. The mark is stored even while the watchdog is off, because it may be turned on
+    /// A script has created a string. That is stored even while the watchdog is off, because it may be turned on
     /// before the lease ends.
-    fn mark_scripted(&mut self, handle: u32, key: &[u8]) {
+    fn set_scripted(&mut self, handle: u32, key: &[u8]) {
         if is_auxiliary_string(key) || key.len() > NAME_BYTES_MAX {
             return;
         }
 
-        self.state.dbs[self.db].watched_mut().mark_scripted(handle);
+        self.state.dbs[self.db].watched_mut().set_scripted(handle);
         if !is_made(Mistake::ForgetScriptedOrigin) {
-            self.recorder.log_after_command(self.db, &[SCRIPTED_EFFECT, key]);
+            self.recorder.add_effect_after_command(self.db, &Effect::Scripted(key));
         }
         self.watch_grant(handle);
     }
@@ -132,7 +133,7 @@ impl DbHandle<'_> {
                 return;
             }
             StringOrigin::Cache => {
-                item.key.mark_cache_entry();
+                item.key.set_cache_entry();
                 if !has_default_name(key) {
                     return;
                 }
@@ -154,43 +155,28 @@ impl DbHandle<'_> {
             || value.len() > TOKEN_BYTES_MAX
     }
 
-    /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`
-    /// says whether it had that value.
-    #[inline]
-    fn next_origin(key: &[u8], old: StringOrigin, by: StringOrigin, is_same: bool) -> StringOrigin {
-        match by {
-            StringOrigin::Nx => StringOrigin::Nx,
-            StringOrigin::Plain | StringOrigin::Cache if !(old == StringOrigin::Nx && is_same) => {
-                if has_default_name(key) { StringOrigin::Plain } else { StringOrigin::Unknown }
-            }
-            _ => old,
-        }
-    }
-
     /// Prepares an item for a new value: sets its origin, and ends its hold unless the value renews it. Returns
     /// whether the origin has changed.
     fn before_replacing(&mut self, handle: u32, value: &Value, by: StringOrigin, loses_deadline: bool) -> bool {
-        let item = &self.state.dbs[self.db].items[handle];
-        let old = item.lease.origin();
-        let is_awaited = || self.state.dbs[self.db].marked.find_note(handle).is_some();
-        let has_owner = item.lease.is_lock() || old == StringOrigin::Nx || item.lease.is_candidate() && is_awaited();
-        let is_same = has_owner && item.value == *value;
-        let is_scripted = self.state.dbs[self.db].origin(handle) == StringOrigin::Script;
-        // As for `SET .. NX`, a plain SET of the same value is a renewal.
-        let by = if is_scripted && item.value == *value { StringOrigin::Unknown } else { by };
-        let loses_mark = is_scripted && (by == StringOrigin::Plain || !matches!(value, Value::String(_)));
+        let db = &self.state.dbs[self.db];
+        let (item, old) = (&db.items[handle], db.items[handle].lease.origin());
+        let is_awaited = || item.lease.is_candidate() && db.locks.unusual.find_note(handle).is_some();
+        let has_owner = item.lease.is_lock() || old == StringOrigin::Nx || is_awaited();
+        let is_scripted = db.origin(handle) == StringOrigin::Script;
 
-        let new = match value {
-            Value::String(_) => Self::next_origin(item.key.as_bytes(), old, by, is_same),
-            _ => StringOrigin::Unknown,
-        };
-        if loses_mark || old == StringOrigin::Nx && new != old {
+        // The value of a cache entry may be long, and decides nothing.
+        let is_same = (has_owner || is_scripted) && item.value == *value;
+        let is_string = matches!(value, Value::String(_));
+        let replacement = Replacement { old, is_scripted, has_owner, by, is_string, is_same, loses_deadline };
+        let outcome = replacement.outcome(item.key.as_bytes());
+
+        if outcome.ends_watch {
             self.unwatch(handle);
         }
-        if new != old || has_owner && !is_same || loses_deadline && new != StringOrigin::Nx {
+        if outcome.ends_hold {
             self.end_hold(handle, HoldEnd::Released);
-            self.state.dbs[self.db].items[handle].lease.set_origin(new);
+            self.state.dbs[self.db].items[handle].lease.set_origin(outcome.origin);
         }
-        new != old || loses_mark
+        outcome.origin != old || outcome.ends_watch
     }
 }

@@ -1,6 +1,6 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
-use super::NewKey;
+use super::lifecycle::NewKey;
 use crate::base::limits::NAMED_LOCK_ELEMENTS_MAX;
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
@@ -35,7 +35,7 @@ impl LockCursor {
 impl State {
     /// The number of locks in all databases. Includes expired locks that are not deleted yet.
     pub(crate) fn lock_count(&self) -> usize {
-        self.dbs.iter().map(|db| db.lock_count).sum()
+        self.dbs.iter().map(|db| db.locks.lock_count).sum()
     }
 
     /// The lock `key`; `None` if the key is missing or is not a lock.
@@ -54,7 +54,7 @@ impl State {
     ) -> bool {
         let is_wanted = |lease: LeaseInfo| lease.is_lock() || with_nx && lease.origin() == StringOrigin::Nx;
         while let Some(db) = self.dbs.get(cursor.db) {
-            if db.lock_count == 0 && !with_nx {
+            if db.locks.lock_count == 0 && !with_nx {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
             } else if let Some(handles) = cursor.next_handles(db, count) {
                 for handle in handles.filter(|handle| db.items.get(*handle).is_some_and(|item| is_wanted(item.lease))) {
@@ -80,9 +80,9 @@ impl State {
             let dbs = self.dbs.iter().enumerate().filter(move |(_, db)| has_any(db));
             dbs.flat_map(|(index, db)| db.items.iter().map(move |(handle, item)| (index, handle, item))).take(count)
         };
-        let locks = items(|db| db.lock_count > 0)
+        let locks = items(|db| db.locks.lock_count > 0)
             .filter(|(.., item)| item.lease.is_lock() || item.lease.has_begun() && is_hold_key(item.key.as_bytes()));
-        let others = items(|db| db.unlisted_nx_count > 0)
+        let others = items(|db| db.locks.unlisted_nx_count > 0)
             .filter(|(.., item)| !item.lease.is_lock() && item.lease.origin() == StringOrigin::Nx);
         locks.chain(others).map(|(db, handle, _)| self.item_as_lock(db, handle))
     }
@@ -116,10 +116,10 @@ impl State {
         let Some(item) = self.dbs[db].items.get_mut(handle) else { return };
         if item.lease.has_begun() {
             item.lease.limit_age(now);
-            let is_lock = self.is_listed(db, handle, &recorder.locks, now);
+            let is_lock = self.is_listed(db, handle, &recorder.locks.known, now);
             self.dbs[db].set_lock(handle, is_lock);
         } else {
-            self.adopt_if_lock(db, NewKey { handle, client: 0, at: now }, &recorder.locks.names);
+            self.adopt_if_lock(db, NewKey { handle, client: 0, at: now }, &recorder.locks.known.names);
         }
     }
 }

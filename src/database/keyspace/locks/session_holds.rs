@@ -12,6 +12,7 @@
 use super::clients::Renewer;
 use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::{DbHandle, Recorder, State, Token};
+use crate::lock::leases::hold_end::EndReason;
 use crate::lock::native::sessions::{HandedLock, SessionLocks, longer_of};
 use crate::lock::{HoldId, LockName};
 use crate::protocol::request::ClientId;
@@ -23,7 +24,7 @@ impl State {
     /// The deadline of an item, with the lease of its sessions but without an extension by the watchdog.
     #[inline]
     pub(in crate::database::keyspace) fn deadline(&self, db: usize, handle: u32) -> Option<Deadline> {
-        Some(self.sessions.deadline(HoldId::new(db, handle), self.dbs[db].deadline(handle)?))
+        Some(self.locks.sessions.deadline(HoldId::new(db, handle), self.dbs[db].deadline(handle)?))
     }
 
     /// An estimate of the mean TTL in a database, with the leases of sessions.
@@ -35,7 +36,7 @@ impl State {
     #[inline]
     pub(in crate::database::keyspace) fn is_expired(&self, db: usize, handle: u32, now: Millis) -> bool {
         self.dbs[db].is_expired(handle, now)
-            && !self.sessions.keeps(HoldId::new(db, handle), now)
+            && !self.locks.sessions.keeps(HoldId::new(db, handle), now)
             && !self.is_extended(db, handle, now)
     }
 
@@ -44,7 +45,10 @@ impl State {
     pub(crate) fn session_locks(&self) -> Vec<(usize, Box<[u8]>, u64)> {
         let dbs = self.dbs.iter().enumerate();
         dbs.flat_map(|(index, db)| {
-            db.tokens.sessions().map(move |(handle, token)| (index, db.items[handle].key.as_bytes().into(), token))
+            db.locks
+                .tokens
+                .sessions()
+                .map(move |(handle, token)| (index, db.items[handle].key.as_bytes().into(), token))
         })
         .collect()
     }
@@ -52,12 +56,12 @@ impl State {
     /// The hold of the session lock `key`; `None` for other keys.
     pub(crate) fn session_hold(&self, db: usize, key: &[u8]) -> Option<HoldId> {
         let handle = self.dbs[db].find(self.hash(key), key)?;
-        self.dbs[db].tokens.get(handle).filter(|token| token.session).map(|_| HoldId::new(db, handle))
+        self.dbs[db].locks.tokens.get(handle).filter(|token| token.session).map(|_| HoldId::new(db, handle))
     }
 
     /// Whether a session keeps `key`. After a restart, a session lock has only a lease until its owner takes it again.
     pub(crate) fn has_session(&self, db: usize, key: &[u8], now: Millis) -> bool {
-        self.session_hold(db, key).is_some_and(|hold| self.sessions.keeps(hold, now))
+        self.session_hold(db, key).is_some_and(|hold| self.locks.sessions.keeps(hold, now))
     }
 
     /// Like [`State::session_hold`], if the lock still has this token.
@@ -73,17 +77,17 @@ impl State {
     #[inline(always)]
     fn read_hold(&self, hold: HoldId) -> (usize, &[u8], u64) {
         let db = &self.dbs[hold.db()];
-        let token = db.tokens.get(hold.item()).expect("each hold of a session has a token");
+        let token = db.locks.tokens.get(hold.item()).expect("each hold of a session has a token");
         (hold.db(), db.items[hold.item()].key.as_bytes(), token.number)
     }
 
     /// Takes some locks from the sessions that have ended. The caller must release them.
     pub(crate) fn take_ended_holds(&mut self, recorder: &mut Recorder, now: Millis) -> Vec<LockName> {
         let dbs = &self.dbs;
-        let holds = self.sessions.take_ended(|hold| dbs[hold.db()].items[hold.item()].key.as_bytes().len());
+        let holds = self.locks.sessions.take_ended(|hold| dbs[hold.db()].items[hold.item()].key.as_bytes().len());
         let take = |(hold, lease): (HoldId, Millis)| {
             self.db_handle(recorder, hold.db(), now).keep_lease(hold.item(), lease);
-            self.dbs[hold.db()].marked.note(hold.item()).is_session_closed = true;
+            self.dbs[hold.db()].locks.unusual.note(hold.item()).end_reason = Some(EndReason::SessionClosed);
             self.describe_hold(hold).0
         };
         holds.into_iter().map(take).collect()
@@ -91,26 +95,26 @@ impl State {
 
     /// Forgets all sessions. Their locks stay until the end of the lease, as after a restart.
     pub(crate) fn forget_sessions(&mut self, recorder: &mut Recorder, now: Millis) {
-        for hold in self.sessions.holds().collect::<Vec<_>>() {
+        for hold in self.locks.sessions.holds().collect::<Vec<_>>() {
             self.db_handle(recorder, hold.db(), now).leave_sessions(hold.item());
         }
-        self.sessions.clear();
+        self.locks.sessions.clear();
     }
 
     /// Takes the locks of a database that is about to be emptied from their sessions.
     pub(in crate::database::keyspace) fn remove_session_holds(&mut self, index: usize) {
         let db = &mut self.dbs[index];
-        for hold in self.sessions.holds_in(index).collect::<Vec<_>>() {
+        for hold in self.locks.sessions.holds_in(index).collect::<Vec<_>>() {
             if let Some(stored) = db.deadline(hold.item()).filter(|_| db.snapshot.is_some()) {
-                db.set_deadline(hold.item(), self.sessions.deadline(hold, stored));
+                db.set_deadline(hold.item(), self.locks.sessions.deadline(hold, stored));
             }
-            self.sessions.remove_hold(hold);
+            self.locks.sessions.remove_hold(hold);
         }
     }
 
     /// Gives new tokens to the session locks that SWAPDB has moved: it removes all tokens of both databases.
     pub(crate) fn renew_moved_tokens(&mut self, recorder: &mut Recorder, now: Millis) {
-        for (db, key) in std::mem::take(&mut recorder.output.moved_session_locks) {
+        for (db, key) in std::mem::take(&mut recorder.output.locks.moved_session_locks) {
             let token = Token { number: self.next_token(now), session: true };
             self.db_handle(recorder, db, now).set_token(&key, token);
         }
@@ -122,15 +126,15 @@ impl State {
             let (name, token) = self.describe_hold(hold);
             (hold, name, token)
         };
-        let holds = self.sessions.holds().map(describe).collect();
-        DetachedSessions(std::mem::take(&mut self.sessions), holds)
+        let holds = self.locks.sessions.holds().map(describe).collect();
+        DetachedSessions(std::mem::take(&mut self.locks.sessions), holds)
     }
 
     /// Continues the sessions of the State that this one replaces. They keep the locks that are unchanged.
     pub(crate) fn attach_sessions(&mut self, DetachedSessions(mut sessions, holds): DetachedSessions) {
         let moves = holds.into_iter().map(|(hold, (db, key), token)| (hold, self.same_hold(db, &key, token)));
         sessions.move_holds(moves);
-        self.sessions = sessions;
+        self.locks.sessions = sessions;
     }
 
     /// The database, key and token of each session lock of one client, and a number that changes with them.
@@ -139,7 +143,7 @@ impl State {
         &self,
         client: ClientId,
     ) -> (impl ExactSizeIterator<Item = (usize, &[u8], u64)>, u64) {
-        let found = self.sessions.holds_of(client).map(|(holds, version)| (holds.iter(), version));
+        let found = self.locks.sessions.holds_of(client).map(|(holds, version)| (holds.iter(), version));
         let (holds, version) = found.unwrap_or_default();
         (holds.map(|hold| self.read_hold(*hold)), version)
     }
@@ -148,9 +152,9 @@ impl State {
     pub(crate) fn export_session_locks(&self) -> Vec<HandedLock> {
         let export = |hold| {
             let ((db, key), token) = self.describe_hold(hold);
-            HandedLock { db, key, token, clients: self.sessions.clients_of(hold) }
+            HandedLock { db, key, token, clients: self.locks.sessions.clients_of(hold) }
         };
-        self.sessions.holds().map(export).collect()
+        self.locks.sessions.holds().map(export).collect()
     }
 
     /// Gives a lock of the leader before to those of its clients that have come to this one.
@@ -162,16 +166,22 @@ impl State {
             if let Some(client) = lock.clients.iter().flatten().find(|client| has_come(**client)) {
                 self.dbs[lock.db].items[hold.item()].lease.set_client(*client);
             }
-            self.sessions.import(hold, stored, &lock.clients, has_come, now);
+            self.locks.sessions.import(hold, stored, &lock.clients, has_come, now);
         }
     }
 }
 
 impl DbHandle<'_> {
+    /// SWAPDB is about to exchange these databases, so their session locks will need new tokens.
+    pub(in crate::database::keyspace) fn note_swapped_session_locks(&mut self, a: usize, b: usize) {
+        let locks = self.state.session_locks().into_iter().filter(|(db, ..)| [a, b].contains(db));
+        self.recorder.output.locks.moved_session_locks.extend(locks.map(|(db, key, _)| (a + b - db, key)));
+    }
+
     /// Sets the deadline of all session locks of this database, even if the old one has passed. A later deadline stays.
     /// Logs nothing.
     pub(crate) fn extend_session_leases(&mut self, deadline: Deadline) {
-        let handles: Vec<_> = self.state.dbs[self.db].tokens.sessions().map(|(handle, _)| handle).collect();
+        let handles: Vec<_> = self.state.dbs[self.db].locks.tokens.sessions().map(|(handle, _)| handle).collect();
         handles.into_iter().for_each(|handle| self.extend_item_lease(handle, deadline));
     }
 
@@ -184,15 +194,15 @@ impl DbHandle<'_> {
     /// Takes an item from its sessions, if it has any. It keeps the deadline that readers see.
     pub(super) fn leave_sessions(&mut self, handle: u32) {
         let hold = HoldId::new(self.db, handle);
-        if let Some(lease) = self.state.sessions.lease(hold) {
+        if let Some(lease) = self.state.locks.sessions.lease(hold) {
             self.keep_lease(handle, lease);
-            self.state.sessions.remove_hold(hold);
+            self.state.locks.sessions.remove_hold(hold);
         }
     }
 
     /// Gives a new deadline to a session's item that PERSIST has changed. Only a key with a deadline is a lock.
     pub(in crate::database::keyspace) fn restore_session_lease(&mut self, handle: u32) {
-        if let Some(lease) = self.state.sessions.lease(HoldId::new(self.db, handle))
+        if let Some(lease) = self.state.locks.sessions.lease(HoldId::new(self.db, handle))
             && lease >= self.now
         {
             self.set_item_deadline(handle, Deadline { at: lease, wall: false }, Renewer::Server);

@@ -46,7 +46,7 @@ impl State {
         let (name, database) = (hold_key(key, owner), &self.dbs[db]);
         let handle = database.find(self.hash(&name), &name)?;
         SharedHolder::ours(&name, &database.items[handle].value).filter(|reader| reader.key == key)?;
-        database.tokens.get(handle)?;
+        database.locks.tokens.get(handle)?;
         Some(SharedHold { deadline: self.deadline(db, handle)? })
     }
 
@@ -76,16 +76,16 @@ impl DbHandle<'_> {
         if self.state.value(self.db, key).and_then(as_shared).is_none() {
             self.remove_token(key);
         }
-        if self.state.has_shared_holds && !self.recorder.is_applying() {
+        if self.state.locks.has_shared_holds && !self.recorder.is_applying() {
             let broken = fields.iter().map(|owner| BrokenHold::new(self.db, key.into(), owner, HoldPart::Field));
-            self.recorder.output.broken_holds.extend(broken);
+            self.recorder.output.locks.broken_holds.extend(broken);
         }
     }
 
     /// Reports the shared holds that need an item which is about to be removed, or to lose its token.
     #[inline]
     pub(in crate::database::keyspace) fn break_shared_holds(&mut self, handle: u32) {
-        if self.state.has_shared_holds && !self.recorder.is_applying() {
+        if self.state.locks.has_shared_holds && !self.recorder.is_applying() {
             self.report_broken_holds(handle);
         }
     }
@@ -93,20 +93,20 @@ impl DbHandle<'_> {
     #[inline(never)]
     fn report_broken_holds(&mut self, handle: u32) {
         let (db, database) = (self.db, &self.state.dbs[self.db]);
-        let has_token = || database.tokens.get(handle).is_some();
+        let has_token = || database.locks.tokens.get(handle).is_some();
         let (name, value) = (database.items[handle].key.as_bytes(), &database.items[handle].value);
         match value {
             Value::String(_) => {
                 // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
                 let reader = SharedHolder::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
                 let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
-                self.recorder.output.broken_holds.extend(broken);
+                self.recorder.output.locks.broken_holds.extend(broken);
             }
             Value::Hash(hash) if has_token() && exclusive_owner(value).is_none() => {
                 let mut key = None;
                 for (owner, _) in owners(hash) {
                     let key = Name::clone(key.get_or_insert_with(|| name.into()));
-                    self.recorder.output.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
+                    self.recorder.output.locks.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
                 }
             }
             _ => {}

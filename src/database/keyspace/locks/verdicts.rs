@@ -39,7 +39,7 @@ impl State {
 /// The reserve and eviction.
 impl State {
     pub(crate) fn declarations<'a>(&'a self, names: &'a LockNames) -> Declarations<'a> {
-        Declarations { names, watchdog: &self.watchdog }
+        Declarations { names, watchdog: &self.locks.watchdog }
     }
 
     /// The reserve is for keys that were taken. It gives a token the benefit of the doubt, as it did to its write.
@@ -61,8 +61,8 @@ impl State {
         now: Millis,
     ) -> bool {
         let (database, lock) = (&self.dbs[db], self.lock_at(db, handle, now));
-        database.tokens.get(handle).is_some()
-            || database.announced_locks.contains(handle)
+        database.locks.tokens.get(handle).is_some()
+            || database.locks.announced_locks.contains(handle)
             || belongs_to_lock(lock.item.key)
             || self.declarations(&known.names).judge(lock).is_kept()
             || known.judge_use(lock.item).is_certain()

@@ -34,7 +34,7 @@ use crate::protocol::request::Argv;
 
 impl Db {
     pub(super) fn watched_mut(&mut self) -> &mut WatchedHolds {
-        self.watched.get_or_insert_default()
+        self.locks.watched.get_or_insert_default()
     }
 
     /// Whether a rule that matches the item would extend it.
@@ -45,15 +45,15 @@ impl Db {
 
     #[inline]
     pub(in crate::database::keyspace) fn was_extended(&self, handle: u32) -> bool {
-        self.watched.as_ref().is_some_and(|watched| watched.was_extended(handle))
+        self.locks.watched.as_ref().is_some_and(|watched| watched.was_extended(handle))
     }
 
     fn is_holder_gone(&self, handle: u32) -> bool {
-        self.watched.as_ref().is_some_and(|watched| watched.is_holder_gone(handle))
+        self.locks.watched.as_ref().is_some_and(|watched| watched.is_holder_gone(handle))
     }
 
     fn lease_end(&self, handle: u32) -> Option<Millis> {
-        let extension = self.watched.as_ref().and_then(|watched| watched.extension(handle));
+        let extension = self.locks.watched.as_ref().and_then(|watched| watched.extension(handle));
         extension.map(|it| it.lease_end).or_else(|| Some(self.deadline(handle)?.at))
     }
 
@@ -78,7 +78,7 @@ impl Db {
 
     /// Returns the timer of one extension that has passed to the wheel. False if there is none.
     pub(in crate::database::keyspace) fn relink_due_extension(&mut self, now: Millis) -> bool {
-        let handle = self.watched.as_mut().and_then(|watched| watched.pop_due(now));
+        let handle = self.locks.watched.as_mut().and_then(|watched| watched.pop_due(now));
         handle.map(|handle| self.relink(handle)).is_some()
     }
 
@@ -93,28 +93,28 @@ impl State {
     #[inline(never)]
     pub(super) fn is_extended(&self, db: usize, handle: u32, now: Millis) -> bool {
         let db = &self.dbs[db];
-        let extension = db.watched.as_ref().and_then(|watched| watched.extension(handle));
-        extension.is_some_and(|it| now <= it.until) || db.watchdog_limit(handle, &self.watchdog) >= Some(now)
+        let extension = db.locks.watched.as_ref().and_then(|watched| watched.extension(handle));
+        extension.is_some_and(|it| now <= it.until) || db.watchdog_limit(handle, &self.locks.watchdog) >= Some(now)
     }
 
     /// The time since the lease of `key` has ended, and the time until its maximum; `None` unless it is extended now.
     pub(crate) fn extension_ms(&self, db: usize, key: &[u8], now: Millis) -> Option<(i64, i64)> {
         let db = &self.dbs[db];
         let handle = db.find(self.hash(key), key).filter(|handle| db.is_expired(*handle, now))?;
-        let limit = db.watchdog_limit(handle, &self.watchdog).filter(|limit| now <= *limit)?;
+        let limit = db.watchdog_limit(handle, &self.locks.watchdog).filter(|limit| now <= *limit)?;
         Some((now.since(db.lease_end(handle)?), limit.since(now)))
     }
 
     pub(crate) fn set_watchdog_rules(&mut self, rules: Rules) {
-        if self.watchdog != rules {
-            self.watchdog = rules;
-            self.dbs.iter_mut().filter_map(|db| db.watched.as_mut()).for_each(|watched| watched.review(false));
+        if self.locks.watchdog != rules {
+            self.locks.watchdog = rules;
+            self.dbs.iter_mut().filter_map(|db| db.locks.watched.as_mut()).for_each(|watched| watched.review(false));
         }
     }
 
     /// Some holders are gone: their extended locks count as expired from now on.
     pub(crate) fn end_abandoned_extensions(&mut self) {
-        self.dbs.iter_mut().filter_map(|db| db.watched.as_mut()).for_each(|watched| watched.review(true));
+        self.dbs.iter_mut().filter_map(|db| db.locks.watched.as_mut()).for_each(|watched| watched.review(true));
     }
 
     /// Keeps a new rule from reviving the keys that have expired but are not deleted yet. Clients have seen them as
@@ -138,11 +138,11 @@ impl State {
 impl DbHandle<'_> {
     /// The timer of an item has left the wheel. Returns whether a session or the watchdog keeps the item.
     pub(in crate::database::keyspace) fn outlives_timer(&mut self, handle: u32) -> bool {
-        if self.state.sessions.keeps(HoldId::new(self.db, handle), self.now) {
+        if self.state.locks.sessions.keeps(HoldId::new(self.db, handle), self.now) {
             return true;
         }
 
-        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.watchdog);
+        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.locks.watchdog);
         let Some(limit) = limit.filter(|limit| self.now <= *limit) else { return false };
         self.extend_until(handle, limit);
         true
@@ -154,7 +154,7 @@ impl DbHandle<'_> {
     /// release of a write lock continues with the hash after it has removed the owner, when it is no lock any more.
     #[cold]
     pub(in crate::database::keyspace) fn outlives_deadline(&mut self, handle: u32) -> bool {
-        if self.state.sessions.keeps(HoldId::new(self.db, handle), self.now) {
+        if self.state.locks.sessions.keeps(HoldId::new(self.db, handle), self.now) {
             return true;
         }
 
@@ -174,7 +174,7 @@ impl DbHandle<'_> {
 
         // LOCKS must show the extension, even if nothing else suggests that the key is a lock.
         let item = &db.items[handle];
-        if item.lease.has_begun() && !self.recorder.locks.names.excludes(item.key.as_bytes()) {
+        if item.lease.has_begun() && !self.recorder.locks.known.names.excludes(item.key.as_bytes()) {
             db.set_lock(handle, true);
         }
     }
@@ -187,7 +187,7 @@ impl DbHandle<'_> {
             return Some(deadline);
         }
 
-        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.watchdog).unwrap_or(self.now);
+        let limit = self.state.dbs[self.db].watchdog_limit(handle, &self.state.locks.watchdog).unwrap_or(self.now);
         let soon = Millis(self.now.0 + self.recorder.caller().elapsed_ms + VISIBLE_TTL_MS);
         Some(Deadline { at: limit.min(soon), wall: false })
     }
@@ -206,13 +206,13 @@ impl DbHandle<'_> {
     /// The presence of the running command's client under the rule for an item. `None` without such a rule or client.
     #[inline]
     fn author_as_holder(&mut self, handle: u32) -> Option<Presence> {
-        if self.recorder.holders.is_none() || self.recorder.is_applying() {
+        if self.recorder.locks.holders.is_none() || self.recorder.is_applying() {
             return None;
         }
 
-        let rule = self.state.watchdog.find(self.state.dbs[self.db].items[handle].key.as_bytes())?;
+        let rule = self.state.locks.watchdog.find(self.state.dbs[self.db].items[handle].key.as_bytes())?;
         let client = self.recorder.caller().client;
-        self.recorder.holders.as_mut()?.grant(client, rule.follows_connection)
+        self.recorder.locks.holders.as_mut()?.grant(client, rule.follows_connection)
     }
 
     /// The running command stores another value or deadline in an item. Returns whether its client would become the
@@ -220,16 +220,16 @@ impl DbHandle<'_> {
     #[inline]
     fn watch_change(&mut self, handle: u32) -> bool {
         let db = &mut self.state.dbs[self.db];
-        let Some(holders) = self.recorder.holders.as_ref().filter(|_| !self.recorder.is_applying()) else {
-            db.watched.iter_mut().for_each(|watched| watched.forget_holder(handle));
+        let Some(holders) = self.recorder.locks.holders.as_ref().filter(|_| !self.recorder.is_applying()) else {
+            db.locks.watched.iter_mut().for_each(|watched| watched.forget_holder(handle));
             return false;
         };
 
-        let claims = match db.watched.as_mut().filter(|watched| !watched.is_unclaimed(handle)) {
+        let claims = match db.locks.watched.as_mut().filter(|watched| !watched.is_unclaimed(handle)) {
             Some(watched) => watched.check_author(handle, |it| holders.is_holder(self.recorder.caller().client, it)),
             None => self.claim(handle),
         };
-        self.recorder.output.has_claimed |= claims;
+        self.recorder.locks.has_claimed |= claims;
         claims
     }
 
@@ -266,7 +266,7 @@ impl DbHandle<'_> {
     fn confirm_claim(&mut self, handle: u32, words: &[&[u8]]) {
         let db = &mut self.state.dbs[self.db];
         let is_named = |owner: &[u8]| may_identify_holder(owner) && words.contains(&owner);
-        if let Some(holders) = &self.recorder.holders
+        if let Some(holders) = &self.recorder.locks.holders
             && named_owners(&db.items[handle].value).iter().any(|(owner, _)| is_named(owner))
         {
             db.watched_mut()
@@ -279,7 +279,7 @@ impl DbHandle<'_> {
     pub(in crate::database::keyspace) fn watch_deadline(&mut self, handle: u32) {
         // Redisson's script creates the hash, and then gives it the first deadline.
         let is_new_hash = |db: &Db| matches!(db.items[handle].value, Value::Hash(_)) && db.deadline(handle).is_none();
-        if self.recorder.holders.is_some()
+        if self.recorder.locks.holders.is_some()
             && self.recorder.caller().is_scripted
             && is_new_hash(&self.state.dbs[self.db])
         {
@@ -294,7 +294,7 @@ impl DbHandle<'_> {
         self.count_extension(handle, HoldEnd::Released);
 
         let db = &mut self.state.dbs[self.db];
-        let Some(watched) = &mut db.watched else { return };
+        let Some(watched) = &mut db.locks.watched else { return };
         let is_past_lease = watched.extension(handle).is_some();
         watched.remove(handle);
         if is_past_lease {
@@ -314,10 +314,10 @@ impl DbHandle<'_> {
     fn report_extension(&mut self, handle: u32, end: HoldEnd) {
         let db = &self.state.dbs[self.db];
         let key = db.items[handle].key.as_bytes();
-        self.recorder.output.announcements.extension_ended(key, &db.items[handle].value);
+        self.recorder.output.locks.announcements.extension_ended(key, &db.items[handle].value);
 
         // Without a rule, an operator has ended the extension.
-        let Some(rule @ Rule { pattern, .. }) = self.state.watchdog.find(key) else { return };
+        let Some(rule @ Rule { pattern, .. }) = self.state.locks.watchdog.find(key) else { return };
         let end = match end {
             HoldEnd::Expired if db.is_holder_gone(handle) => ExtensionEnd::HolderGone,
             HoldEnd::Expired if db.suits_watchdog(handle) => ExtensionEnd::MaximumReached,
@@ -325,14 +325,14 @@ impl DbHandle<'_> {
         };
 
         // A key that is not certainly a lock may be a secret, so only the operator's pattern names it.
-        let verdict = self.state.judge_shown(self.db, key, &self.recorder.locks, self.now);
+        let verdict = self.state.judge_shown(self.db, key, &self.recorder.locks.known, self.now);
         let is_named = verdict.is_certain() && pattern.starts_with(b"*");
         let name = if is_named { hash_secrets_of_label(&shorten_key(key)) } else { pattern.to_vec() };
         self.recorder.observed_mut().extensions.count(&name, end);
 
         if end == ExtensionEnd::MaximumReached {
             let key = if verdict.is_certain() {
-                logged_key(key, verdict, &self.recorder.locks.names)
+                logged_key(key, verdict, &self.recorder.locks.known.names)
             } else {
                 pattern.to_vec()
             };

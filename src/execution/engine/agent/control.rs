@@ -113,7 +113,7 @@ impl Engine {
         if self.dataset.state.receipts.history() == 0 {
             self.journal.check_space(WriteClass::Release).map_err(|_| "TRYAGAIN The disk is full")?;
             let (history, dataset) = (self.local.random.random_range(1..=u64::MAX), &mut self.dataset);
-            dataset.state.receipts.begin_history(history, |effect| dataset.recorder.log_before_command(0, effect));
+            dataset.state.receipts.begin_history(history, |effect| dataset.recorder.add_effect(0, effect));
             self.finish_command();
         }
         Ok(())
@@ -172,7 +172,7 @@ impl Engine {
                 write_note(&mut answer, Kind::Stamp, &stamp);
                 answer.extend(leader);
                 client.session.clear_flags(SessionFlags::IDENTIFIED);
-                self.dataset.recorder.lost_links.restore(id);
+                self.dataset.recorder.locks.lost_links_mut().restore(id);
                 client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
                 debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
@@ -209,7 +209,7 @@ impl Engine {
     pub(in crate::execution::engine) fn add_link(&mut self, session: Arc<Session>) {
         let id = session.link().id;
         self.close_earlier_link(id);
-        self.dataset.recorder.lost_links.restore(id);
+        self.dataset.recorder.locks.lost_links_mut().restore(id);
         self.local.links.open.insert(id, session);
         self.local.links.is_stamp_due = true;
     }

@@ -10,6 +10,7 @@ use crate::base::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_REDU
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::database::command::{Flags, Group};
+use crate::database::effect::Effect;
 use crate::execution::engine::commands::transaction::queued_requests;
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::execution::engine::{Engine, Flow};
@@ -114,7 +115,7 @@ impl Engine {
             self.finish_changes();
         }
         let dataset = &mut self.dataset;
-        let log = |effect: &[&[u8]]| dataset.recorder.log_before_command(0, effect);
+        let log = |effect: &Effect<'_>| dataset.recorder.add_effect(0, effect);
         dataset.state.receipts.add(link.id, link.confirmed, link.unlogged.borrowed(), log);
         link.unlogged.clear();
         self.limit_receipts();

@@ -51,7 +51,7 @@ impl Engine {
             has_changed |= std::mem::replace(&mut link.locks_version, version) != version;
             match locks.len() {
                 _ if !has_changed => return false,
-                ..=NAMES_MAX if self.dataset.state.has_shared_holds => {
+                ..=NAMES_MAX if self.dataset.state.locks.has_shared_holds() => {
                     link.state.set_locks(owned(&self.dataset.state, locks))
                 }
                 ..=NAMES_MAX => link.state.set_locks(locks),
@@ -194,7 +194,7 @@ impl Engine {
         // `None` stands for other connections of the owner, which may still be on their way.
         let lock = HandedLock { db, key: key.into(), token, clients: vec![None, Some(client.session.id)] };
         self.dataset.state.import_session_lock(&lock, |_| true, self.dataset.now);
-        self.local.timer.request_any(self.dataset.state.sessions.next_timer());
+        self.local.timer.request_any(self.dataset.state.locks.sessions().next_timer());
         client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE | SessionFlags::SESSION_LOCK);
         Flow::Next
     }

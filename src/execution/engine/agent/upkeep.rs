@@ -54,7 +54,7 @@ impl Engine {
     #[cold]
     pub(crate) fn forget_receipts(&mut self, horizon: u64) {
         let dataset = &mut self.dataset;
-        dataset.state.receipts.forget(horizon, |effect| dataset.recorder.log_before_command(0, effect));
+        dataset.state.receipts.forget(horizon, |effect| dataset.recorder.add_effect(0, effect));
     }
 
     /// A stamp that counts only committed receipts; `None` until there is one. It can be one question old, because a

@@ -35,12 +35,12 @@ impl Engine {
         self.local.clients.unwatch(client);
         if client.session.is_link() && self.local.links.remove(&client.session) {
             let link = client.session.link().id;
-            self.dataset.recorder.lost_links.add(link, client.session.id, self.dataset.clock.now());
+            self.dataset.recorder.locks.lost_links_mut().add(link, client.session.id, self.dataset.clock.now());
         }
         self.disconnect_holder(&client.session, false);
         self.remove_client(&client.session, self.dataset.clock.now());
         client.session.unaccount(&self.local.atomics.client_bytes);
-        if self.local.clients.running() == 0 && self.dataset.state.sessions.has_ended() && self.leads() {
+        if self.local.clients.running() == 0 && self.dataset.state.locks.sessions().has_ended() && self.leads() {
             self.dataset.read_clock();
             self.finish_command();
         }
@@ -59,7 +59,7 @@ impl Engine {
 
     /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
-        let (local, lock_sessions) = (&mut self.local, &mut self.dataset.state.sessions);
+        let (local, lock_sessions) = (&mut self.local, self.dataset.state.locks.sessions_mut());
         local.leave_queue_channels(session.id, &[], now);
         local.clients.remove(session.id);
         local.waiters.remove(session.id, now, &mut local.timer);
@@ -79,7 +79,12 @@ impl Engine {
     /// stay for one lease, and the locks of the watchdog are in doubt.
     pub(in crate::execution::engine) fn close_connections(&mut self, after_replies: bool) {
         self.dataset.state.forget_sessions(&mut self.dataset.recorder, self.dataset.now);
-        self.dataset.recorder.holders.iter_mut().for_each(|holders| **holders = ConnectedHolders::default());
+        self.dataset
+            .recorder
+            .locks
+            .holders_mut()
+            .into_iter()
+            .for_each(|holders| *holders = ConnectedHolders::default());
         self.local.waiters = Waiters::default();
         self.local.links.clear();
         for session in self.local.clients.close_all(after_replies) {
@@ -94,7 +99,7 @@ impl Engine {
     pub(crate) fn evict_clients(&mut self, own: Option<ClientId>) {
         if self.local.atomics.clients_overrun() {
             let has_password = self.local.permissions.users.asks_for_password();
-            let evicted = self.local.clients.choose_evicted(own, has_password, &self.dataset.state.sessions);
+            let evicted = self.local.clients.choose_evicted(own, has_password, self.dataset.state.locks.sessions());
             evicted.iter().for_each(|session| self.kill(session));
             self.local.clients.end_eviction(&evicted);
         }

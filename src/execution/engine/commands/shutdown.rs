@@ -254,7 +254,7 @@ mod tests {
             let mut stage = Stage::new();
             stage.play(&format!("A: HINCRBY k {OWNER} 1\nA= :1\nA: PEXPIRE k 9000\nA= :1\n{end}"));
             assert!(stage.engine.is_halted());
-            assert_eq!(stage.engine.state().provenance.stopped_at.is_some(), is_clean, "{end}");
+            assert_eq!(stage.engine.state().locks.stopped_at().is_some(), is_clean, "{end}");
         }
     }
 

@@ -95,7 +95,7 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.dataset.recorder.output.announcements.client_published(cx.args[2]);
+    cx.engine.dataset.recorder.output.locks.announcements_mut().client_published(cx.args[2]);
     let mut receivers = send_to_subscribers(cx, Kind::Channel);
     receivers += cx.engine.local.clients.publish_to_patterns(cx.args[1], cx.args[2]);
     cx.publish_to_observers();

@@ -3,10 +3,12 @@
 use super::LinkId;
 use crate::base::secrets::hash_secrets;
 use crate::config::Fsync;
-use crate::database::command::{CommandResult, apply_effects, clip_word};
+use crate::database::command::{CommandResult, clip_word};
 use crate::database::dataset::Dataset;
+use crate::database::effect::Effect;
+use crate::database::effect::apply::apply_effects;
 use crate::database::exchange::{SourceBatch, SourceChanges, SourceMessage, Unsupported};
-use crate::database::keyspace::{Caller, LibraryChange, Source, SourceProgress};
+use crate::database::keyspace::{Caller, Source, SourceProgress};
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::messages::Departure;
 use crate::execution::engine::quota::OUT_OF_MEMORY;
@@ -113,7 +115,7 @@ impl Engine {
                 Some(key) => format!("{why} (key '{}')", clip_word(&hash_secrets(key)).escape_ascii()),
                 None => why,
             })?;
-            changes_libraries |= LibraryChange::from_effect(&argv).is_some();
+            changes_libraries |= matches!(Effect::parse(db, &argv), Ok(Effect::Library(_)));
             recorder.log(db, &argv);
             Ok(())
         });

@@ -19,6 +19,7 @@ pub(crate) use batch::Stored;
 
 use super::Engine;
 use crate::base::time::Millis;
+use crate::database::effect::Effect;
 use crate::database::keyspace::{Source, SourceProgress};
 use crate::storage::journal::{Position, Progress};
 use std::collections::VecDeque;
@@ -153,7 +154,7 @@ impl Engine {
     /// Changes the source in State, as part of the next entry.
     fn set_source(&mut self, source: Option<Source>) {
         let recorder = &mut self.dataset.recorder;
-        Source::log(source.as_ref(), |effect| recorder.log(0, effect));
+        recorder.log_effect(0, &Effect::Source(source.clone().map(Box::new)));
         if source.as_ref().and_then(Source::position).is_none() {
             // The offsets of a later full sync may belong to another stream.
             self.local.following.uncommitted.clear();

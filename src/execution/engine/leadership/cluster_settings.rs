@@ -12,8 +12,9 @@
 
 use super::feature_level::common_level;
 use crate::config::Config;
-use crate::database::command::{CommandError, LEVEL_EFFECT};
+use crate::database::command::CommandError;
 use crate::database::dataset::Role;
+use crate::database::effect::Effect;
 use crate::database::keyspace::SettingChange;
 use crate::execution::acl::{DEFAULT, UserChange, Users};
 use crate::execution::engine::Engine;
@@ -242,7 +243,7 @@ impl Engine {
 
     fn log_feature_level(&mut self, level: FeatureLevel) {
         self.dataset.state.feature_level = level;
-        self.dataset.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
+        self.dataset.recorder.log_effect(0, &Effect::Level(level));
         self.finish_command();
     }
 

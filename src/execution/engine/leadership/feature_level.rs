@@ -8,8 +8,9 @@
 //!
 //! A single server has no level, and uses all that its program supports.
 
-use crate::database::command::{CommandError, Flags, effect_level};
+use crate::database::command::{CommandError, Flags};
 use crate::database::dataset::Dataset;
+use crate::database::effect::apply::level_of;
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::storage::journal::{Effects, NodeId};
 use crate::storage::replication::{FeatureLevel, LevelSupport};
@@ -78,8 +79,8 @@ impl<'a> LevelCheck<'a> {
         if self.dataset.term() == 0 || self.obstacle().is_none() {
             return Ok(());
         }
-        effects.borrowed().try_for_each(|(_, argv)| {
-            self.check(&String::from_utf8_lossy(argv[0]), effect_level(&argv).unwrap_or(FeatureLevel::ZERO))
+        effects.borrowed().try_for_each(|(db, argv)| {
+            self.check(&String::from_utf8_lossy(argv[0]), level_of(db, &argv).unwrap_or(FeatureLevel::ZERO))
         })
     }
 

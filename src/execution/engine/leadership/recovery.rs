@@ -164,7 +164,7 @@ impl Engine {
     fn resume(&mut self) {
         RareCase::LeaderResumes.reach();
         self.dataset.resume();
-        if !self.dataset.state.sessions.has_holds() {
+        if !self.dataset.state.locks.sessions().has_holds() {
             // `end_transfer` may have closed the connections that held session locks.
             self.await_lock_owners();
         }

@@ -42,8 +42,8 @@ impl Local {
         let config = &*self.config;
         dataset.recorder.settings.events = published_events(config);
         let names = LockNames::new(&config.lock_names).excluding(&config.lock_names_exclude);
-        if dataset.recorder.locks.names != names {
-            dataset.recorder.locks.names = names;
+        if *dataset.recorder.locks.names() != names {
+            dataset.recorder.locks.known_mut().names = names;
             self.sweep.restart();
         }
         // `lock-log-slower-than` may be lower now.
@@ -54,8 +54,7 @@ impl Local {
         dataset.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
         dataset.recorder.settings.stream_blocks = block_limits(config);
         dataset.set_session_timeout(config.lock_session_timeout_ms);
-        dataset.watchdog = Rules::new(&config.lock_watchdog);
-        dataset.update_watchdog();
+        dataset.set_watchdog(Rules::new(&config.lock_watchdog));
         dataset.limits = encoding_limits(config);
         self.scripts.apply_config(config);
         self.atomics.set(config);

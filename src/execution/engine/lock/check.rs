@@ -46,7 +46,7 @@ fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
 
     depend_on_hold(keys, key, owner);
     // A check changes nothing, so it accepts any string whose value the request knows.
-    let names = &keys.recorder.locks.names;
+    let names = keys.recorder.locks.names();
     let lock =
         keys.peek_lock(key).filter(|lock| matches!(lock.item.value, Value::String(_)) || may_have_owner(*lock, names));
     let Some(lock) = lock.filter(|lock| lock.is_held_by(owner)) else {

@@ -113,7 +113,7 @@ impl Engine {
             out.int(lock::store(&mut database, key, *action, &terms, limits) as i64);
         }
         if session.is_some() {
-            self.local.timer.request_any(state.sessions.next_timer());
+            self.local.timer.request_any(state.locks.sessions().next_timer());
         }
         Ok(true)
     }
@@ -126,7 +126,7 @@ impl Engine {
             false => state.session_hold(db, key),
         };
         lease == Lease::Session
-            && keys.iter().filter_map(hold_of).any(|hold| state.sessions.is_crowded_without(hold, client))
+            && keys.iter().filter_map(hold_of).any(|hold| state.locks.sessions().is_crowded_without(hold, client))
     }
 
     /// Returns the database in which the caller releases a hold on `key`. If clients wait for the lock on a
@@ -153,7 +153,7 @@ impl Engine {
         self.change_data(Caller::SERVER, |engine| {
             let Dataset { state, recorder, now, .. } = &mut engine.dataset;
             let locks = state.take_ended_holds(recorder, *now);
-            if state.sessions.has_ended() {
+            if state.locks.sessions().has_ended() {
                 engine.local.timer.request(*now);
             }
             for (db, key) in locks {
@@ -252,7 +252,7 @@ impl Engine {
         let is_paused = self.local.pause.take_has_resumed() || self.local.pause.runs(now);
         self.run_watchdog_timer(is_paused);
 
-        self.dataset.state.sessions.run_timers(now, is_paused);
+        self.dataset.state.locks.sessions_mut().run_timers(now, is_paused);
         self.local.waiters.locks_mut().run_timers(now);
         self.resume_locks();
         self.finish_turns();
@@ -263,10 +263,10 @@ impl Engine {
     pub(in crate::execution::engine) fn resume_locks(&mut self) {
         if self.local.waiters.locks().has_postponed() && self.may_grant_locks() {
             self.local.waiters.locks_mut().resume();
-            self.local.waiters.locks_mut().review_places(&self.dataset.state.places);
+            self.local.waiters.locks_mut().review_places(self.dataset.state.locks.places());
         }
         let has_places = self.local.waiters.locks().has_unwritten_places();
-        if self.local.waiters.any_signalled() || has_places || self.dataset.state.sessions.has_ended() {
+        if self.local.waiters.any_signalled() || has_places || self.dataset.state.locks.sessions().has_ended() {
             self.finish_command();
         }
     }

@@ -38,7 +38,7 @@ impl Engine {
     pub(crate) fn identify_holds(&mut self, db: usize, key: &[u8], skipped: usize) -> Issuer {
         // The sweep may not have reached this key yet.
         let Dataset { state, recorder, now, .. } = &mut self.dataset;
-        state.judge_new_keys(&recorder.locks.names);
+        state.judge_new_keys(recorder.locks.names());
         state.recheck_lock(db, key, recorder, *now);
 
         state.identify_holds(db, key, skipped, &mut self.local.last_hold_identity, *now);

@@ -30,7 +30,7 @@ impl Engine {
         if let Some((_, earlier)) = earlier {
             holds.assert_tokens_rose(&earlier);
             if self.local.clients.running() == 0 {
-                holds.assert_none_ended_early(&earlier, &state.sessions, self.dataset.now);
+                holds.assert_none_ended_early(&earlier, state.locks.sessions(), self.dataset.now);
             }
         }
         self.local.waiters.checked_holds.0 = Some((term, holds));

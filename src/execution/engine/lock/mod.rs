@@ -88,7 +88,7 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
     }
     if cx.engine.take_or_renew_locks(cx.client.session.id, &request, form, out)? {
         if parse::is_final(&request, cx.args) {
-            mark_leases_final(cx, &request);
+            note_final_leases(cx, &request);
         }
         return Ok(Flow::Next);
     }
@@ -113,12 +113,12 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
 }
 
 #[cold]
-fn mark_leases_final(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) {
+fn note_final_leases(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) {
     let mut database = cx.engine.dataset.db_handle(request.db);
     for key in request.keys {
-        database.mark_lease_final(key);
+        database.note_final_lease(key);
         if request.mode.is_shared() {
-            database.mark_lease_final(&hold_key(key, request.owner));
+            database.note_final_lease(&hold_key(key, request.owner));
         }
     }
 }

@@ -1,7 +1,8 @@
-//! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::native::revocation) that lasts for the rest of its lease.
+//! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::native::revocation) that lasts for the rest of its
+//! lease.
 
 use super::parse::INVALID_OWNER;
-use super::{RELEASES, mark_leases_final};
+use super::{RELEASES, note_final_leases};
 use crate::base::time::Deadline;
 use crate::database::command::args::is;
 use crate::database::command::cost::{Added, Cost};
@@ -88,7 +89,7 @@ fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
             state.inherit_hold(request.db, key, lease);
         }
-        mark_leases_final(cx, &request);
+        note_final_leases(cx, &request);
     }
     out.int(left_ms);
     Ok(Flow::Next)

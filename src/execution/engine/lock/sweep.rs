@@ -48,8 +48,8 @@ impl Engine {
     /// Judges the new keys, and continues the sweep if it is due. Returns whether the keyspace knows all its locks.
     pub(crate) fn find_locks(&mut self) -> bool {
         let (Dataset { state, recorder, clock, now, .. }, sweep) = (&mut self.dataset, &mut self.local.sweep);
-        state.judge_new_keys(&recorder.locks.names);
-        if sweep.cursor.is_none() && recorder.locks.learned.take_change() {
+        state.judge_new_keys(recorder.locks.names());
+        if sweep.cursor.is_none() && recorder.locks.known_mut().learned.take_change() {
             sweep.next_slice = sweep.next_slice.min(sweep.rest_end.max(*now));
             self.local.timer.request(sweep.next_slice);
         }

@@ -70,7 +70,8 @@ impl Engine {
     /// Sends the [announcements](crate::lock::libraries::announcements) of the command that ends.
     #[cold]
     pub(in crate::execution::engine) fn send_announcements(&mut self) {
-        let wakeups = self.dataset.recorder.output.announcements.take(self.local.clients.pubsub().awaited());
+        let wakeups =
+            self.dataset.recorder.output.locks.announcements_mut().take(self.local.clients.pubsub().awaited());
         self.local.send_wakeups(&wakeups);
     }
 }
@@ -117,7 +118,7 @@ impl Local {
             to.send(self.clients.messages_mut(), message, count);
         } else if kind != Kind::Shard {
             // Of all databases, as PUBLISH would.
-            for (db, key) in keys.state.freed_locks.recent(name, keys.now) {
+            for (db, key) in keys.state.locks.freed_locks().recent(name, keys.now) {
                 if keys.state.value(db, key).is_none() {
                     self.name_free_lock(to, key);
                 }

@@ -29,7 +29,7 @@ impl Engine {
     /// Counts a connection for the holder with its present name.
     #[inline(always)]
     pub(in crate::execution::engine) fn identify_holder(&mut self, session: &Session) {
-        if self.dataset.recorder.holders.is_some() && !session.has(SKIPPED) {
+        if self.dataset.recorder.locks.holders().is_some() && !session.has(SKIPPED) {
             self.change_holder(session, identify);
         }
     }
@@ -43,7 +43,7 @@ impl Engine {
     #[cold]
     fn change_holder(&mut self, session: &Session, change: fn(&mut ConnectedHolders, &Session, Millis)) {
         // The server's own requests have no connection, so nothing would report their end.
-        if let Some(holders) = &mut self.dataset.recorder.holders
+        if let Some(holders) = self.dataset.recorder.locks.holders_mut()
             && self.local.clients.sessions().contains_key(&session.id)
         {
             change(holders, session, self.dataset.now);
@@ -52,7 +52,7 @@ impl Engine {
     }
 
     fn identify_silent_connections(&mut self) {
-        let Some(holders) = &mut self.dataset.recorder.holders else { return };
+        let Some(holders) = self.dataset.recorder.locks.holders_mut() else { return };
         for session in self.local.clients.sessions().iter().filter(|session| !session.has(SKIPPED)) {
             identify(holders, &session, self.dataset.now);
         }
@@ -60,7 +60,7 @@ impl Engine {
 
     /// A connection has ended. If the server `has_closed` it, that says nothing about its process.
     pub(in crate::execution::engine) fn disconnect_holder(&mut self, session: &Session, has_closed: bool) {
-        let Some(holders) = &mut self.dataset.recorder.holders else { return };
+        let Some(holders) = self.dataset.recorder.locks.holders_mut() else { return };
         let now = self.dataset.clock.now();
         let left_at = if has_closed || session.has(SessionFlags::INTERRUPTED) {
             None
@@ -78,7 +78,7 @@ impl Engine {
     /// Ends the holders that have not reconnected. `is_paused`: CLIENT PAUSE may have kept them from doing so.
     pub(super) fn run_watchdog_timer(&mut self, is_paused: bool) {
         let now = self.dataset.now;
-        let Some(holders) = &mut self.dataset.recorder.holders else { return };
+        let Some(holders) = self.dataset.recorder.locks.holders_mut() else { return };
         if is_paused || holders.next_timer().is_some_and(|at| now.since(at) > STALL_MS) {
             holders.postpone(now);
         }
@@ -87,13 +87,13 @@ impl Engine {
         }
 
         self.identify_silent_connections();
-        self.dataset.recorder.holders.iter_mut().for_each(|holders| holders.end_absent(now));
+        self.dataset.recorder.locks.holders_mut().into_iter().for_each(|holders| holders.end_absent(now));
         self.dataset.state.end_abandoned_extensions();
     }
 
     /// Runs once a second. Finds silent connections, which need the short keepalive too.
     pub(in crate::execution::engine) fn tend_watchdog(&mut self) {
-        let holders = self.dataset.recorder.holders.as_ref();
+        let holders = self.dataset.recorder.locks.holders();
         if holders.is_some_and(|it| it.connection_count() != self.local.clients.sessions().len()) {
             self.identify_silent_connections();
         }
@@ -102,11 +102,11 @@ impl Engine {
     /// Whether a connection that has sent nothing can keep a lock. With a password it cannot, because it could be
     /// anybody's.
     pub(crate) fn counts_silent_connections(&self) -> bool {
-        !self.dataset.watchdog.is_empty() && !self.local.permissions.users.asks_for_password()
+        !self.dataset.state.locks.watchdog().is_empty() && !self.local.permissions.users.asks_for_password()
     }
 
     /// See [`ConnectedHolders::take_keepalive_requests`].
     pub(crate) fn take_keepalive_requests(&mut self) -> Vec<ClientId> {
-        self.dataset.recorder.holders.as_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
+        self.dataset.recorder.locks.holders_mut().map_or(Vec::new(), |holders| holders.take_keepalive_requests())
     }
 }

@@ -302,7 +302,7 @@ impl Storage<'_> {
         image.settings(&SettingNotes::of(&self.dataset.state.cluster_settings))?;
         self.dataset.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = SaveDelay::new(self.config);
-        for ((db, key, origin), value, deadline, token) in self.dataset.state.all_with_marks() {
+        for ((db, key, origin), value, deadline, token) in self.dataset.state.all_with_origin_and_token() {
             image.origin(origin)?;
             image.key(db, key, value, deadline, token)?;
             delay.sleep_after_key(&self.dataset.clock);

@@ -430,7 +430,7 @@ impl Engine {
     pub(crate) fn close_journal(&mut self) -> Result<(), String> {
         self.dataset.halt();
         // The entry of a clean stop has the time too, and counts only as the last one.
-        if self.dataset.state.provenance.stopped_at.is_none() {
+        if self.dataset.state.locks.stopped_at().is_none() {
             self.log_time();
         }
         self.local.persistence.journal_start = None;

@@ -1,7 +1,7 @@
 //! Gives leases the time in which no holder could renew them, because a single server did not run requests.
 
 use crate::base::time::{Deadline, Millis};
-use crate::database::command::args;
+use crate::database::effect::{Effect, Hint};
 use crate::database::keyspace::Caller;
 use crate::execution::engine::Engine;
 use crate::storage::journal::WriteClass;
@@ -98,10 +98,9 @@ impl Engine {
         self.change_data(Caller::SERVER, |engine| {
             engine.dataset.db_handle(db).extend_lease(key, deadline);
 
-            // If this is not logged, the next start extends the lease again. GT says that no client has renewed it.
+            // If this is not logged, the next start extends the lease again.
             if engine.journal.check_space(WriteClass::Update).is_ok() && engine.check_entry_size(key.len()).is_ok() {
-                let log = |words: &[&[u8]]| engine.dataset.recorder.log(db, &[words, &[b"GT"]].concat());
-                args::log_words(&[b"PEXPIREAT", key], deadline, log);
+                engine.dataset.recorder.log_effect(db, &Effect::Hint(Hint::Extended { key, deadline }));
             }
         });
         // Not `finish_command`: serving blocked clients would advance the time.

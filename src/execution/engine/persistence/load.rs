@@ -5,6 +5,7 @@ use super::opening::setting;
 use super::stored_data::DataSource;
 use crate::database::command::{CommandError, args, snapshot};
 use crate::database::dataset::Dataset;
+use crate::database::effect::Effect;
 use crate::database::exchange::{Import, ImportError, KeyCount, Unsupported, export_aof};
 use crate::database::keyspace::{ClusterSettings, LibraryChange};
 use crate::execution::engine::Engine;
@@ -199,14 +200,10 @@ impl Engine {
         if !self.dataset.recorder.is_recording() {
             return;
         }
-        let flush = LibraryChange::Flush.to_effect().iter().map(|word| word.to_vec()).collect();
-        let mut effects = vec![(0, vec![b"FLUSHALL".to_vec()]), (0, flush)];
-        snapshot(&self.dataset.state, self.dataset.now, |entry| {
-            effects.extend(entry.effects.iter().map(|effect| (effect.db, effect.argv)));
-        });
-        for (db, argv) in effects {
-            self.dataset.recorder.log(db, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        }
+        let Dataset { state, recorder, now, .. } = &mut self.dataset;
+        recorder.log(0, &[b"FLUSHALL"]);
+        recorder.log_effect(0, &Effect::Library(LibraryChange::Flush));
+        snapshot(state, *now, |entry| entry.effects.borrowed().for_each(|(db, words)| recorder.log(db, &words)));
         self.dataset.recorder.write_all();
     }
 }

@@ -116,7 +116,7 @@ impl Gate<'_> {
         let Dataset { state, recorder, now, .. } = &*self.dataset;
         let script = script.map(|script| script.input);
         let write = Write { command: row.spec.name, argv, script, is_watched, keys: state, db, now: *now };
-        write.judge(state.declarations(&recorder.locks.names))
+        write.judge(state.declarations(recorder.locks.names()))
     }
 
     /// The level of memory after the server has allocated `added_bytes` more, whatever eviction may free.
@@ -195,7 +195,7 @@ impl Gate<'_> {
         let (keys, database) = (keys_with_access(row.spec, argv), self.dataset.db_handle(db));
         let exists = |key: &[u8]| database.peek(key).is_some();
         let is_lock = |key| {
-            database.state.judge_for_reserve(db, key, &database.recorder.locks.names, database.now).may_use_reserve()
+            database.state.judge_for_reserve(db, key, database.recorder.locks.names(), database.now).may_use_reserve()
         };
         !keys.is_empty() && keys.iter().all(|(at, _)| exists(argv[*at]))
             || first_key.is_some_and(|key| exists(key) && is_lock(key))

@@ -229,7 +229,7 @@ impl Engine {
     fn classify_for_report(&mut self, request: Request<'_>, is_watched: bool) -> Verdict {
         let Some(key) = request.argv.get(1) else { return Verdict::Data };
         let of_write = self.gate().classify(request, is_watched);
-        let (state, known) = (&self.dataset.state, &self.dataset.recorder.locks);
+        let (state, known) = (&self.dataset.state, self.dataset.recorder.locks.known());
         match of_write.max(state.judge_for_reserve(request.db, key, &known.names, self.dataset.now)) {
             verdict if known.names.excludes(key) => verdict.min(Verdict::Possible),
             verdict if verdict.may_use_reserve() => verdict.max(known.learned.usage(key).verdict()),

@@ -225,7 +225,7 @@ impl Engine {
         argv: Argv<'_>,
     ) -> Result<(), Denied> {
         let lock_of = |arg| self.dataset.state.lock_of_hold_key(client.db, arg);
-        if !self.dataset.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
+        if !self.dataset.state.locks.has_shared_holds() || argv.iter().all(|arg| lock_of(arg).is_none()) {
             return Ok(());
         }
         let argv: Vec<_> = argv.iter().map(|arg| lock_of(arg).unwrap_or(arg)).collect();

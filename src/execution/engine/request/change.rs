@@ -60,10 +60,8 @@ impl Engine {
         }
 
         // These steps change keys themselves, so they come before the notifications.
-        if !self.dataset.recorder.output.moved_session_locks.is_empty() {
-            self.dataset.state.renew_moved_tokens(&mut self.dataset.recorder, self.dataset.now);
-        }
-        if !self.dataset.recorder.output.broken_holds.is_empty() {
+        self.dataset.state.renew_moved_tokens(&mut self.dataset.recorder, self.dataset.now);
+        if !self.dataset.recorder.output.locks.broken_holds_mut().is_empty() {
             self.repair_shared_holds(caller);
         }
 

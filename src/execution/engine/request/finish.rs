@@ -2,7 +2,7 @@
 //! messages into outboxes, and serves clients that were blocked on a changed key.
 
 use crate::base::mistake::{Mistake, is_made};
-use crate::database::keyspace::RECEIPT_EFFECT;
+use crate::database::effect::Effect;
 use crate::execution::engine::Engine;
 use crate::storage::journal::{Position, Ticket};
 
@@ -21,10 +21,13 @@ impl Engine {
     /// from a queue of blocked clients ends here, too.
     pub(in crate::execution::engine) fn finish_changes(&mut self) {
         debug_assert!(self.dataset.recorder.is_recording() || !self.journal.records(), "the journal gets every entry");
-        if self.dataset.state.sessions.is_release_due() {
+        if self.dataset.state.locks.sessions().is_release_due() {
             self.release_ended_locks();
         }
-        debug_assert!(self.dataset.recorder.output.broken_holds.is_empty(), "no entry leaves half a shared hold");
+        debug_assert!(
+            self.dataset.recorder.output.locks.broken_holds_mut().is_empty(),
+            "no entry leaves half a shared hold"
+        );
         if self.local.waiters.locks().has_unwritten_places() {
             self.write_places();
         }
@@ -34,7 +37,7 @@ impl Engine {
         if self.dataset.recorder.has_lock_events() {
             self.report_lock_events(None);
         }
-        if !self.dataset.recorder.output.announcements.is_empty() {
+        if !self.dataset.recorder.output.locks.announcements_mut().is_empty() {
             self.send_announcements();
         }
         #[cfg(test)]
@@ -55,7 +58,8 @@ impl Engine {
                 // Redis 7.0 sends deletions of keys that SWAPDB finds expired after SWAPDB, not in a transaction with
                 // it.
                 let swaps = entry.effects.borrowed().next().is_some_and(|(_, argv)| argv[0] == b"SWAPDB");
-                let changes = entry.effects.borrowed().filter(|(_, argv)| argv[0] != RECEIPT_EFFECT);
+                let is_receipt = |db, words: &[&[u8]]| matches!(Effect::parse(db, words), Ok(Effect::Receipt { .. }));
+                let changes = entry.effects.borrowed().filter(|(db, words)| !is_receipt(*db, words));
                 changes.count() > expiries + usize::from(swaps)
             });
             self.notify(|observer, engine| observer.entry_appended(engine, entry.as_ref(), transaction));

@@ -11,6 +11,7 @@ use super::persistence::SLICE_US;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::database::dataset::CLOCK_STEP_MS;
+use crate::database::effect::Effect;
 use crate::database::keyspace::Caller;
 use crate::storage::journal::WriteClass;
 
@@ -125,9 +126,9 @@ impl Engine {
             self.local.persistence.next_timer(),
             observers,
             Some(self.local.view.next_timer().min(self.local.sweep.next_slice)),
-            self.dataset.state.sessions.next_timer(),
-            self.dataset.recorder.stalls.next_timer(self.dataset.now),
-            self.dataset.recorder.holders.as_ref().and_then(|holders| holders.next_timer()),
+            self.dataset.state.locks.sessions().next_timer(),
+            self.dataset.recorder.locks.stalls().next_timer(self.dataset.now),
+            self.dataset.recorder.locks.holders().and_then(|holders| holders.next_timer()),
         ]
         .into_iter()
         .flatten()
@@ -234,8 +235,8 @@ impl Engine {
 
     /// Logs the server time and the offset of the wall clock.
     pub(super) fn log_clock(&mut self) {
-        let offset_ms = self.dataset.state.wall_offset_ms().to_string();
-        self.dataset.recorder.log(0, &[b"CLOCK", offset_ms.as_bytes()]);
+        let wall_offset_ms = self.dataset.state.wall_offset_ms();
+        self.dataset.recorder.log_effect(0, &Effect::Clock { wall_offset_ms });
         self.finish_command();
     }
 
@@ -243,7 +244,8 @@ impl Engine {
     /// last longer by the time between that entry and the end of the server.
     pub(super) fn log_time(&mut self) {
         let state = &self.dataset.state;
-        let is_needed = self.journal.records() && (state.next_deadline().is_some() || state.sessions.has_holds());
+        let is_needed =
+            self.journal.records() && (state.next_deadline().is_some() || state.locks.sessions().has_holds());
         if is_needed && self.journal.check_space(WriteClass::Expiry).is_ok() {
             self.log_clock();
         }

@@ -11,6 +11,7 @@ use crate::execution::session::ip_of;
 use crate::lock::format::removed_owner;
 use crate::lock::leases::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::hold_end::EndReason;
 use crate::lock::native::revocation::placeholder;
 use crate::lock::recognition::logged_key::logged_key;
 use crate::lock::view::activity::{EndDetails, Stored};
@@ -83,12 +84,18 @@ impl ViewMut<'_> {
             ending.owner = argument().unwrap_or_default();
         }
         let mut outcome = match ending.end {
-            HoldEnd::Expired if note.is_some_and(|note| note.is_forgotten) => Outcome::Forgotten,
+            HoldEnd::Expired if note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten)) => {
+                Outcome::Forgotten
+            }
             HoldEnd::Expired => Outcome::Expired,
-            HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
+            HoldEnd::Released if note.is_some_and(|note| note.end_reason == Some(EndReason::SessionClosed)) => {
+                Outcome::SessionClosed
+            }
             HoldEnd::Released => Outcome::Released,
         };
-        match call.filter(|_| outcome == Outcome::Released && !note.is_some_and(|note| note.is_planned)) {
+        match call.filter(|_| {
+            outcome == Outcome::Released && !note.is_some_and(|note| note.end_reason == Some(EndReason::Planned))
+        }) {
             None => hold.ended_by = 0,
             Some(call) if call.row.spec.name == "lockrevoke" => {
                 outcome = Outcome::Revoked;
@@ -143,7 +150,7 @@ impl ViewMut<'_> {
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
-        let is_forgotten = ending.details.note.is_some_and(|note| note.is_forgotten);
+        let is_forgotten = ending.details.note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten));
         if !is_slow && !is_forgotten && (!has_expired || !has_lease || slow_ms == i64::MAX) {
             return;
         }
@@ -183,7 +190,7 @@ impl ViewMut<'_> {
             let verdict = if has_lock_format { Verdict::Declared } else { self.known.judge_name(&key) };
 
             let report = LateReport { late, client, next_client };
-            report.log(&key, verdict, &self.known.names, self.watchdog);
+            report.log(&key, verdict, &self.known.names, self.state.locks.watchdog());
             self.observation.late_holder_confirmed(db, &key, report);
         }
     }

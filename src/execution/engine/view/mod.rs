@@ -27,7 +27,6 @@ use crate::database::dataset::Dataset;
 use crate::database::keyspace::State;
 use crate::execution::session::Session;
 use crate::lock::leases::extras::HoldNote;
-use crate::lock::leases::watchdog::Rules;
 use crate::lock::native::queue::Queues;
 use crate::lock::recognition::learned::KnownLocks;
 use crate::lock::view::activity::{KeyEvent, LockEvent};
@@ -77,8 +76,6 @@ pub(crate) struct LockView<'a> {
     pub(crate) observation: &'a Observation,
     pub(crate) state: &'a State,
     pub(crate) known: &'a KnownLocks,
-    /// The setting `lock-watchdog`.
-    pub(crate) watchdog: &'a Rules,
     pub(crate) queues: &'a Queues,
     clients: &'a Clients,
     pub(crate) now: Millis,
@@ -90,7 +87,6 @@ pub(crate) struct ViewMut<'a> {
     pub(crate) observation: &'a mut Observation,
     state: &'a State,
     known: &'a KnownLocks,
-    watchdog: &'a Rules,
     queues: &'a Queues,
     clients: &'a Clients,
     now: Millis,
@@ -101,8 +97,8 @@ type NewNote<'a> = (usize, Cow<'a, [u8]>, HoldNote);
 
 impl ViewMut<'_> {
     fn read(&self) -> LockView<'_> {
-        let Self { state, known, watchdog, queues, clients, now, .. } = *self;
-        LockView { own: self.own, observation: self.observation, state, known, watchdog, queues, clients, now }
+        let Self { state, known, queues, clients, now, .. } = *self;
+        LockView { own: self.own, observation: self.observation, state, known, queues, clients, now }
     }
 
     fn record<'e>(
@@ -124,17 +120,17 @@ impl ViewMut<'_> {
 impl Engine {
     /// A reply that shows the keys needs [`Engine::find_locks`] first.
     pub(crate) fn view(&self) -> LockView<'_> {
-        let Dataset { state, recorder, watchdog, now, .. } = &self.dataset;
-        let (own, observation, known) = (&self.local.view, recorder.observed(), &recorder.locks);
+        let Dataset { state, recorder, now, .. } = &self.dataset;
+        let (own, observation, known) = (&self.local.view, recorder.observed(), recorder.locks.known());
         let (queues, clients) = (self.local.waiters.locks(), &self.local.clients);
-        LockView { own, observation, state, known, watchdog, queues, clients, now: *now }
+        LockView { own, observation, state, known, queues, clients, now: *now }
     }
 
     pub(crate) fn view_mut(&mut self) -> ViewMut<'_> {
-        let Dataset { state, recorder, watchdog, now, .. } = &mut self.dataset;
+        let Dataset { state, recorder, now, .. } = &mut self.dataset;
         let (own, (observation, known)) = (&mut self.local.view, recorder.observed_with_locks());
         let (queues, clients) = (self.local.waiters.locks(), &self.local.clients);
-        ViewMut { own, observation, state, known, watchdog, queues, clients, now: *now }
+        ViewMut { own, observation, state, known, queues, clients, now: *now }
     }
 
     /// Passes the events of the last piece of work to the view. `call` is what caused them; `None` for a deadline that

@@ -32,7 +32,7 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     to_close.retain(|session| {
         let Some(name) = session.info.lock().user.clone() else { return false };
         let is_enabled = users.find(&name).is_some_and(|user| user.is_enabled());
-        !(is_enabled && cx.engine.state().sessions.is_holder(session.id))
+        !(is_enabled && cx.engine.state().locks.sessions().is_holder(session.id))
     });
     let mut flow = cx.close_sessions(&to_close);
     if cx.replace_users(users) == Flow::Close {

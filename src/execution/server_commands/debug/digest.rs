@@ -8,6 +8,7 @@
 
 use crate::data_types::value::stream::{Counters, Pending};
 use crate::data_types::value::{Scalar, Stream, Value};
+use crate::database::effect::Effect;
 use crate::database::keyspace::{DbHandle, ScriptSource, State};
 use sha1_smol::Sha1;
 
@@ -46,10 +47,9 @@ pub(super) fn of_shared_state(state: &State) -> String {
         let is_loaded = u8::from(script.source == ScriptSource::Load);
         mix(&mut all, &hash(&[b"script", &script.sha, &script.text, &[is_loaded]]));
     }
-    for change in state.cluster_settings.changes() {
-        mix(&mut all, &hash(&change.to_effect()));
-    }
-    state.receipts.log_all(|effect| mix(&mut all, &hash(effect)));
+    let mut mix_effect = |effect: &Effect<'_>| effect.write(&mut |words| mix(&mut all, &hash(words)));
+    state.cluster_settings.changes().for_each(|change| mix_effect(&Effect::Setting(change)));
+    state.receipts.log_all(mix_effect);
     hex(&all)
 }
 

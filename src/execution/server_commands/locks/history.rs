@@ -97,7 +97,7 @@ impl LateReport {
                 ("next-client-name", Reply::Bulk(name)),
             ]);
         }
-        if let Some(command) = self.watchdog_command(key, view.watchdog) {
+        if let Some(command) = self.watchdog_command(key, view.state.locks.watchdog()) {
             fields.extend([("watchdog-command", text(&command)), ("watchdog-costs", text(COSTS))]);
         }
         fields.extend(self.watchdog_end().map(|(word, _)| ("watchdog-end", text(word))));

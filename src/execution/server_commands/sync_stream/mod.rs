@@ -7,15 +7,13 @@
 //! The stream has the format of Redis: SELECT where the database changes, MULTI and EXEC around several effects of one
 //! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
 
-mod hsetex;
 mod spool;
 
 use crate::base::limits::{SYNC_COMMAND_BYTES_MAX, SYNC_UNREAD_BYTES_MAX};
-use crate::base::number;
 use crate::base::time::Millis;
-use crate::database::command::{CommandError, Flags, Group, Spec, own_effect_level};
-use crate::database::exchange::{ImageFile, remove_comparison};
-use crate::database::keyspace::LibraryChange;
+use crate::database::command::{CommandError, Flags, Group, Spec};
+use crate::database::effect::apply::redis::{may_be_split, requests};
+use crate::database::exchange::ImageFile;
 use crate::execution::engine::persistence::SnapshotStream;
 use crate::execution::engine::{
     Context, Engine, Flow, Observer, ServerCommand, ServerContext, ServerResult, request_bytes,
@@ -23,7 +21,7 @@ use crate::execution::engine::{
 use crate::execution::session::{Download, Session, SessionFlags, SyncOptions};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
-use crate::storage::journal::{Effect, Entry, Ticket};
+use crate::storage::journal::{Entry, RawEffect, Ticket};
 use spool::{Image, Spool};
 use std::io;
 use std::sync::Arc;
@@ -68,7 +66,7 @@ pub(super) struct SyncStreams {
     /// The database that the streams have selected; `None` if the next effect needs a SELECT.
     db: Option<usize>,
     /// Messages that clients have published since the last entry, each with the number of effects before it.
-    messages: Vec<(usize, Effect)>,
+    messages: Vec<(usize, RawEffect)>,
     /// The memory that these messages need.
     message_bytes: usize,
 }
@@ -329,7 +327,7 @@ impl Observer for SyncStreams {
         if self.wants_entries() && self.message_bytes <= SYNC_COMMAND_BYTES_MAX {
             self.message_bytes += request_bytes(argv);
             let argv = argv.iter().map(|arg| arg.to_vec()).collect();
-            self.messages.push((effects_before, Effect { db, argv }));
+            self.messages.push((effects_before, RawEffect { db, argv }));
         }
     }
 
@@ -345,21 +343,21 @@ impl Observer for SyncStreams {
         if !self.wants_entries() {
             return;
         }
-        let wall_offset_ms = engine.state().wall_offset_ms();
-        let is_split = entry.is_some_and(|entry| entry.effects.borrowed().any(|(_, argv)| argv[0] == b"HSETEX"));
+        let is_split = entry.is_some_and(|entry| entry.effects.borrowed().any(|(_, words)| may_be_split(&words)));
         let transaction = transaction || is_split || messages.peek().is_some();
-        let mut logged = entry.iter().flat_map(|entry| entry.effects.iter()).enumerate().peekable();
-        // One at a time, because they take several times as much memory as in the entry.
-        let next_effect = || {
-            let at = logged.peek().map_or(usize::MAX, |(at, _)| *at);
-            match messages.next_if(|(before, _)| *before <= at) {
-                Some((_, message)) => Some(Some(message)),
-                None => logged.next().map(|(_, effect)| as_request(effect, wall_offset_ms)),
-            }
-        };
-        let requests = std::iter::from_fn(next_effect).flatten();
+        let mut logged = entry.iter().flat_map(|entry| entry.effects.borrowed()).enumerate().peekable();
         let text = engine.send_after_commit(&self.sessions, |state, out| {
-            let mut effects = requests.flat_map(|request| hsetex::split(request, state)).peekable();
+            // One at a time, because they take several times as much memory as in the entry.
+            let next_requests = || {
+                let at = logged.peek().map_or(usize::MAX, |(at, _)| *at);
+                match messages.next_if(|(before, _)| *before <= at) {
+                    Some((_, message)) => Some((message.db, vec![message.argv])),
+                    None => logged.next().map(|(_, (db, words))| (db, requests(db, &words, state))),
+                }
+            };
+            let as_effects =
+                |(db, requests): (usize, Vec<_>)| requests.into_iter().map(move |argv| RawEffect { db, argv });
+            let mut effects = std::iter::from_fn(next_requests).flat_map(as_effects).peekable();
             let Some(first) = effects.next() else { return };
             let transaction = transaction && effects.peek().is_some();
             for (nth, effect) in std::iter::once(first).chain(effects).enumerate() {
@@ -397,56 +395,6 @@ impl Observer for SyncStreams {
             (self.messages, self.message_bytes) = (Vec::new(), 0);
         }
     }
-}
-
-/// The effect as a request of Redis; `None` for effects that only this server knows (clock, fencing tokens), and for
-/// what Redis 7.0 does not replicate (scripts, settings, users).
-fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
-    let argv = &mut effect.argv;
-    match argv[0].as_slice() {
-        // The condition was true, and Redis 7 does not know it.
-        name if name.eq_ignore_ascii_case(b"SET") => remove_comparison(argv),
-        // The writes of cache entries.
-        b"PUT" => argv[0] = b"SET".into(),
-        b"MPUT" => argv[0] = b"MSET".into(),
-        _ => {}
-    }
-    let deadline = match argv[0].as_slice() {
-        b"LIBRARY" => return Some(Effect { argv: as_function_command(argv), ..effect }),
-        name if own_effect_level(name).is_some() => return None,
-        b"PEXPIREAT" | b"HPEXPIREAT" => 2,
-        b"HSETEX" if argv[2] == b"PXAT" => 3,
-        b"RESTORE" if argv.iter().skip(4).any(|word| word.eq_ignore_ascii_case(b"ABSTTL")) => 2,
-        b"SET" => argv.iter().skip(3).position(|word| word == b"PXAT").map_or(usize::MAX, |at| at + 4),
-        _ => usize::MAX,
-    };
-    if let Some(at) = argv.get(deadline).and_then(|word| number::parse_int(word)) {
-        argv[deadline] = at.saturating_add(wall_offset_ms).to_string().into_bytes();
-        let wall = if argv[0] == b"RESTORE" { argv.len() - 1 } else { deadline + 1 };
-        if argv.get(wall).is_some_and(|word| word == b"WALL") {
-            argv.remove(wall);
-        }
-    }
-    // The condition says that the server has moved the deadline.
-    if argv[0] == b"PEXPIREAT" {
-        argv.truncate(3);
-    }
-    // The origin of the key.
-    if argv[0] == b"SET" && argv.get(3).is_some_and(|word| word == b"PLAIN" || word == b"NX" && deadline == 5) {
-        argv.remove(3);
-    }
-    Some(effect)
-}
-
-/// The FUNCTION request for a change of libraries.
-fn as_function_command(argv: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let words: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
-    let words: &[&[u8]] = match LibraryChange::from_effect(&words) {
-        Some(LibraryChange::Load { code, .. }) => &[b"FUNCTION", b"LOAD", b"REPLACE", code],
-        Some(LibraryChange::Delete(name)) => &[b"FUNCTION", b"DELETE", name],
-        Some(LibraryChange::Flush) | None => &[b"FUNCTION", b"FLUSH"],
-    };
-    words.iter().map(|word| word.to_vec()).collect()
 }
 
 #[cfg(test)]

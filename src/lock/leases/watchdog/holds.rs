@@ -25,7 +25,7 @@ enum Worker {
     Several,
 }
 
-/// The holders and the extensions of locks, and the marks of the strings that scripts have created.
+/// The holders and the extensions of locks, and which strings scripts have created.
 #[derive(Default)]
 pub(crate) struct WatchedHolds {
     /// One bit for each handle. Only this part is in the journal.
@@ -48,7 +48,7 @@ impl WatchedHolds {
         self.is_scripted(handle) || self.workers.contains_key(&handle) || self.was_extended(handle)
     }
 
-    pub(crate) fn mark_scripted(&mut self, handle: u32) {
+    pub(crate) fn set_scripted(&mut self, handle: u32) {
         let at = handle as usize / 64;
         self.scripted.resize(self.scripted.len().max(at + 1), 0);
         self.scripted[at] |= 1 << (handle % 64);

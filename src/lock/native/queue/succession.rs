@@ -83,7 +83,7 @@ impl Queues {
         &mut self,
         stored: &mut StoredPlaces,
         is_enabled: bool,
-        mut log: impl FnMut(usize, &[&[u8]]),
+        mut log: impl FnMut(usize, Order, Option<&Claim>),
     ) {
         for order in std::mem::take(&mut self.durability.unwritten) {
             let place = self.table.place(order).filter(|place| is_enabled && place.is_durable);
@@ -154,17 +154,19 @@ impl Queues {
 pub(crate) struct HandedClaim {
     db: usize,
     client: ClientId,
-    /// The effect that would store the place. The next leader runs a call again, but not a request with QUEUE. So the
+    /// [`CLAIM`] and the words of the claim. The next leader runs a call again, but not a request with QUEUE. So the
     /// rest of such a request comes first: `QUEUE channel until-ms tolerated-holds nodeadlock`.
     effect: Owned,
 }
 
 const QUEUE: &[u8] = b"QUEUE";
+const CLAIM: &[u8] = b"PLACE";
 
 impl HandedClaim {
     fn of(order: Order, place: &Place) -> Self {
         let Place { claim, client, contact, refuses_deadlock, .. } = place;
-        let effect = claim.log(order, |effect| {
+        let effect = claim.with_words(order, |words| {
+            let effect = &[&[CLAIM], words].concat()[..];
             let Some(Contact { channel, until }) = contact else { return Owned::new(effect) };
             let until = until.map(|until| until.0.to_string()).unwrap_or_default();
             let (holds, promise) = (claim.mode.tolerated_holds().to_string(), refuses_deadlock.to_string());
@@ -175,7 +177,7 @@ impl HandedClaim {
 
     fn to_place(&self, now: Millis) -> Option<(Order, Place)> {
         let read = |effect: &[&[u8]]| {
-            let (order, claim) = Claim::from_effect(self.db, effect)?;
+            let (order, claim) = Claim::from_words(self.db, effect.strip_prefix(&[CLAIM])?)?;
             Some((order, Place::new(claim, self.client, Presence::between_calls(now))))
         };
         let words = self.effect.argv();

@@ -205,7 +205,7 @@ fn restored_places_block_all_for_two_seconds_and_then_only_keep_their_position()
     let (mut old, mut stored, mut effects) = (Locks::waiting("abc"), StoredPlaces::default(), 0);
     old.queues.end_call(3, Millis(500));
     old.queues.run_timers(Millis(1000));
-    old.queues.write_places(&mut stored, true, |_, _| effects += 1);
+    old.queues.write_places(&mut stored, true, |_, _, _| effects += 1);
     assert_eq!(effects, 2, "c has no call");
     let mut locks = Locks::default();
     locks.queues.restore(&stored, true, Millis(0), 10_000);
@@ -214,6 +214,6 @@ fn restored_places_block_all_for_two_seconds_and_then_only_keep_their_position()
     locks.wait('b', Mode::Exclusive, "1");
     assert_eq!((locks.order(), locks.free("1")), ("abm".to_owned(), "b".to_owned()));
     locks.advance(8000);
-    locks.queues.write_places(&mut stored, true, |_, _| ());
+    locks.queues.write_places(&mut stored, true, |_, _, _| ());
     assert!(stored.iter().map(|(_, claim)| claim.owner[0]).eq(*b"m"));
 }

@@ -15,7 +15,9 @@ use crate::lock::format::hold_key::{SharedHolder, is_hold_key};
 use crate::lock::format::readers::has_later_lease;
 use crate::lock::format::readers::{as_shared, oldest_foreign_hold};
 use crate::lock::format::{Content, Format, HeldLock, Lock, sole_owner};
-use crate::lock::leases::extras::{HoldEnd, HoldNote};
+use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::hold_end::EndReason;
+use crate::lock::leases::hold_end::HoldEnd;
 use crate::lock::leases::lease_info::LeaseInfo;
 use crate::lock::leases::overlap::KeyClass;
 use crate::lock::leases::watchdog::ExpiryReason;
@@ -169,7 +171,8 @@ impl Events<'_> {
         let is_listed = self.tables.lists(item);
         if is_listed {
             self.tables.totals.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
-            self.tables.totals.forgotten += u64::from(details.note.is_some_and(|note| note.is_forgotten));
+            self.tables.totals.forgotten +=
+                u64::from(details.note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten)));
         }
         details.stored = stored_as(lock, is_listed);
         details.is_awaited_string = is_listed && !item.lease.is_lock();

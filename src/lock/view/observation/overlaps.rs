@@ -1,4 +1,5 @@
-//! The events that prove an [overlap](crate::lock::leases::overlap): expired leases, grants, and requests that name an owner.
+//! The events that prove an [overlap](crate::lock::leases::overlap): expired leases, grants, and requests that name an
+//! owner.
 
 use super::Events;
 use crate::base::limits::{FAILOVER_DELAY_MS_MAX, NAME_BYTES_MAX, STRING_LOCK_OWNER_BYTES_MAX};

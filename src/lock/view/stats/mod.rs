@@ -1,7 +1,7 @@
 //! [`LockStats`]: what has happened to the locks of each name, in each minute of the last hour.
 //!
-//! [`naming`](crate::lock::recognition::naming) derives the name from a key, `row.rs` has the minutes of a name, `crowding.rs`
-//! bounds the number of names, and `labels.rs` has the sums for the metrics.
+//! [`naming`](crate::lock::recognition::naming) derives the name from a key, `row.rs` has the minutes of a name,
+//! `crowding.rs` bounds the number of names, and `labels.rs` has the sums for the metrics.
 //!
 //! Each grant and each release comes here, so the usual case derives no name and allocates nothing: a cache maps a hash
 //! of the key without its digits to the row.

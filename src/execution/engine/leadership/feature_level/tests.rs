@@ -1,7 +1,7 @@
 //! What a cluster refuses below a level, and that everything new declares its level.
 
 use crate::config::Config;
-use crate::database::command::{LEVEL_EFFECT, apply};
+use crate::database::effect::apply::apply;
 use crate::execution::engine::{Commands, Family, ServerCommand};
 use crate::execution::server_commands::FAMILIES;
 use crate::storage::journal::Entry;
@@ -66,7 +66,7 @@ fn a_new_command_is_refused_everywhere_until_the_level_rises() {
 #[test]
 fn a_log_of_a_later_level_asks_for_an_upgrade() {
     let (mut stage, mut entry) = (Stage::new(), Entry::default());
-    entry.effects.push(0, &[LEVEL_EFFECT, b"999"]);
+    entry.effects.push(0, &[b"REQUIRE-FEATURE-LEVEL", b"999"]);
     let dataset = &mut stage.engine.dataset;
     let error = apply(&mut dataset.state, &entry, &dataset.limits).expect_err("an unknown level");
     assert!(error.contains("has feature level 999") && error.ends_with("Upgrade it"), "{error}");

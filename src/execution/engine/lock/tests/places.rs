@@ -23,7 +23,7 @@ fn with_long_waits() -> (Stage, Flaky) {
 }
 
 fn stored_owners(stage: &Stage) -> String {
-    stage.engine.dataset.state.places.iter().map(|(_, claim)| char::from(claim.owner[0])).collect()
+    stage.engine.dataset.state.locks.places().iter().map(|(_, claim)| char::from(claim.owner[0])).collect()
 }
 
 fn restart(stage: &mut Stage, journal: &Flaky) {

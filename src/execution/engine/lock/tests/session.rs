@@ -348,7 +348,7 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();
     (0..1500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
     stage.play("W.close");
-    stage.engine.dataset.state.sessions.run_timers(stage.engine.dataset.now, false);
+    stage.engine.dataset.state.locks.sessions_mut().run_timers(stage.engine.dataset.now, false);
     stage.pipeline("B", &["UNKNOWN", "LOCK job:1499 b PX 1000 BLOCK 1000"]);
     stage.play("B~ -ERR unknown\nB~ :");
 }
@@ -388,7 +388,7 @@ fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
 fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     let mut stage = Stage::new();
     (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
-    stage.engine.dataset.state.sessions.end_client(1, Ending::Closed, stage.engine.dataset.now);
+    stage.engine.dataset.state.locks.sessions_mut().end_client(1, Ending::Closed, stage.engine.dataset.now);
     stage.engine.finish_command();
     assert!((400..500).contains(&stage.engine.dataset.state.key_count()));
     (0..10).for_each(|_| stage.advance(1));
@@ -402,7 +402,7 @@ fn deleted_session_locks_do_not_accumulate() {
     for _ in 0..100 {
         stage.play("B: LOCK key b SESSION\nB~ :\nB: DEL key\nB= :1");
     }
-    assert_eq!(stage.engine.dataset.state.sessions.holds().count(), 1);
+    assert_eq!(stage.engine.dataset.state.locks.sessions().holds().count(), 1);
     stage.advance(60_000);
     stage.play("C: EXISTS held\nC= :1");
 }
@@ -411,7 +411,7 @@ fn deleted_session_locks_do_not_accumulate() {
 fn disconnect_visits_only_some_of_many_session_locks() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil\nA.close");
-    assert!(stage.engine.dataset.state.sessions.holds().count() > 20_000);
+    assert!(stage.engine.dataset.state.locks.sessions().holds().count() > 20_000);
     (0..40).for_each(|_| stage.advance(1));
     stage.play("B: DBSIZE\nB= :0");
 }

@@ -1,4 +1,4 @@
-//! The [marks](crate::lock::leases::extras) of unusual holds: their notes and identities.
+//! The [extras](crate::lock::leases::extras) of unusual holds: their notes and identities.
 
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
@@ -10,37 +10,37 @@ use crate::lock::leases::identity::Identities;
 use crate::lock::recognition::judge::is_lock_if_awaited;
 use ahash::AHashMap;
 
-/// The unusual holds of one database, by the handles of their items. Only an item whose hold has begun has marks.
+/// The unusual holds of one database, by the handles of their items. Only an item whose hold has begun has extras.
 #[derive(Default)]
-pub(in crate::database::keyspace) struct UnusualHolds {
-    marks: AHashMap<u32, HoldExtras>,
+pub(super) struct UnusualHolds {
+    extras: AHashMap<u32, HoldExtras>,
 }
 
 impl UnusualHolds {
     /// Forgets a hold that ends.
     #[inline]
     pub(super) fn remove(&mut self, handle: u32) -> Option<HoldNote> {
-        if self.marks.is_empty() { None } else { self.remove_marks(handle) }
+        if self.extras.is_empty() { None } else { self.remove_extras(handle) }
     }
 
     #[inline(never)]
-    fn remove_marks(&mut self, handle: u32) -> Option<HoldNote> {
-        let marks = self.marks.remove(&handle)?;
-        self.marks.shrink_if_sparse();
-        marks.note
+    fn remove_extras(&mut self, handle: u32) -> Option<HoldNote> {
+        let extras = self.extras.remove(&handle)?;
+        self.extras.shrink_if_sparse();
+        extras.note
     }
 
     #[inline]
-    pub(in crate::database::keyspace) fn get(&self, handle: u32) -> Option<&HoldExtras> {
-        if self.marks.is_empty() { None } else { self.marks.get(&handle) }
+    pub(super) fn get(&self, handle: u32) -> Option<&HoldExtras> {
+        if self.extras.is_empty() { None } else { self.extras.get(&handle) }
     }
 
-    pub(super) fn marks(&mut self, handle: u32) -> &mut HoldExtras {
-        self.marks.entry(handle).or_default()
+    pub(super) fn entry(&mut self, handle: u32) -> &mut HoldExtras {
+        self.extras.entry(handle).or_default()
     }
 
     pub(super) fn note(&mut self, handle: u32) -> &mut HoldNote {
-        self.marks(handle).note.get_or_insert_default()
+        self.entry(handle).note.get_or_insert_default()
     }
 
     pub(super) fn find_note(&self, handle: u32) -> Option<HoldNote> {
@@ -52,7 +52,7 @@ impl UnusualHolds {
 impl State {
     /// The number of the identity of a hold; `None` if nobody has looked at it.
     pub(crate) fn identity(&self, hold: &Hold<'_>) -> Option<u64> {
-        self.dbs[hold.item.db].marked.get(self.handle_of(hold.item.db, hold.item.key)?)?.identities.get(hold)
+        self.dbs[hold.item.db].locks.unusual.get(self.handle_of(hold.item.db, hold.item.key)?)?.identities.get(hold)
     }
 
     /// Gives the numbers after `last` to the holds of `key` that LOCKS GET shows, unless they have an identity.
@@ -67,16 +67,16 @@ impl State {
         };
         for (handle, opaque, owner) in holds.filter_map(describe).collect::<Vec<_>>() {
             *last += 1;
-            self.dbs[db].marked.marks(handle).identities.insert(owner, *last, opaque);
+            self.dbs[db].locks.unusual.entry(handle).identities.insert(owner, *last, opaque);
         }
     }
 
     /// The owners that no longer hold an item lose their identities.
     pub(in crate::database::keyspace) fn forget_ended_holds(&mut self, db: usize, handle: u32, now: Millis) {
-        let Some(marks) = self.dbs[db].marked.marks.get_mut(&handle) else { return };
-        let mut identities = std::mem::take(&mut marks.identities);
+        let Some(extras) = self.dbs[db].locks.unusual.extras.get_mut(&handle) else { return };
+        let mut identities = std::mem::take(&mut extras.identities);
         identities.forget_ended(self.lock_at(db, handle, now));
-        self.dbs[db].marked.marks(handle).identities = identities;
+        self.dbs[db].locks.unusual.entry(handle).identities = identities;
     }
 }
 
@@ -84,7 +84,12 @@ impl DbHandle<'_> {
     /// The value of an item is about to be written, which may begin another hold in it.
     #[inline(always)]
     pub(in crate::database::keyspace) fn before_write(&mut self, handle: u32) {
-        if self.state.dbs[self.db].marked.get(handle).is_some_and(|marks| marks.identities.may_be_outdated(self.now)) {
+        if self.state.dbs[self.db]
+            .locks
+            .unusual
+            .get(handle)
+            .is_some_and(|extras| extras.identities.may_be_outdated(self.now))
+        {
             self.state.forget_ended_holds(self.db, handle, self.now);
         }
     }
@@ -96,7 +101,7 @@ impl State {
         let Some(handle) = self.handle_of(db, key) else { return };
         let item = self.dbs[db].as_lock(db, handle);
         if item.lease.has_begun() && (item.lease.is_lock() || is_lock_if_awaited(item) || is_hold_key(key)) {
-            change(self.dbs[db].marked.note(handle));
+            change(self.dbs[db].locks.unusual.note(handle));
         }
     }
 }

@@ -1,0 +1,21 @@
+//! How and why a hold ends.
+
+/// How a hold ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HoldEnd {
+    /// The key was deleted, or given another owner.
+    Released,
+    /// The deadline passed.
+    Expired,
+}
+
+/// The rule of the server that ends a hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EndReason {
+    /// It is released, because it was a session lock and its connections have ended.
+    SessionClosed,
+    /// The lease of `LOCK .. FINAL` has ended, which counts as a release.
+    Planned,
+    /// It expires, because its thread has [forgotten](super::forgotten) it.
+    Forgotten,
+}
