@@ -12,6 +12,8 @@ mod guides;
 mod layers;
 #[path = "tidy/libraries.rs"]
 mod libraries;
+#[path = "tidy/mistakes.rs"]
+mod mistakes;
 #[path = "tidy/platform.rs"]
 mod platform;
 #[path = "tidy/shape.rs"]
@@ -40,9 +42,18 @@ struct Rule {
 }
 
 fn rules() -> impl Iterator<Item = &'static Rule> {
-    [layers::RULES, effects::RULES, libraries::RULES, platform::RULES, words::RULES, shape::RULES, guides::RULES]
-        .into_iter()
-        .flatten()
+    [
+        layers::RULES,
+        effects::RULES,
+        libraries::RULES,
+        mistakes::RULES,
+        platform::RULES,
+        words::RULES,
+        shape::RULES,
+        guides::RULES,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 #[test]

@@ -235,7 +235,9 @@ impl ClientRelay {
         self.phase = Phase::Attaching;
         self.attach();
 
-        if is_made(Mistake::SendBeforeAttached) && self.sent == 0 {
+        let mut skips_attaching = false;
+        Mistake::SendBeforeAttached.replace(&mut skips_attaching, self.sent == 0);
+        if skips_attaching {
             self.phase = Phase::Serving;
             self.send_requests();
         }

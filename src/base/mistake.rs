@@ -1,4 +1,7 @@
 //! Mistakes that a test makes on purpose, to show that the simulator finds them.
+//!
+//! A mistake stands apart from the rule that it breaks, so that the rule can be read without it: in an `if` of its own
+//! with [`is_made`], or on a line of its own with [`Mistake::replace`].
 
 /// A mistake in replication, in a planned failover or in the rules of locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,6 +143,16 @@ pub(crate) enum Mistake {
     TrustInnerRenewal,
     /// A renewal just after an inner release ends the doubt.
     TrustStrayRenewal,
+}
+
+impl Mistake {
+    /// If the test of this thread makes the mistake, replaces the right value by a wrong one.
+    #[inline(always)]
+    pub(crate) fn replace<T>(self, right: &mut T, wrong: T) {
+        if is_made(self) {
+            *right = wrong;
+        }
+    }
 }
 
 /// Whether the test that runs in this thread makes the mistake.

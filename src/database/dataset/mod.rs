@@ -11,7 +11,7 @@
 //! logs it once a second. A new leader continues from the newest entry, whatever its own clock says, so a failover only
 //! extends leases.
 
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::data_types::value::EncodingLimits;
 use crate::database::command::Packer;
@@ -113,7 +113,9 @@ impl Dataset {
         self.state.scan_order = ScanOrder::new(term);
 
         // A cluster without entries has no time yet.
-        if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
+        let mut has_time = self.now > Millis::default();
+        Mistake::TrustOwnClock.replace(&mut has_time, false);
+        if has_time {
             self.clock.continue_from(self.now);
         }
         self.read_clock();

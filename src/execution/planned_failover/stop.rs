@@ -111,7 +111,8 @@ impl Stop {
             }
             State::Moving | State::AwaitingLeader | State::Draining => (State::Drained, None),
             State::Drained => (State::ShuttingDown, Some(Step::ShutDown)),
-            State::ShuttingDown if host.forwards_clients() && !is_made(Mistake::StopUnannounced) => {
+            State::ShuttingDown if is_made(Mistake::StopUnannounced) => (State::Announcing, None),
+            State::ShuttingDown if host.forwards_clients() => {
                 (State::Announcing, Some(Step::Announce(STOP_NOTICE_MS_MAX.min(self.exit_at.since(now)))))
             }
             State::ShuttingDown | State::Announcing => {
@@ -125,7 +126,8 @@ impl Stop {
             }
             State::Closing { closes_forwarded, deadline } => {
                 let has_replies = closes_forwarded && host.forwards_clients() || host.has_last_output();
-                let waits = has_replies && now < deadline && !is_made(Mistake::ExitBeforeLastReply);
+                let mut waits = has_replies && now < deadline;
+                Mistake::ExitBeforeLastReply.replace(&mut waits, false);
                 if waits { stay(REPLY_PAUSE_MS) } else { (self.state, Some(Step::Exit)) }
             }
         }

@@ -461,8 +461,9 @@ impl Core {
         }
 
         let raft = &mut self.node.raft;
-        let is_removed = !members.voters.contains_key(&self.options.node);
-        if is_removed && raft.state == StateRole::Leader && !is_made(Mistake::LeadAfterRemoval) {
+        let mut is_removed = !members.voters.contains_key(&self.options.node);
+        Mistake::LeadAfterRemoval.replace(&mut is_removed, false);
+        if is_removed && raft.state == StateRole::Leader {
             // raft-rs would continue to lead, and panic with the next entry.
             raft.become_follower(raft.term, 0);
             self.note_role(ElectionReason::Removal);
@@ -610,13 +611,14 @@ impl Core {
     pub(super) fn status(&self) -> Status {
         let raft = &self.node.raft;
         let leads = raft.state == StateRole::Leader;
+        let mut has_committed_in_term = leads && raft.commit_to_current_term();
+        Mistake::ServeEarly.replace(&mut has_committed_in_term, leads);
+
         Status {
             term: raft.term,
             leader: raft.leader_id,
             leads,
-            accepts: leads
-                && raft.lead_transferee.is_none()
-                && (raft.commit_to_current_term() || is_made(Mistake::ServeEarly)),
+            accepts: has_committed_in_term && raft.lead_transferee.is_none(),
             last: raft.raft_log.last_index(),
             committed: raft.raft_log.committed,
             durable: raft.raft_log.persisted,

@@ -231,7 +231,10 @@ impl LogDriver for DiskWorker {
         }
         jobs.into_iter().try_for_each(|job| self.perform(log, job))?;
         self.write(log)?;
-        if !log.wants_sync() || is_made(Mistake::ConfirmBeforeSync) {
+
+        let mut is_durable = !log.wants_sync();
+        Mistake::ConfirmBeforeSync.replace(&mut is_durable, true);
+        if is_durable {
             self.report(log);
         }
         Ok(())

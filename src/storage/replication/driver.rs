@@ -256,7 +256,8 @@ impl Driver {
         }
 
         // A node that could not serve clients at once leaves the election to the others.
-        let is_behind = self.node.state.is_behind() && !is_made(Mistake::ProposeLater);
+        let mut is_behind = self.node.state.is_behind();
+        Mistake::ProposeLater.replace(&mut is_behind, false);
         self.core.tick(is_disk_stuck || is_behind || self.node.state.has_lost_entries());
 
         self.node.state.set_peers(self.core.peers());
@@ -282,7 +283,12 @@ impl Driver {
         for body in appended.batches {
             self.node.state.set_status(self.core.status());
             is_proposed = self.node.state.may_propose(appended.epoch);
-            if is_proposed || is_made(Mistake::ProposeLater) && self.core.status().accepts {
+            let mut proposes = is_proposed;
+            if is_made(Mistake::ProposeLater) {
+                proposes |= self.core.status().accepts;
+            }
+
+            if proposes {
                 self.core.propose(body);
             } else {
                 // The engine ran these commands in a leadership that has ended. Their results may contradict the
@@ -426,7 +432,9 @@ impl Driver {
 
         self.last_record += u64::from(records);
         self.last_records.truncate((index - applied - 1) as usize);
-        self.last_records.push_back(self.last_record + u64::from(records == 0 && is_made(Mistake::CountAllEntries)));
+        let mut last_record = self.last_record;
+        Mistake::CountAllEntries.replace(&mut last_record, self.last_record + u64::from(records == 0));
+        self.last_records.push_back(last_record);
 
         self.node.log.add_unwritten(body.len());
         self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, index, committed }, body, records }));

@@ -86,7 +86,10 @@ impl Node {
 
 impl Consensus for Node {
     fn check_leadership(&self) -> Result<(), Full> {
-        if self.state.leads_in().is_none() && !is_made(Mistake::ExecuteUnasked) {
+        if is_made(Mistake::ExecuteUnasked) {
+            return Ok(());
+        }
+        if self.state.leads_in().is_none() {
             return Err(Full("this node does not lead its cluster".to_owned()));
         }
         Ok(())

@@ -155,8 +155,10 @@ impl FoundEntries {
     }
 
     pub(super) fn committed(&self) -> Committed {
-        let forgets = is_made(Mistake::ForgetCommitted) && self.committed == self.base;
-        if forgets { Committed::default() } else { self.committed }
+        if is_made(Mistake::ForgetCommitted) {
+            return Some(self.committed).filter(|committed| *committed != self.base).unwrap_or_default();
+        }
+        self.committed
     }
 }
 

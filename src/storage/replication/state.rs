@@ -270,7 +270,10 @@ impl NodeState {
         #[cfg(test)]
         state.ledger.push((entry.term, entry.index, crc32c::crc32c(&entry.body)));
         state.unstored.push_back((entry, last_record));
-        if self.is_lost() && !is_made(Mistake::RevealAfterDeposition) {
+
+        let mut is_lost = self.is_lost();
+        Mistake::RevealAfterDeposition.replace(&mut is_lost, false);
+        if is_lost {
             return;
         }
         state.revealed = last_record;
@@ -450,8 +453,10 @@ impl NodeState {
         let mut state = self.state.lock();
         // The first entry of the term has no records, so the engine need not wait until the own disk has it.
         let has_all_records = state.waiting.is_empty() && state.applied.last_record == state.committed.last_record;
-        let has_applied_all = has_all_records && state.committed.index == state.status.last;
-        let is_ready = state.status.accepts && (has_applied_all || is_made(Mistake::ServeEarly));
+        let mut has_applied_all = has_all_records && state.committed.index == state.status.last;
+        Mistake::ServeEarly.replace(&mut has_applied_all, true);
+
+        let is_ready = state.status.accepts && has_applied_all;
         if self.is_lost() || state.leads_in.is_some() || state.resigns || !is_ready {
             return None;
         }
@@ -551,7 +556,10 @@ impl NodeState {
         if is_leader {
             assert!(applied.last_record <= last, "a leader has executed each committed record");
         }
-        if is_leader && applied.last_record != last && !is_made(Mistake::SaveUncommitted) {
+
+        let mut has_uncommitted = is_leader && applied.last_record != last;
+        Mistake::SaveUncommitted.replace(&mut has_uncommitted, false);
+        if has_uncommitted {
             state.snapshot = Some(Snapshot::Uncommitted(last));
             return Some(last);
         }

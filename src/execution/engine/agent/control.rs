@@ -175,7 +175,9 @@ impl Engine {
                 self.dataset.recorder.locks.lost_links_mut().restore(id);
                 client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
-                debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
+                if !is_made(Mistake::KeepEarlierLink) {
+                    debug_assert!(earlier.is_none(), "the earlier link is closed");
+                }
                 Flow::Next
             }
         };

@@ -85,7 +85,10 @@ impl Engine {
         let is_new = is_served && self.update_state(session, &mut link, false);
         let events = if is_new { ReplyFlags::NEW_STATE } else { ReplyFlags::empty() };
         finish_reply(session, &mut link, events, &mut out, start);
-        if is_served && !is_made(Mistake::ServeWithoutReceipt) {
+        if is_made(Mistake::ServeWithoutReceipt) {
+            return out;
+        }
+        if is_served {
             self.log_receipt(session, &mut link);
         }
         out
@@ -95,10 +98,11 @@ impl Engine {
     #[inline]
     fn has_effects(&self, row: &RegisteredCommand) -> bool {
         let recorder = &self.dataset.recorder;
-        let may_publish = || row.is(Flags::MAY_REPLICATE | Flags::RUNS_QUEUE) && !is_made(Mistake::PublishAsRead);
+        let mut publishing = Flags::MAY_REPLICATE | Flags::RUNS_QUEUE;
+        Mistake::PublishAsRead.replace(&mut publishing, Flags::empty());
         recorder.entry.effects.len() > recorder.entry.expiries
             || !recorder.is_recording() && recorder.dirty != self.dirty_before_request
-            || self.local.clients.has_messages() && may_publish()
+            || self.local.clients.has_messages() && row.is(publishing)
     }
 
     /// Adds the unlogged replies to the entry that is appended next.

@@ -33,9 +33,11 @@ impl Clients {
     pub(in crate::execution::engine) fn remove_watches(&mut self, session: &Session, watched: WatchedKeys) {
         for key in watched {
             let Some(sessions) = self.watchers.get_mut(&key) else {
+                if is_made(Mistake::MissChangeWhileDetached) {
+                    continue;
+                }
                 debug_assert!(
-                    session.has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WATCH_BROKEN)
-                        || is_made(Mistake::MissChangeWhileDetached),
+                    session.has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WATCH_BROKEN),
                     "`watchers` contains all unbroken watches of open connections"
                 );
                 continue;
@@ -56,10 +58,15 @@ impl Clients {
 
     /// The watched keys of each client for a handover. It omits the clients with a broken watch or with too many keys.
     pub(in crate::execution::engine) fn export_watches(&self) -> Vec<(ClientId, Vec<WatchedKey>)> {
-        let is_unbroken = |it: &Session| !it.has(SessionFlags::WATCH_BROKEN) || is_made(Mistake::HandOverBrokenWatch);
+        let mut omitted = SessionFlags::WATCH_BROKEN;
+        Mistake::HandOverBrokenWatch.replace(&mut omitted, SessionFlags::empty());
+
         let mut by_client: BTreeMap<ClientId, Vec<&WatchedKey>> = BTreeMap::new();
         for (key, sessions) in &self.watchers {
-            sessions.values().filter(|it| is_unbroken(it)).for_each(|it| by_client.entry(it.id).or_default().push(key));
+            sessions
+                .values()
+                .filter(|it| !it.has(omitted))
+                .for_each(|it| by_client.entry(it.id).or_default().push(key));
         }
         let bytes = |(_, key): &&WatchedKey| size_of::<WatchedKey>() + key.len();
         by_client.retain(|_, keys| keys.iter().map(bytes).sum::<usize>() <= HANDOVER_WATCH_BYTES_MAX);
@@ -85,11 +92,11 @@ impl Clients {
         }
         // Moved, because a copy of the key would take as long as the rest.
         let watched = (change.db, std::mem::take(&mut change.key));
-        for session in self.watchers.remove(&watched).unwrap_or_default().into_values() {
-            if !(is_made(Mistake::MissChangeWhileDetached) && session.is_detached()) {
-                session.set_flags(SessionFlags::WATCH_BROKEN);
-            }
+        let mut sessions = self.watchers.remove(&watched).unwrap_or_default();
+        if is_made(Mistake::MissChangeWhileDetached) {
+            sessions.retain(|_, session| !session.is_detached());
         }
+        sessions.into_values().for_each(|session| session.set_flags(SessionFlags::WATCH_BROKEN));
         change.key = watched.1;
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It does not check whether a command may run (`admission.rs`), and it does not write the journal (`finish.rs`).
 
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::database::command::{CommandError, DataContext, Flags};
 use crate::database::dataset::Dataset;
 use crate::database::keyspace::{Caller, ExpiredKeys};
@@ -32,7 +32,9 @@ impl Engine {
         context: Context,
         out: &mut dyn Sink,
     ) -> Flow {
-        if self.is_stale() && !is_made(Mistake::ExecuteUnasked) {
+        let mut is_stale = self.is_stale();
+        Mistake::ExecuteUnasked.replace(&mut is_stale, false);
+        if is_stale {
             out.error(JOURNAL_LOST.as_bytes());
             return Flow::Close;
         }

@@ -1,7 +1,7 @@
 //! Finishes each command, script or transaction that a client sent: appends its effects to the journal, puts its
 //! messages into outboxes, and serves clients that were blocked on a changed key.
 
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::database::effect::Effect;
 use crate::execution::engine::Engine;
 use crate::storage::journal::{Position, Ticket};
@@ -108,7 +108,9 @@ impl Engine {
         }
         let mut ticket = Ticket { position, read_index_id: 0 };
         let is_confirmed = || self.has_just_appended && position == self.journal.last();
-        if self.dataset.term() > 0 && !is_confirmed() && !is_made(Mistake::ReadLocally) {
+        let mut must_confirm = self.dataset.term() > 0 && !is_confirmed();
+        Mistake::ReadLocally.replace(&mut must_confirm, false);
+        if must_confirm {
             ticket.read_index_id = self.journal.confirm_leadership();
             self.local.persistence.has_read_request.set(true);
         }

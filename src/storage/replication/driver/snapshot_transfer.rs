@@ -93,7 +93,10 @@ impl Driver {
             SnapshotMessage::Send(..) if from != self.core.status().leader => RareCase::FormerLeaderSendsPart.reach(),
             SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
                 // This node needs no snapshot. Tell the leader, which would otherwise offer it forever.
-                if self.core.last_durable() >= part.last.index && !is_made(Mistake::IgnoreOldSnapshot) {
+                if is_made(Mistake::IgnoreOldSnapshot) {
+                    return;
+                }
+                if self.core.last_durable() >= part.last.index {
                     self.send_in_saved_term(vec![self.core.confirm_entries(from, part.last.index)]);
                 }
             }
@@ -115,7 +118,8 @@ impl Driver {
     fn receive_part(&mut self, from: NodeId, part: SnapshotPart, bytes: Bytes, now_us: i64) {
         let is_recent = match self.download.as_ref().map(|download| download.stage) {
             Some(Stage::Writing | Stage::Installing) => return,
-            Some(Stage::Asked(asked_us)) => now_us - asked_us < REPEAT_US || is_made(Mistake::AskOnce),
+            Some(Stage::Asked(_)) if is_made(Mistake::AskOnce) => true,
+            Some(Stage::Asked(asked_us)) => now_us - asked_us < REPEAT_US,
             None => false,
         };
 

@@ -8,7 +8,7 @@
 //! LIST shows them. The old leader ends their links last, one agent after the other.
 
 use crate::agent_protocol::frame::ReplyFlags;
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::execution::engine::Engine;
 use crate::execution::engine::clients::HandedSession;
 use crate::execution::session::{Attachment, HandedLink, HandoverId, Session, SessionFlags};
@@ -55,7 +55,9 @@ impl CopiedSession {
     /// Makes the session part of the handover `id` if its copy is still valid. Returns the handover that its next link
     /// will name. The engine must hold all requests.
     pub(super) fn confirm(&self, id: HandoverId) -> Option<HandoverId> {
-        if last_request_if_at_rest(&self.session)? != self.last_request && !is_made(Mistake::ConfirmOutdatedCopy) {
+        let mut is_outdated = last_request_if_at_rest(&self.session)? != self.last_request;
+        Mistake::ConfirmOutdatedCopy.replace(&mut is_outdated, false);
+        if is_outdated {
             return None;
         }
 
