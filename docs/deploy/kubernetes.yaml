@@ -34,7 +34,7 @@ metadata:
 data:
   password-alternate: ""
   cluster-secret-alternate: ""
-  checksum: "8e1701b73eb903d9a3dfbb53ab474eb98670868a5755cc4f4c2c0e9572664da7"
+  checksum: "663041197e3bd8637bebb61a78e4d014915e31470ce429c5b92f3e3285b55efe"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -159,11 +159,6 @@ spec:
               node_file=${HOLDFAST_CLUSTER_CONFIG_FILE:-nodes.conf}
               stored() { sed --quiet --regexp-extended "s/^$1 ([^ :]+).*/\1/p" "$node_file"; }
 
-              # A volume of chart 0.4.0 has the name only in nodes.conf.
-              writer() {
-                  grep --no-messages . written-by || stored "[a-z]+ $(stored node)" | grep --max-count 1 '\.svc$' || echo "$own_name"
-              }
-
               # A removed node sets its files aside, so they can do no harm.
               finds_other_cluster() {
                   view=$(timeout 5 holdfast status --json --url "$SERVICE_URL" 2>/dev/null)
@@ -172,9 +167,10 @@ spec:
 
               if grep --quiet --no-messages '^member ' "$node_file"; then
                   if finds_other_cluster; then echo "a node of another cluster" >written-by; fi
-                  if [[ $(writer) != "$own_name" ]]; then
+                  # A volume without this file must start, because a full disk can prevent writing it.
+                  if writer=$(grep --no-messages . written-by) && [[ $writer != "$own_name" ]]; then
                       rm --force start-anyway
-                      echo "This node waits, because its files were written by $(writer). They could give a lock two holders."
+                      echo "This node waits, because its files were written by $writer. They could give a lock two holders."
                       echo "To discard them, delete the claim data-$POD and this pod. If you have copied or moved a whole cluster,"
                       echo "read about volume snapshots in the manual, and then run this for each pod:"
                       echo "    kubectl --namespace $NAMESPACE exec $POD -- touch start-anyway"
@@ -294,7 +290,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: holdfast-members-a3991f
+  name: holdfast-members-77d8aa
   labels:
     app.kubernetes.io/name: holdfast
   annotations:
@@ -372,19 +368,19 @@ spec:
                   done
               }
 
-              # For a cluster that this Job has not made. Chart 0.4.0 did not record what it had restored.
+              # For a cluster that this Job has not made.
               check_restored() {
-                  [[ -z $RESTORE || $RESTORE == "${RESTORED:-}" || ($BOOTSTRAPPED_BY_0_4 && -z $BOOTSTRAPPED) ]] ||
+                  [[ -z $RESTORE || $RESTORE == "${RESTORED:-}" ]] ||
                       fail "Nothing was restored, because a cluster was bootstrapped earlier. To keep it, remove restore.claim." \
                           "Otherwise stop it, and delete its claims and the ConfigMap $record."
               }
 
               until has_cluster; do
-                  if [[ $BOOTSTRAPPED$BOOTSTRAPPED_BY_0_4 ]]; then
+                  if [[ $BOOTSTRAPPED ]]; then
                       check_restored
-                      pause "Waiting for the cluster that was bootstrapped earlier, according to the ConfigMap" \
-                          "$record${BOOTSTRAPPED_BY_0_4:+ or $NAME-state}. If all its volumes are lost, stop the clients, because" \
-                          "they may still hold locks. Then restore a backup, or run 'holdfast members bootstrap' in a pod."
+                      pause "Waiting for the cluster that was bootstrapped earlier, according to the ConfigMap $record. If all its" \
+                          "volumes are lost, stop the clients, because they may still hold locks. Then restore a backup, or run" \
+                          "'holdfast members bootstrap' in a pod."
                   elif ! write_record '&dryRun=All'; then
                       pause "The bootstrap waits until it can be recorded in the ConfigMap $record. Let this pod reach the API" \
                           "server (see networkPolicy.egress), or run 'holdfast members bootstrap' in a pod. The reply was: $reply"
@@ -421,16 +417,13 @@ spec:
             - { name: NAME, value: holdfast }
             - name: MEMBERS
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
-            - { name: CHECKSUM, value: "8e1701b73eb903d9a3dfbb53ab474eb98670868a5755cc4f4c2c0e9572664da7" }
+            - { name: CHECKSUM, value: "663041197e3bd8637bebb61a78e4d014915e31470ce429c5b92f3e3285b55efe" }
             - name: NEW_RECORD
               value: |-
                 {"apiVersion":"v1","data":{"bootstrapped":"@NOW@","restored":""},"kind":"ConfigMap","metadata":{"labels":{"app.kubernetes.io/name":"holdfast"},"name":"holdfast-cluster"}}
             - name: BOOTSTRAPPED
               valueFrom:
                 configMapKeyRef: { name: holdfast-cluster, key: bootstrapped, optional: true }
-            - name: BOOTSTRAPPED_BY_0_4
-              valueFrom:
-                configMapKeyRef: { name: holdfast-state, key: bootstrapped, optional: true }
           resources:
             limits:
               memory: 256Mi

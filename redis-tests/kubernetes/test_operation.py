@@ -250,11 +250,11 @@ def test_restore(step, namespace):
 
 def test_manifest(step, namespace):
     release = Release(namespace)
-    with step("the last release, in the manifest of 0.3.0, which had no chart"):
+    with step("the last release, in its own manifest"):
         # With a line end, as `openssl rand -hex 32 > FILE` writes it.
         keys = [f"--from-literal={key}={secrets.token_hex(32)}\n" for key in ("password", "cluster-secret")]
         namespace.kubectl("create", "secret", "generic", "holdfast", *keys)
-        old = releases.git("show", f"{releases.commit_of('0.3.0')}:docs/deploy/kubernetes.yaml")
+        old = releases.git("show", f"{releases.commit_of(releases.LAST)}:docs/deploy/kubernetes.yaml")
         namespace.kubectl("apply", "-f", "-", input=old.replace("holdfast:local", f"holdfast:{releases.LAST}"))
         kube.wait("three pods are ready", lambda: len(release.ready()) == 3)
         lock, clients = LongLock(release), Clients(namespace)

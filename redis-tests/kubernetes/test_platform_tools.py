@@ -26,8 +26,6 @@ def test_drill(step, namespace):
         namespace.kubectl("delete", "quota", "memory")
         assert release.redis_cli("SET key 1") == "OK"
     with step("the pods of a restored namespace wait"):
-        # A volume of chart 0.4.0 lacks this file.
-        release.execute("holdfast-1", "rm", "written-by")
         # Without a lease the cluster writes nothing, so all snapshots show the same moment.
         copy = Release(copy_namespace(namespace))
         lock, clients = LongLock(release), Clients(namespace)
@@ -169,19 +167,22 @@ def test_argo(step, namespace):
 def test_upgrade(step, namespace):
     folder = RUN / namespace.name
     releases.git("archive", "--prefix=holdfast/", f"--output={folder}.tgz",
-                 f"{releases.commit_of('0.4.0')}:docs/deploy/chart")
+                 f"{releases.commit_of(releases.LAST)}:docs/deploy/chart")
     release = Release(namespace)
-    with step("the last release, in chart 0.4.0"):
+    with step("the last release, in its own chart"):
         Release(namespace, chart=f"{folder}.tgz").install(f"image.tag={releases.LAST}")
         release.wait_until_healthy()
         secret, claims, lock, clients = release.secret(), release.claims(), LongLock(release), Clients(namespace)
-        date = namespace.get("configmap", "holdfast-state")["data"]["bootstrapped"]
+        kube.wait("the cluster is recorded", lambda: "holdfast-cluster" in namespace.kubectl("get", "configmaps"))
+        date = namespace.get("configmap", "holdfast-cluster")["data"]["bootstrapped"]
     with step("an upgrade that fails can be rolled back"), clients.undisturbed():
         release.upgrade("config.timeout=never", wait=False)
         kube.wait("the last pod fails", lambda: "CrashLoopBackOff" in json.dumps(release.pods().get("holdfast-2")))
         release.helm("rollback", "--wait", "--timeout=10m")
         release.wait_until_healthy()
     with step("it upgrades with its data, its Secret and the record of its bootstrap"), clients.undisturbed():
+        # A volume without this file must start too.
+        release.execute("holdfast-1", "rm", "written-by")
         # With this flag, the templates get no defaults for new values.
         release.change("upgrade", "image.tag=local", flags=["--reuse-values"])
         release.wait_until_healthy()

@@ -1,4 +1,4 @@
-"""The binary of the previous release, and the sources of earlier ones."""
+"""The binary and the sources of the previous release."""
 
 import fcntl
 import os
@@ -8,8 +8,8 @@ from pathlib import Path
 
 from lib import ROOT
 
-# Only the last release can run beside this version. The tests of Kubernetes take deployment files from the others.
-COMMITS = {"0.3.0": "d182644", "0.4.0": "136ef991", "0.11.0": "a15457a2"}
+# Only the last release can run beside this version.
+COMMITS = {"0.11.0": "a15457a2"}
 LAST = "0.11.0"
 # The feature level of the last release, and that of this version.
 LAST_LEVEL = 11

@@ -102,7 +102,7 @@ pub(crate) struct LeaderInfo {
     /// Identifies the process.
     pub(crate) run: u64,
     pub(crate) is_forwarded: bool,
-    /// Means nothing, but version 0.10.0 sends and expects this byte.
+    /// Means nothing, but the previous release sends and expects this byte.
     pub(crate) reserved: bool,
     pub(crate) must_log_in: bool,
     /// See [`ReplyFlags::AWAITS_LINKS`].

@@ -118,8 +118,6 @@ pub(super) static INERT: &[SettingSpec] = &[
     text("locale-collate", ""),
     int("set-max-listpack-entries", "128", 0, i64::MAX),
     int("set-max-listpack-value", "64", 0, i64::MAX),
-    // Does not exist in Redis. Older versions of holdfast could run some scripts without Lua.
-    yes_no("script-plan", "yes"),
 ];
 
 const NO_REPLICA: &str =

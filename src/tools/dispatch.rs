@@ -8,7 +8,6 @@ use crate::node::server;
 use crate::tools::cli;
 use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
-use std::path::Path;
 use std::process::ExitCode;
 
 /// As in sysexits.h.
@@ -77,9 +76,6 @@ Common options (docs/reference/options.md in the manual lists all):
 You can also set each option with an environment variable, such as HOLDFAST_HTTP_PORT or HOLDFAST_REQUIREPASS_FILE.
 Environment variables override the config file, and the command line overrides both.
 
-If the current directory has a file with the name of a subcommand, that word alone starts a server with this config
-file. To run the subcommand instead, add any option, such as --url.
-
 Examples:
   holdfast
   holdfast /etc/holdfast.conf --port 7777
@@ -114,10 +110,10 @@ pub fn main() -> ExitCode {
         print!("{EXPORT_HELP}");
         return ExitCode::SUCCESS;
     }
-    if args == ["help"] && !Path::new("help").is_file() {
+    if args == ["help"] {
         args = vec!["--help".into()];
     }
-    if args == ["version"] && !Path::new("version").is_file() {
+    if args == ["version"] {
         args = vec!["--version".into()];
     }
     // A job with `-h HOST`, as for redis-cli, must not succeed without running.

@@ -190,22 +190,20 @@ fn help_names_the_subcommands_and_shows_no_password() {
 }
 
 #[test]
-fn config_file_with_the_name_of_a_subcommand_is_still_read() {
+fn file_with_the_name_of_a_subcommand_is_a_config_file_only_as_a_path() {
     let dir = Scratch::new("shell-config");
-    for (name, options) in [
-        ("lock", &[][..]),
-        ("lock", &["--masterauth", "--"]),
-        ("locks", &[]),
-        ("help", &[]),
-        ("lokcs", &[]),
-        ("backup", &["-"]),
-    ] {
+    for name in ["./lock", "./locks", "./help", "lokcs"] {
         let port = free_port();
         std::fs::write(dir.path().join(name), format!("port {port}\nbind 127.0.0.1\nmaxclients 77\nsave ''\n"))
             .expect("a file");
-        let server = Server::spawn(port, command().arg(name).args(options).current_dir(dir.path()));
+        let server = Server::spawn(port, command().arg(name).current_dir(dir.path()));
         assert!(server.connect().ask("CONFIG GET maxclients").contains("77"));
         run(lock(port, "k", "echo ran").current_dir(dir.path())).assert_is(0, "ran\n");
         run(client(port, "locks --json").current_dir(dir.path())).assert_is(0, "[]\n");
+    }
+
+    for (name, code) in [("help", 0), ("lock", 64)] {
+        let ended = run(client(free_port(), name).current_dir(dir.path()));
+        assert!(ended.code == code && format!("{}{}", ended.output, ended.errors).contains("Usage"), "{ended:?}");
     }
 }

@@ -145,7 +145,6 @@ mod table_rows {
             "locale-collate",
             "set-max-listpack-entries",
             "set-max-listpack-value",
-            "script-plan",
         ];
         assert_eq!(extra, known);
         assert_eq!(listed.len(), recorded().count() + extra.len());

@@ -54,7 +54,7 @@ struct Report {
     is_loading: bool,
     /// Empty unless it leads.
     followers: BTreeMap<NodeId, Follower>,
-    /// The three reserved fields are always true, because version 0.10.0 reads each as the tag of an `Option`.
+    /// The three reserved fields mean nothing, but the previous release sends and expects these bytes.
     reserved_1: bool,
     own: OwnStatus,
     reserved_2: bool,

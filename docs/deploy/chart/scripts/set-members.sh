@@ -42,19 +42,19 @@ has_no_further_claim() {
     done
 }
 
-# For a cluster that this Job has not made. Chart 0.4.0 did not record what it had restored.
+# For a cluster that this Job has not made.
 check_restored() {
-    [[ -z $RESTORE || $RESTORE == "${RESTORED:-}" || ($BOOTSTRAPPED_BY_0_4 && -z $BOOTSTRAPPED) ]] ||
+    [[ -z $RESTORE || $RESTORE == "${RESTORED:-}" ]] ||
         fail "Nothing was restored, because a cluster was bootstrapped earlier. To keep it, remove restore.claim." \
             "Otherwise stop it, and delete its claims and the ConfigMap $record."
 }
 
 until has_cluster; do
-    if [[ $BOOTSTRAPPED$BOOTSTRAPPED_BY_0_4 ]]; then
+    if [[ $BOOTSTRAPPED ]]; then
         check_restored
-        pause "Waiting for the cluster that was bootstrapped earlier, according to the ConfigMap" \
-            "$record${BOOTSTRAPPED_BY_0_4:+ or $NAME-state}. If all its volumes are lost, stop the clients, because" \
-            "they may still hold locks. Then restore a backup, or run 'holdfast members bootstrap' in a pod."
+        pause "Waiting for the cluster that was bootstrapped earlier, according to the ConfigMap $record. If all its" \
+            "volumes are lost, stop the clients, because they may still hold locks. Then restore a backup, or run" \
+            "'holdfast members bootstrap' in a pod."
     elif ! write_record '&dryRun=All'; then
         pause "The bootstrap waits until it can be recorded in the ConfigMap $record. Let this pod reach the API" \
             "server (see networkPolicy.egress), or run 'holdfast members bootstrap' in a pod. The reply was: $reply"

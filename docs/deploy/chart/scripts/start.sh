@@ -6,11 +6,6 @@ own_name=$HOLDFAST_CLUSTER_ANNOUNCE_IP
 node_file=${HOLDFAST_CLUSTER_CONFIG_FILE:-nodes.conf}
 stored() { sed --quiet --regexp-extended "s/^$1 ([^ :]+).*/\1/p" "$node_file"; }
 
-# A volume of chart 0.4.0 has the name only in nodes.conf.
-writer() {
-    grep --no-messages . written-by || stored "[a-z]+ $(stored node)" | grep --max-count 1 '\.svc$' || echo "$own_name"
-}
-
 # A removed node sets its files aside, so they can do no harm.
 finds_other_cluster() {
     view=$(timeout 5 holdfast status --json --url "$SERVICE_URL" 2>/dev/null)
@@ -19,9 +14,10 @@ finds_other_cluster() {
 
 if grep --quiet --no-messages '^member ' "$node_file"; then
     if finds_other_cluster; then echo "a node of another cluster" >written-by; fi
-    if [[ $(writer) != "$own_name" ]]; then
+    # A volume without this file must start, because a full disk can prevent writing it.
+    if writer=$(grep --no-messages . written-by) && [[ $writer != "$own_name" ]]; then
         rm --force start-anyway
-        echo "This node waits, because its files were written by $(writer). They could give a lock two holders."
+        echo "This node waits, because its files were written by $writer. They could give a lock two holders."
         echo "To discard them, delete the claim data-$POD and this pod. If you have copied or moved a whole cluster,"
         echo "read about volume snapshots in the manual, and then run this for each pod:"
         echo "    kubectl --namespace $NAMESPACE exec $POD -- touch start-anyway"

@@ -69,10 +69,6 @@ labels:
 {{- $name := include "holdfast.name" . -}}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name)).data -}}
 {{- toYaml . -}}
-{{- else -}}
-{{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-state" $name)).data -}}
-{{- merge (dict "isInRelease" true "restored" (include "holdfast.restore" $)) . | toYaml -}}
-{{- end -}}
 {{- end -}}
 {{- end }}
 

@@ -11,12 +11,13 @@
 
 {{- /*
 The record of the bootstrap. The Job writes it, so it is no part of the release, and no upgrade, rollback, uninstall or
-sync changes it. Takes the context and the date. Argo CD can take an object with the label `instance` for its own.
+sync changes it. The Job replaces @NOW@ by the date.
+Argo CD can take an object with the label `instance` for its own.
 */ -}}
 {{- define "holdfast.newRecord" -}}
-{{- $metadata := omit (include "holdfast.metadata" (list (first .) "-cluster") | fromYaml) "namespace" -}}
+{{- $metadata := omit (include "holdfast.metadata" (list . "-cluster") | fromYaml) "namespace" -}}
 {{- $_ := unset $metadata.labels "app.kubernetes.io/instance" -}}
-{{- $data := dict "bootstrapped" (last .) "restored" (include "holdfast.restore" (first .)) -}}
+{{- $data := dict "bootstrapped" "@NOW@" "restored" (include "holdfast.restore" .) -}}
 {{- dict "apiVersion" "v1" "kind" "ConfigMap" "metadata" $metadata "data" $data | toJson -}}
 {{- end -}}
 
@@ -24,11 +25,8 @@ sync changes it. Takes the context and the date. Argo CD can take an object with
 {{ include "holdfast.membersEnv" . }}
 - name: NEW_RECORD
   value: |-
-    {{ include "holdfast.newRecord" (list . "@NOW@") }}
+    {{ include "holdfast.newRecord" . }}
 {{ include "holdfast.recorded" (list . "bootstrapped") }}
-- name: BOOTSTRAPPED_BY_0_4
-  valueFrom:
-    configMapKeyRef: { name: {{ include "holdfast.name" . }}-state, key: bootstrapped, optional: true }
 {{- end -}}
 
 {{- define "holdfast.restoreEnv" -}}
@@ -76,12 +74,6 @@ metadata:
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-members }
 subjects:
   - { kind: ServiceAccount, name: {{ $name }}-members }
-{{- if $record.isInRelease }}
----
-# Chart 0.4.0 kept the record in an object of the release, which this upgrade deletes.
-{{- $hook := dict "metadata" (dict "namespace" .Release.Namespace "annotations" (dict "helm.sh/hook" "pre-upgrade")) }}
-{{ include "holdfast.newRecord" (list . $record.bootstrapped) | fromJson | merge $hook | toYaml }}
-{{- end }}
 {{- if .Values.replicas }}
 {{- $job := dict "root" . "script" "set-members" "env" (include "holdfast.bootstrapEnv" .) "account" (printf "%s-members" $name) }}
 {{- if and .Values.restore.claim (not $record) }}

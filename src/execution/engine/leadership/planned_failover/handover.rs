@@ -52,7 +52,7 @@ pub(crate) struct Handover {
     pub(super) waits: Vec<HandedWait>,
 }
 
-/// Four bytes of the encoding that mean nothing. Version 0.10.0 sends and expects them.
+/// Four bytes of the encoding that mean nothing. The previous release sends and expects them.
 const RESERVED: u32 = 0;
 
 impl BorshSerialize for Handover {
