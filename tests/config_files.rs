@@ -98,6 +98,13 @@ fn rewritten_file_is_valid_after_acl_has_replaced_the_password() {
         assert_eq!(client.ask(request), "+OK");
     }
     assert_eq!(check(&[&file]).1, "The settings are valid\n");
+
+    // Only the file can tell the next server about the new password.
+    drop(server);
+    let server = Server::spawn(port, command().args([&file, "--port", &port.to_string()]));
+    let mut client = server.connect();
+    assert!(client.ask("AUTH old").starts_with("-WRONGPASS"));
+    assert_eq!(client.ask("AUTH new"), "+OK");
 }
 
 #[test]

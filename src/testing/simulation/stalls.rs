@@ -143,8 +143,21 @@ fn node_that_only_sends_does_not_prevent_an_election() {
     for seed in seeds(5) {
         let (mut world, [old, deaf, other]) = start(seed, 2);
         world.cut.extend([(old, deaf), (other, deaf)]);
+
+        // It no longer hears the leader, so it already asks for votes when the others need an election.
+        world.candidates.clear();
+        world.pass(3_000);
+        assert!(world.candidates.contains(&deaf), "seed {seed}: it has not asked for votes");
+
         world.kill(old);
         world.restart_after(old, 100);
-        assert_ne!(world.wait_for_leader(None), deaf);
+        let new = world.wait_for_leader(None);
+        assert_ne!(new, deaf);
+
+        let term = world.term();
+        world.candidates.clear();
+        world.pass(3_000);
+        assert!(world.candidates.contains(&deaf), "seed {seed}: it has stopped asking");
+        assert_eq!((world.wait_for_leader(None), world.term()), (new, term), "seed {seed}");
     }
 }

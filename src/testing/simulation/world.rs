@@ -33,10 +33,11 @@ const SEGMENT_BYTES: u64 = 32 << 10;
 /// Time between two ticks of an engine.
 const TICK_US: i64 = 250_000;
 
-/// Types of messages: the follower has stored entries; it must stand for election; a part of a snapshot; the request
-/// for one.
+/// Types of messages: the follower has stored entries; it must stand for election; the request for a pre-vote; a part
+/// of a snapshot; the request for one.
 pub(super) const ENTRIES_STORED: u8 = 1;
 pub(super) const CAMPAIGN_NOW: u8 = 7;
+const PRE_VOTE_REQUEST: u8 = 8;
 const SNAPSHOT_PART: u8 = 10;
 pub(super) const SNAPSHOT_REQUEST: u8 = 11;
 /// Types of messages whose sender must have stored their term: also the request for a vote, the vote, and the answer to
@@ -176,6 +177,8 @@ pub(super) struct World {
     pub(super) snapshot_parts: u64,
     /// Messages that ask for a part of a snapshot.
     pub(super) snapshot_requests: u64,
+    /// The nodes whose request for a pre-vote the network has accepted.
+    pub(super) candidates: BTreeSet<NodeId>,
     /// How often a node has replaced its entries by a snapshot of the leader.
     pub(super) snapshots_installed: u64,
     /// Replies that have arrived; `None` if the connection was closed without one.
@@ -212,6 +215,7 @@ impl World {
             committed: Vec::new(),
             snapshot_parts: 0,
             snapshot_requests: 0,
+            candidates: BTreeSet::new(),
             snapshots_installed: 0,
             replies: Vec::new(),
         };
@@ -464,6 +468,9 @@ impl World {
             let is_lost = self.cut.contains(&(from, to)) || self.lost == Some((from, bytes[0]));
             if is_lost || self.random.random_bool(self.loss) {
                 continue;
+            }
+            if bytes[0] == PRE_VOTE_REQUEST {
+                self.candidates.insert(from);
             }
             if self.random.random_bool(self.loss) {
                 let late_us = self.random.random_range(1_000..400_000);

@@ -420,7 +420,9 @@ fn disconnect_visits_only_some_of_many_session_locks() {
 fn release_of_many_session_locks_does_not_delay_other_connections() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil");
-    stage.play("B: LOCK lock b SESSION\nB~ :\nA.close\nB.close\nadvance 1\nC: EXISTS lock 30000\nC= :1");
+    stage.play("B: LOCK lock b SESSION\nB~ :\nA.close\nB.close\nadvance 1\nC: EXISTS lock\nC= :0");
+    // The release of the other connection has not finished.
+    stage.play("C: EXISTS 30000\nC= :1");
 }
 
 #[test]
