@@ -8,7 +8,7 @@ use crate::base::time::{Clock, Millis};
 use crate::config::OutputLimits;
 use crate::execution::engine::Engine;
 use crate::execution::server_commands::own_status;
-use crate::execution::session::{OutputLevel, SessionFlags};
+use crate::execution::session::{OutputLevel, Session, SessionFlags};
 use crate::node::cluster::Cluster;
 use crate::node::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
 use crate::node::net::{BUSY_RETRY, SharedServer, send_committed_replies};
@@ -149,7 +149,10 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
                 shared.check_silence(&link);
-                if breaks_limit(&shared, &link, &limits, now, stood_still) {
+                if exceeds_output_limit(&link.session, &limits, now) {
+                    // If a slow script has begun meanwhile, a later check closes it.
+                    shared.with_engine(|engine| engine.close_for_output(&link.session));
+                } else if !stood_still && has_timed_out(&shared, &link, now) {
                     link.session.interrupt();
                     link.wake();
                 } else if shared.atomics.disk_hangs.load(Ordering::Relaxed) && link.only_waits_for_journal() {
@@ -168,32 +171,29 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
     }
 }
 
-/// Whether a connection must close because of a time limit or an output buffer limit. Logs the reason.
-fn breaks_limit(shared: &SharedServer, link: &Link, limits: &OutputLimits, now: Millis, stood_still: bool) -> bool {
+/// False for a connection that is closing already, so that it is counted only once.
+fn exceeds_output_limit(session: &Session, limits: &OutputLimits, now: Millis) -> bool {
+    let limit = session.output_limit(limits);
+    !session.has(SessionFlags::KILLED) && session.outbox.lock().verdict(limit, now) == OutputLevel::Overrun
+}
+
+/// Whether a connection must close because of `timeout`, or has not finished its TLS handshake. Logs the reason.
+fn has_timed_out(shared: &SharedServer, link: &Link, now: Millis) -> bool {
     let session = &link.session;
+    let (inactive_ms, addr) = (now.since(session.last_active()), || session.info.lock().addr.clone());
+    if inactive_ms > TLS_HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking() {
+        tracing::warn!(limited = true, "Error accepting a client connection: no handshake in time (addr={})", addr());
+        return true;
+    }
+
     // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
     let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED;
     let listens = SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::SYNC_STREAM;
-    let exempt = session.has(waits | listens | SessionFlags::SESSION_LOCK);
-    let inactive_ms = now.since(session.last_active());
-    let idle_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
-    let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
-    let no_handshake = !stood_still && inactive_ms > TLS_HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
-    let limit = session.output_limit(limits);
-    let overrun = session.outbox.lock().verdict(limit, now) == OutputLevel::Overrun;
-    if !(idle || overrun || no_handshake) {
-        return false;
+    let is_exempt = session.has(waits | listens | SessionFlags::SESSION_LOCK);
+    let timeout_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
+    let is_idle = timeout_ms > 0 && !is_exempt && inactive_ms > timeout_ms;
+    if is_idle {
+        tracing::debug!("Closing idle client {}", addr());
     }
-    let addr = session.info.lock().addr.clone();
-    if no_handshake {
-        tracing::warn!(limited = true, "Error accepting a client connection: no handshake in time (addr={addr})");
-    } else if overrun {
-        tracing::warn!(
-            limited = true,
-            "Client {addr} scheduled to be closed ASAP for overcoming of output buffer limits."
-        );
-    } else {
-        tracing::debug!("Closing idle client {addr}");
-    }
-    true
+    is_idle
 }
