@@ -67,6 +67,50 @@
 //!   run no engine. They share code with the server, though: `audit` and `migrate` read its table of commands.
 //! - `testing/`: transcripts on a bare engine, fuzzing, and a simulated cluster. Only tests compile it.
 //!
+//! # Glossary
+//!
+//! Each of these words has one meaning in the code. Choose another word for anything else.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | **Storage** | |
+//! | entry | All effects of one command, script or transaction. They apply together or not at all. |
+//! | State | What the entries can rebuild: keys, deadlines, tokens, functions, and the stored settings. |
+//! | dataset | State, with the role, the term and the clock of this server. Leaders and followers both have one. |
+//! | committed | On disk, or in a cluster on the disks of a quorum, and therefore safe to reveal. |
+//! | ticket | The position in the journal that a reply depends on. The reply waits until that is committed. |
+//! | snapshot | Entries that rebuild State, and replace the older part of the journal. |
+//! | image | The data in the RDB format of Redis, as in a backup or a full sync. |
+//! | watermark | A batch without entries, which only says how much of the journal is durable. |
+//! | source | The Redis that this server follows after REPLICAOF. |
+//! | feature level | The number that says which effects and messages all nodes of a cluster understand. |
+//! | server time | The clock of all deadlines. A step of the wall clock does not change it. |
+//! | **Connections** | |
+//! | session | The state of one connection that all threads share, such as its flags and its outbox. |
+//! | slice | A limited piece of work, after which a thread serves others. |
+//! | quantum | The bytes that one client may add to the shared connection of an agent while others wait. |
+//! | receipt | The replies to an agent's requests, stored with a write so that no request runs twice. |
+//! | handover | The sessions and waits that a leader passes to its successor in a planned failover. |
+//! | **Locks** | |
+//! | owner | The name under which a client holds a lock. |
+//! | hold | What one owner has of one lock, from its grant to its end. |
+//! | lease | The time for which a hold lasts without a renewal. Its end is the *deadline*. |
+//! | token | The fencing token of a hold, which is larger than that of each earlier hold. |
+//! | session lock | A lock of `LOCK .. SESSION`, which lasts as long as a connection. |
+//! | keeper | What keeps the session locks of one connection. After an interruption, it outlasts that session. |
+//! | place | A request in the queue of a lock. Its *claim* is the part that the journal stores. |
+//! | outsider | A client that waits for a lock without a place, as those of other libraries do. |
+//! | turn | The time in which only one waiter is told to try a lock. |
+//! | format | How one library stores a lock in its keys. |
+//! | verdict | How sure the server is that a key is a lock. |
+//! | origin | The kind of command that has created a string, such as `SET .. NX`. |
+//! | watchdog | The part that extends the leases of listed locks while their holders are connected. |
+//! | view | What LOCKS, the metrics and the log show about holders and waiters. It only reads. |
+//! | **Tests** | |
+//! | transcript | Requests with their expected replies, which a `Stage` plays on an engine without sockets. |
+//! | mistake | A bug that a test plants, to prove that another check finds it. |
+//! | rare case | A branch that a test must prove it has reached. |
+//!
 //! # Where to read on
 //!
 //! | subject | module |

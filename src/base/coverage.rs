@@ -1,10 +1,10 @@
-//! Marks let a test prove that it has met its case. The idea is TigerBeetle's.
+//! A [`RareCase`] lets a test prove that it has met its case. The idea is TigerBeetle's.
 //!
 //! A test of a rare case often checks only that nothing went wrong, so it still passes when a change of timing or of a
 //! size keeps it from getting there. The code therefore calls [`RareCase::reach`] in that case, and the test wraps its
-//! steps in `RareCase::assert_reached`. A search for the name of a mark leads from either to the other.
+//! steps in `RareCase::assert_reached`. A search for the name of a case leads from either to the other.
 //!
-//! Marks are counted for each thread, and only in unit tests: the server contains no code for them. The planted
+//! Cases are counted for each thread, and only in unit tests: the server contains no code for them. The planted
 //! mistakes (`mistake.rs`) prove the other half, that a test notices a wrong result.
 
 /// A rare case that a test must meet.

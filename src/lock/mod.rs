@@ -1,4 +1,4 @@
-//! Locks: their formats, the order of their grants, the sessions that hold them, their fencing tokens, and the
+//! Locks: their formats, the order of their grants, the connections that keep them, their fencing tokens, and the
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
@@ -16,7 +16,7 @@
 //! |---|---|---|---|
 //! | A *hold*: an owner with a deadline | `format/` | a database | everything: it is in the journal |
 //! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
-//! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned failover |
+//! | A *keeper*: a connection with its session locks | `sessions.rs` | the leader | a planned failover |
 //! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned failover |
 //! | Its *claim*: owner, keys and mode | `claim.rs` | a place | everything, once it is a second old |
 //! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned failover |
@@ -39,8 +39,8 @@
 //! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of
 //!    requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported, also those
 //!    through nested owners (`nesting.rs`).
-//! 5. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
-//!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
+//! 5. **A session lock** (`sessions.rs`) does not expire while it has a keeper, and is released when the last one ends.
+//!    Without its keepers, as after a crash, it lasts for one more lease, in which its owner can take it again.
 //! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
 //! 7. **The watchdog** (`watchdog/`) keeps the locks that an operator has listed past their deadline, until their
 //!    holder is gone or a maximum has passed.
@@ -52,12 +52,12 @@
 //! In tests, and so in the simulator, `execution/engine/lock/invariants.rs` asserts these after each entry. A debug
 //! build of the server asserts those of the places, while there are few.
 //!
-//! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
+//! - A hold ends only by a command, by the end of its last keeper, or after its deadline has passed.
 //! - A later hold has a larger token than each earlier one, under any key.
 //! - Each call belongs to a place, and each place without a call has a timer or a contact.
 //! - An owner has at most one place in a queue, and two places have the same order in all queues.
-//! - Each hold of a session has a token with [`Token::session`](crate::database::keyspace::Token::session). The
-//!   keyspace reports each hold that it deletes or changes, so sessions never search for them.
+//! - Each hold of a keeper has a token with [`Token::session`](crate::database::keyspace::Token::session). The
+//!   keyspace reports each hold that it deletes or changes, so keepers never search for them.
 //!
 //! # Other libraries, and the view
 //!

@@ -407,7 +407,7 @@ pub(crate) const AGENT_INPUT_BYTES_MAX: usize = 1024 * MB;
 /// The requests of a new client that has closed its sending side wait only this long for a leader, because the client
 /// may have given up on them.
 pub(crate) const AGENT_HALF_CLOSED_MS: i64 = 500;
-/// The output that each end queues for the shared connection of an agent. Above it, clients take turns, the server
+/// The output that each end queues for the shared connection of an agent. Above it, clients alternate, the server
 /// reads nothing from that agent, and replies count toward the output buffer limits of their clients.
 pub(crate) const AGENT_QUEUED_BYTES_MAX: usize = 128 * KB;
 /// A server closes a shared connection that has had no channel for this long, because it needs no login.

@@ -103,10 +103,10 @@ pub(crate) fn leave(lock: Lock<'_>, owner: &[u8]) -> Vec<Change> {
     let remove_owner = Change::RemoveFields(vec![owner.to_vec()]);
 
     // Among many readers, finding the last lease would take long. The hash keeps its deadline, as if the owner had
-    // crashed, and the next release of Redisson corrects that. But a session would go on extending it.
-    let is_kept_by_session = lock.keys.token(lock.item.db, lock.item.key).is_some_and(|token| token.session);
+    // crashed, and the next release of Redisson corrects that. But a keeper would go on extending it.
+    let is_session_lock = lock.keys.token(lock.item.db, lock.item.key).is_some_and(|token| token.session);
     let has_lease = |(other, count)| hold_keys(lock, other, count).next().is_some();
-    if lock.item.value.len() > EXACT_READERS_MAX && !is_kept_by_session && others().any(has_lease) {
+    if lock.item.value.len() > EXACT_READERS_MAX && !is_session_lock && others().any(has_lease) {
         return vec![remove_owner];
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// What keeps a hold.
 pub(crate) struct Hold {
     pub(crate) deadline: Option<Millis>,
-    pub(crate) sessions: Vec<KeeperId>,
+    pub(crate) keepers: Vec<KeeperId>,
 }
 
 /// All holds of a leader at one moment.
@@ -29,10 +29,10 @@ impl Holds {
         assert!(self.last_token >= floor, "the next token could repeat {floor}");
     }
 
-    /// Without a command, a hold ends only with its last session, or after its deadline.
+    /// Without a command, a hold ends only with its last keeper, or after its deadline.
     pub(crate) fn assert_none_ended_early(&self, earlier: &Self, sessions: &SessionLocks, now: Millis) {
         for ((_, (_, key)), hold) in earlier.by_token.iter().filter(|(hold, _)| !self.by_token.contains_key(hold)) {
-            let may_end = match hold.sessions.as_slice() {
+            let may_end = match hold.keepers.as_slice() {
                 [] => hold.deadline.is_some_and(|at| at < now),
                 ids => ids.iter().all(|id| sessions.is_over(*id)),
             };

@@ -1,17 +1,19 @@
 //! [`SessionLocks`]: the connections that hold locks with LOCK .. SESSION, and their holds.
 //!
+//! A *keeper* stands for one such connection. It differs from a `Session`, because it can outlast the connection:
+//!
 //! ```text
 //! Open ── interrupted ──> Grace(until) ── timer ──> Ended ── holds released ──> removed
 //!   └──────── closed, or RESET ─────────────────────┘
 //! ```
 //!
-//! A hold lasts until the last of its sessions has ended: its owner may have renewed it on several connections. Until
-//! then it does not expire, and its deadline appears to be `lock-session-timeout` from now. All sessions share that one
+//! A hold lasts until the last of its keepers has ended: its owner may have renewed it on several connections. Until
+//! then it does not expire, and its deadline appears to be `lock-session-timeout` from now. All keepers share that one
 //! value, so extending any number of holds is one assignment, and the journal gets no entry for it.
 //!
 //! The client of an interrupted connection may still work. It has `lock-session-timeout` to connect again.
 //!
-//! After a restart or a failover, a session lock has no session. It gets one whole lease, in which its owner can take
+//! After a restart or a failover, a session lock has no keeper. It gets one whole lease, in which its owner can take
 //! it again.
 
 use crate::base::limits::SESSIONS_PER_LOCK_MAX;
@@ -94,7 +96,7 @@ pub(crate) struct HandedLock {
     pub(crate) clients: Vec<Option<ClientId>>,
 }
 
-/// All sessions.
+/// All keepers.
 #[derive(Default)]
 pub(crate) struct SessionLocks {
     by_id: AHashMap<KeeperId, Keeper>,
@@ -103,11 +105,11 @@ pub(crate) struct SessionLocks {
     by_hold: BTreeSet<(HoldId, KeeperId)>,
     /// The end of each grace.
     graces: BTreeSet<(Millis, KeeperId)>,
-    /// The ended sessions. They lose one hold each in turn, because a session may have millions.
+    /// The ended keepers. They lose one hold each in rotation, because a keeper may have millions.
     ended: VecDeque<KeeperId>,
     /// Only some holds of `ended` were taken. The rest waits for the timer, so that commands stay fast.
     is_release_unfinished: bool,
-    /// The deadline of the holds of all sessions that have not ended.
+    /// The deadline of the holds of all keepers that have not ended.
     lease_end: Millis,
     timeout_ms: i64,
     last_id: KeeperId,
@@ -132,15 +134,15 @@ impl SessionLocks {
         let phase = Phase::Open { client, last_lock: now, timeout_ms: self.timeout_ms };
         let id = self.by_client.get(&client).copied().unwrap_or_else(|| self.begin(phase));
         self.by_client.insert(client, id);
-        self.session_mut(id).phase = phase;
+        self.keeper_mut(id).phase = phase;
         self.link(hold, id);
     }
 
-    /// The owner of a session lock with the deadline `stored` is about to renew it. If it has no session, the owner
+    /// The owner of a session lock with the deadline `stored` is about to renew it. If it has no keeper, the owner
     /// took it before a restart. It then stays until that deadline even if the new connection closes, because the owner
     /// may have given up this attempt and still work.
     pub(crate) fn adopt(&mut self, hold: HoldId, stored: Deadline, now: Millis) {
-        if self.sessions_of(hold).next().is_some() || stored.is_too_late(now) {
+        if self.keepers_of(hold).next().is_some() || stored.is_too_late(now) {
             return;
         }
         let shared = self.graces.range((stored.at, 0)..=(stored.at, KeeperId::MAX)).next().map(|(_, id)| *id);
@@ -149,7 +151,7 @@ impl SessionLocks {
         self.link(hold, id);
     }
 
-    /// The key was deleted, or has lost its token, or has a lease of its own. No effect if no session holds it.
+    /// The key was deleted, or has lost its token, or has a lease of its own. No effect if no keeper holds it.
     #[inline]
     pub(crate) fn remove_hold(&mut self, hold: HoldId) {
         if self.has_holds() {
@@ -161,9 +163,9 @@ impl SessionLocks {
     pub(crate) fn end_client(&mut self, client: ClientId, ending: Ending, now: Millis) {
         let Some(id) = self.by_client.remove(&client) else { return };
         self.by_client.shrink_if_sparse();
-        let Keeper { phase, holds, .. } = self.session_mut(id);
+        let Keeper { phase, holds, .. } = self.keeper_mut(id);
         let Phase::Open { last_lock, timeout_ms, .. } = std::mem::replace(phase, Phase::Grace) else {
-            unreachable!("the session of a client is open")
+            unreachable!("the keeper of a client is open")
         };
         match ending {
             _ if holds.is_empty() => self.remove(id),
@@ -201,7 +203,7 @@ impl SessionLocks {
     pub(crate) fn move_holds(&mut self, moves: impl IntoIterator<Item = (HoldId, Option<HoldId>)>) {
         let mut links = Vec::new();
         for (old, new) in moves {
-            links.extend(self.sessions_of(old).filter_map(|id| Some((new?, id))));
+            links.extend(self.keepers_of(old).filter_map(|id| Some((new?, id))));
             self.unlink_all(old);
         }
         links.into_iter().for_each(|(hold, id)| self.link(hold, id));
@@ -238,14 +240,14 @@ impl SessionLocks {
 
 /// Decisions.
 impl SessionLocks {
-    /// Whether a session keeps the hold from expiring.
+    /// Whether a keeper keeps the hold from expiring.
     #[inline]
     pub(crate) fn keeps(&self, hold: HoldId, now: Millis) -> bool {
         self.has_holds()
             && self.phases_of(hold).any(|phase| !matches!(phase, Phase::Ended { lease_end } if lease_end < now))
     }
 
-    /// The deadline of a key that has the deadline `stored`: the lease of its sessions, if that is longer.
+    /// The deadline of a key that has the deadline `stored`: the lease of its keepers, if that is longer.
     #[inline]
     pub(crate) fn deadline(&self, hold: HoldId, stored: Deadline) -> Deadline {
         if !self.has_holds() || stored.at >= self.lease_end {
@@ -254,7 +256,7 @@ impl SessionLocks {
         self.lease(hold).map_or(stored, |lease| longer_of(stored, lease))
     }
 
-    /// The end of the lease that the sessions of a hold give it; `None` if it has none.
+    /// The end of the lease that the keepers of a hold give it; `None` if it has none.
     pub(crate) fn lease(&self, hold: HoldId) -> Option<Millis> {
         let mut latest = None;
         for phase in self.phases_of(hold) {
@@ -270,14 +272,14 @@ impl SessionLocks {
         !self.ended.is_empty() && !self.is_release_unfinished
     }
 
-    /// Removes some holds whose last session has ended. Returns each with the end of its lease; the caller must release
+    /// Removes some holds whose last keeper has ended. Returns each with the end of its lease; the caller must release
     /// them. If [`SessionLocks::has_ended`] is still true, the caller must run the timer soon.
     pub(crate) fn take_ended(&mut self, key_bytes: impl Fn(HoldId) -> usize) -> Vec<(HoldId, Millis)> {
         let (mut released, mut bytes) = (Vec::new(), 0);
         for _ in 0..HOLDS_AT_ONCE {
             let Some(id) = self.ended.pop_front() else { break };
-            let Keeper { phase: Phase::Ended { lease_end }, holds, .. } = self.session_mut(id) else {
-                unreachable!("a session does not begin again")
+            let Keeper { phase: Phase::Ended { lease_end }, holds, .. } = self.keeper_mut(id) else {
+                unreachable!("a keeper does not begin again")
             };
             let (lease_end, Some(hold)) = (*lease_end, holds.pop_first()) else {
                 self.remove(id);
@@ -285,7 +287,7 @@ impl SessionLocks {
             };
             self.ended.push_back(id);
             self.by_hold.remove(&(hold, id));
-            if self.sessions_of(hold).next().is_none() {
+            if self.keepers_of(hold).next().is_none() {
                 bytes += key_bytes(hold);
                 released.push((hold, lease_end));
             }
@@ -317,16 +319,16 @@ impl SessionLocks {
         self.by_client.get(&client).is_some_and(|id| !self.by_id[id].holds.is_empty())
     }
 
-    /// The holds of this client, and a number above 0 that changes with them. `None` if it has no session.
+    /// The holds of this client, and a number above 0 that changes with them. `None` if it has no keeper.
     #[inline]
     pub(crate) fn holds_of(&self, client: ClientId) -> Option<(&BTreeSet<HoldId>, u64)> {
-        let session = &self.by_id[self.by_client.get(&client)?];
-        Some((&session.holds, session.version))
+        let keeper = &self.by_id[self.by_client.get(&client)?];
+        Some((&keeper.holds, keeper.version))
     }
 
     /// Whether unusually many connections have this hold, and that of `client` is none of them.
     pub(crate) fn is_crowded_without(&self, hold: HoldId, client: ClientId) -> bool {
-        self.sessions_of(hold).nth(SESSIONS_PER_LOCK_MAX - 1).is_some()
+        self.keepers_of(hold).nth(SESSIONS_PER_LOCK_MAX - 1).is_some()
             && self.by_client.get(&client).is_none_or(|id| !self.by_hold.contains(&(hold, *id)))
     }
 
@@ -345,7 +347,7 @@ impl SessionLocks {
         distinct_holds(self.by_hold.range((HoldId::new(db, 0), 0)..=(HoldId::new(db, u32::MAX), KeeperId::MAX)))
     }
 
-    /// The client of each session of a hold that has not ended; `None` if its connection was interrupted.
+    /// The client of each keeper of a hold that has not ended; `None` if its connection was interrupted.
     pub(crate) fn clients_of(&self, hold: HoldId) -> Vec<Option<ClientId>> {
         let client = |phase| match phase {
             Phase::Open { client, .. } => Some(Some(client)),
@@ -355,23 +357,23 @@ impl SessionLocks {
         self.phases_of(hold).filter_map(client).collect()
     }
 
-    /// Whether this session no longer keeps its holds.
+    /// Whether this keeper no longer keeps its holds.
     #[cfg(test)]
     pub(in crate::lock) fn is_over(&self, id: KeeperId) -> bool {
-        self.by_id.get(&id).is_none_or(|session| matches!(session.phase, Phase::Ended { .. }))
+        self.by_id.get(&id).is_none_or(|keeper| matches!(keeper.phase, Phase::Ended { .. }))
     }
 
     /// Newest first, because those are most likely open.
-    pub(crate) fn sessions_of(&self, hold: HoldId) -> impl Iterator<Item = KeeperId> {
+    pub(crate) fn keepers_of(&self, hold: HoldId) -> impl Iterator<Item = KeeperId> {
         self.by_hold.range((hold, 0)..=(hold, KeeperId::MAX)).rev().map(|(_, id)| *id)
     }
 
     fn phases_of(&self, hold: HoldId) -> impl Iterator<Item = Phase> {
-        self.sessions_of(hold).map(|id| self.by_id[&id].phase)
+        self.keepers_of(hold).map(|id| self.by_id[&id].phase)
     }
 
-    fn session_mut(&mut self, id: KeeperId) -> &mut Keeper {
-        self.by_id.get_mut(&id).expect("a session stays until it has no client, no timer and no hold")
+    fn keeper_mut(&mut self, id: KeeperId) -> &mut Keeper {
+        self.by_id.get_mut(&id).expect("a keeper stays until it has no client, no timer and no hold")
     }
 
     fn begin(&mut self, phase: Phase) -> KeeperId {
@@ -381,22 +383,22 @@ impl SessionLocks {
     }
 
     fn end(&mut self, id: KeeperId, now: Millis) {
-        self.session_mut(id).phase = Phase::Ended { lease_end: Millis(now.0 + self.timeout_ms) };
+        self.keeper_mut(id).phase = Phase::Ended { lease_end: Millis(now.0 + self.timeout_ms) };
         self.ended.push_back(id);
     }
 
     fn remove(&mut self, id: KeeperId) {
-        let session = self.by_id.remove(&id);
-        debug_assert!(session.is_some_and(|session| session.holds.is_empty()), "its holds refer to a session");
+        let keeper = self.by_id.remove(&id);
+        debug_assert!(keeper.is_some_and(|keeper| keeper.holds.is_empty()), "its holds refer to a keeper");
         self.by_id.shrink_if_sparse();
     }
 
     fn change_holds(&mut self, id: KeeperId) -> &mut BTreeSet<HoldId> {
         self.last_version += 1;
         let version = self.last_version;
-        let session = self.session_mut(id);
-        session.version = version;
-        &mut session.holds
+        let keeper = self.keeper_mut(id);
+        keeper.version = version;
+        &mut keeper.holds
     }
 
     fn link(&mut self, hold: HoldId, id: KeeperId) {
@@ -407,14 +409,14 @@ impl SessionLocks {
     }
 
     fn unlink_all(&mut self, hold: HoldId) {
-        while let Some(id) = { self.sessions_of(hold).next() } {
+        while let Some(id) = { self.keepers_of(hold).next() } {
             self.by_hold.remove(&(hold, id));
             self.change_holds(id).remove(&hold);
         }
     }
 }
 
-/// The later of a key's own deadline and the end of a session's lease.
+/// The later of a key's own deadline and the end of a keeper's lease.
 pub(crate) fn longer_of(stored: Deadline, lease: Millis) -> Deadline {
     if lease > stored.at { Deadline { at: lease, wall: false } } else { stored }
 }

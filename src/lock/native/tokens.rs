@@ -24,7 +24,7 @@ const PAGE_LEN: usize = 128;
 /// Stands for a handle without a token.
 const VACANT: u64 = u64::MAX;
 
-/// For each handle, twice the number of its token, plus one for a session.
+/// For each handle, twice the number of its token, plus one for a session lock.
 type Page = Box<[u64; PAGE_LEN]>;
 
 /// The tokens of one database, by the handles of their items. Handles are dense, so an array in pages takes less memory

@@ -134,7 +134,7 @@ pub(crate) struct History {
     fast: Ring<()>,
     contended: Ring<Details>,
     long: Ring<Details>,
-    /// Expired, or released with its session.
+    /// Expired, or released with its connection.
     abandoned: Ring<Details>,
     forced: Ring<Details>,
     /// Expired holds move to one of these two when their holders return.

@@ -126,9 +126,9 @@ impl Cluster {
         if identity.tls.is_none() || is_node {
             return PeerStream::accept(identity, stream).await;
         }
-        let turn = self.network.handshakes.next_stranger.lock().await;
+        let guard = self.network.handshakes.next_stranger.lock().await;
         sleep(STRANGER_PAUSE).await;
-        drop(turn);
+        drop(guard);
         pace(PeerStream::accept(identity, stream)).await
     }
 

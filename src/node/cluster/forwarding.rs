@@ -66,7 +66,7 @@ const SILENT_CLIENT_DELAY: Duration = Duration::from_millis(400);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connections to the leader that are being opened. When a leader has failed, thousands of clients come at once. They
-/// wait for their turn, because a node gives up some handshakes if there are too many.
+/// wait in a queue, because a node gives up some handshakes if there are too many.
 static CONNECTING: Semaphore = Semaphore::const_new(16);
 
 const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \

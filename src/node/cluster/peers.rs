@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 /// The pause before another attempt to connect. It doubles with each attempt.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// After so many bytes of a long message, other connections have their turn: heartbeats must not wait.
+/// After so many bytes of a long message, other connections run, because heartbeats must not wait.
 const PIECE_BYTES: usize = 1 << 20;
 /// Tells the sender of messages that it is no member. The number of a committed entry follows, as of which this is so.
 const NO_MEMBER: u8 = b'-';

@@ -39,7 +39,7 @@ const UNAUTHENTICATED_READ_BYTES: usize = LOGIN_REDUCED_INPUT_BYTES_MAX / 2;
 const UNAUTHENTICATED_TLS_READ_BYTES: usize = 512;
 
 /// How often a connection reads before other connections are served.
-const READS_PER_TURN: usize = 2;
+const READS_PER_SLICE: usize = 2;
 
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
@@ -63,8 +63,8 @@ pub(super) struct Connection {
     has_read_all: bool,
     /// The last batch has run LOCK with SESSION or BLOCK.
     last_batch_ran_lock: bool,
-    /// The number of requests that the running turn has tried to parse.
-    turn_requests: usize,
+    /// The number of requests that the running slice has tried to parse.
+    slice_requests: usize,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
     /// The connection is drained, and closes as soon as it has answered all requests.
@@ -97,7 +97,7 @@ impl Connection {
             was_backlogged: false,
             has_read_all: false,
             last_batch_ran_lock: false,
-            turn_requests: 0,
+            slice_requests: 0,
             closes_at_rest: false,
             becomes_shared: false,
             closing: resumption.is_some_and(|resumption| resumption.has_ended),
@@ -108,7 +108,7 @@ impl Connection {
         &self.link
     }
 
-    /// One turn: reads and runs requests up to the limits of a turn. The event loop sends the replies at the end of the
+    /// One *slice*: reads and runs a limited number of requests. The event loop sends the replies at the end of the
     /// round. Ready when the caller must call [`Connection::end`].
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) {
@@ -144,7 +144,7 @@ impl Connection {
 
     /// Ready when the connection must close.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.turn_requests = 0;
+        self.slice_requests = 0;
         if self.can_run() {
             let input = std::mem::take(&mut self.input);
             let (stopped, used) = self.run(&input[self.consumed..]);
@@ -152,7 +152,7 @@ impl Connection {
             self.may_have_request = stopped != Stopped::NoRequest;
             self.consume(used);
         }
-        for _ in 0..READS_PER_TURN {
+        for _ in 0..READS_PER_SLICE {
             if self.session().has(SessionFlags::KILLED) {
                 return Poll::Ready(());
             }
@@ -182,7 +182,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Ends a turn after which the connection waits for its socket. Frees or counts its buffers, because thousands of
+    /// Ends a slice after which the connection waits for its socket. Frees or counts its buffers, because thousands of
     /// clients without a password could fill them.
     fn wait(&mut self) -> Poll<()> {
         if self.closing {

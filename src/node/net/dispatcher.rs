@@ -37,12 +37,12 @@ pub(crate) struct Dispatcher {
     pub(crate) shared: Arc<SharedServer>,
     threads: Vec<Handle>,
     /// Counts the calls of [`Dispatcher::next_thread`].
-    turns: AtomicUsize,
+    assignments: AtomicUsize,
 }
 
 impl Dispatcher {
     pub(crate) fn new(shared: Arc<SharedServer>, threads: &[Handle]) -> Self {
-        Self { shared, threads: threads.to_vec(), turns: AtomicUsize::new(0) }
+        Self { shared, threads: threads.to_vec(), assignments: AtomicUsize::new(0) }
     }
 
     pub(crate) fn first_thread(&self) -> &Handle {
@@ -51,7 +51,7 @@ impl Dispatcher {
 
     /// Returns each I/O thread in turn.
     pub(crate) fn next_thread(&self) -> &Handle {
-        &self.threads[self.turns.fetch_add(1, Ordering::Relaxed) % self.threads.len()]
+        &self.threads[self.assignments.fetch_add(1, Ordering::Relaxed) % self.threads.len()]
     }
 
     /// Gives the connection to its I/O thread. After a planned failover, `resumed` is its client on this node.
@@ -93,7 +93,7 @@ impl Dispatcher {
         shown.forwarded_by = forwarded_by;
         drop(shown);
 
-        // A resumed session may have got output while it had no socket. With `full`, its first turn sends that output.
+        // A resumed session may have got output while it had no socket. With `full`, its first slice sends that output.
         let link = Arc::new(Link::new(session, writer, permit));
         link.full.store(is_resumed, Ordering::Relaxed);
 

@@ -29,8 +29,8 @@ const CONNECTIONS_PER_ROUND: usize = 64;
 const ROUND_US: i64 = 1_000;
 /// The longest time that a round spends on each queue of new clients.
 const NEW_CLIENTS_US_MAX: i64 = 5_000;
-/// A client with the password needs fewer turns than this for its login, unless it sends a long pipeline over TLS.
-const LOGIN_TURNS: u32 = 4;
+/// A client with the password needs fewer slices than this for its login, unless it sends a long pipeline over TLS.
+const LOGIN_SLICES: u32 = 4;
 /// Connections served between two reads of the clock.
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
 /// Sessions that are sent their messages in one round.
@@ -66,7 +66,7 @@ struct Queues {
     /// Connections whose client must log in, in order of arrival. In `runnable`, thousands of clients without the
     /// password could delay the renewal of a lease for seconds.
     logins: VecDeque<Arc<RegisteredConnection>>,
-    /// Like `logins`, for clients that have not logged in during [`LOGIN_TURNS`]. In `logins`, thousands of them could
+    /// Like `logins`, for clients that have not logged in during [`LOGIN_SLICES`]. In `logins`, thousands of them could
     /// delay a holder that reconnects until its lease ends.
     slow_logins: VecDeque<Arc<RegisteredConnection>>,
     /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. In
@@ -90,7 +90,7 @@ impl Queues {
             self.runnable.push_back(Arc::clone(connection));
         } else if connection.is_handshaking.load(Ordering::Relaxed) {
             self.handshakes.push(Arc::clone(connection));
-        } else if connection.login_turns.load(Ordering::Relaxed) < LOGIN_TURNS {
+        } else if connection.login_slices.load(Ordering::Relaxed) < LOGIN_SLICES {
             self.logins.push_back(Arc::clone(connection));
         } else {
             self.slow_logins.push_back(Arc::clone(connection));
@@ -147,12 +147,12 @@ struct RegisteredConnection {
     session: Arc<Session>,
     /// Whether it is in one of the [`Queues`].
     is_runnable: AtomicBool,
-    /// Whether its client has had to log in after each of its turns.
+    /// Whether its client has had to log in after each of its slices.
     must_log_in: AtomicBool,
     /// Whether its TLS handshake has not finished.
     is_handshaking: AtomicBool,
-    /// How many turns it has had between its handshake and its login.
-    login_turns: AtomicU32,
+    /// How many slices it has had between its handshake and its login.
+    login_slices: AtomicU32,
     /// `None` once closed.
     open: Mutex<Option<OpenConnection>>,
 }
@@ -201,10 +201,11 @@ impl RegisteredConnection {
         }
     }
 
-    /// Must be called after each turn of a new connection. The turn may have queued the connection among the handshakes
-    /// or logins, although it has finished its own. There, newer handshakes could delay the connection without limit.
+    /// Must be called after each slice of a new connection. The slice may have queued the connection among the
+    /// handshakes or logins, although it has finished its own. There, newer handshakes could delay the connection
+    /// without limit.
     fn note_progress(self: &Arc<Self>, is_handshaking: bool, must_log_in: bool) {
-        self.login_turns.fetch_add(u32::from(!is_handshaking), Ordering::Relaxed);
+        self.login_slices.fetch_add(u32::from(!is_handshaking), Ordering::Relaxed);
         let has_ended_handshake = !is_handshaking && self.is_handshaking.swap(false, Ordering::Relaxed);
         let has_logged_in = !must_log_in && self.must_log_in.swap(false, Ordering::Relaxed);
         if has_ended_handshake || has_logged_in {
@@ -222,7 +223,7 @@ pub(super) fn register(shared: &Arc<SharedServer>, connection: Connection) {
         is_runnable: AtomicBool::new(false),
         must_log_in: AtomicBool::new(connection.must_log_in()),
         is_handshaking: AtomicBool::new(link.is_handshaking()),
-        login_turns: AtomicU32::new(0),
+        login_slices: AtomicU32::new(0),
         open: Mutex::new(None),
     });
     let waker = Waker::from(Arc::clone(&registered));
@@ -476,7 +477,7 @@ mod tests {
             is_runnable: AtomicBool::new(false),
             must_log_in: AtomicBool::new(must_log_in),
             is_handshaking: AtomicBool::new(is_handshaking),
-            login_turns: AtomicU32::new(0),
+            login_slices: AtomicU32::new(0),
             open: Mutex::new(None),
         });
         connection.wake_by_ref();
@@ -504,7 +505,7 @@ mod tests {
         let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
         let mut serve_round = || assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let strangers: Vec<_> = (0..100).map(|_| connect(&shared, false, true)).collect();
-        for stranger in strangers.iter().cycle().take(100 * LOGIN_TURNS as usize) {
+        for stranger in strangers.iter().cycle().take(100 * LOGIN_SLICES as usize) {
             serve_round();
             stranger.note_progress(false, true);
             stranger.wake_by_ref();
@@ -513,7 +514,7 @@ mod tests {
         serve_round();
         assert!(!login.is_runnable.load(Ordering::Relaxed));
         (0..100).for_each(|_| serve_round());
-        assert!(strangers.iter().all(|it| !it.is_runnable.load(Ordering::Relaxed)), "each gets its turn");
+        assert!(strangers.iter().all(|it| !it.is_runnable.load(Ordering::Relaxed)), "each gets its slice");
     }
 
     #[test]
@@ -535,7 +536,7 @@ mod tests {
         assert_eq!(waiting(), 0);
     }
 
-    /// `connect` makes the connection runnable, as a turn does that reaches its limit.
+    /// `connect` makes the connection runnable, as a slice does that reaches its limit.
     #[test]
     fn connection_changes_its_queue_after_its_handshake_or_login() {
         for (was, is, expected) in [

@@ -163,7 +163,7 @@ impl Link {
         self.writer.is_handshaking()
     }
 
-    /// Sets the waker of the connection. Called once, before its first turn.
+    /// Sets the waker of the connection. Called once, before its first slice.
     pub(crate) fn set_waker(&self, waker: Waker) {
         let set = self.waker.set(waker);
         debug_assert!(set.is_ok(), "a connection is registered once");

@@ -12,7 +12,7 @@ const RUN_BYTES_MAX: u64 = if cfg!(test) { 500 } else { 1 << 20 };
 pub(super) struct Run {
     pub(super) term: u64,
     pub(super) indices: Range<u64>,
-    /// It can also contain marks, and later entries that were replaced.
+    /// It can also contain watermarks, and later entries that were replaced.
     pub(super) span: Span,
 }
 

@@ -8,7 +8,7 @@
 //! none can lead. The old leader must then start again. If its files are lost, `holdfast members reset` on the other
 //! old node lets the cluster continue.
 
-use crate::storage::journal::{MEMBERS_MARK, NodeId, SoundSnapshot};
+use crate::storage::journal::{MEMBERS_MAGIC, NodeId, SoundSnapshot};
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeMap;
@@ -135,13 +135,13 @@ impl Members {
                 let _ = writeln!(text, "{kind} {node:016x} {address}");
             }
         }
-        [&MEMBERS_MARK[..], text.as_bytes()].concat().into()
+        [&MEMBERS_MAGIC[..], text.as_bytes()].concat().into()
     }
 
     /// Reads the body of an entry; `None` if it does not list valid members.
     pub(super) fn from_body(body: &[u8]) -> Option<Self> {
         let mut members = Self::default();
-        for line in std::str::from_utf8(body.strip_prefix(&MEMBERS_MARK)?).ok()?.lines() {
+        for line in std::str::from_utf8(body.strip_prefix(&MEMBERS_MAGIC)?).ok()?.lines() {
             let mut words = line.splitn(3, ' ');
             let nodes = match words.next()? {
                 "voter" => &mut members.voters,
@@ -199,9 +199,9 @@ mod tests {
         assert!(changes_members(&body) && !changes_members(&[0; 16]));
         for invalid in [
             &body[8..],
-            &MEMBERS_MARK,
-            &[&MEMBERS_MARK[..], b"voter"].concat(),
-            &[&MEMBERS_MARK[..], b"other 1 a"].concat(),
+            &MEMBERS_MAGIC,
+            &[&MEMBERS_MAGIC[..], b"voter"].concat(),
+            &[&MEMBERS_MAGIC[..], b"other 1 a"].concat(),
         ] {
             assert_eq!(Members::from_body(invalid), None);
         }

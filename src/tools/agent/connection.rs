@@ -1,7 +1,7 @@
 //! The task of one client: moves bytes between its socket, its [`ClientRelay`] and its link, and opens links as needed.
 
 use super::Agent;
-use super::idle::IdleTurn;
+use super::idle::BatchWait;
 use super::nodes::{LATE_MS, Stage, View};
 use super::route::Route;
 use crate::agent_protocol::Buffer;
@@ -68,7 +68,7 @@ struct Connection {
     relay: ClientRelay,
     link: LinkSocket,
     /// Set while an idle client waits for a link, or attaches it.
-    turn: Option<IdleTurn>,
+    batch_wait: Option<BatchWait>,
     /// Where `link` goes.
     route: Option<Route>,
     /// The last attempt on `route` has not served.
@@ -97,7 +97,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn ClientStream>, watch: Op
         remote: watch.map(|watch| Box::new((watch, Box::pin(sleep(Duration::ZERO))))),
         relay,
         link: LinkSocket::None,
-        turn: None,
+        batch_wait: None,
         route: None,
         has_failed: false,
         is_abandoned: false,
@@ -119,7 +119,7 @@ impl Connection {
                 reason = poll_fn(|cx| self.poll(cx)) => break reason,
             }
         };
-        (self.link, self.turn) = (LinkSocket::None, None);
+        (self.link, self.batch_wait) = (LinkSocket::None, None);
         if matches!(reason, CloseReason::NoLeader | CloseReason::Server) {
             self.agent.link_check.doubt.notify_one();
         }
@@ -245,7 +245,7 @@ impl Connection {
             (_, Phase::Closed(_)) => {}
             (LinkSocket::None, _) if !self.relay.wants_link() => return Poll::Pending,
             (LinkSocket::None, _) => {
-                ready!(self.poll_turn(cx, now));
+                ready!(self.poll_batch(cx, now));
                 let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
                 (self.route, self.is_abandoned) = (Some(route.clone()), false);
@@ -270,7 +270,7 @@ impl Connection {
             (LinkSocket::Open { .. }, Phase::Detached) => self.drop_link(),
             (LinkSocket::Open { stream, is_shut_down }, phase) => {
                 if phase != Phase::Attaching && self.has_failed {
-                    (self.has_failed, self.turn) = (false, None);
+                    (self.has_failed, self.batch_wait) = (false, None);
                 }
                 let written = match poll_write(stream, cx, &mut self.relay.to_link) {
                     Poll::Ready(Err(error)) if !has_left(&error) => {
@@ -309,22 +309,22 @@ impl Connection {
         (self.remote.is_some() && self.relay.handover().is_none()).then_some(request)
     }
 
-    /// Pending while an idle client waits for its turn.
-    fn poll_turn(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
-        if self.awaits_turn() {
+    /// Pending while an idle client waits for its batch.
+    fn poll_batch(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        if self.awaits_batch() {
             self.relay.restart_wait(now);
         }
         if !self.agent.nodes.has_best() || !self.relay.is_idle() {
-            self.turn = None;
+            self.batch_wait = None;
             return Poll::Ready(());
         }
 
-        self.turn.get_or_insert_with(|| IdleTurn::new(&self.agent)).poll(cx)
+        self.batch_wait.get_or_insert_with(|| BatchWait::new(&self.agent)).poll(cx)
     }
 
     /// A node serves meanwhile, so this time does not count for `--connection-timeout`.
-    fn awaits_turn(&self) -> bool {
-        matches!(self.turn, Some(IdleTurn::Waiting(_)))
+    fn awaits_batch(&self) -> bool {
+        matches!(self.batch_wait, Some(BatchWait::Waiting(_)))
     }
 
     /// A socket of its own may have reached another server than the probe. No request has been written to it yet.
@@ -365,7 +365,7 @@ impl Connection {
 
     /// One timer serves the deadline of the relay and the check for late replies. A request does not move it.
     fn poll_timer(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
-        if self.awaits_turn() {
+        if self.awaits_batch() {
             return Poll::Pending;
         }
 

@@ -32,29 +32,29 @@ type BatchMember = watch::Receiver<()>;
 pub(super) type IdleClient = oneshot::Sender<BatchMember>;
 
 /// The place of one idle client among the others. It must be dropped when the client has its link.
-pub(super) enum IdleTurn {
+pub(super) enum BatchWait {
     Waiting(oneshot::Receiver<BatchMember>),
-    Taken { _member: Option<BatchMember> },
+    Admitted { _member: Option<BatchMember> },
 }
 
-impl IdleTurn {
+impl BatchWait {
     pub(super) fn new(agent: &Agent) -> Self {
-        let (client, turn) = oneshot::channel();
-        // If this fails, the turn comes at once.
+        let (client, admission) = oneshot::channel();
+        // If this fails, the client is admitted at once.
         let _ = agent.idle_clients.send(client);
-        Self::Waiting(turn)
+        Self::Waiting(admission)
     }
 
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Self::Waiting(turn) = self {
-            *self = Self::Taken { _member: ready!(Pin::new(turn).poll(cx)).ok() };
+        if let Self::Waiting(admission) = self {
+            *self = Self::Admitted { _member: ready!(Pin::new(admission).poll(cx)).ok() };
         }
         Poll::Ready(())
     }
 }
 
 /// Runs until the process ends.
-pub(super) async fn give_turns(agent: Arc<Agent>, mut queue: mpsc::UnboundedReceiver<IdleClient>) {
+pub(super) async fn admit_batches(agent: Arc<Agent>, mut queue: mpsc::UnboundedReceiver<IdleClient>) {
     while let Some(first) = queue.recv().await {
         let jitter_ms = SysRng.try_next_u32().unwrap_or(0) % HEAD_START_MS;
         sleep(duration((HEAD_START_MS + jitter_ms).into())).await;

@@ -98,7 +98,7 @@ impl Agent {
             libraries: Arc::default(),
             drained: Mutex::default(),
         });
-        tokio::spawn(idle::give_turns(Arc::clone(&agent), idle_queue));
+        tokio::spawn(idle::admit_batches(Arc::clone(&agent), idle_queue));
         agent
     }
 

@@ -20,8 +20,8 @@ impl State {
             for handle in db.locks.tokens.handles().filter(|handle| as_shared(&db.items[*handle].value).is_none()) {
                 let token = db.locks.tokens.get(handle).expect("the handle has a token").number;
                 let deadline = db.deadline(handle).map(|deadline| deadline.at);
-                let sessions = self.locks.sessions.sessions_of(HoldId::new(index, handle)).collect();
-                by_token.insert((token, (index, db.items[handle].key.as_bytes().into())), Hold { deadline, sessions });
+                let keepers = self.locks.sessions.keepers_of(HoldId::new(index, handle)).collect();
+                by_token.insert((token, (index, db.items[handle].key.as_bytes().into())), Hold { deadline, keepers });
             }
         }
         Holds { by_token, last_token: self.locks.last_token }

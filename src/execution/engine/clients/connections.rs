@@ -1,5 +1,9 @@
 //! Ends connections, in all parts of the engine at once: after a close, CLIENT KILL, RESET, an eviction, or a loss of
 //! entries.
+//!
+//! The state of a connection has two layers. What its commands have set up ends with each of these events, in
+//! `remove_client`. What belongs to its socket ends only in [`Engine::disconnect`], which its I/O thread calls last.
+//! So a killed connection passes through `remove_client` twice, and each step there must tolerate that.
 
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
@@ -31,21 +35,41 @@ impl Engine {
 
     /// Removes all state of a closed connection.
     pub(crate) fn disconnect(&mut self, client: &mut Client) {
+        // While a session has no socket, it keeps the watched keys of its client.
         client.watched.extend(client.session.take_kept_watches());
         self.local.clients.unwatch(client);
-        if client.session.is_link() && self.local.links.remove(&client.session) {
-            let link = client.session.link().id;
-            self.dataset.recorder.locks.lost_links_mut().add(link, client.session.id, self.dataset.clock.now());
+
+        let session = &client.session;
+        self.disconnect_link(session);
+        self.disconnect_holder(session, false);
+        self.remove_client(session, self.dataset.clock.now());
+        session.unaccount(&self.local.atomics.client_bytes);
+
+        // These come last, because they act on what `remove_client` has changed.
+        self.release_ended_session_locks();
+        self.update_recording();
+    }
+
+    /// If the connection came through an agent, its client may have missed replies.
+    fn disconnect_link(&mut self, session: &Arc<Session>) {
+        if session.is_link() && self.local.links.remove(session) {
+            let link = session.link().id;
+            self.dataset.recorder.locks.lost_links_mut().add(link, session.id, self.dataset.clock.now());
         }
-        self.disconnect_holder(&client.session, false);
-        self.remove_client(&client.session, self.dataset.clock.now());
-        client.session.unaccount(&self.local.atomics.client_bytes);
+    }
+
+    /// Lets the next owners have these locks at once. If a request is running, its end does that.
+    fn release_ended_session_locks(&mut self) {
         if self.local.clients.running() == 0 && self.dataset.state.locks.sessions().has_ended() && self.leads() {
             self.dataset.read_clock();
             self.finish_command();
         }
-        // A script may be running that has already recorded effects.
-        self.dataset.recorder.set_recording(self.wants_entries() || !self.dataset.recorder.entry.effects.is_empty());
+    }
+
+    /// The last client that wanted entries may have left. But a running script may already have recorded effects.
+    fn update_recording(&mut self) {
+        let has_effects = !self.dataset.recorder.entry.effects.is_empty();
+        self.dataset.recorder.set_recording(self.wants_entries() || has_effects);
     }
 
     /// Closes another connection. From now on it gets no message and is not served any more, even before its I/O thread
@@ -59,20 +83,22 @@ impl Engine {
 
     /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
-        let (local, lock_sessions) = (&mut self.local, self.dataset.state.locks.sessions_mut());
+        let (local, session_locks) = (&mut self.local, self.dataset.state.locks.sessions_mut());
+
+        // The queues learn from the subscriptions which owners stop listening, so they must come first.
         local.leave_queue_channels(session.id, &[], now);
         local.clients.remove(session.id);
+
+        // It waits no longer, whether for a key or for the end of a pause.
         local.waiters.remove(session.id, now, &mut local.timer);
-        let ending = match session.flags() {
-            flags if flags.contains(SessionFlags::INTERRUPTED) => Ending::Interrupted,
-            flags if flags.contains(SessionFlags::UNREACHABLE) => Ending::Unreachable,
-            _ => Ending::Closed,
-        };
-        lock_sessions.end_client(session.id, ending, now);
-        local.timer.request_any(lock_sessions.next_timer());
+        local.pause.drop_client(session.id);
+
+        // Its session locks end, or begin their grace. Their release is a write, so it comes later.
+        session_locks.end_client(session.id, ending_of(session), now);
+        local.timer.request_any(session_locks.next_timer());
+
         local.view.client_left(session);
         local.observers.iter_mut().for_each(|observer| observer.client_left(session));
-        local.pause.drop_client(session.id);
     }
 
     /// Closes all connections. Replies that are not sent yet are discarded, or with `after_replies` sent. Session locks
@@ -129,5 +155,13 @@ impl Engine {
                 self.disconnect(&mut client);
             }
         }
+    }
+}
+
+fn ending_of(session: &Session) -> Ending {
+    match session.flags() {
+        flags if flags.contains(SessionFlags::INTERRUPTED) => Ending::Interrupted,
+        flags if flags.contains(SessionFlags::UNREACHABLE) => Ending::Unreachable,
+        _ => Ending::Closed,
     }
 }

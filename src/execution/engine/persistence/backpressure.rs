@@ -10,13 +10,13 @@ use crate::storage::journal::Position;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The engine remembers the position of an entry, a *mark*, at intervals of this size. A throttled writer waits until
-/// the journal has written the second newest of these entries.
-const MARK_INTERVAL_BYTES: usize = 2 << 20;
+/// The engine remembers the position of an entry, a *milestone*, at intervals of this size. A throttled writer waits
+/// until the journal has written the second newest of these entries.
+const MILESTONE_INTERVAL_BYTES: usize = 2 << 20;
 /// A writer waits only after it has added this many bytes to a backlog. That is enough for thousands of renewals.
 const BYTES_PER_WAIT: usize = 256 << 10;
-/// With a backlog of more marks, [`BYTES_PER_WAIT`] shrinks in proportion, because hundreds of clients may write.
-const SHORT_BACKLOG_MARKS: usize = 4;
+/// With a backlog of more milestones, [`BYTES_PER_WAIT`] shrinks in proportion, because hundreds of clients may write.
+const SHORT_BACKLOG_MILESTONES: usize = 4;
 
 /// The size of the journal's backlog, and the writers that wait for it. A *writer* is a client or the cleanup.
 #[derive(Default)]
@@ -32,9 +32,9 @@ pub(super) struct Backpressure {
 /// The entries that the journal has not written yet.
 #[derive(Default)]
 struct Backlog {
-    /// The marks that are not known to be written, oldest first.
-    marks: VecDeque<Position>,
-    bytes_since_mark: usize,
+    /// The milestones that are not known to be written, oldest first.
+    milestones: VecDeque<Position>,
+    bytes_since_milestone: usize,
 }
 
 #[derive(Default)]
@@ -52,8 +52,9 @@ struct Cleanup {
 impl Backlog {
     /// Updates `own_bytes` of a writer that has appended `bytes`. Returns the entry for which it must wait, if any.
     fn charge(&self, own_bytes: &mut usize, bytes: usize) -> Option<Position> {
-        let overdue = self.marks.iter().rfind(|mark| Some(*mark) != self.marks.back()).copied();
-        let allowed_bytes = BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / self.marks.len().max(SHORT_BACKLOG_MARKS);
+        let overdue = self.milestones.iter().rfind(|milestone| Some(*milestone) != self.milestones.back()).copied();
+        let allowed_bytes =
+            BYTES_PER_WAIT * SHORT_BACKLOG_MILESTONES / self.milestones.len().max(SHORT_BACKLOG_MILESTONES);
         *own_bytes += bytes;
         if overdue.is_some() && *own_bytes < allowed_bytes {
             return None;
@@ -67,12 +68,12 @@ impl Backpressure {
     /// Counts an entry that was appended.
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
         self.batch_bytes += bytes;
-        let Backlog { marks, bytes_since_mark } = &mut self.backlog;
-        *bytes_since_mark += bytes;
-        // A long entry gets several marks, so that the number of marks measures the backlog.
-        while *bytes_since_mark >= MARK_INTERVAL_BYTES {
-            *bytes_since_mark -= MARK_INTERVAL_BYTES;
-            marks.push_back(at);
+        let Backlog { milestones, bytes_since_milestone } = &mut self.backlog;
+        *bytes_since_milestone += bytes;
+        // A long entry gets several milestones, so that the number of milestones measures the backlog.
+        while *bytes_since_milestone >= MILESTONE_INTERVAL_BYTES {
+            *bytes_since_milestone -= MILESTONE_INTERVAL_BYTES;
+            milestones.push_back(at);
         }
     }
 
@@ -91,7 +92,7 @@ impl Storage<'_> {
         if bytes == 0 {
             return;
         }
-        self.forget_written_marks();
+        self.forget_written_milestones();
         let Backpressure { backlog, sessions, cleanup, .. } = &mut self.own.backpressure;
         if let Some(entry) = backlog.charge(&mut client.backlog_bytes, bytes) {
             client.session.set_flags(SessionFlags::THROTTLED);
@@ -102,10 +103,10 @@ impl Storage<'_> {
 
     /// Charges the cleanup with the effects that it has recorded.
     pub(in crate::execution::engine) fn throttle_cleanup(&mut self, bytes: usize) {
-        self.forget_written_marks();
+        self.forget_written_milestones();
         let Backpressure { backlog, cleanup, .. } = &mut self.own.backpressure;
         cleanup.batch_bytes += bytes;
-        let credit_bytes = cleanup.credit_bytes.min(2 * backlog.marks.len() * MARK_INTERVAL_BYTES);
+        let credit_bytes = cleanup.credit_bytes.min(2 * backlog.milestones.len() * MILESTONE_INTERVAL_BYTES);
         cleanup.credit_bytes = credit_bytes.saturating_sub(bytes);
         if let Some(entry) = backlog.charge(&mut cleanup.backlog_bytes, bytes.saturating_sub(credit_bytes)) {
             cleanup.waits_for = Some(entry);
@@ -128,9 +129,9 @@ impl Storage<'_> {
         resumed
     }
 
-    fn forget_written_marks(&mut self) {
-        while self.own.backpressure.backlog.marks.front().is_some_and(|mark| self.is_written(*mark)) {
-            self.own.backpressure.backlog.marks.pop_front();
+    fn forget_written_milestones(&mut self) {
+        while self.own.backpressure.backlog.milestones.front().is_some_and(|milestone| self.is_written(*milestone)) {
+            self.own.backpressure.backlog.milestones.pop_front();
         }
     }
 
@@ -161,9 +162,9 @@ mod tests {
     #[test]
     fn only_clients_that_write_much_wait_for_the_journal() {
         let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-        assert_eq!(stage.write_bytes("A", MARK_INTERVAL_BYTES), 0);
+        assert_eq!(stage.write_bytes("A", MILESTONE_INTERVAL_BYTES), 0);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 2), 0, "there is no backlog yet");
-        assert_eq!(stage.write_bytes("A", MARK_INTERVAL_BYTES), 1);
+        assert_eq!(stage.write_bytes("A", MILESTONE_INTERVAL_BYTES), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 2), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 2), 2);
         stage.engine.serve_disk_waits();
@@ -176,8 +177,8 @@ mod tests {
     #[test]
     fn clients_wait_sooner_while_the_backlog_is_long() {
         let (mut stage, _journal) = Stage::with_flaky_journal(Config::default());
-        assert_eq!(stage.write_bytes("A", MARK_INTERVAL_BYTES), 0);
-        assert_eq!(stage.write_bytes("A", 4 * SHORT_BACKLOG_MARKS * MARK_INTERVAL_BYTES), 1);
+        assert_eq!(stage.write_bytes("A", MILESTONE_INTERVAL_BYTES), 0);
+        assert_eq!(stage.write_bytes("A", 4 * SHORT_BACKLOG_MILESTONES * MILESTONE_INTERVAL_BYTES), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 2);
     }

@@ -5,12 +5,14 @@
 //!
 //! A single server does not do this: it forgets its scripts when it ends, as Redis does.
 
+use super::Scripts;
 use crate::base::limits::{COMPILE_TIMEOUT_US, STORED_SCRIPT_BYTES_MAX, STORED_SCRIPT_BYTES_MIN};
+use crate::base::time::Clock;
+use crate::config::Config;
 use crate::database::command::Flags;
 use crate::database::dataset::Dataset;
-use crate::database::keyspace::{ScriptChange, ScriptSource};
+use crate::database::keyspace::{Recorder, ScriptChange, ScriptSource, State};
 use crate::execution::engine::commands::RegisteredCommand;
-use crate::execution::engine::local::Local;
 use crate::execution::engine::scripts::functions::LoadingHost;
 use crate::execution::engine::{Engine, ServerContext};
 use crate::protocol::request::Argv;
@@ -22,7 +24,7 @@ impl ServerContext<'_> {
     /// leader knows the script: the client may need it to release a lock.
     pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
         let engine = &mut *self.engine;
-        if ScriptCache::of(engine).are_replicated() {
+        if ScriptCache::of(engine).are_replicated {
             engine.dataset.recorder.touch_libraries();
             if engine.check_journal(WriteClass::Growth).is_ok() && engine.check_new_data(text.len()).is_ok() {
                 let bytes_max = ScriptCache::of(engine).stored_bytes_max();
@@ -34,8 +36,13 @@ impl ServerContext<'_> {
 
 /// The scripts that this server knows: compiled in its VM, or as texts in State. No script may be running.
 pub(in crate::execution::engine) struct ScriptCache<'a> {
-    local: &'a mut Local,
-    dataset: &'a mut Dataset,
+    scripts: &'a mut Scripts,
+    state: &'a mut State,
+    recorder: &'a mut Recorder,
+    config: &'a Config,
+    clock: &'a Clock,
+    /// Whether State gets the scripts of clients.
+    are_replicated: bool,
     /// The server time when the request began.
     now_us: i64,
 }
@@ -43,22 +50,21 @@ pub(in crate::execution::engine) struct ScriptCache<'a> {
 impl<'a> ScriptCache<'a> {
     #[inline(always)]
     pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
-        Self { local: &mut engine.local, dataset: &mut engine.dataset, now_us: engine.batch.now_us() }
-    }
-
-    fn are_replicated(&self) -> bool {
-        self.dataset.term() > 0
+        let (are_replicated, now_us) = (engine.dataset.term() > 0, engine.batch.now_us());
+        let Dataset { state, recorder, clock, .. } = &mut engine.dataset;
+        let (scripts, config) = (&mut engine.local.scripts, &engine.local.config);
+        Self { scripts, state, recorder, config, clock, are_replicated, now_us }
     }
 
     fn vm(&mut self) -> &mut Vm {
-        self.local.scripts.vm.as_deref_mut().expect("no script runs")
+        self.scripts.vm.as_deref_mut().expect("no script runs")
     }
 
     /// Finds or compiles the script of a client.
     pub(super) fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
-        let vm = self.local.scripts.vm.as_deref_mut().expect("no script runs");
+        let vm = self.scripts.vm.as_deref_mut().expect("no script runs");
         let until_us = self.now_us + COMPILE_TIMEOUT_US;
-        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.dataset.clock, until_us, "it takes too long"))
+        vm.load_with_host(source, keep, &mut LoadingHost::new(self.clock, until_us, "it takes too long"))
     }
 
     /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
@@ -70,7 +76,7 @@ impl<'a> ScriptCache<'a> {
                 Sha::parse(sha).and_then(|sha| self.find(&sha)).map(|script| script.flags)
             }
             ("fcall" | "fcall_ro", [_, name, ..]) => {
-                let functions = self.local.scripts.functions.as_ref();
+                let functions = self.scripts.functions.as_ref();
                 functions.and_then(|functions| functions.find(name)).map(|function| function.flags)
             }
             _ => None,
@@ -89,7 +95,7 @@ impl<'a> ScriptCache<'a> {
     /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
     /// a restart does not remove them.
     fn stored_bytes_max(&self) -> usize {
-        match self.local.config.effective_maxmemory_bytes() as usize {
+        match self.config.effective_maxmemory_bytes() as usize {
             0 => STORED_SCRIPT_BYTES_MAX,
             limit => (limit / 16).clamp(STORED_SCRIPT_BYTES_MIN, STORED_SCRIPT_BYTES_MAX),
         }
@@ -99,34 +105,34 @@ impl<'a> ScriptCache<'a> {
     #[inline]
     pub(super) fn find(&mut self, sha: &Sha) -> Option<Script> {
         let compiled = self.vm().find(sha);
-        if !self.are_replicated() {
+        if !self.are_replicated {
             return compiled;
         }
-        self.dataset.recorder.touch_libraries();
-        let stored = self.dataset.state.scripts.find(&sha.0);
+        self.recorder.touch_libraries();
+        let stored = self.state.scripts.find(&sha.0);
         if compiled.is_some() {
             return compiled;
         }
         let (text, source) = stored?;
-        let vm = self.local.scripts.vm.as_deref_mut().expect("no script runs");
+        let vm = self.scripts.vm.as_deref_mut().expect("no script runs");
         // If it does not fit into the memory limit of this server, the client sends the text and gets that error.
         vm.load(text, source == ScriptSource::Load).ok()
     }
 
     /// Whether a script with this SHA-1 is known. Does not count as a use.
     pub(super) fn contains(&mut self, sha: &Sha) -> bool {
-        if !self.are_replicated() {
+        if !self.are_replicated {
             return self.vm().contains(sha);
         }
-        self.dataset.recorder.touch_libraries();
-        self.vm().contains(sha) || self.dataset.state.scripts.contains(&sha.0)
+        self.recorder.touch_libraries();
+        self.vm().contains(sha) || self.state.scripts.contains(&sha.0)
     }
 
     /// Removes all scripts.
     pub(super) fn flush(&mut self) {
         self.vm().flush();
-        if !self.dataset.state.scripts.is_empty() {
-            self.dataset.state.scripts.change(&mut self.dataset.recorder, ScriptChange::Flush);
+        if !self.state.scripts.is_empty() {
+            self.state.scripts.change(self.recorder, ScriptChange::Flush);
         }
     }
 

@@ -1,22 +1,22 @@
 //! FUNCTION, FCALL, FCALL_RO.
 //!
-//! State contains the code of the libraries. [`Scripts`](super::Scripts) has the VM with the loaded functions. After a
+//! State contains the code of the libraries. [`Scripts`] has the VM with the loaded functions. After a
 //! restart or any other new State, [`Libraries::reload`] loads the code into a new VM.
 
-use super::script_limits;
+use super::{Scripts, script_limits};
 use crate::base::glob;
 use crate::base::limits::FUNCTION_LOAD_TIMEOUT_US;
 use crate::base::number;
 use crate::base::time::Clock;
+use crate::config::Config;
 use crate::data_types::rdb;
 use crate::database::command::{Command, CommandError, Flags, Group, Spec};
 use crate::database::dataset::Dataset;
-use crate::database::keyspace::LibraryChange;
+use crate::database::keyspace::{LibraryChange, Recorder, State};
 use crate::execution::engine::Engine;
 use crate::execution::engine::busy::handler::SCRIPT_BUSY;
 use crate::execution::engine::commands::connection_context::Runner;
 use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
-use crate::execution::engine::local::Local;
 use crate::execution::engine::scripts::eval::{KEYS, KEYS_RO, RUNNING, ScriptCall, ScriptName};
 use crate::execution::engine::scripts::function_stats::{FunctionCounts, write_stats};
 use crate::protocol::reply::{Sink, one_line};
@@ -330,13 +330,17 @@ impl ServerContext<'_> {
 
 /// The libraries of this server: their code in State, and their functions in the VM.
 pub(in crate::execution::engine) struct Libraries<'a> {
-    local: &'a mut Local,
-    dataset: &'a mut Dataset,
+    scripts: &'a mut Scripts,
+    state: &'a mut State,
+    recorder: &'a mut Recorder,
+    config: &'a Config,
+    clock: &'a Clock,
 }
 
 impl<'a> Libraries<'a> {
     pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
-        Self { local: &mut engine.local, dataset: &mut engine.dataset }
+        let Dataset { state, recorder, clock, .. } = &mut engine.dataset;
+        Self { scripts: &mut engine.local.scripts, state, recorder, config: &engine.local.config, clock }
     }
 
     /// Calls `load` with the VM for functions; creates the VM if there is none.
@@ -344,8 +348,8 @@ impl<'a> Libraries<'a> {
         &mut self,
         load: impl FnOnce(&mut Functions, &mut dyn Host) -> Result<T, Vec<u8>>,
     ) -> Result<T, CommandError> {
-        let (functions, config) = (&mut self.local.scripts.functions, &self.local.config);
-        let clock = &self.dataset.clock;
+        let (functions, config) = (&mut self.scripts.functions, self.config);
+        let clock = self.clock;
         let vm = functions.get_or_insert_with(|| Box::new(Functions::new(script_limits(config))));
         load(vm, &mut LoadingHost::new(clock, clock.now_us() + FUNCTION_LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
             .map_err(CommandError::from)
@@ -353,15 +357,15 @@ impl<'a> Libraries<'a> {
 
     fn change<'c>(&mut self, changes: impl IntoIterator<Item = LibraryChange<'c>>) {
         for change in changes {
-            self.dataset.state.change_libraries(&mut self.dataset.recorder, change);
+            self.state.change_libraries(self.recorder, change);
         }
         self.count();
     }
 
     fn count(&mut self) {
-        let codes = self.dataset.state.library_bytes();
-        let functions = self.local.scripts.functions.as_ref();
-        self.local.scripts.function_counts = functions.map_or(FunctionCounts::default(), |functions| FunctionCounts {
+        let codes = self.state.library_bytes();
+        let functions = self.scripts.functions.as_ref();
+        self.scripts.function_counts = functions.map_or(FunctionCounts::default(), |functions| FunctionCounts {
             libraries: functions.libraries().len(),
             functions: functions.count(),
             bytes: codes + functions.overhead_bytes(),
@@ -375,10 +379,10 @@ impl<'a> Libraries<'a> {
     pub(in crate::execution::engine) fn reload(&mut self) {
         const TIMEOUT_US: i64 = 20 * FUNCTION_LOAD_TIMEOUT_US;
         const EXTRA_MEMORY_BYTES: usize = if cfg!(test) { 16 << 20 } else { 1 << 30 };
-        self.local.scripts.functions = None;
-        let (libraries, clock) = (self.dataset.state.libraries(), &self.dataset.clock);
+        self.scripts.functions = None;
+        let (libraries, clock) = (self.state.libraries(), self.clock);
         if !libraries.is_empty() {
-            let limits = script_limits(&self.local.config);
+            let limits = script_limits(self.config);
             let memory_bytes = limits.memory_bytes.saturating_add(EXTRA_MEMORY_BYTES);
             let mut functions = Box::new(Functions::new(Limits { memory_bytes, ..limits }));
             let host = || LoadingHost::new(clock, clock.now_us() + TIMEOUT_US, "FUNCTION LOAD timeout");
@@ -393,7 +397,7 @@ impl<'a> Libraries<'a> {
                 }
             }
             functions.set_memory_limit(limits.memory_bytes);
-            self.local.scripts.functions = Some(functions);
+            self.scripts.functions = Some(functions);
         }
         self.count();
     }

@@ -9,6 +9,7 @@
 mod announcement;
 mod departure;
 mod failover;
+mod idle_limit;
 mod placement;
 mod resumption;
 mod stop;

@@ -5,6 +5,7 @@
 //! new leader           whether it has the session
 //! ```
 
+use super::idle_limit;
 use crate::execution::planned_failover::timeline::{RESUMPTION_MS_MAX, RETRY_PAUSE_MS, duration};
 use crate::execution::session::{Client, ResumeError, Resumption};
 use crate::node::cluster::forwarding::LeaderRoute;
@@ -16,33 +17,7 @@ use crate::node::net::{ClusterNode, SharedServer};
 use std::io;
 use std::sync::Arc;
 use tokio::select;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
-
-/// On a network with round trips of a millisecond, so many idle connections look for their sessions at a time. More
-/// would delay the connections whose clients wait for a reply.
-const IDLE_AT_ONCE: u32 = 4;
-/// With longer round trips, proportionally more do, so that as many move in a second. That holds up to this length.
-const ROUND_TRIP_MS_MAX: u32 = 256;
-
-/// The size of a semaphore is fixed, so a turn takes fewer of its permits if the round trip is longer.
-static IDLE_TURNS: Semaphore = Semaphore::const_new((IDLE_AT_ONCE * ROUND_TRIP_MS_MAX) as usize);
-
-/// Returns when a connection may look for its session: at once if its client waits, and otherwise in its turn, which
-/// lasts until the result is dropped.
-async fn wait_for_turn(
-    reader: &mut ReadHalf,
-    departure: &mut Departure,
-    cluster: &Cluster,
-) -> Option<SemaphorePermit<'static>> {
-    let round_trip_us = cluster.reports.round_trips_us().into_values().max().unwrap_or(0);
-    let round_trip_ms = (round_trip_us / 1000).clamp(1, ROUND_TRIP_MS_MAX.into()) as u32;
-    select! {
-        biased;
-        () = departure.wait_for_request(reader) => None,
-        turn = IDLE_TURNS.acquire_many(ROUND_TRIP_MS_MAX / round_trip_ms) => turn.ok(),
-    }
-}
 
 /// Finds the leader that has the session of a connection. Also returns that session, if this node leads.
 pub(in crate::node::cluster) async fn find_session(
@@ -53,7 +28,15 @@ pub(in crate::node::cluster) async fn find_session(
     cluster: &Arc<Cluster>,
 ) -> io::Result<(Option<LeaderRoute<PeerStream>>, Option<Client>)> {
     let mut leadership = cluster.leadership();
-    let _turn = wait_for_turn(reader, departure, cluster).await;
+
+    // A client that waits for a reply goes first. So an idle connection stops waiting as soon as it has a request.
+    let round_trip_us = cluster.reports.round_trips_us().into_values().max().unwrap_or(0);
+    let _admission = select! {
+        biased;
+        () = departure.wait_for_request(reader) => None,
+        admission = idle_limit::admit(round_trip_us) => Some(admission),
+    };
+
     let resumption = departure.resumption.as_mut().expect("the connection has a session");
 
     // The new leader releases the session locks of a client that has closed its connection. But a client of Sentinel

@@ -14,9 +14,9 @@ use std::sync::Arc;
 /// A batch ends after this much time, or this many bytes of requests, so that one client cannot block the others.
 const BATCH_US: i64 = 1000;
 const BATCH_BYTES: usize = 1024 * 1024;
-/// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
-/// could otherwise delay other logins for seconds.
-const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
+/// The slice of a client that must log in ends after this many requests, including empty ones. Thousands of such
+/// clients could otherwise delay other logins for seconds.
+const SLICE_UNAUTHENTICATED_REQUESTS: usize = 16;
 
 /// Why the requests of a connection stopped running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,14 +97,14 @@ impl Connection {
     /// Parses the request at the start of `bytes`. `None` if the batch must end, because the client has not logged in.
     #[inline]
     fn parse(&mut self, bytes: &[u8]) -> Option<Result<Parsed, ProtocolError>> {
-        self.turn_requests += 1;
+        self.slice_requests += 1;
         let mut limits = Limits {
             proto_max_bulk_len: self.shared.proto_max_bulk_len(),
             authenticated: self.client.authenticated,
             ..Limits::default()
         };
         if self.must_log_in() {
-            if self.turn_requests > TURN_UNAUTHENTICATED_REQUESTS {
+            if self.slice_requests > SLICE_UNAUTHENTICATED_REQUESTS {
                 // The parser keeps the arguments of the last request.
                 self.parser = Parser::new();
                 return None;

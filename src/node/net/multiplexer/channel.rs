@@ -1,7 +1,7 @@
 //! One channel of a multiplexed connection. Any thread may use it, and no method waits or makes a system call.
 
 use super::frame::{Frame, invalid};
-use super::outbox::{TURN_BYTES, WriteKind};
+use super::outbox::{QUANTUM_BYTES, WriteKind};
 use super::{ChannelId, MultiplexerShared, Outbox, Peer, State};
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -33,9 +33,9 @@ pub(super) struct ChannelState {
     /// The length of the last write, if it had to wait.
     refused_bytes: usize,
     /// The channel is in a queue of the outbox.
-    awaits_turn: bool,
+    awaits_quantum: bool,
     /// Its next write may pass the channels in that queue.
-    has_turn: bool,
+    has_quantum: bool,
     /// This side has sent [`Frame::End`].
     has_ended: bool,
     resets_on_drop: bool,
@@ -54,8 +54,8 @@ impl Default for ChannelState {
             granted_bytes: FIRST_CREDIT_BYTES,
             credit_bytes: FIRST_CREDIT_BYTES,
             refused_bytes: 0,
-            awaits_turn: false,
-            has_turn: false,
+            awaits_quantum: false,
+            has_quantum: false,
             has_ended: false,
             resets_on_drop: false,
             peer_has_ended: false,
@@ -95,11 +95,11 @@ impl ChannelState {
     }
 
     /// The channel has left its queue in the outbox. Returns how many bytes it will write.
-    pub(super) fn begin_turn(&mut self, wakers: &mut Vec<Waker>) -> usize {
-        self.awaits_turn = false;
-        self.has_turn = true;
+    pub(super) fn grant_quantum(&mut self, wakers: &mut Vec<Waker>) -> usize {
+        self.awaits_quantum = false;
+        self.has_quantum = true;
         wakers.extend(self.writer.take());
-        self.refused_bytes.min(self.credit_bytes).min(TURN_BYTES)
+        self.refused_bytes.min(self.credit_bytes).min(QUANTUM_BYTES)
     }
 
     pub(super) fn note_close(&mut self, error: io::ErrorKind, wakers: &mut Vec<Waker>) {
@@ -194,7 +194,7 @@ impl Channel {
                 return Err(error.into());
             }
 
-            let space = outbox.space_for(WriteKind::of(bytes.len()), channel.has_turn).min(channel.credit_bytes);
+            let space = outbox.space_for(WriteKind::of(bytes.len()), channel.has_quantum).min(channel.credit_bytes);
             if space == 0 {
                 channel.refused_bytes = bytes.len();
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -202,7 +202,7 @@ impl Channel {
 
             let count = bytes.len().min(space);
             channel.refused_bytes = 0;
-            channel.has_turn = false;
+            channel.has_quantum = false;
             channel.credit_bytes -= count;
             outbox.push(self.id, Frame::Data(&bytes[..count]));
             Ok(count)
@@ -214,7 +214,7 @@ impl Channel {
         self.with_state(|channel, outbox| {
             let kind = WriteKind::of(channel.refused_bytes);
             let has_credit = channel.credit_bytes > 0;
-            if has_credit && outbox.space_for(kind, channel.has_turn) > 0
+            if has_credit && outbox.space_for(kind, channel.has_quantum) > 0
                 || channel.has_ended
                 || channel.error.is_some()
             {
@@ -222,9 +222,9 @@ impl Channel {
             }
 
             // Without credit, the peer's next grant wakes the writer instead.
-            if has_credit && !channel.awaits_turn {
-                channel.awaits_turn = true;
-                if channel.has_turn {
+            if has_credit && !channel.awaits_quantum {
+                channel.awaits_quantum = true;
+                if channel.has_quantum {
                     // Other channels have taken the space that was meant for this one.
                     outbox.queue(kind).push_front(self.id);
                 } else {

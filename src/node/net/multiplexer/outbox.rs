@@ -2,7 +2,8 @@
 //!
 //! Credit limits each channel, but not their sum. So the outbox of a connection between an agent and a server is also
 //! *capped*: a new frame then waits behind a bounded number of bytes, however many channels send. Long writes may fill
-//! only a quarter of it, which leaves space for short requests and replies. Channels that find no space take turns.
+//! only a quarter of it, which leaves space for short requests and replies. Channels that find no space wait
+//! for a *quantum*, which they get round-robin.
 
 use super::ChannelId;
 use super::frame::{DATA_BYTES_MAX, Frame};
@@ -12,10 +13,10 @@ use std::collections::VecDeque;
 use std::task::Waker;
 
 const SHORT_WRITE_BYTES_MAX: usize = 4 << 10;
-/// What a channel may write in one turn while others wait.
-pub(super) const TURN_BYTES: usize = 16 << 10;
+/// What a channel may write at once while others wait.
+pub(super) const QUANTUM_BYTES: usize = 16 << 10;
 
-/// Each kind has its own queue, so that a short write never waits for the turns of the long ones.
+/// Each kind has its own queue, so that a short write never waits for the quanta of the long ones.
 #[derive(Clone, Copy)]
 pub(super) enum WriteKind {
     Long,
@@ -44,7 +45,7 @@ pub(super) struct Outbox {
     /// Nothing can be written any more.
     pub(super) has_failed: bool,
     is_capped: bool,
-    /// The channels that wait for a turn, for each [`WriteKind`]. Some may have closed since.
+    /// The channels that wait for a quantum, for each [`WriteKind`]. Some may have closed since.
     queues: [VecDeque<ChannelId>; 2],
 }
 
@@ -68,13 +69,13 @@ impl Outbox {
     }
 
     /// How many bytes a channel may write now; 0 if it must wait.
-    pub(super) fn space_for(&self, kind: WriteKind, has_turn: bool) -> usize {
+    pub(super) fn space_for(&self, kind: WriteKind, has_quantum: bool) -> usize {
         if self.is_capped && self.bytes.len() >= kind.queued_bytes_max() {
             0
         } else if self.queues[kind as usize].is_empty() {
             DATA_BYTES_MAX
-        } else if has_turn {
-            TURN_BYTES
+        } else if has_quantum {
+            QUANTUM_BYTES
         } else {
             0
         }

@@ -32,16 +32,16 @@ struct Round {
 }
 
 impl State {
-    /// Gives a turn to as many waiting channels as fit into an empty outbox. Returns their writers. The long writes
+    /// Gives a quantum to as many waiting channels as fit into an empty outbox. Returns their writers. The long writes
     /// come first, because they would find no space after the short ones.
-    fn begin_turns(&mut self) -> Vec<Waker> {
+    fn grant_quanta(&mut self) -> Vec<Waker> {
         let mut writers = Vec::new();
         let mut promised_bytes = 0;
         for kind in [WriteKind::Long, WriteKind::Short] {
             while promised_bytes < kind.queued_bytes_max()
                 && let Some(id) = self.outbox.queue(kind).pop_front()
             {
-                promised_bytes += self.channels.get_mut(&id).map_or(0, |channel| channel.begin_turn(&mut writers));
+                promised_bytes += self.channels.get_mut(&id).map_or(0, |channel| channel.grant_quantum(&mut writers));
             }
         }
         writers
@@ -130,7 +130,7 @@ impl MultiplexerShared {
     /// there will be no more frames.
     fn poll_output(&self, cx: &Context<'_>, bytes: &mut Vec<u8>) -> Poll<bool> {
         let mut state = self.state.lock();
-        let writers = state.begin_turns();
+        let writers = state.grant_quanta();
 
         let has_frames = if !state.outbox.bytes.is_empty() {
             std::mem::swap(&mut state.outbox.bytes, bytes);
@@ -142,7 +142,7 @@ impl MultiplexerShared {
         } else {
             state.outbox.idle_task = Some(cx.waker().clone());
             if state.outbox.has_waiting_channels() {
-                // The channels whose turn has begun may write nothing, and then no frame would wake this task.
+                // The channels that have got a quantum may write nothing, and then no frame would wake this task.
                 wake_after_other_tasks(cx.waker());
             }
             Poll::Pending

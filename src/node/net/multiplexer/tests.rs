@@ -220,11 +220,11 @@ async fn uploads_take_turns_and_a_short_request_passes_them() {
             return (id, length);
         }
     };
-    let mut turns = [0; UPLOADS as usize];
+    let mut quanta = [0; UPLOADS as usize];
     for _ in 0..3 * UPLOADS {
-        turns[next_data().await.0 as usize - 1] += 1;
+        quanta[next_data().await.0 as usize - 1] += 1;
     }
-    assert!(turns.iter().all(|count| (2..=4).contains(count)), "{turns:?}");
+    assert!(quanta.iter().all(|count| (2..=4).contains(count)), "{quanta:?}");
 
     let short = agent.open().expect("connected");
     assert_eq!(short.try_write(b"PING").ok(), Some(4));

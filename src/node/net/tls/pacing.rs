@@ -19,8 +19,8 @@ const SLOW_STEP_US: i64 = 2_000;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 thread_local! {
-    /// Locked by the handshake whose turn it is. The clock measures its step.
-    static TURN: Arc<Mutex<Clock>> = Arc::new(Mutex::new(Clock::system()));
+    /// Locked by the handshake that takes a step. The clock measures its step.
+    static STEP_LOCK: Arc<Mutex<Clock>> = Arc::new(Mutex::new(Clock::system()));
 }
 
 /// Tells a handshake that its socket is ready.
@@ -33,12 +33,12 @@ impl Wake for Readiness {
     }
 }
 
-/// Runs `handshake`. The handshakes of a thread take turns, and the other tasks run after each of their steps.
+/// Runs `handshake`. The handshakes of a thread take one step at a time, and the other tasks run after each.
 pub(crate) async fn pace<T>(handshake: impl Future<Output = T>) -> T {
-    let (turn, readiness) = (TURN.with(Arc::clone), Arc::<Readiness>::default());
+    let (step_lock, readiness) = (STEP_LOCK.with(Arc::clone), Arc::<Readiness>::default());
     let (mut handshake, waker) = (pin!(handshake), Waker::from(Arc::clone(&readiness)));
     loop {
-        let clock = turn.lock().await;
+        let clock = step_lock.lock().await;
         let start_us = clock.now_us();
         let step = handshake.as_mut().poll(&mut Context::from_waker(&waker));
         match clock.now_us() - start_us {

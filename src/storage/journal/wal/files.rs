@@ -23,7 +23,7 @@ pub(super) const RESERVE: &str = "holdfast.reserve";
 pub(crate) const LINEAGE_FILE: &str = "holdfast.lineage.part";
 
 /// The first bytes of the padding after a snapshot.
-pub(super) const PADDING_MARK: [u8; 4] = [0xff; 4];
+pub(super) const PADDING_MAGIC: [u8; 4] = [0xff; 4];
 
 const SEGMENT: (&str, &str) = ("holdfast.", ".log");
 const SNAPSHOT: (&str, &str) = ("holdfast.", ".snapshot");

@@ -8,8 +8,8 @@
 //! record   bytes of the effects 8, time in milliseconds 8, effects
 //! ```
 //!
-//! A batch is what one write adds. A *mark* is a batch without records that only notes what is durable: the index of
-//! the last durable record or, in a cluster, where batches without records matter, the offset up to which all is
+//! A batch is what one write adds. A *watermark* is a batch without records that only notes what is durable: the index
+//! of the last durable record or, in a cluster, where batches without records matter, the offset up to which all is
 //! durable.
 //!
 //! In a cluster a batch is one entry of the Raft log, and the last three numbers are its [`RaftMeta`]. A batch replaces
@@ -85,7 +85,8 @@ pub(crate) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
     body.extend_from_slice(effects);
 }
 
-/// What makes a batch an entry of the Raft log. All zero in a mark, and on a single server, which does not write it.
+/// What makes a batch an entry of the Raft log. All zero in a watermark, and on a single server, which does not write
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct RaftMeta {
     pub(crate) term: u64,
@@ -167,11 +168,11 @@ pub(super) fn split_record(bytes: &[u8]) -> Option<(Entry, &[u8])> {
 }
 
 /// The body of a batch that lists the members of a cluster begins with this instead of the length of a record.
-pub(crate) const MEMBERS_MARK: [u8; 8] = [0xff; 8];
+pub(crate) const MEMBERS_MAGIC: [u8; 8] = [0xff; 8];
 
 /// Whether the batch with this body changes the members, so that it has no records.
 pub(crate) fn changes_members(body: &[u8]) -> bool {
-    body.starts_with(&MEMBERS_MARK)
+    body.starts_with(&MEMBERS_MAGIC)
 }
 
 /// The entries in the records of `body`; `None` if one is invalid.

@@ -200,14 +200,14 @@ impl Log {
     ) -> io::Result<Span> {
         // The next start would take a later entry for committed, which another leader may still replace.
         assert!(meta.committed <= meta.index, "an entry vouches only for itself and earlier ones");
-        let is_mark = records == 0 && meta.index == 0;
+        let is_watermark = records == 0 && meta.index == 0;
 
-        // There must always be space for a mark after it.
+        // There must always be space for a watermark after it.
         let needed = (batch.len() + BATCH_HEAD) as u64;
         // A segment without records would have the name of the next one. It grows instead.
         let can_rotate = self.next > self.segment.first || self.segment.data_end == SEGMENT_HEAD as u64;
         let format = meta.format(&batch[BATCH_HEAD..]).max(self.segment.format);
-        if needed > self.segment.free_bytes() && can_rotate && !is_mark {
+        if needed > self.segment.free_bytes() && can_rotate && !is_watermark {
             match self.rotate(needed, format) {
                 Err(error) if format == Format::SingleServer => self.grow_segment(batch.len(), error)?,
                 rotated => rotated?,
@@ -242,7 +242,7 @@ impl Log {
         segment.at = span.end;
         segment.before = sum;
         segment.noted = segment.durable;
-        if !is_mark {
+        if !is_watermark {
             segment.data_end = segment.at;
         }
         self.next += u64::from(records);
@@ -295,7 +295,7 @@ impl Log {
         self.segment.at - self.segment.durable
     }
 
-    /// Whether something other than a mark waits for a sync.
+    /// Whether something other than a watermark waits for a sync.
     pub(super) fn wants_sync(&self) -> bool {
         self.segment.durable < self.segment.data_end
     }
@@ -306,12 +306,12 @@ impl Log {
     }
 
     /// Notes what is durable. After that the log is damaged if it is missing, and not just an unfinished write.
-    pub(super) fn mark(&mut self) -> io::Result<()> {
-        if self.wants_mark() { self.write(&mut [0; BATCH_HEAD], 0, RaftMeta::default()) } else { Ok(()) }
+    pub(super) fn write_watermark(&mut self) -> io::Result<()> {
+        if self.wants_watermark() { self.write(&mut [0; BATCH_HEAD], 0, RaftMeta::default()) } else { Ok(()) }
     }
 
-    /// Whether a mark would note something new, and there is space for it.
-    pub(super) fn wants_mark(&self) -> bool {
+    /// Whether a watermark would note something new, and there is space for it.
+    pub(super) fn wants_watermark(&self) -> bool {
         let segment = &self.segment;
         segment.noted < segment.data_end && !self.wants_sync() && BATCH_HEAD as u64 <= segment.free_bytes()
     }

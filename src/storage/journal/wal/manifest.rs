@@ -18,7 +18,7 @@
 
 use super::WalError;
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PADDING_MARK, PART, segment_name, snapshot_name};
+use super::files::{Files, PADDING_MAGIC, PART, segment_name, snapshot_name};
 use super::frame::{SEGMENT_HEAD, segment_format};
 use crate::base::time::ClockAnchor;
 use parking_lot::Mutex;
@@ -287,7 +287,7 @@ impl Manifest {
         }
         if let Some((index, length)) = state.expected_snapshot.filter(|(index, _)| state.parts.snapshot == Some(*index))
             && self.disk.len(&snapshot_name(index)).ok()? != length
-            && self.disk.read_at(&snapshot_name(index), length, PADDING_MARK.len()).ok()? != PADDING_MARK
+            && self.disk.read_at(&snapshot_name(index), length, PADDING_MAGIC.len()).ok()? != PADDING_MAGIC
             // The log may have removed the padding meanwhile.
             && self.disk.len(&snapshot_name(index)).ok()? != length
         {

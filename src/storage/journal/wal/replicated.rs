@@ -8,7 +8,7 @@
 pub(crate) use super::batcher::{Appended, Batcher};
 pub(crate) use super::disk::is_full;
 pub(crate) use super::files::Span;
-pub(crate) use super::frame::{MEMBERS_MARK, RaftMeta, changes_members, count_records, entries_of_batch};
+pub(crate) use super::frame::{MEMBERS_MAGIC, RaftMeta, changes_members, count_records, entries_of_batch};
 pub(crate) use super::log::PIECE_BYTES;
 pub(crate) use super::manifest::StoredHardState;
 pub(crate) use super::opening::{ClosedLog, OpeningLog, StoredBatch};

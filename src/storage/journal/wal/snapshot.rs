@@ -14,7 +14,7 @@
 //! `database/command/snapshot.rs` makes the entries.
 
 use super::disk::{Disk, DiskFile, SYNC_INTERVAL_BYTES, is_full};
-use super::files::{PADDING_MARK, PART, snapshot_name};
+use super::files::{PADDING_MAGIC, PART, snapshot_name};
 use super::frame::{changes_members, push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::reserve::SnapshotSpace;
@@ -326,7 +326,7 @@ fn read_file(
             let (bytes, mut members) = (reader.at, None);
             if sound && !reader.is_at_end()? {
                 let length = reader.number()?;
-                if length.to_le_bytes() == PADDING_MARK {
+                if length.to_le_bytes() == PADDING_MAGIC {
                     return Ok(SoundSnapshot { index, last, time, bytes, members });
                 }
                 members = Some(reader.members(bytes, length)?);

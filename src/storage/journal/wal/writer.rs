@@ -92,7 +92,7 @@ impl Writer {
             Task::Sync => self.sync(),
             Task::BeginBackgroundSync => self.begin_background_sync().or_else(|_| self.sync()),
             Task::FinishBackgroundSync => self.log.finish_background_sync().and_then(|()| self.report_durable()),
-            Task::Mark => self.log.mark().or_else(unless_full),
+            Task::Watermark => self.log.write_watermark().or_else(unless_full),
             Task::Prepare => self.prepare(),
             Task::Check => self.check(),
             Task::End => self.end(),
@@ -126,8 +126,8 @@ impl Writer {
 
     fn end(&mut self) -> io::Result<()> {
         self.sync()?;
-        self.log.mark()?;
-        // This one is for the mark.
+        self.log.write_watermark()?;
+        // This one is for the watermark.
         self.log.sync()?;
         self.log.end()
     }

@@ -18,7 +18,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 static UNFREED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Lets one thread at a time free a file, so that together they take no more than one core.
-static TURN: Mutex<()> = Mutex::new(());
+static FREEING: Mutex<()> = Mutex::new(());
 
 /// A removed file that is still open.
 struct Unfreed {
@@ -42,7 +42,7 @@ pub(super) fn remove_file(path: &Path, bytes: u64) -> io::Result<()> {
         UNFREED_BYTES.fetch_add(bytes, Relaxed);
         let unfreed = Unfreed { file: kept, bytes };
         let free = move || {
-            let _turn = TURN.lock();
+            let _guard = FREEING.lock();
             drop(unfreed);
         };
         // Without a thread, this one drops the file.
@@ -63,12 +63,12 @@ mod tests {
         let file = File::create(&path).expect("a file");
         let has_space = free_bytes(&file) > Some(2 * FREE_BYTES_MIN);
         drop(file);
-        let turn = TURN.lock();
+        let guard = FREEING.lock();
         remove_file(&path, LARGE_BYTES).expect("it exists");
         assert!(!path.exists());
-        assert!(!has_space || UNFREED_BYTES.load(Relaxed) >= LARGE_BYTES, "the file waits for its turn");
+        assert!(!has_space || UNFREED_BYTES.load(Relaxed) >= LARGE_BYTES, "the file waits for the other one");
         assert!(remove_file(&path, LARGE_BYTES).is_err_and(|error| error.kind() == io::ErrorKind::NotFound));
-        drop(turn);
+        drop(guard);
         let is_freed = |_| {
             std::thread::sleep(Duration::from_millis(1));
             UNFREED_BYTES.load(Relaxed) == 0

@@ -28,7 +28,7 @@ pub(super) struct Segment {
     /// Offset up to which all is durable, and the one that the last batch notes.
     pub(super) durable: u64,
     pub(super) noted: u64,
-    /// Offset after the last batch that is not a mark.
+    /// Offset after the last batch that is not a watermark.
     pub(super) data_end: u64,
     pub(super) last_batch: Option<BatchStart>,
     /// The value of `last_batch` at the last call of [`super::Log::overwritten_segment`].

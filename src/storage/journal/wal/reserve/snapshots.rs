@@ -4,7 +4,7 @@ use super::data_size::Totals;
 use super::file::LockedReserve;
 use super::reuse::SECOND_RESERVE;
 use crate::storage::journal::wal::disk::{Disk, DiskFile};
-use crate::storage::journal::wal::files::{Discard, Files, PADDING_MARK, keep_snapshots, snapshot_name};
+use crate::storage::journal::wal::files::{Discard, Files, PADDING_MAGIC, keep_snapshots, snapshot_name};
 use crate::storage::journal::wal::log_warning;
 use crate::storage::journal::wal::shared::WalShared;
 use crate::storage::journal::wal::snapshot::{SoundSnapshot, check_snapshot};
@@ -96,10 +96,10 @@ impl SnapshotSpace {
     /// If the log reuses its files, marks the rest of this one as padding. Returns the length that it must get then.
     fn add_padding(&self, file: &mut dyn DiskFile, part: &str, written: u64) -> Option<u64> {
         let len = self.disk.len(part).ok().filter(|_| !self.shared.is_cluster())?;
-        let bytes = written + PADDING_MARK.len() as u64;
+        let bytes = written + PADDING_MAGIC.len() as u64;
         let padded_bytes =
             self.shared.space.data_size.snapshot_files(&*self.disk).new_padded_bytes(bytes, len)?.max(bytes);
-        file.write_at(&PADDING_MARK, written).ok()?;
+        file.write_at(&PADDING_MAGIC, written).ok()?;
         Some(if file.allocate(padded_bytes).is_ok() { padded_bytes } else { len.clamp(bytes, padded_bytes) })
     }
 }

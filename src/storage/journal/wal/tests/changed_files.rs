@@ -70,7 +70,7 @@ fn open_log_notices_that_a_recent_backup_lacks_the_last_batch() {
     let mut wal = open(&disk).expect("an empty directory");
     write(&mut wal, 1, 1);
     let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
-    // So that no mark follows the last batch.
+    // So that no watermark follows the last batch.
     wal.set_fsync(FsyncPolicy::Never);
     write(&mut wal, 2, 2);
     disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");

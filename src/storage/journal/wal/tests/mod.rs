@@ -156,7 +156,7 @@ fn no_power_failure_loses_what_was_synced_or_leaves_half_of_it() {
                         break;
                     }
                     safe = log.durable();
-                    if log.fill().is_err() || random.random() && log.mark().is_err() {
+                    if log.fill().is_err() || random.random() && log.write_watermark().is_err() {
                         break;
                     }
                 }
@@ -315,8 +315,8 @@ fn a_writer_works_by_the_clock_that_it_is_given() {
     assert_eq!(wal.shared.durable(), 1);
     assert_eq!(writer.next(), Next::Wait(Some(Duration::from_millis(5))));
     machine.advance_us(5_000);
-    assert_eq!(writer.next(), Next::Perform(Task::Mark));
-    assert!(writer.perform(Task::Mark));
+    assert_eq!(writer.next(), Next::Perform(Task::Watermark));
+    assert!(writer.perform(Task::Watermark));
     assert_eq!(writer.next(), Next::Wait(None));
     disk.full_after(Some(0));
     wal.append(&entry(2));

@@ -7,8 +7,8 @@ use crate::storage::journal::wal::queue::Queue;
 use crate::storage::journal::wal::replicated::LogDriver;
 use std::time::Duration;
 
-/// Idle time before a mark is written.
-const MARK_AFTER_US: i64 = 5_000;
+/// Idle time before a watermark is written.
+const WATERMARK_AFTER_US: i64 = 5_000;
 /// Time between two syncs with `appendfsync everysec`.
 const SECOND_US: i64 = 1_000_000;
 /// With `appendfsync everysec`, the writer begins a sync early when more bytes than this are unsynced. Replies wait for
@@ -35,7 +35,7 @@ pub(crate) enum Task {
     Sync,
     BeginBackgroundSync,
     FinishBackgroundSync,
-    Mark,
+    Watermark,
     Prepare,
     /// Each second: looks for deleted files, measures the disk, and ends the refusal after a loss.
     Check,
@@ -126,10 +126,10 @@ impl Writer {
     fn next_idle_task(&self, policy: FsyncPolicy, has_records: bool) -> Next {
         let (refuses, is_always) = (self.shared.space.refuses_writes(), policy == FsyncPolicy::Always);
         let syncs_later = policy == FsyncPolicy::EverySecond && self.log.is_dirty();
-        let marks = is_always && !refuses && !has_records && self.log.wants_mark();
+        let needs_watermark = is_always && !refuses && !has_records && self.log.wants_watermark();
         let tasks = [
             refuses.then(|| (Task::Prepare, self.keeper.retry_in_us())),
-            marks.then(|| (Task::Mark, self.left_us(self.synced_us, MARK_AFTER_US))),
+            needs_watermark.then(|| (Task::Watermark, self.left_us(self.synced_us, WATERMARK_AFTER_US))),
             syncs_later.then(|| (Task::BeginBackgroundSync, self.left_us(self.synced_us, SECOND_US))),
         ];
         match tasks.into_iter().flatten().min_by_key(|(_, left_us)| *left_us) {
