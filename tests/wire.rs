@@ -228,6 +228,18 @@ fn slow_subscriber_is_closed_and_the_publisher_continues() {
 }
 
 #[test]
+fn subscriber_that_stays_above_the_soft_limit_is_closed_and_counted_once() {
+    let server = Server::start(&["--client-output-buffer-limit", "pubsub", "0", "1mb", "2"]);
+    let (mut slow, mut publisher) = (server.connect(), server.connect());
+    assert_eq!(slow.ask("SUBSCRIBE c"), r#"["subscribe", "c", :1]"#);
+
+    // No further message follows, so only the periodic check can notice that the time has passed.
+    assert_eq!(publisher.ask(&format!("PUBLISH c {}", "x".repeat(20 << 20))), ":1");
+    wait_for("the subscriber is closed", || info(&mut publisher, "connected_clients") == "1");
+    assert_eq!(info(&mut publisher, "client_output_buffer_limit_disconnections"), "1");
+}
+
+#[test]
 fn endless_reply_closes_the_connection() {
     let server = Server::start(&[]);
     let mut other = server.connect();
