@@ -85,10 +85,14 @@ def test_default_server_rolls_back_as_the_manual_says(empty_file):
 @pytest.mark.parametrize("write", ["SAVE", "backup"])
 def test_upgrade_and_rollback_refuse_no_dump_of_the_same_server(empty_file, write):
     dump = empty_file.with_name("dump.rdb")
-    with ConfiguredServer("redis-server", empty_file) as redis:
-        redis.ask("SET", "starts", 0)
-        redis.terminate()
-    of_redis = dump.read_bytes()
+
+    def dump_of_redis(starts):
+        with ConfiguredServer("redis-server", empty_file) as redis:
+            redis.ask("SET", "starts", starts)
+            redis.terminate()
+        return dump.read_bytes()
+
+    unknown, imported = dump_of_redis(100), dump_of_redis(0)
 
     for count, binary in enumerate([releases.program(), BINARY] * 2 + [BINARY], start=1):
         with ConfiguredServer(binary, empty_file) as server:
@@ -99,7 +103,10 @@ def test_upgrade_and_rollback_refuse_no_dump_of_the_same_server(empty_file, writ
             assert server.ask("INCR", "starts") == count
             server.kill()
 
-    # The journal no longer accepts any dump.
-    dump.write_bytes(of_redis)
+    # Through all these starts, the journal has remembered which dump it has replaced. It accepts no other one.
+    dump.write_bytes(imported)
+    with ConfiguredServer(BINARY, empty_file) as server:
+        assert server.ask("INCR", "starts") == count + 1
+    dump.write_bytes(unknown)
     with pytest.raises(StartFailed, match="is not from the journal"), ConfiguredServer(BINARY, empty_file):
         pass
