@@ -116,6 +116,7 @@
 //! | subject | module |
 //! |---|---|
 //! | the rules of locks, and how to add a format | `lock/` |
+//! | what the journal stores, and how to add an effect | `database/effect/` |
 //! | how to add a command | `database/command/` |
 //! | server time, which no step of the wall clock changes | `base/time.rs` |
 //! | the files of the journal, and its reserve for a full disk | `storage/journal/wal/` |

@@ -98,7 +98,7 @@ pub(crate) enum Mistake {
     /// Eviction takes short strings that are not marked as cache entries.
     EvictShortStrings,
 
-    // Forgotten holds: these end a hold that its thread knows of.
+    // Forgotten holds: these harm a program that knows of its hold.
     /// Each reentered hold is in doubt.
     DoubtWithoutBreak,
     /// A planned failover and a short restart count as breaks.
@@ -113,14 +113,18 @@ pub(crate) enum Mistake {
     DoubtPromptGrant,
     /// A grant is in doubt although its client has not lost its agent.
     DoubtAnyClient,
-    /// A hold gets its own deadline although it has an inner hold.
-    EndInnerHold,
+    /// A reentry is refused although the hold has an inner hold.
+    RefuseInnerHold,
     /// The own count stays when the count falls below it.
     KeepOwnCount,
     /// A renewal does not move the own deadline.
-    IgnoreInnerRenewal,
-    /// No renewal ends the doubt.
-    KeepDoubt,
+    IgnoreRenewal,
+    /// A hold in doubt gets its own deadline back after each reentry and release.
+    ShortenLease,
+    /// A refused hold can be released.
+    AllowRefusedRelease,
+    /// The journal does not contain the refusals.
+    ForgetRefusal,
 
     // Forgotten holds: these keep one.
     /// The journal does not contain the breaks.
@@ -129,8 +133,6 @@ pub(crate) enum Mistake {
     IgnoreLongStop,
     /// A request that has waited while the server did not run counts as prompt.
     IgnoreStandstill,
-    /// A stall ends with its first late commit.
-    EndStallEarly,
     /// The count omits the read lock of a writer.
     CountOnlyWriter,
     /// The own count omits the reentries during a stall.
@@ -139,10 +141,20 @@ pub(crate) enum Mistake {
     RenewByReentry,
     /// The time that a restart adds to a lease counts as a renewal.
     RenewByExtension,
-    /// A renewal of an inner hold ends the doubt.
-    TrustInnerRenewal,
-    /// A renewal just after an inner release ends the doubt.
-    TrustStrayRenewal,
+    /// A renewal ends the doubt.
+    RenewalEndsDoubt,
+
+    // Outages.
+    /// A cluster stops its clock during each outage.
+    StopClockInOutage,
+    /// No lock gets time to renew.
+    SkipExtension,
+    /// The time after an outage is logged before the extensions.
+    LogTimeBeforeExtension,
+    /// An outage that only the wall clock knows counts like a measured one.
+    TrustWallClock,
+    /// The journal does not contain what the server has learned about names.
+    ForgetNames,
 }
 
 impl Mistake {

@@ -12,9 +12,9 @@
 //! during a command, a script or a transaction. The engine still holds a clock instead of getting the time with each
 //! request, because TIME advances inside a script, as in Redis 7.0.
 //!
-//! A single server sets its time back in two cases, by the time that the work took: after it has extended all leases,
-//! and after it has rebuilt its data because the journal lost entries. No command runs meanwhile, so no client and no
-//! entry sees the later time.
+//! A server sets its time back in two cases, by the time that the work took: after it has extended leases, and after it
+//! has rebuilt its data because the journal lost entries. No command runs meanwhile, so no client and no entry sees the
+//! later time. `lock/leases/outage.rs` says how the time without a server counts.
 
 use crate::base::platform::clock::{WITHOUT_SUSPENSION, boot_id};
 use nix::time::{ClockId, clock_gettime};
@@ -173,11 +173,23 @@ impl Machine {
     }
 }
 
+/// Where the server time of a process has begun.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClockOrigin {
+    /// There is no log to continue.
+    WallTime,
+    /// It has run on since the last process, because the machine was not rebooted.
+    Anchor,
+    /// It continues from there, because only the wall clock knows how long the machine was off.
+    NewestEntry,
+}
+
 /// Server time and wall time.
 #[derive(Debug)]
 pub(crate) struct Clock {
     machine: Machine,
     boot: Option<u128>,
+    origin: ClockOrigin,
     /// [`ClockAnchor::ahead_us`].
     ahead_us: AtomicI64,
 }
@@ -197,9 +209,8 @@ impl Clock {
     /// A clock whose server time continues that of a log.
     ///
     /// If the machine has not been rebooted, the time since the last process counts, and a lease ends as if the server
-    /// had never stopped. After a reboot the time that the machine was off is unknown, because the wall clock may be
-    /// wrong. Then server time continues from the newest entry, so that no lease is shortened. Without entries it
-    /// starts as wall time.
+    /// had never stopped. After a reboot, server time continues from the newest entry, until the engine has protected
+    /// the locks from a wrong wall clock. Without entries it starts as wall time.
     pub(crate) fn resume(machine: Machine, logged: LoggedTime) -> Self {
         let (boot, monotonic_us) = (machine.boot(), machine.monotonic_us());
         let last_us = logged.last.map(|last| last.0.saturating_mul(1000));
@@ -207,7 +218,16 @@ impl Clock {
         // Never before the newest entry, even if the log has a wrong anchor.
         let kept_us = same_boot.map(|anchor| anchor.ahead_us + monotonic_us).max(last_us);
         let now_us = kept_us.unwrap_or_else(|| machine.wall_us());
-        Self { machine, boot, ahead_us: AtomicI64::new(now_us - monotonic_us) }
+        let origin = match (same_boot, last_us) {
+            (Some(_), _) => ClockOrigin::Anchor,
+            (None, Some(_)) => ClockOrigin::NewestEntry,
+            (None, None) => ClockOrigin::WallTime,
+        };
+        Self { machine, boot, origin, ahead_us: AtomicI64::new(now_us - monotonic_us) }
+    }
+
+    pub(crate) fn origin(&self) -> ClockOrigin {
+        self.origin
     }
 
     /// The anchor that a log must store.

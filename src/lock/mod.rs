@@ -4,8 +4,17 @@
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
 //! connection: a client is a number.
 //!
+//! | folder | subject |
+//! |---|---|
+//! | `native/` | the lock of LOCK: requests, queues, deadlocks, tokens, session locks and revocations |
+//! | `format/` | what each library stores |
+//! | `libraries/` | how their clients wait |
+//! | `recognition/` | whether a key is a lock |
+//! | `leases/` | what the server knows about a hold, and when it moves a deadline |
+//! | `view/` | the tables behind LOCKS and the metrics |
+//!
 //! Locks have a folder in each layer. This one has the rules. `database/keyspace/locks/` follows each hold from its
-//! grant to its end, whichever command causes them, and keeps its marks. `database/command/lock/` writes the keys of
+//! grant to its end, whichever command causes them, and keeps the state. `database/command/lock/` writes the keys of
 //! LOCK. `execution/engine/lock/` has LOCK and its relatives, and carries out the decisions of the rules.
 //! `execution/engine/view/` finds out who holds and who waits, and can only read the others. From that,
 //! `execution/server_commands/locks/` writes the replies of LOCKS.
@@ -15,37 +24,39 @@
 //! | What | Where | Belongs to | Survives |
 //! |---|---|---|---|
 //! | A *hold*: an owner with a deadline | `format/` | a database | everything: it is in the journal |
-//! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
-//! | A *keeper*: a connection with its session locks | `sessions.rs` | the leader | a planned failover |
-//! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned failover |
-//! | Its *claim*: owner, keys and mode | `claim.rs` | a place | everything, once it is a second old |
-//! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned failover |
-//! | Or a *contact*: the channel on which it listens | `queue/` | a place | a planned failover |
+//! | Its *token*, and the largest token so far | `native/tokens.rs` | a database | everything |
+//! | A *keeper*: a connection with its session locks | `native/sessions.rs` | the leader | a planned failover |
+//! | A *place*: a request in the *queue* of each of its keys | `native/queue/` | the leader | a planned failover |
+//! | Its *claim*: owner, keys and mode | `native/claim.rs` | a place | everything, once it is a second old |
+//! | A *call*: a connection that waits for an owner | `native/queue/` | a place | a planned failover |
+//! | Or a *contact*: the channel on which it listens | `native/queue/` | a place | a planned failover |
 //!
 //! A lock is free if its key is missing. So each command can take or end a lock, and a lock of LOCK, of Redisson and of
 //! `SET NX` exclude each other. Only LOCK and MLOCK know the queue.
 //!
 //! # Rules
 //!
-//! 1. **A request** (`request.rs`) gets all of its keys or none. It *fits* a lock that is free, that its owner holds,
-//!    or, if it is shared, that has only shared holds and fewer than its limit. A renewal never waits, and keeps its
-//!    token.
-//! 2. **A grant** (`queue/`) goes to a request that fits all of its locks and is first in all of their queues. All
-//!    calls of that owner get the same tokens. An owner with a contact is invited to repeat its request instead. If
+//! 1. **A request** (`native/request.rs`) gets all of its keys or none. It *fits* a lock that is free, that its owner
+//!    holds, or, if it is shared, that has only shared holds and fewer than its limit. A renewal never waits, and keeps
+//!    its token.
+//! 2. **A grant** (`native/queue/`) goes to a request that fits all of its locks and is first in all of their queues.
+//!    All calls of that owner get the same tokens. An owner with a contact is invited to repeat its request instead. If
 //!    *outsiders* wait too, which are clients without a place, their turn alternates with these grants
 //!    (`libraries/turns.rs`). On a hot lock, they also take turns with each other (`libraries/contention/`).
 //! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
 //!    request keeps its place. With a contact, it lasts as long as the owner has asked for and listens.
-//! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of
-//!    requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported, also those
-//!    through nested owners (`nesting.rs`).
-//! 5. **A session lock** (`sessions.rs`) does not expire while it has a keeper, and is released when the last one ends.
-//!    Without its keepers, as after a crash, it lasts for one more lease, in which its owner can take it again.
-//! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
-//! 7. **The watchdog** (`watchdog/`) keeps the locks that an operator has listed past their deadline, until their
-//!    holder is gone or a maximum has passed.
-//! 8. **After a break**, a holder has time to renew (`restart.rs`), and a reentry lends no time to a hold that its
-//!    thread may have forgotten (`forgotten/`).
+//! 4. **A deadlock** (`native/deadlock/`) that only the order of the queues causes ends, because one request overtakes.
+//!    Of requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported, also those
+//!    through nested owners (`native/nesting.rs`).
+//! 5. **A session lock** (`native/sessions.rs`) does not expire while it has a keeper, and is released when the last
+//!    one ends. Without its keepers, as after a crash, it lasts for one more lease, in which its owner can take it
+//!    again.
+//! 6. **A revoked hold** (`native/revocation.rs`) ends at once for its owner. For all others, it lasts until its
+//!    deadline.
+//! 7. **The watchdog** (`leases/watchdog/`) keeps the locks that an operator has listed past their deadline, until
+//!    their holder is gone or a maximum has passed.
+//! 8. **After an outage**, a holder has time to renew (`leases/outage.rs`). A hold that its thread may have forgotten
+//!    gets no further lease from a reentry (`leases/forgotten/`).
 //!
 //! # Invariants
 //!
@@ -62,12 +73,13 @@
 //! # Other libraries, and the view
 //!
 //! `format/` describes what each library stores, and `libraries/` how its clients wait. Whether a key is a lock is a
-//! verdict on one scale (`verdict.rs`). `overlap.rs` proves that a lock had two holders, and `identity.rs` lets an
-//! operator end exactly one hold.
+//! verdict on one scale (`recognition/verdict.rs`). `leases/overlap.rs` proves that a lock had two holders, and
+//! `leases/identity.rs` lets an operator end exactly one hold.
 //!
 //! `view/` has the tables of the view, and no other part of this module imports it. The keyspace and the commands
 //! report their events to `view/observation/`, which returns nothing to them. It has one effect on the rules: a holder
-//! that returns after its lease counts as a release in `learned.rs`, which can protect its name from eviction.
+//! that returns after its lease counts as a release in `recognition/learned.rs`, which can protect its name from
+//! eviction.
 //!
 //! # How to add a format
 //!
@@ -76,7 +88,7 @@
 //! 2. Return it from `Format::of_known_value`. The list, UNLOCK, LOCKCHECK, the log and the alerts then follow.
 //! 3. If it has keys beside the lock, add their names to `libraries/key_names.rs`, so that they are neither listed nor
 //!    evicted. If its clients wait on a channel, add a row to `libraries/channels.rs`. If its first write does not look
-//!    like taking a lock, tell `acquisition.rs`, so that it may use the reserve.
+//!    like taking a lock, tell `recognition/acquisition.rs`, so that it may use the reserve.
 //! 4. Add its cases to `execution/server_commands/locks/tests/releases.rs` and `verdicts.rs`, and a test with the real
 //!    library.
 //!

@@ -6,5 +6,6 @@ mod bystander;
 mod fuzz;
 mod replay;
 mod simulation;
+pub(crate) mod single;
 pub(crate) mod size;
 pub(crate) mod transcript;

@@ -31,7 +31,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
          `no`, they race, as on Redis.",
     ),
     yes_no("lock-end-forgotten", "yes").replicated().effect(|s, v| s.lock_end_forgotten = v.bool()).about(
-        "After a crash or a stall, a reentry does not extend a hold that its thread [may have \
+        "After a crash or a stall, the server refuses to prolong a hold that its thread [may have \
          forgotten](../concepts/guarantees.md#forgotten-holds).",
     ),
     yes_no("lock-shared-tokens", "no").replicated().effect(|s, v| s.lock_shared_tokens = v.bool()).about(

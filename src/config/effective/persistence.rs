@@ -48,7 +48,7 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
         .about("The minimum number of seconds between two automatic compactions."),
     int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
         "After a restart, each key lasts up to this many milliseconds longer. [Known \
-         locks](../operating/install.md#leases-during-a-restart) do not need this.",
+         locks](recognition.md#after-an-outage) do not need this.",
     ),
     yes_no("import-skip-unsupported", "no").effect(|s, v| s.import_skip_unsupported = v.bool()).about(
         "An import from Redis or Valkey skips and logs keys of a type that holdfast lacks, instead of stopping.",

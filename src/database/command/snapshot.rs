@@ -11,7 +11,7 @@ use super::string::LONGEST;
 use crate::base::number::format_double;
 use crate::base::time::{Deadline, Millis};
 use crate::data_types::value::{IntBuffer, Scalar, Value};
-use crate::database::effect::{Effect, LibraryChange, ScriptChange};
+use crate::database::effect::{Effect, Hint, LibraryChange, ScriptChange};
 use crate::database::keyspace::{NewDeadline, State, StoredScript, Token};
 use crate::lock::StringOrigin;
 use crate::storage::journal::{Effects, Entry};
@@ -35,8 +35,8 @@ pub(crate) struct Packer {
     effects: Effects,
     /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
     scripts: Vec<StoredScript>,
-    /// The effects of the entries with the receipts.
-    receipts: Vec<Effects>,
+    /// The effects of the entries that follow the keys: the receipts, and the refused holds.
+    last_effects: Vec<Effects>,
     /// The databases that have keys, each with the number of its keys.
     key_counts: Vec<(usize, usize)>,
     /// `None` if keys become the commands that create them, as in an import, whose entries are like those of any write.
@@ -62,23 +62,29 @@ impl Packer {
         for (order, claim) in state.locks.places().iter() {
             Effect::Place(order, Some(Box::new(claim.clone()))).push_to(claim.db, &mut effects);
         }
+        for (&hash, &facts) in state.locks.names() {
+            Effect::Hint(Hint::Name { hash, facts }).push_to(0, &mut effects);
+        }
         if let Some(source) = &state.source {
             Effect::Source(Some(Box::new(source.clone()))).push_to(0, &mut effects);
         }
 
-        let mut receipts = Vec::<Effects>::new();
-        state.receipts.log_all(|effect| {
-            if receipts.last().is_none_or(|last| last.as_bytes().len() >= ENTRY_BYTES) {
-                receipts.push(Effects::default());
+        let mut last_effects = Vec::<Effects>::new();
+        let mut push_last = |db, effect: &Effect<'_>| {
+            if last_effects.last().is_none_or(|last| last.as_bytes().len() >= ENTRY_BYTES) {
+                last_effects.push(Effects::default());
             }
-            effect.push_to(0, receipts.last_mut().expect("it was just added"));
-        });
+            effect.push_to(db, last_effects.last_mut().expect("it was just added"));
+        };
+        state.receipts.log_all(|effect| push_last(0, effect));
+        state.refused_holds().for_each(|(db, key)| push_last(db, &Effect::Hint(Hint::Refused(key))));
+
         let key_counts = (0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0);
         Self {
             at,
             effects,
             scripts: state.scripts.all(),
-            receipts,
+            last_effects,
             key_counts: key_counts.collect(),
             ..Self::for_keys()
         }
@@ -112,7 +118,7 @@ impl Packer {
             at: Millis::default(),
             effects: Effects::default(),
             scripts: Vec::new(),
-            receipts: Vec::new(),
+            last_effects: Vec::new(),
             key_counts: Vec::new(),
             packed: None,
         }
@@ -178,9 +184,9 @@ impl Packer {
         }
     }
 
-    /// Returns the last entries: the remaining keys, the scripts, and the receipts. The only one may be empty.
+    /// Returns the last entries: the remaining keys, the scripts, and what follows them. The only one may be empty.
     pub(crate) fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts, receipts, packed, .. } = self;
+        let Self { at, mut effects, scripts, last_effects, packed, .. } = self;
         packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
 
         // The scripts are copied for one entry at a time, because together they can be large.
@@ -193,7 +199,7 @@ impl Packer {
             }
             Some(std::mem::take(effects))
         });
-        with_scripts.chain(receipts).map(move |effects| Entry { at, effects })
+        with_scripts.chain(last_effects).map(move |effects| Entry { at, effects })
     }
 }
 

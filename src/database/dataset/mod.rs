@@ -7,9 +7,9 @@
 //! [`Dataset::install`] replaces State by what the entries of a journal or a snapshot make. A restart and the loss of
 //! journal entries both use that function.
 //!
-//! Server time belongs to the leader. Each entry carries it, and while any lease runs, the leader of a cluster also
-//! logs it once a second. A new leader continues from the newest entry, whatever its own clock says, so a failover only
-//! extends leases.
+//! Server time belongs to the leader. Each entry carries it, and while any lease runs, the leader also logs it once a
+//! second. A new leader continues from the newest entry, and then adds the [outage](crate::lock::leases::outage) if
+//! that was long.
 
 use crate::base::mistake::Mistake;
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
@@ -111,6 +111,7 @@ impl Dataset {
         assert!(term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
         self.state.scan_order = ScanOrder::new(term);
+        self.recorder.recall_names(&self.state);
 
         // A cluster without entries has no time yet.
         let mut has_time = self.now > Millis::default();
@@ -289,6 +290,7 @@ impl Dataset {
         })?;
         let mut fresh = fresh.unwrap_or_else(|| State::new(databases, last));
         if self.leads() {
+            self.recorder.recall_names(&fresh);
             find_locks(&mut fresh, &self.recorder, self.now);
             self.newest_entry = last;
         } else {

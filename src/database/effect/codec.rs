@@ -8,8 +8,10 @@ use crate::agent_protocol::replies::RepliesRef;
 use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis, NewDeadline};
 use crate::lock::StringOrigin;
+use crate::lock::Verdict;
 use crate::lock::native::claim::{Claim, number};
 use crate::lock::native::tokens::Token;
+use crate::lock::recognition::usage::NameFacts;
 use crate::protocol::request::Argv;
 use crate::storage::journal::Effects;
 use crate::storage::replication::FeatureLevel;
@@ -170,8 +172,19 @@ fn parse_hint(words: Argv<'_>) -> Option<Hint<'_>> {
         [b"BREAK"] => Hint::Break,
         [b"BREAK", key] => Hint::BreakOfHold(key),
         [b"STOP"] => Hint::CleanStop,
+        [b"REFUSED", key] => Hint::Refused(key),
+        [b"NAME", hash, ref facts @ ..] => Hint::Name { hash: number(hash)?, facts: parse_facts(facts) },
         _ => Hint::Unknown(words),
     })
+}
+
+fn parse_facts(words: Argv<'_>) -> NameFacts {
+    let verdict = match words {
+        [b"PROVEN", ..] => Verdict::Proven,
+        [b"LIKELY", ..] => Verdict::Likely,
+        _ => Verdict::Data,
+    };
+    NameFacts { verdict, is_renewed: words.contains(&&b"RENEWED"[..]) }
 }
 
 /// The PEXPIREAT of a client is logged without its condition, so only the server logs one.
@@ -334,6 +347,13 @@ fn write_hint(hint: Hint<'_>, out: Out<'_>) {
         Hint::Break => out(&[b"EXISTS", b"BREAK"]),
         Hint::BreakOfHold(key) => out(&[b"EXISTS", b"BREAK", key]),
         Hint::CleanStop => out(&[b"EXISTS", b"STOP"]),
+        Hint::Refused(key) => out(&[b"EXISTS", b"REFUSED", key]),
+        Hint::Name { hash, facts } => {
+            let verdict: &[u8] = if facts.verdict.is_certain() { b"PROVEN" } else { b"LIKELY" };
+            let words = [facts.verdict.is_listed().then_some(verdict), facts.is_renewed.then_some(&b"RENEWED"[..])];
+            let words: Vec<_> = words.into_iter().flatten().collect();
+            write_parts(&[b"EXISTS", b"NAME", hash.to_string().as_bytes()], &words, out);
+        }
         Hint::Unknown(words) => write_parts(&[b"EXISTS"], words, out),
     }
 }

@@ -51,8 +51,10 @@
 //! |---|---|---|
 //! | `EXISTS BREAK [key]` | Requests or replies may have been lost, for each hold or for this one. | 0.11 |
 //! | `EXISTS STOP` | The server stops on purpose, and has lost none. | 0.11 |
+//! | `EXISTS REFUSED key` | This hold can be neither reentered nor released. | 0.12 |
+//! | `EXISTS NAME hash [LIKELY \| PROVEN] [RENEWED]` | What the use of a name says, or nothing any more. | 0.12 |
 //! | `PEXPIREAT key time [WALL] GT` | The server has extended a lease. That is no renewal. | 0.11 |
-//! | `PEXPIREAT key time LT [WALL]` | The server has shortened a lease. | 0.11 |
+//! | `PEXPIREAT key time LT [WALL]` | The server has shortened a lease, which only 0.11 does. | 0.11 |
 //! | `EXISTS` with other words | A hint of a later release. | |
 //!
 //! # How to add an effect
@@ -76,6 +78,7 @@ use crate::base::time::{Deadline, NewDeadline};
 use crate::lock::StringOrigin;
 use crate::lock::native::claim::{Claim, Order};
 use crate::lock::native::tokens::Token;
+use crate::lock::recognition::usage::NameFacts;
 use crate::protocol::request::Argv;
 use crate::storage::replication::FeatureLevel;
 
@@ -145,6 +148,8 @@ pub(crate) enum Hint<'a> {
     Break,
     BreakOfHold(&'a [u8]),
     CleanStop,
+    Refused(&'a [u8]),
+    Name { hash: u64, facts: NameFacts },
     Extended { key: &'a [u8], deadline: Deadline },
     Shortened { key: &'a [u8], deadline: Deadline },
     Unknown(Argv<'a>),

@@ -5,6 +5,7 @@ use super::*;
 use crate::base::time::Millis;
 use crate::data_types::value::EncodingLimits;
 use crate::database::keyspace::State;
+use crate::lock::Verdict;
 use crate::lock::native::request::Mode;
 use crate::storage::journal::{Effects, Entry};
 
@@ -43,11 +44,13 @@ fn number_of(effect: &Effect<'_>) -> usize {
         Effect::Hint(Hint::CleanStop) => 23,
         Effect::Hint(Hint::Extended { .. }) => 24,
         Effect::Hint(Hint::Shortened { .. }) => 25,
+        Effect::Hint(Hint::Refused(_)) => 26,
+        Effect::Hint(Hint::Name { .. }) => 27,
         Effect::Hint(Hint::Unknown(_)) => LAST_NUMBER,
     }
 }
 
-const LAST_NUMBER: usize = 26;
+const LAST_NUMBER: usize = 28;
 
 fn cases_of_keys() -> Vec<Case> {
     use NewDeadline::{At, None, Unchanged};
@@ -89,6 +92,7 @@ fn cases_of_locks() -> Vec<Case> {
         Effect::Place(3, Some(Box::new(Claim { db: 0, keys, owner: b"me"[..].into(), mode, since: Millis(5) })))
     };
     let hint = Effect::Hint;
+    let name = |verdict, is_renewed| hint(Hint::Name { hash: 8, facts: NameFacts { verdict, is_renewed } });
     vec![
         (Effect::LastToken(7), b"TOKEN 7", ""),
         (token(false), b"TOKEN k 7", ""),
@@ -103,6 +107,11 @@ fn cases_of_locks() -> Vec<Case> {
         (hint(Hint::Extended { key: b"k", deadline: AT_WALL }), b"PEXPIREAT k 1234 WALL GT", "PEXPIREAT k 1244"),
         (hint(Hint::Shortened { key: b"k", deadline: AT }), b"PEXPIREAT k 1234 LT", "PEXPIREAT k 1244"),
         (hint(Hint::Shortened { key: b"k", deadline: AT_WALL }), b"PEXPIREAT k 1234 LT WALL", "PEXPIREAT k 1244"),
+        (hint(Hint::Refused(b"k")), b"EXISTS REFUSED k", ""),
+        (name(Verdict::Data, false), b"EXISTS NAME 8", ""),
+        (name(Verdict::Data, true), b"EXISTS NAME 8 RENEWED", ""),
+        (name(Verdict::Likely, false), b"EXISTS NAME 8 LIKELY", ""),
+        (name(Verdict::Proven, true), b"EXISTS NAME 8 PROVEN RENEWED", ""),
         (hint(Hint::Unknown(&[b"LATER", b"1"])), b"EXISTS LATER 1", ""),
     ]
 }

@@ -94,8 +94,7 @@ impl DbHandle<'_> {
         if let Some(deadline) = self.state.deadline(self.db, handle) {
             assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
             // A key lives through the millisecond of its deadline.
-            let db = &self.state.dbs[self.db];
-            if !db.was_extended(handle) && !db.is_forgotten(handle) {
+            if !self.state.dbs[self.db].was_extended(handle) {
                 self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
             }
         }

@@ -95,6 +95,7 @@ pub(crate) use view::{Confidence, LockView, PAGE_CLIENT_NAME, Waiter};
 pub(crate) use waiters::WaitId;
 
 use crate::base::time::Clock;
+use crate::base::time::ClockOrigin;
 use crate::config::Config;
 use crate::database::dataset::Dataset;
 use crate::execution::session::{Registry, Session};
@@ -156,7 +157,10 @@ impl Engine {
             dirty_before_request: 0,
             has_just_appended: false,
         };
-        engine.journal.keep_anchor(engine.dataset.clock.anchor());
+        // After a reboot, the clock is right only when the outage has passed.
+        if engine.dataset.clock.origin() != ClockOrigin::NewestEntry {
+            engine.journal.keep_anchor(engine.dataset.clock.anchor());
+        }
         engine.local.copy_settings(&mut engine.dataset);
         engine.adopt_eviction_setting();
         Ok(engine)

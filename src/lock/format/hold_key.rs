@@ -8,7 +8,7 @@
 //! | Redisson | `1` | no | one for each reentry, with the numbers 2, 3 and so on |
 
 use super::Keys;
-use super::redisson::{key_of_name, without_owner};
+use super::redisson::{key_of_name, redisson_keys, without_owner};
 use crate::data_types::value::{IntBuffer, Value};
 
 const INFIX: &[u8] = b":rwlock_timeout:";
@@ -47,6 +47,12 @@ fn owner_of_hold_key<'a>(hold_key: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
 pub(in crate::lock) fn is_nth_hold_key(name: &[u8]) -> bool {
     name.len() > INFIX.len()
         && name.iter().rposition(|byte| !byte.is_ascii_digit()).is_some_and(|at| name[..=at].ends_with(INFIX))
+}
+
+/// The locks for which [`nth_hold_key`] may have returned this name.
+pub(in crate::lock) fn redisson_locks_of(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let reader = memchr::memmem::rfind(name, INFIX).map(|end| &name[..end]);
+    reader.and_then(without_owner).into_iter().flat_map(redisson_keys)
 }
 
 /// The hold for which a hold key stands. Only its constructors decide whether an item is a hold key.

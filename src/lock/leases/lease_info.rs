@@ -19,7 +19,7 @@ const CLIENT: u64 = (1 << CLIENT_BITS) - 1;
 const NX: u64 = 1 << CLIENT_BITS;
 const PLAIN: u64 = 2 << CLIENT_BITS;
 const ORIGIN: u64 = NX | PLAIN;
-/// In place of an origin: a script has stored the string together with its deadline. Only the leader knows this.
+/// In place of an origin: a script has stored the string together with its deadline.
 const SCRIPTED: u64 = ORIGIN;
 const LEASE_SHIFT: u32 = CLIENT_BITS + 2;
 const LEASE_BITS: u32 = 11;

@@ -89,7 +89,7 @@ pub(crate) fn may_have_owner(lock: Lock<'_>, names: &LockNames) -> bool {
 }
 
 #[inline]
-pub(in crate::lock) fn is_short_string(value: &Value) -> bool {
+pub(crate) fn is_short_string(value: &Value) -> bool {
     matches!(value, Value::String(owner) if owner.len() <= STRING_LOCK_OWNER_BYTES_MAX)
 }
 

@@ -1,7 +1,8 @@
 //! [`KnownLocks`]: the names that are locks, because an operator has listed them or because clients use them so.
 //!
 //! A *candidate* is a string that `SET .. NX` or a script has created. The leader counts the [usage](super::usage) of
-//! the names of candidates. That labels keys in the view, and keeps eviction from taking a proven lock.
+//! the names of candidates. That labels keys in the view, keeps eviction from taking a proven lock, and gives a
+//! renewed one time after an outage. The journal stores only the [facts](NameFacts), and only when they change.
 
 use crate::base::limits::{EVENTS_PER_COMMAND_MAX, LEARNED_NAMES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
@@ -11,12 +12,17 @@ use crate::lock::leases::extras::HoldNote;
 use crate::lock::recognition::judge::{is_short_string, judge};
 use crate::lock::recognition::naming::shape_cache::ShapeCache;
 use crate::lock::recognition::naming::{name_of, shape_hash};
-use crate::lock::recognition::usage::{Usage, Use};
+use crate::lock::recognition::spelling::plainly_names_lock;
+use crate::lock::recognition::usage::{NameFacts, Usage, Use};
 use crate::lock::recognition::values::may_identify_holder;
 use crate::lock::{LockNames, NameRule, Verdict};
 use ahash::AHashSet;
 use indexmap::IndexMap;
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// The facts in the journal, by the hash of each name.
+pub(crate) type StoredNames = BTreeMap<u64, NameFacts>;
 
 /// What makes a key a lock, apart from its format.
 #[derive(Default)]
@@ -59,10 +65,19 @@ impl KnownLocks {
         }
     }
 
-    /// The usage of a name that `*lock*` matches would decide nothing.
+    /// A client renews a string that `NX` or a script has created. A script may do so without naming its value.
+    pub(crate) fn renewed(&mut self, item: HeldLock<'_>, is_scripted: bool) {
+        let (Value::String(owner), mut buffer) = (item.value, IntBuffer::new()) else { return };
+        if is_short_string(item.value) && !plainly_names_lock(item.key) && !self.names.excludes(item.key) {
+            self.learned.count_renewal(item.key, owner.bytes(&mut buffer), is_scripted);
+        }
+    }
+
+    /// The usage of a name that plainly says `lock` would decide nothing.
     #[inline(always)]
     fn learns_from(&self, item: HeldLock<'_>, is_scripted: bool) -> bool {
-        item.lease.is_given_back(is_scripted) && !self.names.matches_default(item.key) && self.is_judged_by_use(item)
+        let is_declared = || self.names.has_default_pattern() && plainly_names_lock(item.key);
+        item.lease.is_given_back(is_scripted) && !is_declared() && self.is_judged_by_use(item)
     }
 
     /// Whether a key is a candidate that could be a lock, so that the use of its name decides.
@@ -113,8 +128,17 @@ pub(crate) struct LearnedNames {
     usages: IndexMap<u64, Usage, ahash::RandomState>,
     cache: ShapeCache,
     has_changed: bool,
-    /// The keys that the running request has deleted: the index of each usage, and hashes of the key and value.
-    unjudged: Vec<(usize, [u64; 2])>,
+    /// The keys that the running request has deleted or renewed.
+    unjudged: Vec<Unjudged>,
+    /// The names that the running request has renewed for the first time.
+    first_renewed: Vec<(u64, NameFacts)>,
+}
+
+/// A use that counts as checked if its request names both the key and the value.
+struct Unjudged {
+    index: usize,
+    hashes: [u64; 2],
+    is_renewal: bool,
 }
 
 impl LearnedNames {
@@ -134,12 +158,42 @@ impl LearnedNames {
             // A known lock saves the comparison in each of its cycles.
             self.count_at(index, Use::CheckedRelease);
         } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
-            self.unjudged.push((index, [key, owner].map(xxh3_64)));
+            self.unjudged.push(Unjudged { index, hashes: [key, owner].map(xxh3_64), is_renewal: false });
         }
     }
 
-    /// That request has ended. It has released a lock if it names both the key and its owner. A job queue also compares
-    /// the id of a finished job with keys that its script builds, but these are not locks.
+    /// For a script, [`LearnedNames::judge_releases`] must follow.
+    fn count_renewal(&mut self, key: &[u8], owner: &[u8], is_scripted: bool) {
+        if !may_identify_holder(owner) {
+            return;
+        }
+        let index = self.index(key);
+        if self.usages[index].is_renewed {
+            return;
+        }
+
+        if !is_scripted {
+            self.set_renewed(index);
+        } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
+            self.unjudged.push(Unjudged { index, hashes: [key, owner].map(xxh3_64), is_renewal: true });
+        }
+    }
+
+    fn set_renewed(&mut self, index: usize) {
+        let (hash, usage) = self.usages.get_index_mut(index).expect("no name is removed while a use is unjudged");
+        if !std::mem::replace(&mut usage.is_renewed, true) {
+            self.first_renewed.push((*hash, usage.facts()));
+        }
+    }
+
+    /// A name whose first renewal the running request must store.
+    #[inline]
+    pub(crate) fn pop_first_renewed(&mut self) -> Option<(u64, NameFacts)> {
+        self.first_renewed.pop()
+    }
+
+    /// That request has ended. It has released or renewed a lock if it names both the key and its owner. A job queue
+    /// also compares the id of a finished job with keys that its script builds, but these are not locks.
     #[inline]
     pub(crate) fn judge_releases(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
         if !self.unjudged.is_empty() {
@@ -150,9 +204,13 @@ impl LearnedNames {
     #[cold]
     fn count_unjudged(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
         let named: AHashSet<u64> = keys.iter().chain(args).map(|arg| xxh3_64(arg)).collect();
-        for (index, hashes) in std::mem::take(&mut self.unjudged) {
+        for Unjudged { index, hashes, is_renewal } in std::mem::take(&mut self.unjudged) {
             let is_checked = hashes.iter().all(|hash| named.contains(hash));
-            self.count_at(index, if is_checked { Use::CheckedRelease } else { Use::Release });
+            if !is_renewal {
+                self.count_at(index, if is_checked { Use::CheckedRelease } else { Use::Release });
+            } else if is_checked {
+                self.set_renewed(index);
+            }
         }
     }
 
@@ -182,11 +240,26 @@ impl LearnedNames {
         std::mem::take(&mut self.has_changed)
     }
 
+    /// What a server knows that begins to lead with these facts.
+    pub(crate) fn restore(stored: &StoredNames) -> Self {
+        let usages = stored.iter().take(LEARNED_NAMES_MAX).map(|(hash, facts)| (*hash, Usage::of(*facts))).collect();
+        Self { usages, ..Self::default() }
+    }
+
+    /// The names whose facts differ from the stored ones. O(number of names).
+    pub(crate) fn unstored(&self, stored: &StoredNames) -> Vec<(u64, NameFacts)> {
+        let dropped =
+            stored.keys().filter(|hash| !self.usages.contains_key(*hash)).map(|hash| (*hash, NameFacts::NONE));
+        let all = self.usages.iter().map(|(hash, usage)| (*hash, usage.facts())).chain(dropped);
+        all.filter(|(hash, facts)| stored.get(hash).unwrap_or(&NameFacts::NONE) != facts).collect()
+    }
+
     #[inline(never)]
     fn find_or_add(&mut self, shape: u64, key: &[u8]) -> usize {
         if self.usages.len() == LEARNED_NAMES_MAX {
             // Random names are used once or twice, so the established ones stay.
-            self.usages.sort_by_cached_key(|_, usage| std::cmp::Reverse(usage.total()));
+            self.usages
+                .sort_by_cached_key(|_, usage| std::cmp::Reverse((usage.facts() != NameFacts::NONE, usage.total())));
             self.usages.truncate(LEARNED_NAMES_MAX / 2);
             self.cache.clear();
             self.unjudged.clear();

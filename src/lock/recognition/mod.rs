@@ -8,7 +8,7 @@ pub(super) mod names;
 pub(crate) mod naming;
 pub(crate) mod origin;
 pub(super) mod quoting;
-pub(super) mod spelling;
+pub(in crate::lock) mod spelling;
 pub(crate) mod usage;
 pub(crate) mod values;
 pub(super) mod verdict;

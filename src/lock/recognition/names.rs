@@ -103,10 +103,10 @@ impl LockNames {
         self.patterns.iter().any(|pattern| *pattern != NamePattern::Default)
     }
 
-    /// Whether `*lock*` is among the patterns and matches `key`.
+    /// Whether `*lock*` is among the patterns.
     #[inline]
-    pub(crate) fn matches_default(&self, key: &[u8]) -> bool {
-        mentions_lock(key) && self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
+    pub(crate) fn has_default_pattern(&self) -> bool {
+        self.patterns.iter().any(|pattern| matches!(pattern, NamePattern::Default))
     }
 
     /// Whether any pattern matches `key`. The rule for `*lock*` depends on the value, so the caller passes it.

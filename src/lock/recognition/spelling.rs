@@ -1,4 +1,5 @@
-//! Finds `lock` in a key, for the default pattern of `lock-names`. There are three tests, each stricter than the last:
+//! Finds `lock` in a key, for the default pattern of `lock-names`. There are three tests, each stricter than the last,
+//! and [`names_lock`] decides what survives an outage:
 //!
 //! | | `order:lock` | `redlock` | `clock` |
 //! |---|---|---|---|
@@ -6,7 +7,7 @@
 //! | [`mentions_lock`] | yes | yes | no |
 //! | [`has_word_lock`] | yes | no | no |
 
-use super::naming::name_of;
+use super::naming::{ends_segment, name_of};
 
 /// These make another word of `lock`: `block`, `clock` and `unlock`.
 const OTHER_PREFIXES: &[&str] = &["b", "c", "un"];
@@ -66,6 +67,41 @@ pub(crate) fn has_word_lock(key: &[u8]) -> bool {
     parts.any(|(at, part)| part.eq_ignore_ascii_case(b"lock") && is_boundary(at) && is_boundary(at + part.len()))
 }
 
+/// Whether the name of `key` is that of a lock, whatever a user has contributed to it. Without its ids and e-mail
+/// addresses, it has the word `lock` or `locks`. In its first segment, a word that ends so is enough, as in `joblock`.
+pub(in crate::lock) fn names_lock(key: &[u8]) -> bool {
+    let has_word = |text: &[u8], is_first: bool| {
+        (0..text.len().saturating_sub(3)).filter(|at| spells_lock(&text[*at..*at + 4])).any(|at| {
+            let end = at + 4 + usize::from(text.get(at + 4).is_some_and(|byte| byte.eq_ignore_ascii_case(&b's')));
+            let ends_word = is_word_boundary(text, at + 4) || is_word_boundary(text, end);
+            ends_word && (is_word_boundary(text, at) || (is_first && means_lock(text, at)))
+        })
+    };
+    let is_in_name = || {
+        let name = name_of(key);
+        name.split(|byte| ends_segment(*byte))
+            .filter(|it| !it.is_empty())
+            .enumerate()
+            .any(|(nth, it)| has_word(it, nth == 0))
+    };
+
+    // A name has one `*` for all words from the first id to the last, as for `user_1_lock_2`.
+    let segments = key.split(|byte| ends_segment(*byte)).filter(|segment| !segment.contains(&b'@'));
+    let mut words = segments.flat_map(|segment| segment.split(|byte| !byte.is_ascii_alphanumeric()));
+    has_default_name(key) && (words.any(|word| word.eq_ignore_ascii_case(b"lock")) || is_in_name())
+}
+
+/// A quick test for the usual keys of [`names_lock`], such as `lock:1`, `order:lock` and `redlock:1`.
+#[inline]
+pub(in crate::lock) fn plainly_names_lock(key: &[u8]) -> bool {
+    key.windows(4).position(spells_lock).is_some_and(|at| {
+        let (before, after) = (&key[..at], key.get(at + 4));
+        let is_compound = || before.iter().all(u8::is_ascii_alphabetic) && has_compound(&key[..at + 4]);
+        !after.is_some_and(u8::is_ascii_alphabetic)
+            && (!before.last().is_some_and(u8::is_ascii_alphabetic) || is_compound())
+    })
+}
+
 /// Whether a word can begin or end at this index: beside any byte that is no letter, or as in `camelCase`.
 fn is_word_boundary(key: &[u8], at: usize) -> bool {
     match (key[..at].last(), key.get(at)) {
@@ -73,5 +109,21 @@ fn is_word_boundary(key: &[u8], at: usize) -> bool {
             before.is_ascii_lowercase() && after.is_ascii_uppercase()
         }
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_word_of_the_programmer_names_a_lock() {
+        let locks = "lock:1 order:42:lock app:locks:7 job-lock:default:report redlock:1 joblock {shop}:orderLock42 \
+                     lock4j:a user_1_lock_2 shedlock:a:b DBLOCK";
+        let others = "otp:j.bullock@example.com otp:lockwood@example.com otp:j.lock@example.com reset:k2Lock7vRp \
+                      locker:pin:17 lockout:ann block:1 clock unlock:7 userUnlock:1 otp:bullock otp:ann orders:7";
+        for (keys, expected) in [(locks, true), (others, false)] {
+            keys.split(' ').for_each(|key| assert_eq!(names_lock(key.as_bytes()), expected, "{key}"));
+        }
     }
 }

@@ -25,35 +25,70 @@ pub(crate) enum Use {
     Data,
 }
 
-/// How often each [`Use`] has occurred.
+/// What the journal keeps of a [`Usage`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NameFacts {
+    pub(crate) verdict: Verdict,
+    /// Whether a holder has renewed a key with a request that names both the key and its value. One-time codes are
+    /// consumed as locks are released, but nobody renews them in this way.
+    pub(crate) is_renewed: bool,
+}
+
+impl NameFacts {
+    /// Those of a name that is not stored.
+    pub(crate) const NONE: Self = Self { verdict: Verdict::Data, is_renewed: false };
+}
+
+/// What clients have done with the keys of one name.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Usage([u32; 4]);
+pub(crate) struct Usage {
+    /// How often each [`Use`] has occurred.
+    counts: [u32; 4],
+    /// See [`NameFacts::is_renewed`].
+    pub(crate) is_renewed: bool,
+}
 
 impl Usage {
+    /// A usage with these facts, which the first requests after a restart cannot overturn.
+    pub(crate) fn of(facts: NameFacts) -> Self {
+        /// More than the locks of one name that are usually held at once.
+        const CYCLES: u32 = 1024;
+        let counts = match facts.verdict {
+            verdict if verdict.is_certain() => [CYCLES, 0, CYCLES, 0],
+            verdict if verdict.is_listed() => [CYCLES, CYCLES, 0, 0],
+            _ => [0; 4],
+        };
+        Self { counts, is_renewed: facts.is_renewed }
+    }
+
+    pub(crate) fn facts(self) -> NameFacts {
+        NameFacts { verdict: self.verdict(), is_renewed: self.is_renewed }
+    }
+
     #[inline]
     pub(crate) fn count(&mut self, what: Use) {
-        self.0[what as usize] += 1;
-        if self.0[what as usize] == HALVING_COUNT {
-            self.0 = self.0.map(|count| count / 2);
+        self.counts[what as usize] += 1;
+        if self.counts[what as usize] == HALVING_COUNT {
+            self.counts = self.counts.map(|count| count / 2);
         }
     }
 
     /// Adds the uses of another name.
     pub(crate) fn absorb(&mut self, other: Self) {
-        self.0 = std::array::from_fn(|at| self.0[at] + other.0[at]);
-        if self.0.iter().any(|count| *count >= HALVING_COUNT) {
-            self.0 = self.0.map(|count| count / 2);
+        self.counts = std::array::from_fn(|at| self.counts[at] + other.counts[at]);
+        if self.counts.iter().any(|count| *count >= HALVING_COUNT) {
+            self.counts = self.counts.map(|count| count / 2);
         }
     }
 
     pub(crate) fn total(self) -> u32 {
-        self.0.iter().sum()
+        self.counts.iter().sum()
     }
 
     /// Whether clients release at least half of the keys, and rarely use one as data.
     #[inline]
     pub(crate) fn is_lock(self) -> bool {
-        let [takes, unchecked, checked, data_uses] = self.0;
+        let [takes, unchecked, checked, data_uses] = self.counts;
         let releases = unchecked + checked;
         releases >= LOCK_RELEASES_MIN && 2 * releases >= takes && 2 * data_uses < releases
     }
@@ -61,7 +96,7 @@ impl Usage {
     /// Whether the name is a lock, and at least half of its releases compare an owner.
     #[inline]
     pub(crate) fn is_certain(self) -> bool {
-        let [_, unchecked, checked, _] = self.0;
+        let [_, unchecked, checked, _] = self.counts;
         checked >= LOCK_RELEASES_MIN && checked >= unchecked && self.is_lock()
     }
 

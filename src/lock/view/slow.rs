@@ -89,8 +89,8 @@ impl SlowEntry {
         let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;
         tracing::warn!(
-            "Lock {key} has ended with its own lease after {seconds:.1} s, owner {owner}{client}. Its thread has \
-             only reentered it since a crash or a stall, and had probably forgotten it"
+            "Lock {key} has expired as a forgotten hold after {seconds:.1} s, owner {owner}{client}. Since an outage \
+             or a stall, its thread had only reentered it, so the server refused to prolong it"
         );
     }
 

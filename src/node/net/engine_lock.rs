@@ -5,7 +5,6 @@ use super::SharedServer;
 use super::link::{Flushed, Link};
 use crate::base::time::Millis;
 use crate::execution::engine::Engine;
-use crate::execution::engine::lock::Breaks;
 use crate::execution::session::{Session, SessionFlags};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
@@ -92,7 +91,7 @@ impl SharedServer {
             engine.recover_if_lost();
             follow(&mut engine);
             engine.serve_disk_waits();
-            Breaks::of(&mut engine).doubt_late_grants();
+            engine.doubt_late_grants();
             self.unlock_and_flush(engine);
         }
         true

@@ -33,7 +33,7 @@ pub(crate) use wal::{FsyncPolicy, LINEAGE_FILE, PeerStatus, Wal, WalError, WalOp
 #[cfg(test)]
 pub(crate) use wal::{Next, Simulated, Task, push_record, tests as wal_tests};
 
-use crate::base::time::ClockAnchor;
+use crate::base::time::{ClockAnchor, Millis};
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -282,6 +282,11 @@ pub(crate) trait Journal: Send {
     /// without a disk. Logs an error, and returns false then.
     fn keep_anchor(&mut self, _anchor: ClockAnchor) -> bool {
         true
+    }
+    /// On a node of a cluster: the time of the newest entry that has arrived in this process, and the milliseconds
+    /// since then. That entry may not be committed.
+    fn newest_arrival(&self) -> Option<(Millis, i64)> {
+        None
     }
     /// Sets when entries are synced. Does nothing without a disk.
     fn set_fsync(&mut self, _policy: FsyncPolicy) {}

@@ -77,6 +77,7 @@ impl DiskWorker {
                 })?;
                 self.outcomes.push(Outcome::HardStateSaved(hard_state));
             }
+            Job::SaveAnchor(anchor) => log.save_anchor(anchor)?,
             Job::Publish { snapshot, last, members } => match snapshot.publish_in_cluster(last, members) {
                 Err(error) if is_full(&error) => tracing::warn!("Cannot compact the journal: {error}"),
                 published => self.outcomes.push(Outcome::Published(published?)),

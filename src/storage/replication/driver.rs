@@ -27,7 +27,7 @@ use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Clock;
 use crate::storage::journal::{
     Appended, OpeningLog, PIECE_BYTES, RaftMeta, SnapshotWriter, SoundSnapshot, StoredHardState, changes_members,
-    count_records,
+    count_records, time_of_batch,
 };
 use catch_up::CatchUp;
 use parking_lot::Mutex;
@@ -435,6 +435,11 @@ impl Driver {
         let mut last_record = self.last_record;
         Mistake::CountAllEntries.replace(&mut last_record, self.last_record + u64::from(records == 0));
         self.last_records.push_back(last_record);
+
+        if let Some(at) = time_of_batch(&body) {
+            let anchor = self.node.arrivals.lock().note(term, at, self.hard_state.term, &self.node.clock);
+            self.jobs.extend(anchor.map(Job::SaveAnchor));
+        }
 
         self.node.log.add_unwritten(body.len());
         self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, index, committed }, body, records }));

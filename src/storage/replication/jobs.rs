@@ -3,6 +3,7 @@
 use super::log_index::Run;
 use super::members::Members;
 use super::snapshot_message::SnapshotPart;
+use crate::base::time::ClockAnchor;
 use crate::storage::journal::{EntryId, NodeId, RaftMeta, SnapshotWriter, SoundSnapshot, Span, StoredHardState};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ pub(super) enum Job {
     /// Asks for [`Outcome::Durable`] with this number.
     Barrier(u64),
     SaveHardState(StoredHardState),
+    SaveAnchor(ClockAnchor),
     /// Replaces the entries up to `last` by a snapshot of the engine. They must be committed and durable.
     Publish {
         snapshot: Box<SnapshotWriter>,

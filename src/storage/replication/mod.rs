@@ -87,6 +87,7 @@
 //! that entry could stop the cluster for good. No assertion is a check of input: `message.rs` drops the messages, and
 //! `startup.rs` refuses the files, that could break one.
 
+mod arrivals;
 mod core;
 mod disk_worker;
 mod driver;

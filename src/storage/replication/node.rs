@@ -1,12 +1,13 @@
 //! A Raft node as all threads see it. The engine reaches it through the log, as [`Consensus`].
 
+use super::arrivals::Arrivals;
 use super::driver::Driver;
 use super::inbox::Inbox;
 use super::majority::MajoritySpace;
 use super::read_requests::ReadRequests;
 use super::state::NodeState;
 use crate::base::mistake::{Mistake, is_made};
-use crate::base::time::Clock;
+use crate::base::time::{Clock, Millis};
 use crate::storage::journal::{Consensus, Entry, Full, LogHandle, NodeId, PeerStatus, Position, Ticket};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ pub(super) struct Node {
     pub(super) state: NodeState,
     pub(super) majority: MajoritySpace,
     pub(super) clock: Arc<Clock>,
+    pub(super) arrivals: Mutex<Arrivals>,
     pub(super) send_parts: OnceLock<SendParts>,
     inbox: Mutex<Inbox>,
     /// Locked before `inbox`, so that a request is always in one of the two when [`Node::restart`] discards it.
@@ -38,6 +40,7 @@ impl Node {
             log,
             state,
             clock,
+            arrivals: Mutex::default(),
             send_parts: OnceLock::new(),
             inbox: Mutex::default(),
             read_requests: Mutex::default(),
@@ -158,6 +161,10 @@ impl Consensus for Node {
 
     fn begin_snapshot(&self, last: u64) -> Option<u64> {
         self.state.begin_snapshot(last)
+    }
+
+    fn newest_arrival(&self) -> Option<(Millis, i64)> {
+        self.arrivals.lock().newest(&self.clock)
     }
 
     fn followers_with(&self, index: u64) -> usize {

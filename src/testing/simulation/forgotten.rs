@@ -48,7 +48,7 @@ enum Outer {
     LongLease,
     /// A job that outlasts its lease through its inner calls. The first of them precedes the fault.
     Job,
-    /// The same with the first inner call after the fault. The rule accepts that a crash ends this one.
+    /// The same with the first inner call after the fault. After a break, this one gets errors.
     LateJob,
 }
 
@@ -66,6 +66,7 @@ struct Thread {
     is_stuck: bool,
     has_forgotten: bool,
     has_lost_outer_hold: bool,
+    was_refused: bool,
 }
 
 struct Shop<'a> {
@@ -99,6 +100,7 @@ impl<'a> Shop<'a> {
                 is_stuck: false,
                 has_forgotten: false,
                 has_lost_outer_hold: false,
+                was_refused: false,
             }
         };
         let threads = pool.into_iter().chain(holders).chain([(Outer::Job, read)]).enumerate().map(begin).collect();
@@ -149,15 +151,17 @@ impl<'a> Shop<'a> {
         let thread = &mut self.threads[nth];
         let Some(call) = thread.pending.take() else { return };
         thread.due_us = self.world.now_us + self.world.random.random_range(100_000..500_000);
-        thread.has_inner_hold = call == thread.calls[0] && reply.is_some();
+        let is_refused = reply.is_some_and(|reply| reply.starts_with("-ERR forgotten hold"));
+        thread.was_refused |= is_refused;
+        thread.has_inner_hold = call == thread.calls[0] && reply.is_some() && !is_refused;
 
-        let Some(reply) = reply else { return };
+        let Some(reply) = reply.filter(|_| !is_refused) else { return };
         assert!(reply.starts_with(':'), "thread {nth} has lost an inner hold: {reply}");
         if thread.outer == Outer::None && thread.has_inner_hold {
             thread.is_stuck = reply != ":1";
             thread.has_forgotten |= thread.is_stuck;
         } else if call == Lock {
-            thread.has_lost_outer_hold |= reply == ":1";
+            thread.has_lost_outer_hold |= reply == ":1" && !thread.was_refused;
         }
     }
 
@@ -199,21 +203,23 @@ impl<'a> Shop<'a> {
     }
 }
 
-/// Panics if a known hold ends, or if a forgotten one stays. Returns how many threads have forgotten a hold.
+/// Panics if a known hold ends or is refused, or if a forgotten one stays. Returns how many threads have forgotten a
+/// hold.
 fn play_fault(world: &mut World, fault: Fault) -> usize {
     let mut shop = Shop::open(world);
     shop.run(1000);
     let term = shop.world.term();
     shop.suffer(fault);
-    shop.run(LEASE_MS + 3000);
+    shop.run(2 * LEASE_MS + 4000);
 
     // An election during a stall is a second break, before which the thread may have reentered its hold.
     let has_election = shop.world.term() > term + u64::from(fault == Fault::PlannedFailover);
     let has_two_breaks = has_election && matches!(fault, Fault::DisksStall | Fault::AllFreeze);
     for (nth, thread) in shop.threads.iter().enumerate() {
         assert!(!thread.is_stuck || has_two_breaks, "{fault:?}: the forgotten hold of thread {nth} stays");
-        let may_lose = thread.outer == Outer::LateJob && has_election;
-        assert!(!thread.has_lost_outer_hold || may_lose, "{fault:?}: {:?} has lost its hold", thread.outer);
+        assert!(!thread.has_lost_outer_hold, "{fault:?}: {:?} has lost its hold without an error", thread.outer);
+        let may_be_refused = thread.outer == Outer::None || (thread.outer == Outer::LateJob && has_election);
+        assert!(!thread.was_refused || may_be_refused, "{fault:?}: {:?} was refused", thread.outer);
     }
 
     // The count of its reads says nothing about the write lock.

@@ -11,6 +11,7 @@
 //! `watchdog.rs` has holders that work past their leases.
 //! `turns/` has processes that wait for hot locks as Redisson does.
 //! `forgotten.rs` has threads that lose track of their holds.
+//! `promise/` checks the leases of random programs through breaks and outages, also on a single server.
 //! `eviction.rs` turns a cache over beside idle locks.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
@@ -32,6 +33,7 @@ mod members;
 mod mistakes;
 mod modes;
 mod planned;
+mod promise;
 mod scripts;
 mod seeds;
 mod sessions;

@@ -53,6 +53,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
             super::forgotten::play(seed);
             super::modes::play(seed);
             super::planned::play(seed);
+            super::promise::play(seed);
             super::turns::play(seed);
             super::watchdog::play(&mut super::World::new(seed));
             play(seed)

@@ -154,6 +154,10 @@ pub(super) const HINCRBY: DataCommand = Command::new(
 
 fn hincrby(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let by = args::int(cx.args[3])?;
+    if let Some(error) = cx.keys.refuse_recount(cx.args[1], by) {
+        return Err(CommandError::Owned(error));
+    }
+
     expire_named_fields(cx);
     // If the hash was created here, the increment cannot fail, so the hash is not empty.
     let hash = cx.keys.write_or_create::<Hash>(cx.args[1])?;

@@ -167,6 +167,8 @@ pub(crate) fn apply_hint(keys: &mut DbHandle<'_>, hint: Hint<'_>) {
         Hint::CleanStop => keys.note_clean_stop(),
         Hint::Extended { key, deadline } => expire::move_deadline(keys, key, deadline, std::cmp::Ordering::Greater),
         Hint::Shortened { key, deadline } => expire::move_deadline(keys, key, deadline, std::cmp::Ordering::Less),
+        Hint::Refused(key) => keys.refuse_hold(key),
+        Hint::Name { hash, facts } => keys.state.locks.store_name(hash, facts),
         Hint::Unknown(_) => {}
     }
 }

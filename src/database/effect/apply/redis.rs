@@ -60,7 +60,8 @@ pub(crate) fn requests(db: usize, words: Argv<'_>, state: &State) -> Vec<Request
         | Effect::Level(_)
         | Effect::Receipt { .. }
         | Effect::ForgetReceipts { .. }
-        | Effect::Hint(Hint::Break | Hint::BreakOfHold(_) | Hint::CleanStop | Hint::Unknown(_)) => return Vec::new(),
+        | Effect::Hint(Hint::Break | Hint::BreakOfHold(_) | Hint::CleanStop)
+        | Effect::Hint(Hint::Refused(_) | Hint::Name { .. } | Hint::Unknown(_)) => return Vec::new(),
     };
     vec![only]
 }

@@ -64,12 +64,13 @@ impl DbHandle<'_> {
     #[inline]
     pub(crate) fn end_script(&mut self, name: &[u8], keys: Argv<'_>, args: Argv<'_>, has_written: bool) {
         if self.recorder.locks.recount.is_some() {
-            self.enforce_own_deadline();
+            self.end_recount();
         }
         if self.recorder.locks.has_claimed {
             self.confirm_claims(keys, args);
         }
         self.recorder.locks.known.learned.judge_releases(keys, args);
+        self.store_first_renewals();
         self.report(|events| events.script_ended(name, keys, args, has_written));
     }
 

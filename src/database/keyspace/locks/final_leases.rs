@@ -20,7 +20,7 @@ impl DbHandle<'_> {
     /// How the hold of an item ends whose deadline has passed.
     pub(in crate::database::keyspace) fn end_of_lease(&mut self, handle: u32) -> HoldEnd {
         let db = &mut self.state.dbs[self.db];
-        if db.is_forgotten(handle) {
+        if db.is_refused(handle) {
             db.locks.unusual.note(handle).end_reason = Some(EndReason::Forgotten);
         }
 

@@ -1,12 +1,13 @@
-//! The leases that the server itself changes: those that LOCKREVOKE accepts, and those that a restart extends.
+//! The leases that the server itself changes: those that LOCKREVOKE accepts, and those that an outage extends.
 
 use super::Renewer;
-use crate::base::time::Deadline;
+use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::{DbHandle, State};
 use crate::lock::exclusive_owner;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::format::readers::as_shared;
-use crate::lock::leases::restart::keeps_lease;
+use crate::lock::leases::outage::Outage;
+use crate::lock::recognition::learned::KnownLocks;
 
 impl State {
     /// The deadline of the hold of `owner`, if that is a lease which only LOCK renews; `None` for a session lock and
@@ -23,25 +24,29 @@ impl State {
         token.is_none_or(|token| !token.session).then_some(deadline)
     }
 
-    /// Like [`State::map_deadlines`], for the locks that [keep their lease](keeps_lease) through a restart.
-    pub(crate) fn map_certain_leases(
-        &self,
-        map: impl Fn(Deadline) -> Option<Deadline>,
-    ) -> Vec<(usize, Vec<u8>, Deadline)> {
-        let with_locks = self.dbs.iter().enumerate().filter(|(_, db)| db.locks.lock_count > 0);
-        let items = with_locks.flat_map(|(index, db)| db.items.iter().map(move |(handle, _)| (index, db, handle)));
-        let mapped = items.filter_map(|(index, db, handle)| {
-            let (new, item) = (map(db.deadline(handle)?)?, db.as_lock(index, handle));
-            keeps_lease(item, self).then(|| (index, item.key.to_vec(), new))
+    /// The database, the key and the later deadline of each key that gets time after an outage. O(number of keys).
+    pub(crate) fn leases_after(&self, outage: Outage, known: &KnownLocks) -> Vec<(usize, Vec<u8>, Deadline)> {
+        let dbs = self.dbs.iter().enumerate().filter(|(_, db)| db.volatile() > 0);
+        let items = dbs.flat_map(|(index, db)| db.items.iter().map(move |(handle, _)| (index, db, handle)));
+        let extended = items.filter_map(|(index, db, handle)| {
+            // The holder of a Unix time counts on that very time.
+            let old = db.deadline(handle).filter(|old| !old.wall)?;
+            let end = if old.passed(outage.began) { db.watchdog_limit(handle, &self.locks.watchdog)? } else { old.at };
+            let new = Deadline { at: Millis(old.at.0 + outage.extension_ms(end)?), ..old };
+
+            let key = self.lock_at(index, handle, outage.began);
+            let is_kept = outage.keeps(key, db.origin(handle), known, &self.locks.watchdog);
+            is_kept.then(|| (index, key.item.key.to_vec(), new))
         });
-        mapped.collect()
+        extended.collect()
     }
 }
 
 impl DbHandle<'_> {
     /// Gives a key a later deadline for the server, even if the present one has passed. That is no renewal.
     pub(crate) fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
-        if let Some(handle) = self.state.handle_of(self.db, key) {
+        let Some(handle) = self.state.handle_of(self.db, key) else { return };
+        if self.state.dbs[self.db].deadline(handle).is_some_and(|old| old.at < deadline.at) {
             self.set_item_deadline(handle, deadline, Renewer::Server);
             self.changed_by(key, None, 1);
         }

@@ -109,6 +109,8 @@ impl DbHandle<'_> {
             if item.has_deadline() {
                 if self.state.dbs[self.db].locks.reentrant.knows(handle) {
                     self.note_new_deadline(handle, deadline, by);
+                } else if matches!(by, Renewer::Anyone) && self.recorder.caller().is_scripted {
+                    self.note_renewal(handle);
                 }
                 return;
             }
@@ -170,13 +172,17 @@ impl DbHandle<'_> {
     /// Stamps the item with the time and the client, asks whether it is a lock, and reports the grant.
     #[inline(always)]
     fn begin_hold(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
-        let recorder = &mut *self.recorder;
-        let Item { key, value, lease, .. } = &mut self.state.dbs[self.db].items[handle];
+        let (recorder, db) = (&mut *self.recorder, &mut self.state.dbs[self.db]);
+        let is_by_script = if recorder.is_applying() {
+            db.origin(handle) == StringOrigin::Script
+        } else {
+            recorder.caller().is_scripted
+        };
+        let Item { key, value, lease, .. } = &mut db.items[handle];
 
         // A script needs no NX, because it can test the key first. So a string that it stores together with a deadline
         // is a candidate too. A separate PEXPIRE (`Renewer::Anyone`) does not count: rate limiters send it after INCR.
-        if recorder.caller().is_scripted
-            && !recorder.is_applying()
+        if is_by_script
             && matches!(by, Renewer::Holder)
             && lease.origin() == StringOrigin::Unknown
             && may_be_scripted_lock(key.as_bytes(), value)

@@ -13,6 +13,7 @@ mod forgotten;
 mod invariants;
 mod leases;
 mod lifecycle;
+mod names;
 mod origin;
 mod recording;
 mod scan;

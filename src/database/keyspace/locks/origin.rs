@@ -13,6 +13,7 @@ use crate::data_types::value::Value;
 use crate::database::effect::Effect;
 use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
+use crate::lock::recognition::judge::is_short_string;
 use crate::lock::recognition::origin::Replacement;
 use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
 
@@ -35,10 +36,15 @@ impl Db {
 }
 
 impl State {
-    /// Applies [`Effect::Scripted`].
+    /// Applies [`Effect::Scripted`]. As on the leader, a string that has got its deadline with its value is a
+    /// candidate.
     pub(crate) fn set_scripted(&mut self, db: usize, key: &[u8]) {
-        if let Some(handle) = self.handle_of(db, key) {
-            self.dbs[db].watched_mut().set_scripted(handle);
+        let Some(handle) = self.handle_of(db, key) else { return };
+        self.dbs[db].watched_mut().set_scripted(handle);
+
+        let item = &mut self.dbs[db].items[handle];
+        if item.has_deadline() && item.lease.origin() == StringOrigin::Unknown && is_short_string(&item.value) {
+            item.lease.set_scripted();
         }
     }
 
@@ -170,6 +176,9 @@ impl DbHandle<'_> {
         let replacement = Replacement { old, is_scripted, has_owner, by, is_string, is_same, loses_deadline };
         let outcome = replacement.outcome(item.key.as_bytes());
 
+        if is_same && !outcome.ends_hold {
+            self.note_renewal(handle);
+        }
         if outcome.ends_watch {
             self.unwatch(handle);
         }

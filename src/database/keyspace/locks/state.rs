@@ -6,6 +6,8 @@ use crate::lock::leases::watchdog::Rules;
 use crate::lock::libraries::announcements::FreedLocks;
 use crate::lock::native::claim::StoredPlaces;
 use crate::lock::native::sessions::SessionLocks;
+use crate::lock::recognition::learned::StoredNames;
+use crate::lock::recognition::usage::NameFacts;
 
 /// The part of State for locks.
 #[derive(Default)]
@@ -14,6 +16,7 @@ pub(crate) struct LockState {
     pub(super) last_token: u64,
     /// The places of owners that have waited for a lock for some time.
     places: StoredPlaces,
+    names: StoredNames,
 
     // Each node derives these from the entries.
     /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
@@ -34,6 +37,19 @@ impl LockState {
 
     pub(crate) fn places_mut(&mut self) -> &mut StoredPlaces {
         &mut self.places
+    }
+
+    /// What leaders have learned about names.
+    pub(crate) fn names(&self) -> &StoredNames {
+        &self.names
+    }
+
+    pub(crate) fn store_name(&mut self, hash: u64, facts: NameFacts) {
+        if facts == NameFacts::NONE {
+            self.names.remove(&hash)
+        } else {
+            self.names.insert(hash, facts)
+        };
     }
 
     #[inline]
@@ -71,13 +87,13 @@ impl LockState {
     /// Takes over what an RDB image lacks from the state that this one replaces.
     pub(in crate::database::keyspace) fn keep_unsaved(&mut self, before: Self) {
         self.last_token = self.last_token.max(before.last_token);
-        self.places = before.places;
+        (self.places, self.names) = (before.places, before.names);
     }
 }
 
 /// Compares what the journal contains.
 impl PartialEq for LockState {
     fn eq(&self, other: &Self) -> bool {
-        self.last_token == other.last_token && self.places == other.places
+        self.last_token == other.last_token && self.places == other.places && self.names == other.names
     }
 }

@@ -7,7 +7,6 @@
 use super::{Flow, ServerContext};
 use crate::config::{Config, ShutdownOptions};
 use crate::execution::engine::Engine;
-use crate::execution::engine::lock::Breaks;
 use crate::execution::planned_failover::timeline::{DRAIN_MS_MAX, DRAIN_REST_MS};
 use crate::protocol::reply::Reply;
 use crate::protocol::request::ClientId;
@@ -171,7 +170,7 @@ impl Engine {
         }
 
         if !has_active_clients && self.leads() && self.dataset.term() == 0 {
-            Breaks::of(self).stop_serving();
+            self.stop_serving();
         }
         if !is_saved {
             self.log_discarded_locks();

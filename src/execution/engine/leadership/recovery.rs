@@ -24,7 +24,6 @@ use crate::base::coverage::RareCase;
 use crate::base::time::Millis;
 use crate::database::dataset::Role;
 use crate::execution::engine::Engine;
-use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::execution::planned_failover::drain::Drains;
 
@@ -131,8 +130,10 @@ impl Engine {
         // of the new term yet.
         let handover = self.promote_transfer(term);
 
-        // Server time continues from the newest entry here, so each later step counts from the right time.
+        // Server time is set here, so each later step counts from the right time.
+        let outage = self.measure_outage().filter(|_| handover.is_none());
         self.dataset.promote(term);
+        let outage = outage.and_then(|outage| self.pass_outage(outage));
         tracing::info!("This server leads the cluster in term {term}");
 
         // These parts drop what they know from an earlier term, and read State. They append no entry and do not depend
@@ -146,11 +147,12 @@ impl Engine {
         self.local.view.promote();
         self.local.sweep.restart();
 
-        // The first entries of the term. The level comes first, so that a node which is too old stops before an entry
-        // that it cannot apply.
+        // The first entries of the term. The extensions come first, because they must not follow the later time. Then
+        // comes the level, so that a node which is too old stops before an entry that it cannot apply.
+        outage.into_iter().for_each(|outage| self.extend_locks(outage));
         self.require_minimum_level();
         self.apply_wall_clock_step();
-        Breaks::of(self).begin_serving(handover.is_some());
+        self.begin_serving(handover.is_some());
 
         // Last, because this runs the blocked commands again, which can use every part. But it precedes the timers,
         // because a key that expires must find its watches and its waiters.
@@ -199,7 +201,7 @@ impl Engine {
         // No holder could renew its lock meanwhile. The clock comes first, because the next steps append entries.
         self.rewind_clock(start);
         self.apply_wall_clock_step();
-        Breaks::of(self).begin_serving(false);
+        self.begin_serving(false);
         self.repeat_lease_extension();
 
         // A journal loses no entry before its first snapshot is complete, but the engine may not have seen that result.

@@ -24,7 +24,6 @@ mod turns;
 mod wakeups;
 mod watchdog;
 
-pub(crate) use breaks::Breaks;
 pub(super) use check::check_queued_locks;
 pub(super) use dead_waiters::DeadWaiterSearch;
 pub(super) use deadlocks::DeadlockSearch;

@@ -3,8 +3,9 @@
 
 use crate::base::time::{Clock, Millis};
 use crate::database::dataset::Dataset;
-use crate::database::keyspace::LockCursor;
+use crate::database::keyspace::{Caller, LockCursor};
 use crate::execution::engine::Engine;
+use crate::storage::journal::WriteClass;
 
 /// Scans run in slices of this length. The engine serves other clients between them, for at least [`SCAN_PAUSE_MS`].
 const SLICE_US: i64 = 500;
@@ -45,6 +46,14 @@ impl Sweep {
 }
 
 impl Engine {
+    /// Logs what has changed in the use of names. Called once a second, and before a planned stop or failover.
+    pub(in crate::execution::engine) fn store_names(&mut self) {
+        if self.journal.check_space(WriteClass::Update).is_ok() {
+            self.change_keys(Caller::SERVER, 0, |mut keys| keys.store_names());
+            self.finish_changes();
+        }
+    }
+
     /// Judges the new keys, and continues the sweep if it is due. Returns whether the keyspace knows all its locks.
     pub(crate) fn find_locks(&mut self) -> bool {
         let (Dataset { state, recorder, clock, now, .. }, sweep) = (&mut self.dataset, &mut self.local.sweep);

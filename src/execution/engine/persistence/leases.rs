@@ -1,53 +1,144 @@
-//! Gives leases the time in which no holder could renew them, because a single server did not run requests.
+//! Gives leases the time in which no holder could renew them: to locks after an [outage](crate::lock::leases::outage),
+//! and to all keys with `restart-lease-grace` or while a deleted journal is replaced.
 
-use crate::base::time::{Deadline, Millis};
+use crate::base::mistake::{Mistake, is_made};
+use crate::base::time::{ClockOrigin, Deadline, Millis};
+use crate::database::dataset::Role;
 use crate::database::effect::{Effect, Hint};
 use crate::database::keyspace::Caller;
 use crate::execution::engine::Engine;
+use crate::lock::leases::outage::{Outage, RENEWAL_MS_MAX};
 use crate::storage::journal::WriteClass;
 
-/// A restart extends no lease beyond this time after the start. A holder that lives has renewed its lock by then, and a
-/// long lease, such as that of a nightly job, should end when its holder has planned.
-const RESUMED_LEASE_MS_MAX: i64 = 60_000;
+/// The extensions of about a million locks fit into one entry, so that a second crash finds all or none of them.
+const ENTRY_BYTES_MAX: usize = 96 << 20;
+/// The size of an extension without its key.
+const EFFECT_BYTES: usize = 48;
 
-/// Which leases are extended, and by how much.
+/// An extension that the journal may lack.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Extension {
-    /// Each key lasts this many milliseconds longer, but at most so long from now.
-    Grace(i64),
-    /// Each certain lock keeps the lease that it had left at this time, up to [`RESUMED_LEASE_MS_MAX`].
-    Resume(Millis),
+    /// Each key lasts this many milliseconds longer, but at most so long from this time.
+    Grace(Millis, i64),
+    Outage(Outage),
 }
 
 impl Extension {
-    /// The longest lease that it gives.
-    fn lease_ms_max(self) -> i64 {
+    /// When the holders have renewed their leases at the latest.
+    fn end(self) -> Millis {
         match self {
-            Self::Grace(grace_ms) => grace_ms,
-            Self::Resume(_) => RESUMED_LEASE_MS_MAX,
+            Self::Grace(at, grace_ms) => Millis(at.0.saturating_add(grace_ms)),
+            Self::Outage(outage) => Millis(outage.ended.0 + RENEWAL_MS_MAX),
         }
-    }
-
-    /// The later deadline that replaces `old` at `now`.
-    fn apply(self, old: Deadline, now: Millis) -> Option<Deadline> {
-        let at = match self {
-            Self::Grace(grace_ms) => old.at.0.min(now.0).saturating_add(grace_ms),
-            // The holder of a Unix time counts on that very time.
-            Self::Resume(stopped_at) if old.wall || old.passed(stopped_at) => return None,
-            Self::Resume(stopped_at) => now.0 + old.at.since(stopped_at).min(RESUMED_LEASE_MS_MAX),
-        };
-        (at > old.at.0).then_some(Deadline { at: Millis(at), ..old })
     }
 }
 
+/// An outage whose time has passed, and whose locks have not got their leases yet. No entry may be appended meanwhile.
+#[must_use]
+pub(in crate::execution::engine) struct PassedOutage {
+    outage: Outage,
+    leases: Vec<(usize, Vec<u8>, Deadline)>,
+}
+
+/// Outages.
 impl Engine {
-    /// Extends the leases at the start. `stopped_at` is the time of the newest entry, if the data are from the journal.
-    pub(super) fn extend_leases_at_start(&mut self, stopped_at: Option<Millis>) {
-        let (before, grace_ms) = (self.journal.last(), self.local.config.restart_lease_grace_ms);
-        let has_own_leases = !self.dataset.state.has_source();
-        if let Some(stopped_at) = stopped_at.filter(|at| *at < self.dataset.now && has_own_leases) {
-            self.extend_leases_at(self.dataset.now, Extension::Resume(stopped_at));
+    /// The time since the newest entry; `None` without one. Must be asked before this server sets its clock.
+    pub(in crate::execution::engine) fn measure_outage(&self) -> Option<Outage> {
+        let (clock, is_single) = (&self.dataset.clock, self.dataset.role() == Role::Single);
+        let began = if is_single { self.dataset.newest_entry } else { self.dataset.now };
+        let by_wall = Millis(clock.wall_us().div_euclid(1000) - self.dataset.state.wall_offset_ms());
+
+        let measured = match self.journal.newest_arrival() {
+            // If that entry was replaced, an earlier one is the newest, and has arrived earlier still.
+            Some((at, age_ms)) => at.min(began).checked_add(age_ms),
+            None if clock.origin() != ClockOrigin::Anchor => None,
+            None if is_single => Some(clock.now()),
+            // A node stores its anchor a moment after a failover has stopped the clock, so it may be ahead.
+            None => Some(clock.now().min(by_wall)),
+        };
+        (began > Millis::default()).then(|| Outage::new(began, measured, by_wall))
+    }
+
+    /// Sets server time to the end of the outage, and finds the locks. [`Engine::extend_locks`] must follow. `None` if
+    /// a cluster stops its clock instead.
+    pub(in crate::execution::engine) fn pass_outage(&mut self, outage: Outage) -> Option<PassedOutage> {
+        let is_single = self.dataset.role() == Role::Single;
+        if !is_single && outage.is_short() {
+            return None;
         }
+        if is_made(Mistake::StopClockInOutage) {
+            return None;
+        }
+
+        // Only a source decides when its keys expire.
+        let (state, known) = (&self.dataset.state, self.dataset.recorder.locks.known());
+        let mut leases = if state.has_source() { Vec::new() } else { state.leases_after(outage, known) };
+        if is_made(Mistake::SkipExtension) {
+            leases.clear();
+        }
+
+        // The next leader must not get the later time without the extensions.
+        if !is_single && !self.can_log_leases(&leases) {
+            return None;
+        }
+
+        // This also takes back the duration of the search, in which no holder could renew either.
+        self.dataset.clock.continue_from(outage.ended);
+        self.dataset.read_clock();
+        Some(PassedOutage { outage, leases })
+    }
+
+    /// Appends the first entry with the time after the outage. It has the extensions, so no crash can separate them.
+    pub(in crate::execution::engine) fn extend_locks(&mut self, PassedOutage { outage, leases }: PassedOutage) {
+        if leases.is_empty() {
+            return;
+        }
+        tracing::info!("Extending {} leases after an outage of {:.1} seconds", leases.len(), outage.ms() as f64 / 1e3);
+        if is_made(Mistake::LogTimeBeforeExtension) {
+            self.log_clock();
+        }
+
+        let is_logged = self.can_log_leases(&leases);
+        for (db, key, deadline) in leases {
+            self.extend_lease(db, &key, deadline, is_logged);
+            if self.dataset.recorder.entry.effects.as_bytes().len() > ENTRY_BYTES_MAX {
+                let now = std::mem::replace(&mut self.dataset.now, outage.began);
+                self.finish_changes();
+                self.dataset.now = now;
+            }
+        }
+        // Not `finish_command`: serving blocked clients would advance the time.
+        self.finish_changes();
+
+        // Otherwise the first renewals would wait until the disk has this entry.
+        if self.dataset.role() == Role::Single {
+            let is_stored = is_logged && self.journal.wait_until_durable() && !self.journal.is_lost();
+            self.local.persistence.lease_extensions.extend((!is_stored).then_some(Extension::Outage(outage)));
+        }
+        self.rewind_clock(self.dataset.now);
+    }
+
+    fn can_log_leases(&self, leases: &[(usize, Vec<u8>, Deadline)]) -> bool {
+        let bytes = leases.iter().map(|(_, key, _)| key.len() + EFFECT_BYTES).sum();
+        leases.is_empty()
+            || (self.journal.check_space(WriteClass::Update).is_ok() && self.check_entry_size(bytes).is_ok())
+    }
+
+    fn extend_lease(&mut self, db: usize, key: &[u8], deadline: Deadline, is_logged: bool) {
+        self.change_keys(Caller::SERVER, db, |mut keys| {
+            keys.extend_lease(key, deadline);
+            if is_logged {
+                keys.log_effect(&Effect::Hint(Hint::Extended { key, deadline }));
+            }
+        });
+    }
+}
+
+/// The grace for all keys.
+impl Engine {
+    /// Applies `restart-lease-grace`.
+    pub(super) fn grant_restart_grace(&mut self) {
+        let (before, grace_ms) = (self.journal.last(), self.local.config.restart_lease_grace_ms);
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
         }
@@ -62,48 +153,45 @@ impl Engine {
 
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now.
     pub(in crate::execution::engine) fn extend_leases(&mut self, grace_ms: i64) {
-        self.extend_leases_at(self.dataset.now, Extension::Grace(grace_ms));
+        self.apply_extension(Extension::Grace(self.dataset.now, grace_ms));
     }
 
     /// Repeats the extensions whose time has not ended. After a loss, the journal may lack them.
     pub(in crate::execution::engine) fn repeat_lease_extension(&mut self) {
-        for (at, extension) in std::mem::take(&mut self.local.persistence.lease_extensions) {
-            if self.dataset.now.since(at) < extension.lease_ms_max() {
-                self.extend_leases_at(at, extension);
+        for extension in std::mem::take(&mut self.local.persistence.lease_extensions) {
+            if self.dataset.now < extension.end() {
+                self.apply_extension(extension);
             }
         }
     }
 
     /// Never shortens a lease. Sets the clock back by the duration of this call, because a million leases take seconds.
-    fn extend_leases_at(&mut self, now: Millis, extension: Extension) {
-        let start = self.dataset.clock.now();
-        let extensions = &mut self.local.persistence.lease_extensions;
-        extensions.retain(|(at, earlier)| now.since(*at) < earlier.lease_ms_max());
-        extensions.push((now, extension));
-
-        let (state, extend) = (&self.dataset.state, |old| extension.apply(old, now));
-        let extended = match extension {
-            Extension::Grace(_) => state.map_deadlines(extend),
-            Extension::Resume(_) => state.map_certain_leases(extend),
-        };
-        if !extended.is_empty() {
-            tracing::info!("Extending {} leases by up to {} ms", extended.len(), extension.lease_ms_max());
-        }
-
-        extended.into_iter().for_each(|(db, key, deadline)| self.extend_lease(db, &key, deadline));
-        self.rewind_clock(start);
-    }
-
-    fn extend_lease(&mut self, db: usize, key: &[u8], deadline: Deadline) {
-        self.change_data(Caller::SERVER, |engine| {
-            engine.dataset.db_handle(db).extend_lease(key, deadline);
-
-            // If this is not logged, the next start extends the lease again.
-            if engine.journal.check_space(WriteClass::Update).is_ok() && engine.check_entry_size(key.len()).is_ok() {
-                engine.dataset.recorder.log_effect(db, &Effect::Hint(Hint::Extended { key, deadline }));
+    fn apply_extension(&mut self, extension: Extension) {
+        let (start, state) = (self.dataset.clock.now(), &self.dataset.state);
+        let (at, grace_ms) = match extension {
+            Extension::Grace(at, grace_ms) => (at, grace_ms),
+            Extension::Outage(outage) => {
+                let leases = state.leases_after(outage, self.dataset.recorder.locks.known());
+                return self.extend_locks(PassedOutage { outage, leases });
             }
+        };
+        let extensions = &mut self.local.persistence.lease_extensions;
+        extensions.retain(|earlier| at < earlier.end());
+        extensions.push(extension);
+
+        let leases = state.map_deadlines(|old| {
+            let new = Millis(old.at.0.min(at.0).saturating_add(grace_ms));
+            (new > old.at).then_some(Deadline { at: new, ..old })
         });
-        // Not `finish_command`: serving blocked clients would advance the time.
-        self.finish_changes();
+        if !leases.is_empty() {
+            tracing::info!("Extending {} leases by up to {grace_ms} ms", leases.len());
+        }
+        for lease in leases {
+            // If this is not logged, the next start extends the lease again.
+            let is_logged = self.can_log_leases(std::slice::from_ref(&lease));
+            self.extend_lease(lease.0, &lease.1, lease.2, is_logged);
+            self.finish_changes();
+        }
+        self.rewind_clock(start);
     }
 }

@@ -9,7 +9,6 @@ use crate::database::effect::Effect;
 use crate::database::exchange::{Import, ImportError, KeyCount, Unsupported, export_aof};
 use crate::database::keyspace::{ClusterSettings, LibraryChange};
 use crate::execution::engine::Engine;
-use crate::execution::engine::lock::Breaks;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::protocol::request::Argv;
 use std::io;
@@ -36,21 +35,24 @@ impl Engine {
             return Ok(());
         }
         let has_journal = self.open_stored_data()? == DataSource::Journal;
-        let stopped_at = has_journal.then_some(self.dataset.newest_entry);
-        let is_seamless = !has_journal || Breaks::of(self).follows_short_stop();
+        let is_seamless = !has_journal || self.follows_short_stop();
         if has_journal {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
         }
 
+        // The locks get their leases before any other entry has the later time.
+        let outage = self.measure_outage().filter(|_| has_journal).and_then(|outage| self.pass_outage(outage));
         self.dataset.read_clock();
-        self.apply_wall_clock_step();
-        // The owners of session locks could not connect while the data were loaded.
-        let start = self.dataset.clock.now();
         self.await_lock_owners();
-        self.rewind_clock(start);
-        Breaks::of(self).begin_serving(is_seamless);
-        self.extend_leases_at_start(stopped_at);
+        outage.into_iter().for_each(|outage| self.extend_locks(outage));
+
+        // The owners of session locks could not connect meanwhile. From here on, a restart can trust the anchor.
+        self.rewind_clock(self.dataset.now);
+        self.journal.keep_anchor(self.dataset.clock.anchor());
+        self.apply_wall_clock_step();
+        self.grant_restart_grace();
+        self.begin_serving(is_seamless);
         for _ in 0..EXPIRIES_AT_START_MAX {
             if self.defers_expiry() || !self.expire_one() {
                 break;

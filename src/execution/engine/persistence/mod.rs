@@ -68,7 +68,7 @@ pub(crate) struct Persistence {
     /// `None` in a cluster, whose members never load a dump.
     lineage: Option<Lineage>,
     /// When and how the engine has recently extended leases.
-    lease_extensions: Vec<(Millis, leases::Extension)>,
+    lease_extensions: Vec<leases::Extension>,
     directory_locks: DirectoryLocks,
     /// Keeps the directories of the settings locked.
     directory_guard: DirectoryGuard,

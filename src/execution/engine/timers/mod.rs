@@ -6,7 +6,6 @@
 pub(super) mod state;
 
 use super::Engine;
-use super::lock::Breaks;
 use super::persistence::SLICE_US;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
@@ -19,11 +18,9 @@ use crate::storage::journal::WriteClass;
 /// that deleting a key takes.
 const EXPIRIES_PER_CLOCK_READ: u32 = 8;
 
-/// The server logs the time if it has logged nothing else for so long.
-const IDLE_MS: i64 = 60_000;
-/// The same for the leader of a cluster. If it fails, the next leader continues from the newest entry, so leases last
-/// longer by this time. Less than the second between two calls of [`Engine::tick`], which are not exact.
-const IDLE_IN_CLUSTER_MS: i64 = 900;
+/// The server logs the time if it has logged nothing else for so long, so that its successor knows when an outage
+/// began. Less than the second between two calls of [`Engine::tick`], which are not exact.
+const IDLE_MS: i64 = 900;
 
 impl Engine {
     /// Does everything that is due: deletes expired keys, ends waits and pauses that have timed out, and continues a
@@ -50,7 +47,7 @@ impl Engine {
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.run_lock_timers();
-        Breaks::of(self).doubt_late_grants();
+        self.doubt_late_grants();
         self.continue_journal_start();
         self.snapshot_slice(SLICE_US);
         if self.local.persistence.compactions().is_check_due() && !self.local.debug.tick_paused {
@@ -163,7 +160,7 @@ impl Engine {
         }
         self.dataset.read_clock();
         self.apply_wall_clock_step();
-        Breaks::of(self).tick();
+        self.tend_breaks();
         self.resume_deferred();
         self.request_link();
         self.storage().update_directory_locks();
@@ -184,6 +181,7 @@ impl Engine {
             self.pass_dead_waiters();
             self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.dataset.now);
             self.finish_turns();
+            self.store_names();
             self.log_time_if_idle();
         }
     }
@@ -240,8 +238,7 @@ impl Engine {
         self.finish_command();
     }
 
-    /// Logs the time if any key has a deadline. After a boot, server time continues from the newest entry, so leases
-    /// last longer by the time between that entry and the end of the server.
+    /// Logs the time if any key has a deadline. An outage counts from the newest entry, and locks get that time back.
     pub(super) fn log_time(&mut self) {
         let state = &self.dataset.state;
         let is_needed =
@@ -251,12 +248,11 @@ impl Engine {
         }
     }
 
-    /// Logs the time if nothing else was logged for a minute, or in a cluster for a second.
+    /// Logs the time if nothing else was logged for a second.
     pub(super) fn log_time_if_idle(&mut self) {
-        let idle_ms = if self.dataset.term() > 0 { IDLE_IN_CLUSTER_MS } else { IDLE_MS };
         let (position, since) = self.local.timer.newest_entry;
         let is_newer = position != self.journal.last();
-        if !is_newer && self.dataset.now.since(since) < idle_ms {
+        if !is_newer && self.dataset.now.since(since) < IDLE_MS {
             return;
         }
         if !is_newer {

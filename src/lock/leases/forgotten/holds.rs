@@ -2,13 +2,14 @@
 
 use super::OwnLease;
 use crate::base::mistake::{Mistake, is_made};
-use crate::base::time::Deadline;
+use crate::base::time::{Deadline, Millis};
 use std::collections::BTreeMap;
 
 /// The bits of 64 handles.
 #[derive(Clone, Copy, Default)]
 struct Bits {
-    /// The hold has an [`OwnLease`], or else it is *untouched*: neither reentered nor renewed since its grant.
+    /// The hold has an [`OwnLease`], or else it is *untouched*: not reentered since its grant, and renewed only in
+    /// doubt.
     known: u64,
     /// An untouched hold is in doubt.
     doubted: u64,
@@ -53,6 +54,17 @@ impl ReentrantHolds {
         self.reentered.get_mut(&handle)
     }
 
+    /// Whether any hold has an own lease. If not, none can be refused.
+    #[inline]
+    pub(crate) fn has_own_leases(&self) -> bool {
+        !self.reentered.is_empty()
+    }
+
+    /// The holds that were reentered.
+    pub(crate) fn own_leases(&self) -> impl Iterator<Item = (u32, &OwnLease)> {
+        self.reentered.iter().map(|(handle, lease)| (*handle, lease))
+    }
+
     /// Event: a hold begins.
     #[inline]
     pub(crate) fn add(&mut self, handle: u32) {
@@ -63,7 +75,7 @@ impl ReentrantHolds {
         self.bits[at].known |= mask;
     }
 
-    /// Event: a hold ends, or its thread has proved that it knows of it.
+    /// Event: a hold ends, or loses its deadline.
     #[inline(always)]
     pub(crate) fn remove(&mut self, handle: u32) {
         let (at, mask) = position(handle);
@@ -75,18 +87,37 @@ impl ReentrantHolds {
         }
     }
 
+    /// Event: a client renews a hold that this table knows.
+    pub(crate) fn renew(&mut self, handle: u32, deadline: Deadline, now: Millis) {
+        let (at, mask) = position(handle);
+        if is_made(Mistake::RenewalEndsDoubt) {
+            return self.remove(handle);
+        }
+        if is_made(Mistake::DoubtRenewedHold) {
+            return;
+        }
+
+        // The own deadline of an untouched hold is that of its key, so one in doubt needs no change.
+        match self.reentered.get_mut(&handle) {
+            Some(lease) => lease.renew(deadline, now),
+            None if self.bits[at].doubted & mask == 0 => self.remove(handle),
+            None => {}
+        }
+    }
+
     /// Event: a hold with this `lease` is reentered, and has no own lease yet.
     pub(crate) fn reenter(&mut self, handle: u32, mut lease: OwnLease) {
         lease.is_first = self.knows(handle);
         self.add(handle);
 
         let (at, mask) = position(handle);
-        lease.is_in_doubt = self.bits[at].doubted & mask != 0;
+        lease.is_in_doubt |= self.bits[at].doubted & mask != 0;
         let earlier = self.reentered.insert(handle, lease);
         debug_assert!(earlier.is_none(), "a hold has one own lease");
     }
 
-    /// Event: a break that concerns each hold. It changes nothing for those that were reentered before.
+    /// Event: a break that concerns each hold. For those that were reentered, the caller must also call
+    /// [`ReentrantHolds::doubt`] if they are in doubt.
     pub(crate) fn doubt_untouched(&mut self) {
         self.bits.iter_mut().for_each(|bits| bits.doubted = bits.known);
 
@@ -95,7 +126,7 @@ impl ReentrantHolds {
         }
     }
 
-    /// Event: a break ends that has begun before the first reentry of this hold. The key has this deadline and count.
+    /// Event: a break ends that concerns this hold. The key has this deadline and count.
     pub(crate) fn doubt(&mut self, handle: u32, deadline: Deadline, count: i64) {
         let (at, mask) = position(handle);
         if let Some(lease) = self.reentered.get_mut(&handle) {

@@ -10,20 +10,25 @@
 //! | a stall (`stalls.rs`) | the grants that were more than two seconds late |
 //! | the end of an agent that has not drained (`lost_links.rs`) | the grants through that agent |
 //!
-//! 1. Such a hold is *in doubt* if the server has seen its grant, and neither a reentry nor a renewal before the break
-//!    (`holds.rs`). A program that has reentered its hold may rely on the time that this adds.
-//! 2. It keeps its *own deadline* and its *own count* (`own_lease.rs`): those at the end of the break. The own count
-//!    falls if the count falls below it.
-//! 3. A reentry and its release do not move the own deadline. Any other change of the TTL is a renewal, and moves it.
-//! 4. A renewal at the own count proves that the thread knows of its hold, and ends the doubt.
-//! 5. A release that returns to the own count leaves the key no more time than until the own deadline.
+//! A job that lives on its nested calls sends the same bytes as such a thread, so no rule can tell them apart. That is
+//! why the server takes back no lease. It refuses the next one, and the program gets an error while it still has the
+//! lock.
 //!
-//! So each call still gets the lease that it has asked for, and the hold ends as any lease does. It needs no timer of
-//! its own, and the watchdog, the waiters and the next leader all see the right deadline.
+//! 1. A hold is *in doubt* if the server has seen its grant, and neither a reentry nor a renewal before the break
+//!    (`holds.rs`). The doubt lasts until the hold ends.
+//! 2. Its *own deadline* and its *own count* (`own_lease.rs`) are those at the end of the last break. The own count
+//!    falls with the count.
+//! 3. Only a renewal and an extension by the server move the own deadline. The TTL that a reentry or its release sets
+//!    is no renewal.
+//! 4. After the own deadline, a script that would raise the count from the own count fails. Above the own count it
+//!    runs, because some programs renew by locking again.
+//! 5. From then on the hold is *refused*: releases fail too, until a client renews it. Otherwise the `finally` of the
+//!    refused call would free the outer hold while its job still runs.
 //!
-//! Each node follows the holds from the entries that it applies, and the leader logs the breaks. What a node has not
-//! seen, such as the past of a hold in a snapshot, counts for the holder. **Do not widen the rule:** a hold that stays
-//! blocks one lock until an operator ends it, but a hold that ends too early gives the lock two holders.
+//! So the hold expires with the last lease that was confirmed, like any other key.
+//!
+//! Each node follows the holds from the entries that it applies, and the leader logs the breaks and the refusals. A
+//! snapshot keeps only the refusals. What a node has not seen counts for the holder.
 
 mod holds;
 mod lost_links;
@@ -32,7 +37,7 @@ mod stalls;
 
 pub(crate) use holds::ReentrantHolds;
 pub(crate) use lost_links::LostLinks;
-pub(crate) use own_lease::OwnLease;
+pub(crate) use own_lease::{OwnLease, refusal};
 pub(crate) use stalls::{Grant, Stalls};
 
 use crate::data_types::value::{Hash, Value};

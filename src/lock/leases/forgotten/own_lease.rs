@@ -3,11 +3,7 @@
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::{Deadline, Millis};
 
-/// Redisson stops renewing an inner hold only when it has the reply to the release. A renewal can follow within this
-/// time, although the thread believes that it holds nothing.
-const STRAY_RENEWAL_MS: i64 = 1000;
-
-/// The lease of a hold that was reentered since its thread has last proved that it knows of it.
+/// The lease of a hold that was reentered.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnLease {
     /// When the hold would end without its reentries.
@@ -15,76 +11,86 @@ pub(crate) struct OwnLease {
     /// The part of the count that belongs to this lease.
     count: i64,
     renewed_at: Millis,
-    /// When an inner hold was last released.
-    released_at: Option<Millis>,
     /// Whether the server has seen the grant, and no renewal.
     pub(super) is_first: bool,
     pub(super) is_in_doubt: bool,
-    /// Whether the key has the own deadline in place of the later one that the last release has asked for.
-    is_enforced: bool,
+    is_refused: bool,
 }
 
 impl OwnLease {
     /// The lease of a hold with this deadline and count, before its first reentry.
     pub(crate) fn new(deadline: Deadline, count: i64, renewed_at: Millis) -> Self {
-        Self { deadline, count, renewed_at, released_at: None, is_first: false, is_in_doubt: false, is_enforced: false }
+        let is_in_doubt = is_made(Mistake::DoubtWithoutBreak);
+        Self { deadline, count, renewed_at, is_first: false, is_in_doubt, is_refused: false }
     }
 
-    /// Event: a reentry or a release has changed the count.
-    pub(crate) fn recount(&mut self, before: i64, after: i64, now: Millis) {
-        if after < before {
-            self.released_at = Some(now);
+    /// Whether a script must fail that would add `by` to this `count`. The watchdog would keep the hold for
+    /// `extension_ms` after its lease.
+    pub(crate) fn refuses(&self, count: i64, by: i64, extension_ms: i64, now: Millis) -> bool {
+        if by < 0 {
+            if is_made(Mistake::AllowRefusedRelease) {
+                return false;
+            }
+            return self.is_refused;
         }
+
+        let mut has_inner_hold = count > self.count;
+        Mistake::RefuseInnerHold.replace(&mut has_inner_hold, false);
+        let is_overdue = now.since(self.deadline.at) > extension_ms;
+        self.is_refused || (self.is_in_doubt && is_overdue && !has_inner_hold)
+    }
+
+    /// Event: a script has failed because of [`OwnLease::refuses`].
+    pub(crate) fn refuse(&mut self) {
+        (self.is_in_doubt, self.is_refused) = (true, true);
+    }
+
+    /// Event: a reentry or a release has changed the count. If the hold was refused, the leader has not used the rule.
+    pub(crate) fn recount(&mut self, count: i64) {
+        self.is_refused = false;
         if !is_made(Mistake::KeepOwnCount) {
-            self.count = self.count.min(after);
+            self.count = self.count.min(count);
         }
-        self.is_enforced = false;
     }
 
-    /// Event: a client renews the lock, which has this count. Returns whether that proves that the thread knows of its
-    /// hold. The caller then drops this lease, because it equals that of the key.
-    #[must_use]
-    pub(crate) fn renew(&mut self, deadline: Deadline, count: i64, now: Millis) -> bool {
-        if !is_made(Mistake::IgnoreInnerRenewal) {
-            self.deadline = deadline;
+    /// Event: a client renews the lock. The watchdog of an inner call may ask for less than the outer call has got.
+    pub(crate) fn renew(&mut self, deadline: Deadline, now: Millis) {
+        if !is_made(Mistake::IgnoreRenewal) {
+            self.last_until(deadline);
         }
-        (self.renewed_at, self.is_first, self.is_enforced) = (now, false, false);
-
-        let may_be_stray = self.released_at.is_some_and(|at| now.since(at) <= STRAY_RENEWAL_MS);
-        let is_own = count <= self.count || is_made(Mistake::TrustInnerRenewal);
-        is_own && (!may_be_stray || is_made(Mistake::TrustStrayRenewal)) && !is_made(Mistake::KeepDoubt)
+        (self.renewed_at, self.is_first, self.is_refused) = (now, false, false);
     }
 
-    /// Event: the server moves the deadline of the key. It shortens a lease only as [`OwnLease::limit`] says, and
-    /// extends one by the time in which no holder could renew it.
-    pub(crate) fn adjust(&mut self, old: Deadline, new: Deadline) {
-        match new.at.since(old.at) {
-            ..0 => self.is_enforced = true,
-            extra_ms => self.deadline.at.0 = self.deadline.at.0.saturating_add(extra_ms),
-        }
+    /// Event: the server adds time in which no holder could renew the lock.
+    pub(crate) fn extend(&mut self, extra_ms: i64) {
+        self.deadline.at.0 = self.deadline.at.0.saturating_add(extra_ms.max(0));
     }
 
     /// Event: a break ends, during which the thread may have lost track of all holds that the key now has.
     pub(super) fn doubt(&mut self, deadline: Deadline, count: i64) {
-        if deadline.at > self.deadline.at {
-            self.deadline = deadline;
-        }
+        self.last_until(deadline);
         if !is_made(Mistake::CountOnlyFirstGrant) {
             self.count = count;
         }
         self.is_in_doubt = true;
     }
 
-    /// The earlier deadline that a key with this deadline and count must get.
-    pub(crate) fn limit(&self, deadline: Deadline, count: i64) -> Option<Deadline> {
-        let is_in_doubt = self.is_in_doubt || is_made(Mistake::DoubtWithoutBreak);
-        let has_inner_hold = count > self.count && !is_made(Mistake::EndInnerHold);
-        (is_in_doubt && !has_inner_hold && self.deadline.at < deadline.at).then_some(self.deadline)
+    fn last_until(&mut self, deadline: Deadline) {
+        if deadline.at > self.deadline.at {
+            self.deadline = deadline;
+        }
     }
 
-    /// Whether the hold would have lasted longer without the rule, if it expires now.
-    pub(crate) fn is_enforced(&self) -> bool {
-        self.is_enforced
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
+    pub(crate) fn deadline(&self) -> Deadline {
+        self.deadline
     }
 
     /// The time since the grant or the last renewal.
@@ -92,8 +98,19 @@ impl OwnLease {
         now.since(self.renewed_at).max(0)
     }
 
-    /// For how long only reentries have kept the hold; `None` while its own lease lasts.
+    /// For how long only reentries have kept the hold; `None` while its own lease lasts, and if it is about to end.
     pub(crate) fn overdue_ms(&self, now: Millis) -> Option<i64> {
-        (self.deadline.passed(now) && !self.is_enforced).then(|| now.since(self.deadline.at))
+        (self.deadline.passed(now) && !self.is_refused).then(|| now.since(self.deadline.at))
     }
+}
+
+/// The error for a refused hold whose key has this TTL. It must begin with `ERR`: Redisson repeats a request after most
+/// other codes, and 3.20 releases the outer hold after `CLUSTERDOWN`.
+pub(crate) fn refusal(ttl_ms: i64) -> String {
+    format!(
+        "ERR forgotten hold: this thread has held the lock since a server outage or stall, and the lease of its \
+         outermost lock() has ended. The lock cannot be reentered or released, and expires in {ttl_ms} ms. Stop the \
+         work that it protects, and try again after that. If the work needs more time, give the outermost lock() a \
+         longer lease, or none"
+    )
 }

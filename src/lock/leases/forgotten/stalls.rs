@@ -1,7 +1,7 @@
 //! [`Stalls`]: finds the grants whose reply was late, because their commit was or because the server did not run.
 
 use super::LATE_MS;
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::lock::HoldId;
@@ -23,8 +23,7 @@ pub(crate) struct Grant {
 /// A grant whose reply may turn out to be late. `P` is a position in the journal.
 struct Pending<P> {
     grant: Grant,
-    /// When its entry was appended, and the position of the entry before that.
-    since: Millis,
+    /// The position of the entry before its own.
     after: P,
     has_waited: bool,
 }
@@ -48,8 +47,8 @@ impl<P: Ord + Copy + Default> Stalls<P> {
         }
     }
 
-    /// Event: a grant, whose entry follows the position `after`. Returns when to call [`Stalls::pop_late`], if no
-    /// commit may cause that call.
+    /// Event: a grant, or the reentry of a hold in doubt. Its entry follows the position `after`. Returns when to call
+    /// [`Stalls::pop_late`], if no commit may cause that call.
     #[inline]
     pub(crate) fn granted(&mut self, grant: Grant, after: Option<P>) -> Option<Millis> {
         // The requests that have waited can run before the periodic work.
@@ -57,19 +56,12 @@ impl<P: Ord + Copy + Default> Stalls<P> {
             self.note_running(grant.at);
         }
 
-        let has_waited = grant.at < self.backlog_until && !is_made(Mistake::IgnoreStandstill);
+        let mut has_waited = grant.at < self.backlog_until;
+        Mistake::IgnoreStandstill.replace(&mut has_waited, false);
         if has_waited || after.is_some() {
-            self.pending.push_back(Pending { grant, since: grant.at, after: after.unwrap_or_default(), has_waited });
+            self.pending.push_back(Pending { grant, after: after.unwrap_or_default(), has_waited });
         }
         has_waited.then_some(self.backlog_until)
-    }
-
-    /// Event: a late grant was put in doubt by the entry that follows `after`. If that entry is late too, the break
-    /// has not ended yet, and the thread may have given up further requests.
-    pub(crate) fn follow_up(&mut self, grant: Grant, after: P, now: Millis) {
-        if !is_made(Mistake::EndStallEarly) {
-            self.pending.push_back(Pending { grant, since: now, after, has_waited: false });
-        }
     }
 
     #[inline]
@@ -87,13 +79,13 @@ impl<P: Ord + Copy + Default> Stalls<P> {
     pub(crate) fn pop_late(&mut self, committed: Option<P>, now: Millis) -> Option<Grant> {
         // A thread may have several requests in the backlog, and the break ends after the last one.
         let has_backlog = now < self.backlog_until;
-        while let Some(&Pending { grant, since, after, has_waited }) = self.pending.front() {
+        while let Some(&Pending { grant, after, has_waited }) = self.pending.front() {
             if committed.is_some_and(|at| at <= after) || has_waited && has_backlog {
                 return None;
             }
             self.pending.pop_front();
 
-            let is_commit_late = committed.is_some() && now.since(since) > LATE_MS;
+            let is_commit_late = committed.is_some() && now.since(grant.at) > LATE_MS;
             if has_waited || is_commit_late {
                 return Some(grant);
             }

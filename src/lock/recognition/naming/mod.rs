@@ -17,7 +17,7 @@ pub(in crate::lock) const ANY: &[u8] = b"*";
 const UUID_BYTES: usize = 36;
 pub(crate) const JAVA_REMARK: &[u8] = b" (Java-serialized)";
 
-fn ends_segment(byte: u8) -> bool {
+pub(super) fn ends_segment(byte: u8) -> bool {
     matches!(byte, b':' | b'/' | b'|' | b'#' | b'=' | b',' | b' ' | b'{' | b'}')
 }
 

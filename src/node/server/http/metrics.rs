@@ -303,8 +303,7 @@ impl Collector for Metrics {
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
         let help = "Expired leases of locks acquired with LOCK or Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
-        let help =
-            "Holds that ended with their own lease after a crash or a stall, although their thread had reentered them";
+        let help = "Holds that expired because the server refused a reentry after an outage or a stall";
         out.write("lock_holds_forgotten", help, &ConstCounter::new(server.forgotten))?;
         out.by_name(&self.figures)?;
         out.extensions(&self.figures.extensions)?;

@@ -186,6 +186,11 @@ pub(crate) fn entries_of_batch(body: &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
+/// The time of the first record in `body`; `None` if it has none.
+pub(crate) fn time_of_batch(body: &[u8]) -> Option<Millis> {
+    body.get(..RECORD_HEAD).filter(|_| !changes_members(body)).map(|head| record_head(head).1)
+}
+
 /// How many records `body` consists of; `None` if it is invalid.
 pub(crate) fn count_records(mut body: &[u8]) -> Option<u32> {
     let mut count = 0;

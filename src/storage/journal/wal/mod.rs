@@ -83,7 +83,7 @@ pub(crate) use {
 };
 
 use super::{Callback, Entry, Full, Journal, NodeId, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass};
-use crate::base::time::{ClockAnchor, LoggedTime};
+use crate::base::time::{ClockAnchor, LoggedTime, Millis};
 use contents::Contents;
 use disk::Disk;
 use manifest::{MANIFEST, Manifest};
@@ -336,6 +336,10 @@ impl Journal for Wal {
     }
 
     fn keep_anchor(&mut self, anchor: ClockAnchor) -> bool {
+        // A node stores the clock of its leader instead.
+        if self.consensus.is_some() {
+            return true;
+        }
         let changed = self.anchor.replace(anchor) != Some(anchor);
         // Else it is written with the first snapshot.
         if changed
@@ -375,6 +379,10 @@ impl Journal for Wal {
 
     fn set_fsync(&mut self, policy: FsyncPolicy) {
         self.shared.set_policy(policy);
+    }
+
+    fn newest_arrival(&self) -> Option<(Millis, i64)> {
+        self.consensus.as_ref()?.newest_arrival()
     }
 
     fn followers_with(&self, position: Position) -> usize {

@@ -8,7 +8,9 @@
 pub(crate) use super::batcher::{Appended, Batcher};
 pub(crate) use super::disk::is_full;
 pub(crate) use super::files::Span;
-pub(crate) use super::frame::{MEMBERS_MAGIC, RaftMeta, changes_members, count_records, entries_of_batch};
+pub(crate) use super::frame::{
+    MEMBERS_MAGIC, RaftMeta, changes_members, count_records, entries_of_batch, time_of_batch,
+};
 pub(crate) use super::log::PIECE_BYTES;
 pub(crate) use super::manifest::StoredHardState;
 pub(crate) use super::opening::{ClosedLog, OpeningLog, StoredBatch};
@@ -20,6 +22,7 @@ use super::PeerStatus;
 use super::batcher::DISTANT_ROUND_TRIP_US;
 use super::disk_time::DiskTime;
 use super::shared::WalShared;
+use crate::base::time::Millis;
 use crate::storage::journal::{Entry, Full, NodeId, Position, Ticket};
 use std::any::Any;
 use std::io;
@@ -55,6 +58,7 @@ pub(crate) trait Consensus: Any + Send + Sync {
     fn take_committed(&self, take: &mut dyn FnMut(Position, Entry) -> Result<(), String>) -> Result<(), String>;
     /// Returns the index of the last record that the snapshot replaces; `None` if no snapshot may begin.
     fn begin_snapshot(&self, last: u64) -> Option<u64>;
+    fn newest_arrival(&self) -> Option<(Millis, i64)>;
     fn followers_with(&self, index: u64) -> usize;
     /// The other nodes, if this one leads.
     fn peers(&self) -> Vec<PeerStatus>;

@@ -9,6 +9,7 @@ use super::manifest::StoredHardState;
 use super::reserve::{free_space_for_download, rename_on_full_disk};
 use super::shared::WalShared;
 use super::snapshot::{EntryId, SoundSnapshot, check_file, head};
+use crate::base::time::ClockAnchor;
 use bytes::Bytes;
 use std::io;
 use std::ops::Range;
@@ -98,6 +99,11 @@ impl Storage<'_> {
     /// Stores the hard state. It is durable then.
     pub(crate) fn save_hard_state(&self, hard_state: StoredHardState) -> io::Result<()> {
         self.log.manifest().set_hard_state(hard_state)
+    }
+
+    /// Stores how the time of the leader runs. On a full disk, the earlier anchor stays.
+    pub(crate) fn save_anchor(&self, anchor: ClockAnchor) -> io::Result<()> {
+        self.log.manifest().update(|parts| parts.anchor = Some(anchor)).or_else(unless_full)
     }
 
     /// Writes and syncs twice, without a change. Does not return while the disk hangs.

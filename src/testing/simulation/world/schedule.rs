@@ -149,12 +149,20 @@ impl World {
 
     /// The machine of a node loses power. Each sector that was not synced is kept with a chance of `kept`.
     pub(in crate::testing::simulation) fn crash(&mut self, id: NodeId, kept: f64) {
+        let has_run = self.node(id).server.is_some();
+        self.end_process(id, kept);
+        if has_run {
+            self.node(id).machine.reboot(0);
+        }
+    }
+
+    /// Like [`World::crash`], but the clocks of the machine run on.
+    pub(in crate::testing::simulation) fn end_process(&mut self, id: NodeId, kept: f64) {
         self.advance_clock(id);
         let random = &mut self.random;
         let node = self.nodes.get_mut(&id).expect("a node of the cluster");
         node.disk = node.disk.after_power_failure(random, kept);
         let Some(server) = node.server.take() else { return };
-        node.machine.reboot(0);
         self.reset_connections(id);
         for client in server.waiting {
             self.add(300, Event::Reply(client, None));

@@ -28,6 +28,7 @@ impl Engine {
         self.end_turns();
         self.local.pause.set_transferring(true);
         if self.leads() {
+            self.store_names();
             self.log_transfer_time();
             // Once the other nodes have confirmed this, no reply waits for an earlier confirmation.
             self.journal.confirm_leadership();

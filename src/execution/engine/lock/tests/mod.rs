@@ -6,6 +6,7 @@ mod deadlocks;
 mod forgotten;
 mod model;
 mod modes_model;
+mod outages;
 mod places;
 mod queued;
 mod read_write_turns;
