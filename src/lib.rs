@@ -74,6 +74,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | **Storage** | |
+//! | effect | One change in the form that the journal stores. A *hint* is one that an older release may ignore. |
 //! | entry | All effects of one command, script or transaction. They apply together or not at all. |
 //! | State | What the entries can rebuild: keys, deadlines, tokens, functions, and the stored settings. |
 //! | dataset | State, with the role, the term and the clock of this server. Leaders and followers both have one. |
@@ -104,6 +105,12 @@
 //! | format | How one library stores a lock in its keys. |
 //! | verdict | How sure the server is that a key is a lock. |
 //! | origin | The kind of command that has created a string, such as `SET .. NX`. |
+//! | lock flag | The bit of a key that says that the view lists it. |
+//! | extras | What the keyspace knows about an unusual hold besides its key, such as its note. |
+//! | outage | A time in which no server runs requests. It counts for each key, and locks get it back. |
+//! | break | An event that may lose a request or a reply. It puts each hold *in doubt* that was only granted. |
+//! | own deadline | When a hold would end without its reentries. Its *own count* is the count without them. |
+//! | refused hold | A hold in doubt that was reentered after its own deadline. It can only expire or be renewed. |
 //! | watchdog | The part that extends the leases of listed locks while their holders are connected. |
 //! | view | What LOCKS, the metrics and the log show about holders and waiters. It only reads. |
 //! | **Tests** | |

@@ -23,8 +23,9 @@ from redisson import guide
 SOURCE = Path(__file__).with_name("Shop.java")
 PRODUCTS = [f"{kind}{number}" for kind in ("plain", "fair", "readwrite") for number in (0, 1)]
 OUTAGE_S, PAUSE_S = 10, 40
-# A lock that sells nothing for longer is stuck: the outage is over, and two of Redisson's leases have passed.
-BLOCKED_S_MAX = 75
+# A lock that sells nothing for longer is stuck: a forgotten hold lasts for two of Redisson's leases, and for one
+# more if the watchdog has renewed it.
+BLOCKED_S_MAX = 120
 # The `lock-watchdog` of the guide may add this time.
 EXTENSION_S_MAX = 60
 

@@ -1,5 +1,6 @@
 """A shop with unmodified Redisson meets faults during a burst of orders, with and without the recipe of the guide."""
 
+import statistics
 import time
 
 import pytest
@@ -86,14 +87,15 @@ def test_pause_loses_an_update_without_the_recipe(tmp_path):
             shop.stuck_products()
 
 
-def test_crashes_rarely_leave_a_stuck_lock(tmp_path):
+@pytest.mark.parametrize("version", [REDISSON, "3.45.1"])
+def test_crashes_rarely_leave_a_stuck_lock(tmp_path, version):
     """Without the rule for forgotten holds, each of these crashes leaves one."""
-    crashes = 6 if IS_SHORT else 20
-    with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False) as shop:
+    crashes, times_s = 6 if IS_SHORT else 20, []
+    with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False, version=version) as shop:
         for _ in range(crashes):
+            start = time.monotonic()
             survive(shop, Shop.crash)
+            times_s.append(time.monotonic() - start)
 
-    assert shop.releases <= crashes * 2 / 3
-    if shop.releases > 1:
-        pytest.xfail(f"{shop.releases} of {crashes} crashes, and the goal is one in twenty: Redisson still renews a "
-                     "hold while its lost release waits for the timeout, and that looks like a known hold")
+    print(f"{shop.releases} of {crashes} crashes left a stuck lock. Median time: {statistics.median(times_s):.0f} s")
+    assert shop.releases <= 1

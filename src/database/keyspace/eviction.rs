@@ -14,7 +14,7 @@ use super::{ChangeKind, DbHandle, Event, State};
 use crate::base::event::EventClasses;
 use crate::base::glob;
 use crate::base::limits::{NUMBER_BYTES_MAX, TOKEN_BYTES_MAX};
-use crate::base::mistake::{Mistake, is_made};
+use crate::base::mistake::Mistake;
 use crate::data_types::value::{Scalar, Value};
 use crate::lock::StringOrigin;
 
@@ -113,7 +113,8 @@ impl Item {
     #[inline(always)]
     fn may_be_cache_entry(&self) -> bool {
         let Value::String(string) = &self.value else { return false };
-        let has_flag = self.key.is_cache_entry() || is_made(Mistake::EvictShortStrings);
+        let mut has_flag = self.key.is_cache_entry();
+        Mistake::EvictShortStrings.replace(&mut has_flag, true);
         has_flag || string.len() > TOKEN_BYTES_MAX && !string.is_edited()
     }
 }

@@ -58,10 +58,14 @@ impl Receipts {
     /// The frames that the agent lacks, and the number of the last request that has run. `None` if either is unknown.
     pub(crate) fn missing_replies(&self, id: IdHash, attach: &Attach) -> Option<(&[u8], u64)> {
         let Some(ConnectionReceipts { replies, .. }) = self.rows.get(&id) else {
-            let is_certain = attach.sent == attach.answered || self.horizon <= attach.stamp.count;
-            return (is_certain || is_made(Mistake::IgnoreHorizon)).then_some((&[], attach.answered));
+            let mut is_certain = attach.sent == attach.answered || self.horizon <= attach.stamp.count;
+            Mistake::IgnoreHorizon.replace(&mut is_certain, true);
+            return is_certain.then_some((&[], attach.answered));
         };
-        let frames = replies.frames_after(attach.answered).or(is_made(Mistake::AcceptGap).then(|| replies.frames()));
+        let mut frames = replies.frames_after(attach.answered);
+        if is_made(Mistake::AcceptGap) {
+            frames.get_or_insert(replies.frames());
+        }
         Some((frames?, replies.last().max(attach.answered)))
     }
 

@@ -11,7 +11,7 @@
 //! | `watchdog/` | past the lease, while the holder is connected | later | no |
 //! | `outage.rs` | when a server returns | later | yes, as `Hint::Extended` |
 //! | `restart-lease-grace`, and the replacement of a deleted journal | the same, for all keys | later | the same |
-//! | a clock that is set back | after a short failover, or while the server has extended or rebuilt | later | as `CLOCK` |
+//! | a clock that is set back | after a short failover, and after slow work at a start | later | as `CLOCK` |
 //! | a step of the wall clock | only for a deadline that was given as Unix time | both | as `CLOCK` |
 //! | `native/revocation.rs` | LOCKREVOKE replaces the owner | stays | yes |
 //! | `forgotten/` | it refuses the next reentry | stays | yes, as `Hint::Refused` |

@@ -112,7 +112,7 @@ fn no_restart_shortens_a_lease() {
         let random = &mut SmallRng::seed_from_u64(seed);
         let mut host = Host::new();
         let (mut left_ms, mut unsure_ms) = (LEASE_MS, 0);
-        host.request(&format!("SET lock owner PX {LEASE_MS}"));
+        host.request(&format!("SET lock owner NX PX {LEASE_MS}"));
         let until_ms = host.wall_ms() + 100 * LEASE_MS;
         host.request(&format!("SET dated 1 PXAT {until_ms}"));
         for _ in 0..6 {
@@ -127,7 +127,7 @@ fn no_restart_shortens_a_lease() {
                 false => host.machine.advance_us(off_us),
             });
             match boots {
-                true if !cleanly => unsure_ms += 61_000,
+                true if !cleanly => unsure_ms += 2000,
                 true => {}
                 false => left_ms -= off_us / 1000,
             }
@@ -162,7 +162,7 @@ fn without_a_log_leases_follow_the_wall_clock_after_a_reboot() {
     host.restart(true, |host| host.machine.advance_us(5_000_000));
     assert_eq!((host.request("PTTL lock"), host.request("PTTL fresh")), (15_000, 25_000));
     host.restart(true, |host| host.machine.reboot(5_000_000));
-    assert_eq!((host.request("PTTL lock"), host.request("PTTL fresh")), (10_000, 25_000));
+    assert_eq!((host.request("PTTL lock"), host.request("PTTL fresh")), (10_000, 20_000));
 }
 
 /// Clients wait during a step, and a restart repeats each step in the log.
