@@ -396,8 +396,8 @@ fn server_starts_with_a_damaged_log_only_with_repair() {
 }
 
 /// Older versions wrote the files in `old-journal` and were killed: `format-1` has no manifest, `format-2` is older
-/// than clusters. Only zeros at the end of the newest segment were removed. Leases of 30 seconds and more continue,
-/// because the log does not say how long ago the server ended.
+/// than clusters. Only zeros at the end of the newest segment were removed. The lock of Redisson keeps its
+/// lease. These formats do not say that a string was taken with NX, so the other keys with a TTL have expired since.
 #[test]
 fn logs_of_older_versions_open_completely() {
     open_old_log("tests/old-journal/format-1");
@@ -412,15 +412,20 @@ fn open_old_log(files: &str) {
     for file in std::fs::read_dir(old).expect("a directory").map(|file| file.expect("a file")) {
         std::fs::copy(file.path(), log.join(file.file_name())).expect("copied");
     }
+
+    let copy = Scratch::new("old-journal-exported");
+    let exported = crate::export::start_exported(dir.text(), &copy);
+    for (key, ttl_ms) in [("late", 1..=30_000), ("lock", 500_000..=600_000), ("renewed", 800_000..=900_000)] {
+        assert!(ttl_ms.contains(&number(&mut exported.connect(), &format!("PTTL {key}"))), "{key}");
+    }
+
     for _ in 0..2 {
         let server = start(&dir, &[]);
         let mut client = server.connect();
         assert_eq!(client.ask("MGET first until count"), "[nil, \"1\", \"2\"]");
-        assert!((1..=30_000).contains(&number(&mut client, "PTTL late")));
-        assert!((500_000..=600_000).contains(&number(&mut client, "PTTL lock")));
+        assert_eq!(client.ask("EXISTS late lock renewed"), ":0");
         assert!((500_000..=600_000).contains(&number(&mut client, "PTTL redisson")));
-        assert!((800_000..=900_000).contains(&number(&mut client, "PTTL renewed")));
-        let unix_ms = number(&mut client, "PEXPIRETIME lock") - number(&mut client, "PTTL lock");
+        let unix_ms = number(&mut client, "PEXPIRETIME redisson") - number(&mut client, "PTTL redisson");
         let now = client.ask("TIME");
         let now_s: i64 = now
             .trim_matches(['[', ']'])

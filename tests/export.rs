@@ -11,6 +11,13 @@ pub(crate) fn export(dir: &Scratch, to: &str, options: &[&str]) -> (bool, String
     (done.status.success(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned())
 }
 
+/// A server in `dir` with the exported data of `data_dir`. Their TTLs continue from the newest entry.
+pub(crate) fn start_exported(data_dir: &str, dir: &Scratch) -> Server {
+    let (done, output) = export(dir, "appendonlydir", &["--allow-stale", "--appendonly", "yes", "--dir", data_dir]);
+    assert!(done, "{output}");
+    Server::start(&["--appendonly", "yes", "--dir", dir.text()])
+}
+
 #[test]
 fn export_never_prefers_an_older_dump_to_the_journal() {
     let dir = Scratch::new("export");

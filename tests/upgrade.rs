@@ -246,6 +246,11 @@ fn files_of_the_last_release_have_each_effect_that_is_no_command_of_redis() {
 fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() {
     const HOLD_BACK: &str = "--cluster-feature-level-max 11";
     let mut cluster = old_cluster("upgrade-files", &recorded("tests/old-cluster/level-0"));
+    // This level does not say that `lock` was taken with NX, so it has expired since, as on Redis.
+    let copy = Scratch::new("upgrade-files-exported");
+    let exported = crate::export::start_exported(&format!("{}/1", cluster.dir.text()), &copy);
+    assert_eq!(exported.connect().ask("GET lock"), "\"a\"");
+
     (0..3).for_each(|node| restart(&mut cluster, node, if node == 2 { HOLD_BACK } else { "" }));
     for node in [1, 0] {
         cluster.make_leader(node);
@@ -255,7 +260,7 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
         assert_eq!(client.ask("EVALSHA bc70ae583496ef68242126e5f723b4224435af02 0"), ":7");
         assert_eq!(client.ask("CONFIG GET maxmemory"), "[\"maxmemory\", \"209715200\"]");
         assert_eq!(client.ask("AUTH app pw"), "+OK");
-        assert_eq!(client.ask("GET lock"), "\"a\"");
+        assert_eq!(client.ask("GET lock"), "nil");
     }
     let (port, why) = (cluster.ports[0].0, format!("@{} has the option cluster-feature-level-max", cluster.ports[2].1));
     wait_for_reply(port, "INFO replication", &why);

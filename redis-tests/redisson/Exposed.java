@@ -43,7 +43,7 @@ public class Exposed {
             new Program("watchdog", RENEWED, job -> {
                 RENEWED.run(job);
                 job.lock.unlock();
-                return 30;
+                return job.confirms(30);
             }, true),
             new Program("extend", SHORT, job -> nest(job, LONG_S), false),
             new Program("relay", SHORT_ASYNC, job -> nestAsync(job, LONG_S), false),
@@ -52,7 +52,7 @@ public class Exposed {
             new Program("again", SHORT, SHORT, true),
             new Program("finally", SHORT, job -> {
                 try {
-                    return SHORT.run(job);
+                    return job.confirms(SHORT.run(job));
                 } finally {
                     if (job.lock.isHeldByCurrentThread()) job.lock.unlock();
                 }
@@ -61,7 +61,7 @@ public class Exposed {
                 RLock both = job.client.getMultiLock(job.client.getLock(job.name + ":other"), job.lock);
                 if (!both.tryLock(0, LEASE_S, SECONDS)) throw new IllegalStateException("no multi-lock");
                 both.unlock();
-                return LEASE_S;
+                return job.confirms(LEASE_S);
             }, true));
 
     static final Map<String, BiFunction<RedissonClient, String, RLock>> KINDS = Map.of(

@@ -3,9 +3,6 @@
 use crate::Rule;
 use crate::source::{Tree, line_of};
 
-/// The files and folders that still mix them.
-const EXEMPT: &[&str] = &["src/database/keyspace/", "src/execution/engine/lock/breaks.rs", "src/lock/leases/"];
-
 pub(crate) const RULES: &[Rule] = &[Rule {
     name: "No planted mistake is part of a compound condition",
     why: "the right rule can then be read without it. Use an `if` of its own, or `Mistake::replace`",
@@ -23,7 +20,7 @@ pub(crate) const RULES: &[Rule] = &[Rule {
 
 fn compound_conditions(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for file in tree.rust().filter(|file| !EXEMPT.iter().any(|exempt| file.path.starts_with(exempt))) {
+    for file in tree.rust() {
         for (at, _) in file.shipped.match_indices("is_made(Mistake::") {
             let before = file.shipped[..at].trim_end_matches(['!', '(', ' ', '\n']);
             let (_, after) = file.shipped[at..].split_once(')').unwrap_or_default();
