@@ -396,8 +396,8 @@ fn server_starts_with_a_damaged_log_only_with_repair() {
 }
 
 /// Older versions wrote the files in `old-journal` and were killed: `format-1` has no manifest, `format-2` is older
-/// than clusters. Only zeros at the end of the newest segment were removed. The lock of Redisson keeps its
-/// lease. These formats do not say that a string was taken with NX, so the other keys with a TTL have expired since.
+/// than clusters. Only zeros at the end of the newest segment were removed. These formats do not say that a
+/// string was taken with NX, and the hash has no owner of Redisson, so the keys with a TTL have expired since.
 #[test]
 fn logs_of_older_versions_open_completely() {
     open_old_log("tests/old-journal/format-1");
@@ -415,7 +415,12 @@ fn open_old_log(files: &str) {
 
     let copy = Scratch::new("old-journal-exported");
     let exported = crate::export::start_exported(dir.text(), &copy);
-    for (key, ttl_ms) in [("late", 1..=30_000), ("lock", 500_000..=600_000), ("renewed", 800_000..=900_000)] {
+    for (key, ttl_ms) in [
+        ("late", 1..=30_000),
+        ("lock", 500_000..=600_000),
+        ("redisson", 500_000..=600_000),
+        ("renewed", 800_000..=900_000),
+    ] {
         assert!(ttl_ms.contains(&number(&mut exported.connect(), &format!("PTTL {key}"))), "{key}");
     }
 
@@ -423,9 +428,8 @@ fn open_old_log(files: &str) {
         let server = start(&dir, &[]);
         let mut client = server.connect();
         assert_eq!(client.ask("MGET first until count"), "[nil, \"1\", \"2\"]");
-        assert_eq!(client.ask("EXISTS late lock renewed"), ":0");
-        assert!((500_000..=600_000).contains(&number(&mut client, "PTTL redisson")));
-        let unix_ms = number(&mut client, "PEXPIRETIME redisson") - number(&mut client, "PTTL redisson");
+        assert_eq!(client.ask("EXISTS late lock redisson renewed"), ":0");
+        let unix_ms = number(&mut client, "PEXPIRETIME until") - number(&mut client, "PTTL until");
         let now = client.ask("TIME");
         let now_s: i64 = now
             .trim_matches(['[', ']'])
