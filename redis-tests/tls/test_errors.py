@@ -67,3 +67,20 @@ def test_node_explains_a_self_signed_certificate(folder):
     node.answers = node.runs
     with node:
         wait_for_log(node, "-addext basicConstraints=CA:FALSE")
+
+
+@pytest.mark.parametrize(("cipher", "password", "expected"), [
+    ("-v2 des3", "secret", "The settings are valid"),
+    ("-v2 aes128 -v2prf hmacWithSHA1", "secret", "The settings are valid"),
+    ("-v2 des3 -v2prf hmacWithSHA1", "wrong", "tls-key-file-pass does not decrypt it"),
+    ("-v1 PBE-SHA1-3DES", "secret", "convert it with `openssl pkcs8 -topk8`"),
+    ("-v2 camellia128", "secret", "convert it with `openssl pkcs8 -topk8`"),
+])
+def test_encrypted_key_is_read_or_refused_for_the_true_reason(folder, tmp_path, cipher, password, expected):
+    key = tmp_path / "encrypted.key"
+    subprocess.run(["openssl", "pkcs8", "-topk8", *cipher.split(), "-in", folder / "server.key",
+                    "-passout", "pass:secret", "-out", key], check=True)
+    command = [BINARY, "--check-config", "--dir", tmp_path, "--tls-port", str(free_port()),
+               *tls_options(folder, "server"), "--tls-key-file", key, "--tls-key-file-pass", password]
+    checked = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    assert expected in checked.stdout + checked.stderr

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::outgoing::{Trust, outgoing_config};
 use crate::base::limits::{TLS_FILE_BYTES_MAX, TLS_INTERMEDIATES_MAX};
 use crate::config::{ClientCerts, Tls};
-use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
+use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument, pkcs5};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -229,21 +229,27 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 fn private_key(path: &Path, pass: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     const BEGIN: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
     const END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
+    const OLD_FORMAT: &str = "the key is encrypted in an old format; convert it with `openssl pkcs8 -topk8`";
     let pem = read(path)?;
     let text = String::from_utf8_lossy(&pem);
     let Some(begin) = text.find(BEGIN) else {
         if text.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err("the key is encrypted in an old format; convert it with `openssl pkcs8 -topk8`".to_owned());
+            return Err(OLD_FORMAT.to_owned());
         }
         return PrivateKeyDer::from_pem_slice(&pem).map_err(|error| error.to_string());
     };
     let end = text[begin..].find(END).ok_or("no end of the encrypted key")?;
     let (_, encrypted) = SecretDocument::from_pem(&text[begin..begin + end + END.len()]).map_err(text_of)?;
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(encrypted.as_bytes()).map_err(text_of)?;
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(encrypted.as_bytes()).map_err(|_| OLD_FORMAT)?;
     if pass.is_empty() {
         return Err("the key is encrypted, and tls-key-file-pass is not set".to_owned());
     }
-    let key = encrypted.decrypt(pass).map_err(|_| "tls-key-file-pass does not decrypt it")?;
+    let key = encrypted.decrypt(pass).map_err(|error| match error {
+        pkcs8::Error::EncryptedPrivateKey(
+            pkcs5::Error::NoPbes1CryptSupport | pkcs5::Error::UnsupportedAlgorithm { .. },
+        ) => OLD_FORMAT,
+        _ => "tls-key-file-pass does not decrypt it",
+    })?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }
 
