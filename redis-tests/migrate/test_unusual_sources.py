@@ -91,7 +91,7 @@ def test_reader_that_comes_too_late_is_closed(imitated):
     move.proxy.wait_for_log("its XREAD may have missed an entry")
 
 
-@pytest.mark.parametrize("version", [16, 81])
+@pytest.mark.parametrize("version", [18, 82])
 def test_known_types_move_from_a_newer_version(imitated, version):
     move, imitation = imitated
     move.redis.ask("SET", "lock:report", "worker", "NX", "PX", 600_000)

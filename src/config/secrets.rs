@@ -66,7 +66,7 @@ fn has_public_values(name: &str) -> bool {
     let meant = table::find(name.as_bytes()).map(|(_, row, _)| row.name).or_else(|| table::nearest(name));
     meant.is_some_and(|meant| !Config::is_sensitive(meant.as_bytes()))
         || of_file_option(name.as_bytes()).is_some()
-        || other_versions::check(name.as_bytes(), &[]).is_some()
+        || other_versions::check(name.as_bytes(), &[]).is_some() && !name.ends_with("-pass")
         || matches!(name, "include" | "loadmodule")
 }
 

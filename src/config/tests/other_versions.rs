@@ -1,4 +1,4 @@
-//! Settings of Redis 6.2 to 8.8 and of Valkey. `redis-tests/config` compares the lists with the real servers.
+//! Settings of Redis 6.2 to 8.12 and of Valkey. `redis-tests/config` compares the lists with the real servers.
 
 use super::*;
 use crate::config::other_versions::{IGNORED, ONLY_OFF, RENAMED};
@@ -33,4 +33,16 @@ fn restrictions_of_access_are_never_ignored() {
     assert!(invalid_line(&["--tls-auth-clients-user", "CN"]).1.starts_with("a certificate cannot select a user"));
     assert!(invalid_line(&["--unixsocketgroup", "app"]).1.starts_with("holdfast cannot change the group"));
     assert_eq!(serve(&["--tls-auth-clients-user", "OFF", "--unixsocketgroup", ""]).ineffective(), [""; 0]);
+}
+
+#[test]
+fn stock_settings_of_redis_8_12_and_valkey_9_2_are_accepted() {
+    let text = "backupdirname \"backupdir\"\nbackup-sealed-ttl 0\noff-cpu-tracking no\nhash-min-template-entries 0\n\
+                hash-max-template-entries 0\nhash-rdb-load-min-template-entries 0\n\
+                hash-rdb-load-max-template-entries 0\nhash-rdb-load-template-disassembly-threshold 0\n\
+                repl-compression no\nrepl-throttling-enabled no";
+    assert_eq!(from_text(text).expect("valid").ineffective().len(), 10);
+
+    assert!(invalid_line(&["--preload-file", "rdb:/backup.rdb"]).1.contains("imports only the files in `dir`"));
+    assert_eq!(invalid_line(&["--tls-alt-key-file-pass", "top", "secret"]).0, "tls-alt-key-file-pass ...");
 }

@@ -1,5 +1,5 @@
-//! The data that holdfast has no type for: arrays of Redis 8.8, and all that modules store. This file names them and
-//! finds their end, so that the rest of an image stays readable.
+//! The data that holdfast has no type for: the types that Redis and Valkey have added lately, and all that modules
+//! store. This file names them and finds their end, so that the rest of an image stays readable.
 
 use super::Format;
 use super::read::{Error, Reader};
@@ -12,6 +12,13 @@ const MODULE: u8 = 7;
 const ARRAY: u8 = 28;
 /// Hashes of Redis 8.10 that share their field names through a template.
 const COMPACT_HASHES: RangeInclusive<u8> = 29..=32;
+/// The types of Redis 8.12. Only its experimental builds have the rate limiter.
+const BITMAP: u8 = 33;
+const EXPIRING_SET_LISTPACK: u8 = 34;
+const EXPIRING_SET: u8 = 35;
+const RATE_LIMITER: u8 = 36;
+/// Only in Valkey.
+const PATH_HASH: u8 = 23;
 
 /// Data in an image that holdfast cannot store.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,15 +29,32 @@ pub(crate) enum Foreign {
     ModuleData { module: String },
 }
 
+impl Foreign {
+    /// The names of types that also the commands of a source can create.
+    pub(crate) const ARRAY: &str = "array";
+    pub(crate) const BITMAP: &str = "bitmap";
+    pub(crate) const EXPIRING_SET: &str = "set with expiring members";
+    pub(crate) const PATH_HASH: &str = "pathhash";
+}
+
 /// If holdfast lacks the type `kind`: reads the value to its end, and returns the name of the type.
 pub(super) fn skip_value<R: Read>(kind: u8, from: &mut Reader<R>) -> Result<Option<String>, Error> {
-    match kind {
-        OPAQUE_MODULE => Err(Error::Foreign(format!("the type {}", type_name(from.length()?)))),
-        MODULE => skip_module_data(from).map(Some),
-        ARRAY => skip_array(from).map(|()| Some("array".to_owned())),
-        _ if from.format == Format::REDIS_8_10 && COMPACT_HASHES.contains(&kind) => Err(compact_hash()),
-        _ => Ok(None),
-    }
+    let has_types_of_8_12 = from.format.is_redis_since(Format::REDIS_8_12);
+    let name = match kind {
+        OPAQUE_MODULE => return Err(Error::Foreign(format!("the type {}", type_name(from.length()?)))),
+        MODULE => return skip_module_data(from).map(Some),
+        ARRAY => skip_array(from).map(|()| Foreign::ARRAY),
+        // The length in bytes, and the compressed bits.
+        BITMAP if has_types_of_8_12 => from.length().and_then(|_| from.string()).map(|_| Foreign::BITMAP),
+        EXPIRING_SET_LISTPACK | EXPIRING_SET if has_types_of_8_12 => {
+            skip_expiring_set(kind, from).map(|()| Foreign::EXPIRING_SET)
+        }
+        RATE_LIMITER if has_types_of_8_12 => from.length().map(|_| "gcra"),
+        PATH_HASH if from.format == Format::VALKEY_9_2 => skip_path_hash(from).map(|()| Foreign::PATH_HASH),
+        _ if from.format.is_redis_since(Format::REDIS_8_10) && COMPACT_HASHES.contains(&kind) => Err(compact_hash()),
+        _ => return Ok(None),
+    };
+    name.map(|name| Some(name.to_owned()))
 }
 
 /// Such a key cannot be skipped like the others, because clients use it as an ordinary hash.
@@ -91,6 +115,27 @@ fn skip_array<R: Read>(from: &mut Reader<R>) -> Result<(), Error> {
     Ok(())
 }
 
+/// The earliest deadline, and then a listpack, or the number of members and each one after its deadline.
+fn skip_expiring_set<R: Read>(kind: u8, from: &mut Reader<R>) -> Result<(), Error> {
+    from.array::<8>()?;
+    if kind == EXPIRING_SET_LISTPACK {
+        return from.string().map(drop);
+    }
+    (0..from.length()?).try_for_each(|_| from.length().and_then(|_| from.string()).map(drop))
+}
+
+/// The number of paths, and each path with the number of its fields and their pairs.
+fn skip_path_hash<R: Read>(from: &mut Reader<R>) -> Result<(), Error> {
+    for _ in 0..from.length()? {
+        from.string()?;
+        for _ in 0..from.length()? {
+            from.string()?;
+            from.string()?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,13 +150,23 @@ mod tests {
 
     #[test]
     fn foreign_values_are_named_and_read_to_their_end() {
-        for (value, name) in [(AN_ARRAY, "array"), (A_VECTOR_SET, "vectorset")] {
-            let mut reader = Reader::new(&value[1..]);
-            assert_eq!(skip_value(value[0], &mut reader).expect("sound").as_deref(), Some(name));
-            assert_eq!(reader.remaining(), 0);
-            for end in 1..value.len() {
-                assert!(matches!(skip_value(value[0], &mut Reader::new(&value[1..end])), Err(Error::CutShort)));
-            }
+        let (redis, valkey) = (Format::REDIS_8_12, Format::VALKEY_9_2);
+        for (format, value, name) in [
+            (Format::REDIS_8_8, AN_ARRAY, "array"),
+            (Format::REDIS_8_8, A_VECTOR_SET, "vectorset"),
+            (redis, b"\x21\x41\x00\x08\0\0\0\0\0\0\0\0", "bitmap"),
+            (redis, b"\x22\x09\0\0\0\0\0\0\0\x0c\x0c\0\0\0\x02\0\x81a\x02\x09\x01\xff", "set with expiring members"),
+            (redis, b"\x23\x09\0\0\0\0\0\0\0\x02\x01\x01a\x00\xc0\x07", "set with expiring members"),
+            (redis, b"\x24\x80\x01\x02\x03\x04", "gcra"),
+            (valkey, b"\x17\x02\x01a\x02\x01f\x01v\x01g\xc0\x07\x03a/b\x01\x01f\x01v", "pathhash"),
+        ] {
+            let skip = |end: usize| {
+                let mut reader = Reader::new(&value[1..end]);
+                reader.format = format;
+                skip_value(value[0], &mut reader).map(|name| (name, reader.remaining()))
+            };
+            assert_eq!(skip(value.len()).expect(name), (Some(name.to_owned()), 0));
+            assert!((1..value.len()).all(|end| matches!(skip(end), Err(Error::CutShort))), "{name}");
         }
     }
 }

@@ -18,8 +18,12 @@ impl Format {
     pub(super) const REDIS_8_8: Self = Self(14);
     /// Adds only compact hashes, which holdfast does not read.
     pub(super) const REDIS_8_10: Self = Self(15);
+    /// Adds bitmaps and sets with deadlines, which holdfast does not read, and the mark of BLESS.
+    pub(super) const REDIS_8_12: Self = Self(17);
     /// Valkey leaves the numbers before this one to Redis.
     pub(super) const VALKEY_9: Self = Self(80);
+    /// Adds path hashes, which holdfast does not read.
+    pub(super) const VALKEY_9_2: Self = Self(81);
 
     /// The oldest format that holdfast writes and that can contain the value.
     pub(super) fn for_value(value: &Value) -> Self {
@@ -27,12 +31,17 @@ impl Format {
     }
 
     pub(super) fn is_readable(self) -> bool {
-        self <= Self::REDIS_8_10 || self == Self::VALKEY_9
+        self <= Self::REDIS_8_12 || (Self::VALKEY_9..=Self::VALKEY_9_2).contains(&self)
     }
 
-    /// The latest format of the same server that holdfast reads.
-    pub(super) fn latest_readable(self) -> Self {
-        if self.is_valkey() { Self::VALKEY_9 } else { Self::REDIS_8_10 }
+    /// This format, or an earlier one of the same server that already has each type that holdfast reads.
+    pub(super) fn for_known_types(self) -> Self {
+        self.min(if self.is_valkey() { Self::VALKEY_9 } else { Self::REDIS_8_10 })
+    }
+
+    /// Whether this is a format of Redis that has the bytes which `first` has added.
+    pub(super) fn is_redis_since(self, first: Self) -> bool {
+        self >= first && !self.is_valkey()
     }
 
     pub(super) fn is_valkey(self) -> bool {
@@ -53,8 +62,10 @@ impl Format {
 }
 
 const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
+/// The start of an image that Valkey 9.2 has compressed as a whole.
+pub(super) const COMPRESSED_MAGIC: &[u8] = b"VCS";
 
 /// Whether a file that begins with these bytes is an image.
 pub(crate) fn is_image(start: &[u8]) -> bool {
-    MAGICS.iter().any(|magic| start.starts_with(magic))
+    MAGICS.iter().any(|magic| start.starts_with(magic)) || start.starts_with(COMPRESSED_MAGIC)
 }

@@ -1,6 +1,7 @@
 //! Images of a whole data set: the content of `dump.rdb`, which replicas also receive.
 
 use super::foreign::{Foreign, compact_hash, skip_key_metadata, skip_module_data, skip_value};
+use super::format::COMPRESSED_MAGIC;
 use super::object::{read_value, value_type, write_value};
 use super::read::{Error, Reader};
 use super::write::{Strings, write_length, write_string, write_tagged};
@@ -10,7 +11,10 @@ use crate::data_types::value::{EncodingLimits, Value};
 use std::io::{self, Read, Write};
 
 /// The first bytes of all parts of an image except keys.
+const NO_EVICTION: u8 = 241;
 const HASH_TEMPLATE: u8 = 242;
+/// Only in Valkey, which sends it only to a replica that asks for it.
+const INLINE_COMMAND: u8 = 242;
 pub(super) const KEY_METADATA: u8 = 243;
 /// Only in Valkey.
 const SLOT_IMPORT: u8 = 243;
@@ -265,7 +269,14 @@ fn read_items<R: Read>(
             SLOT_IMPORT if format.is_valkey() => {
                 return Err(Error::Foreign("an unfinished migration of slots".to_owned()));
             }
-            HASH_TEMPLATE if format == Format::REDIS_8_10 => return Err(compact_hash()),
+            // BLESS has marked the next key. Here, settings say which keys can be evicted.
+            NO_EVICTION if format.is_redis_since(Format::REDIS_8_12) => {}
+            HASH_TEMPLATE if format.is_redis_since(Format::REDIS_8_10) => return Err(compact_hash()),
+            INLINE_COMMAND if format == Format::VALKEY_9_2 => {
+                return Err(Error::Foreign(
+                    "a command from a sync of replicas (SAVE writes a file without)".to_owned(),
+                ));
+            }
             KEY_METADATA => {
                 skip_key_metadata(reader)?;
                 take(Err(Foreign::ModuleData { module: "metadata of keys".to_owned() }))?;
@@ -288,7 +299,11 @@ fn read_items<R: Read>(
 }
 
 fn read_format<R: Read>(reader: &mut Reader<R>) -> Result<Format, Error> {
-    let format = Format::of_header(&reader.array()?).ok_or(Error::Corrupt("not an RDB image"))?;
+    let header: [u8; 9] = reader.array()?;
+    if header.starts_with(COMPRESSED_MAGIC) {
+        return Err(Error::Foreign("a file with LZ4 or Zstandard (save it with `rdbcompression yes`)".to_owned()));
+    }
+    let format = Format::of_header(&header).ok_or(Error::Corrupt("not an RDB image"))?;
     if format.is_readable() { Ok(format) } else { Err(Error::Foreign(format!("version {} of RDB", format.0))) }
 }
 
@@ -448,11 +463,21 @@ mod tests {
 
     #[test]
     fn invalid_images_are_refused_with_a_reason() {
-        let cases: [(&[u8], &str); 10] = [
-            (b"REDIS0016\xff", "version 16 of RDB is not supported (near byte 9)"),
+        let cases: [(&[u8], &str); 14] = [
+            (b"REDIS0018\xff", "version 18 of RDB is not supported (near byte 9)"),
             (b"REDIS0015\xf2", "a compact hash of Redis 8.10 is not supported (near byte 10)"),
             (b"REDIS0015\x1d\x01k", "a compact hash of Redis 8.10 (key 'k') is not supported (near byte 12)"),
-            (b"VALKEY081\xff", "version 81 of RDB is not supported (near byte 9)"),
+            (b"REDIS0017\xf2", "a compact hash of Redis 8.10 is not supported (near byte 10)"),
+            (b"VALKEY082\xff", "version 82 of RDB is not supported (near byte 9)"),
+            (b"VALKEY081\x17\x01k\0", "the type pathhash (key 'k') is not supported (near byte 13)"),
+            (
+                b"VALKEY081\xf2",
+                "a command from a sync of replicas (SAVE writes a file without) is not supported (near byte 10)",
+            ),
+            (
+                b"VCS\x01\x01\0\x01\x04\x22",
+                "a file with LZ4 or Zstandard (save it with `rdbcompression yes`) is not supported (near byte 9)",
+            ),
             (b"VALKEY080\xf3", "an unfinished migration of slots is not supported (near byte 10)"),
             (b"*1\r\n$4\r\nPING\r\n", "not an RDB image (near byte 9)"),
             (b"REDIS0014\x1c\x01k\0\0", "the type array (key 'k') is not supported (near byte 14)"),
@@ -466,9 +491,13 @@ mod tests {
     }
 
     #[test]
-    fn image_of_redis_8_10_is_read() {
-        let image = b"REDIS0015\xfa\x09redis-ver\x068.10.0\xfe\0\0\x06lock:a\x02me\xff\0\0\0\0\0\0\0\0";
-        assert_eq!(read(image).expect("an image"), [key(0, "lock:a", "me", None)]);
+    fn images_of_the_latest_releases_are_read() {
+        let (lock, end) = (b"\0\x06lock:a\x02me", b"\xff\0\0\0\0\0\0\0\0");
+        for head in [&b"REDIS0015"[..], b"REDIS0017", b"VALKEY081"] {
+            let mark: &[u8] = if head == b"REDIS0017" { &[NO_EVICTION] } else { &[] };
+            let image = [head, b"\xfe\0\xfc\x09\0\0\0\0\0\0\0", mark, lock, end].concat();
+            assert_eq!(read(&image).expect("an image"), [key(0, "lock:a", "me", Some(9))]);
+        }
     }
 
     proptest! {

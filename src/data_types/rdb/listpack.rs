@@ -143,15 +143,24 @@ impl<'a> Elements<'a> {
         let element = self.element(first)?;
         let has_back_length = match before - self.rest.remaining() {
             length @ 0..128 => self.rest.byte()? == length as u8,
-            length => {
-                let (bytes, size) = encode_back_length(length);
-                self.rest.slice(size)? == &bytes[..size]
-            }
+            length => self.read_long_back_length(length)?,
         };
         if !has_back_length {
             return Err(Error::Corrupt("wrong back length in a listpack"));
         }
         Ok(Some(element))
+    }
+
+    /// Whether the next bytes encode `length`. At the limit of each size the first of them is 0, and some releases of
+    /// Redis 8.8 and 8.10 omit it.
+    fn read_long_back_length(&mut self, length: usize) -> Result<bool, Error> {
+        let (bytes, size) = encode_back_length(length);
+        let first = self.rest.byte()?;
+        match &bytes[..size] {
+            [0, 0xff, others @ ..] if first == 0x7f => Ok(self.rest.slice(others.len())? == others),
+            [own, others @ ..] => Ok(first == *own && self.rest.slice(others.len())? == others),
+            [] => Ok(false),
+        }
     }
 
     #[inline(always)]
@@ -226,6 +235,26 @@ mod tests {
     fn listpack_with_more_elements_than_the_header_can_count() {
         let elements = vec![b"x".to_vec(); 70_000];
         assert_eq!(unpacked(&packed(&elements)).ok(), Some(elements));
+    }
+
+    #[test]
+    fn back_length_at_the_limit_of_a_size_has_two_forms() {
+        let with_back_length = |text_len: usize, back_length: &[u8]| {
+            let text = [&[0xf0][..], &(text_len as u32).to_le_bytes(), &vec![b'x'; text_len]].concat();
+            let body = [&[2, 0][..], &text, back_length, &[7, 1, END]].concat();
+            unpacked(&[&(body.len() as u32 + 4).to_le_bytes()[..], &body].concat()).ok()
+        };
+        for (text_len, back_length, is_valid) in [
+            (16_378, &b"\x00\xff\xff"[..], true),
+            (16_378, b"\x7f\xff", true),
+            (16_378, b"\x7f\xfe", false),
+            (16_379, b"\x7f\xff", false),
+            (2_097_146, b"\x00\xff\xff\xff", true),
+            (2_097_146, b"\x7f\xff\xff", true),
+        ] {
+            let expected = is_valid.then(|| vec![vec![b'x'; text_len], b"7".to_vec()]);
+            assert!(with_back_length(text_len, back_length) == expected, "{text_len} {back_length:?}");
+        }
     }
 
     fn element() -> impl Strategy<Value = Vec<u8>> {

@@ -1,4 +1,4 @@
-//! The RDB format of redis-server. holdfast reads the versions up to Redis 8.10 and Valkey 9.1, and writes that of
+//! The RDB format of redis-server. holdfast reads the versions up to Redis 8.12 and Valkey 9.2, and writes that of
 //! Redis 7.0, or of Redis 7.4 if hash fields have deadlines.
 //!
 //! This module only converts bytes to values and back: it has no keyspace, opens no files and reads no clock. The input

@@ -230,7 +230,9 @@ pub(crate) fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &Encod
         HASH_LISTPACK => read_hash(listpack::Elements::new(&from.string()?)?, limits),
         SORTED_SET_ZIPLIST => read_sorted_set(ziplist::Elements::new(&from.string()?)?, limits),
         SORTED_SET_LISTPACK => read_sorted_set(listpack::Elements::new(&from.string()?)?, limits),
-        _ if expiring_hash::TYPES.contains(&kind) => expiring_hash::read_hash(kind, from, limits).map(Value::Hash),
+        _ if expiring_hash::TYPES.contains(&kind) && is_known_type(kind, from.format) => {
+            expiring_hash::read_hash(kind, from, limits).map(Value::Hash)
+        }
         _ => match skip_value(kind, from)? {
             Some(type_name) => Err(Error::Foreign(format!("the type {type_name}"))),
             None => Err(Error::Corrupt("unknown value type")),

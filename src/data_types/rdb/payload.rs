@@ -46,21 +46,21 @@ impl<'a> Payload<'a> {
         Self::split(sealed).filter(|payload| payload.format.is_readable() && has_correct_checksum(sealed))
     }
 
-    /// Replaces a version that is too new by the latest one that holdfast reads. Other payloads stay as they are.
+    /// Gives a payload of a known type a version that each release of holdfast since 0.11.0 reads, so that a journal
+    /// can store it. Other payloads stay as they are.
     ///
     /// A server marks each payload with its own version, but it gives each new layout a new type byte. So the data of a
     /// known type mean the same in all later versions.
     ///
     /// # Errors
-    /// The version, if the type is new too.
+    /// The version, if both it and the type are unknown.
     pub(crate) fn lower_version(sealed: Vec<u8>) -> Result<Vec<u8>, Format> {
-        match Payload::split(&sealed) {
-            Some(Payload { data, format }) if !format.is_readable() && has_correct_checksum(&sealed) => {
-                let is_known = data.first().is_none_or(|kind| *kind == FUNCTION || is_known_type(*kind, format));
-                if is_known { Ok(seal_as(format.latest_readable(), data.to_vec())) } else { Err(format) }
-            }
-            _ => Ok(sealed),
+        let later = Payload::split(&sealed).filter(|it| it.format > it.format.for_known_types());
+        let Some(Payload { data, format }) = later.filter(|_| has_correct_checksum(&sealed)) else { return Ok(sealed) };
+        if data.first().is_none_or(|kind| *kind == FUNCTION || is_known_type(*kind, format)) {
+            return Ok(seal_as(format.for_known_types(), data.to_vec()));
         }
+        if format.is_readable() { Ok(sealed) } else { Err(format) }
     }
 
     /// Checks neither the version nor the checksum.
@@ -137,13 +137,16 @@ mod tests {
     #[test]
     fn newer_version_is_lowered_only_for_known_types() {
         let sealed = |version, data: &[u8]| seal_as(Format(version), data.to_vec());
-        for (version, lowered) in [(9, 9), (15, 15), (16, 15), (80, 80), (81, 80)] {
+        for (version, lowered) in [(9, 9), (15, 15), (17, 15), (18, 15), (80, 80), (81, 80), (82, 80)] {
             for data in [&b"\x00\x03abc"[..], b"\x15", b"\x16", b"\xf5", b""] {
                 assert_eq!(Payload::lower_version(sealed(version, data)), Ok(sealed(lowered, data)));
             }
         }
         assert_eq!(Payload::lower_version(sealed(16, b"\x1b")), Ok(sealed(15, b"\x1b")));
-        for (version, data) in [(16, b"\x21"), (81, b"\x17"), (81, b"\x1b")] {
+        for (version, data) in [(17, b"\x21"), (81, b"\x17")] {
+            assert_eq!(Payload::lower_version(sealed(version, data)), Ok(sealed(version, data)));
+        }
+        for (version, data) in [(18, b"\x21"), (82, b"\x17"), (82, b"\x1b")] {
             assert_eq!(Payload::lower_version(sealed(version, data)), Err(Format(version)));
         }
 
@@ -154,7 +157,7 @@ mod tests {
 
     #[test]
     fn newer_version_is_refused() {
-        for (version, opens) in [(9u16, true), (11, true), (15, true), (16, false), (80, true), (81, false)] {
+        for (version, opens) in [(9u16, true), (11, true), (17, true), (18, false), (81, true), (82, false)] {
             let mut sealed = b"\x00\x03abc".to_vec();
             sealed.extend_from_slice(&version.to_le_bytes());
             let checksum = CHECKSUM.checksum(&sealed);

@@ -9,8 +9,8 @@ use super::field_deadlines::commands_for_payload;
 use super::libraries::push_function;
 use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis};
-use crate::data_types::rdb::{self, Foreign};
 use crate::database::effect::apply::redis::remove_comparison;
+use crate::data_types::rdb::{self, Foreign, Format, Payload};
 use crate::storage::journal::Effects;
 
 type Words = Vec<Vec<u8>>;
@@ -47,20 +47,27 @@ pub(crate) fn push_command(
     unsupported: &mut Unsupported,
 ) -> Result<(), String> {
     let name = argv[0].to_ascii_uppercase();
-    if let Some(data) = foreign_key(&name, &argv) {
-        unsupported.skip(data)?;
+    if let Some((key, type_name)) = foreign_key(&name, &argv) {
+        unsupported.skip(Foreign::Key { name: key.to_vec(), type_name })?;
         // The key may have had another type before.
-        if name.starts_with(b"RESTORE") {
-            effects.push(db, &[b"DEL", &argv[1]]);
+        if name.starts_with(b"RESTORE") || matches!(&*name, b"BITCONVERT" | b"BITROAROP" | b"SPEXPIREAT" | b"SADDEX") {
+            effects.push(db, &[b"DEL", key]);
         }
         return Ok(());
     }
+    if name.starts_with(b"RESTORE")
+        && let Some(payload) = argv.get_mut(3)
+    {
+        let lowered = Payload::lower_version(std::mem::take(payload));
+        *payload = lowered.map_err(|Format(version)| format!("version {version} of RDB is not supported"))?;
+    }
+
     let mut push = |argv: Words| {
         effects.push(db, &as_effect(argv, clock).iter().map(Vec::as_slice).collect::<Vec<_>>());
     };
     match name.as_slice() {
-        // They change no data, or only the record by which Redis 8.6 finds duplicates for XADD .. IDMP.
-        b"PING" | b"SCRIPT" | b"PUBLISH" | b"SPUBLISH" | b"XCFGSET" | b"XIDMPRECORD" => {}
+        // They change no data, or only what Redis 8 notes about a key: for XADD .. IDMP, and for eviction.
+        b"PING" | b"SCRIPT" | b"PUBLISH" | b"SPUBLISH" | b"XCFGSET" | b"XIDMPRECORD" | b"BLESS" => {}
         b"FUNCTION" => push_function(effects, &argv)?,
         b"MSETEX" => as_sets(&argv).ok_or("MSETEX with a wrong number of keys")?.for_each(push),
         // The payload has the deadlines of fields in the time of another clock.
@@ -75,6 +82,7 @@ pub(crate) fn push_command(
                 b"DELEX" | b"DELIFEQ" if argv.len() > 1 => argv = vec![b"DEL".to_vec(), argv.swap_remove(1)],
                 b"CLUSTER" if argv.get(1).is_some_and(|word| is(word, "FLUSHSLOT")) => _ = argv.remove(0),
                 b"SET" => remove_comparison(&mut argv),
+                b"SADDEX" => argv = as_sadd(&argv).ok_or("SADDEX without its members")?,
                 b"HSETEX" => argv = sort_hsetex(&argv).ok_or("HSETEX without its fields")?,
                 _ => {}
             }
@@ -88,16 +96,30 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// The key that a command writes, if holdfast lacks its type. `name` is in upper case.
-fn foreign_key(name: &[u8], argv: &[Vec<u8>]) -> Option<Foreign> {
+/// The key that a command writes and the name of its type, if holdfast lacks that type. `name` is in upper case.
+fn foreign_key<'a>(name: &[u8], argv: &'a [Vec<u8>]) -> Option<(&'a [u8], String)> {
     let type_name = match name {
-        b"ARSET" | b"ARMSET" | b"ARINSERT" | b"ARRING" | b"ARSEEK" | b"ARDEL" | b"ARDELRANGE" => "array".to_owned(),
-        b"VADD" | b"VREM" | b"VSETATTR" => "vectorset".to_owned(),
+        b"ARSET" | b"ARMSET" | b"ARINSERT" | b"ARRING" | b"ARSEEK" | b"ARDEL" | b"ARDELRANGE" => Foreign::ARRAY.into(),
+        b"BITCONVERT" | b"BITROAROP" => Foreign::BITMAP.into(),
+        b"SPEXPIREAT" | b"SPERSIST" => Foreign::EXPIRING_SET.into(),
+        b"SADDEX" if as_sadd(argv).is_none() => Foreign::EXPIRING_SET.into(),
+        b"PHSET" | b"PHMSET" | b"PHDEL" | b"PHPATHDEL" => Foreign::PATH_HASH.into(),
+        b"VADD" | b"VREM" | b"VSETATTR" => "vectorset".into(),
         b"RESTORE" | b"RESTORE-ASKING" => rdb::foreign_type(argv.get(3)?)?,
         // By convention, only the commands of modules have a dot.
         _ => format!("of the module {}", name[..name.iter().position(|byte| *byte == b'.')?].escape_ascii()),
     };
-    Some(Foreign::Key { name: argv.get(1)?.clone(), type_name })
+    Some((argv.get(if name == b"BITROAROP" { 2 } else { 1 })?, type_name))
+}
+
+/// SADD for `SADDEX key [MNX|MXX] [KEEPTTL] MEMBERS count member ..`; `None` if the members get a deadline.
+fn as_sadd(argv: &[Vec<u8>]) -> Option<Words> {
+    let [_, key, rest @ ..] = argv else { return None };
+    let (options, rest) = rest.split_at(rest.iter().position(|word| is(word, "MEMBERS"))?);
+    let count = usize::try_from(parse_int(rest.get(1)?)?).ok()?;
+    let (members, later_options) = rest[2..].split_at_checked(count)?;
+    let has_deadline = options.iter().chain(later_options).any(|word| is(word, "PXAT"));
+    (!has_deadline).then(|| [&[b"SADD".to_vec(), key.clone()], members].concat())
 }
 
 /// One SET for each key of `MSETEX count key value .. [NX|XX] [time]`.
@@ -182,6 +204,8 @@ mod tests {
             ("HSETEX FIELDS FNX FIELDS 1 PXAT 5 PXAT 1000", "HSETEX FIELDS PXAT 900 FIELDS 1 PXAT 5 WALL"),
             ("HSETEX h XX KEEPTTL FIELDS 1 NX v", "HSETEX h KEEPTTL FIELDS 1 NX v"),
             ("XCFGSET s IDMP-DURATION 10", ""),
+            ("BLESS SET k NO-EVICT", ""),
+            ("SADDEX s MNX MEMBERS 2 a PXAT KEEPTTL", "SADD s a PXAT"),
         ];
         for (from, to) in cases {
             assert_eq!(translated(from).as_deref(), Ok(to));
@@ -204,11 +228,34 @@ mod tests {
 
     #[test]
     fn commands_for_other_types_name_key_and_type() {
-        for (line, name) in [("ARSET k 0 v", "array"), ("vadd k x", "vectorset"), ("json.set k", "of the module JSON")]
-        {
+        for (line, name, deletes) in [
+            ("ARSET k 0 v", "array", false),
+            ("vadd k x", "vectorset", false),
+            ("json.set k", "of the module JSON", false),
+            ("PHSET k path f v", "pathhash", false),
+            ("BITCONVERT k", "bitmap", true),
+            ("BITROAROP OR k a b", "bitmap", true),
+            ("SPEXPIREAT k 5 MEMBERS 1 a", "set with expiring members", true),
+            ("SADDEX k PXAT 5 MEMBERS 1 a", "set with expiring members", true),
+        ] {
             let error = translated(line).expect_err("unsupported");
             assert!(error.starts_with(&format!("key 'k' has the type {name}, which")), "{error}");
+
+            let (mut effects, words) = (Effects::default(), line.split(' ').map(Vec::from).collect());
+            push_command(&mut effects, 0, words, UnixClock::own(0), &mut Unsupported::new(true)).expect("skipped");
+            let logged: Vec<_> = effects.iter().map(|effect| effect.argv.join(&b' ')).collect();
+            assert_eq!(logged, Vec::from_iter(deletes.then(|| b"DEL k".to_vec())), "{line}");
         }
+    }
+
+    /// The previous release must be able to apply the effect.
+    #[test]
+    fn payload_of_a_later_version_is_logged_in_an_earlier_one() {
+        let sealed = |version| rdb::seal_as(Format(version), b"\x00\x02me".to_vec());
+        let restore = |version| vec![b"RESTORE".to_vec(), b"k".to_vec(), b"0".to_vec(), sealed(version)];
+        let mut effects = Effects::default();
+        push_command(&mut effects, 0, restore(17), UnixClock::own(0), &mut Unsupported::default()).expect("a string");
+        assert_eq!(Vec::from_iter(effects.iter().map(|effect| effect.argv)), [restore(15)]);
     }
 
     #[test]

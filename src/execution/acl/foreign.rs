@@ -10,14 +10,21 @@ pub(super) const FOREIGN: &[(&[&str], &[&str])] = &[
     (&["keyspace", "write", "slow", "dangerous"], &["restore-asking"]),
 ];
 
-/// Commands and categories of Redis 6.2 to 8.8 and of Valkey up to 9.1 that Redis 7.0 lacks, separated by spaces. A
+/// Commands and categories of Redis 6.2 to 8.12 and of Valkey up to 9.2 that Redis 7.0 lacks, separated by spaces. A
 /// rule that names one changes nothing, because no client can run such a command. They are not in the catalog: ACL LIST
 /// would then name them, and neither Redis 7.0 nor an older node could read that.
 const OF_OTHER_VERSIONS: &str = "\
-    @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
+    @array @bloom @cms @cuckoo @json @pathhash @search @tdigest @timeseries @topk \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
     arring arscan arseek arset \
-    client|import-source script|show \
+    acl|delrole acl|digest acl|getrole acl|roles acl|setrole client|import-source config|info script|show \
+    backup backup|abort backup|cleanup backup|help backup|list backup|seal backup|start backup|status \
+    bitconvert bitrangeintarray bitroarop bless bless|clear bless|get bless|scan bless|set \
+    blmovem lmovem bzmove zmove zmovemember \
+    himport himport|discard himport|discardall himport|prepare himport|set \
+    phdel phget phgetall phmget phmset phpathcount phpathdel phpathexists phpathscan phprefixes phscan phset \
+    saddex sdiffcard sexpire sexpireat sexpiretime sflush spersist spexpire spexpireat spexpiretime spttl sttl \
+    sunioncard \
     cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
     cluster|slot-stats cluster|syncslots clusterscan trimslots \
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset \

@@ -21,7 +21,7 @@ const ACK_INTERVAL_MS: i64 = 1000;
 /// While a batch is not committed, the link asks the engine after this time. A client of the source may wait for it.
 const COMMIT_WAIT: Duration = Duration::from_millis(1);
 /// The newest version of Valkey whose images this server reads. Valkey chooses the format by it.
-const VALKEY_VERSION: &[u8] = b"9.1.0";
+const VALKEY_VERSION: &[u8] = b"9.2.0";
 /// More than the reply to CLUSTER INFO has.
 const CLUSTER_INFO_BYTES_MAX: usize = 64 << 10;
 
