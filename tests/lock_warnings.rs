@@ -139,7 +139,7 @@ fn session_id_in_a_key_reaches_neither_the_log_nor_a_metric() {
 
     let log = log_with(&dir, "had an overlap", 2);
     assert!(log.contains("Lock \"cart:<sha256:") && !log.contains(ID), "{log}");
-    assert!(log.contains("Lock \"listed:x7Qz9kVb2JwX4pLm8RtY\""), "the operator has listed this key: {log}");
+    assert!(log.contains("Lock \"listed:<sha256:") && !log.contains("x7Qz9k"), "{log}");
 }
 
 #[test]

@@ -29,6 +29,17 @@ pub(crate) fn split_patterns(text: &[u8]) -> Vec<Vec<u8>> {
     text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).map(Vec::from).collect()
 }
 
+/// How many bytes at the start of a matching text the pattern spells out, before its first wildcard.
+pub(crate) fn literal_start_len(pattern: &[u8]) -> usize {
+    let (mut rest, mut len) = (pattern, 0);
+    while let [b'\\', _, after @ ..] | [_, after @ ..] = rest
+        && !b"*?[".contains(&rest[0])
+    {
+        (rest, len) = (after, len + 1);
+    }
+    len
+}
+
 /// The maximum number of bytes compared again: enough for every text and pattern of up to a hundred bytes, and for 64
 /// bytes of the pattern at each byte of a longer text.
 fn repeated_max(text: &[u8]) -> usize {

@@ -2,16 +2,16 @@
 
 use super::naming::{ANY, JAVA_REMARK, java_text, label_of, name_of, readable, shorten_key};
 use crate::base::secrets::{HASH_MARK, harmless_start, hash_after, hash_of, hash_secrets_of_label};
-use crate::lock::{LockNames, NameRule, Verdict};
+use crate::lock::{LockNames, Verdict};
 
 /// The start of `key` that is no secret, and a hash in place of the rest. The more is known of a lock, the more of its
-/// key appears. An operator who has added a pattern to `lock-names` knows these keys, and needs them whole.
+/// key appears. Operators also add sessions and tokens to `lock-names`, so that they are not evicted. Of such a key,
+/// only what the pattern itself says is known to be harmless.
 pub(crate) fn logged_key(key: &[u8], verdict: Verdict, names: &LockNames) -> Vec<u8> {
-    let shown_len = match verdict {
-        _ if names.may_be_lock(key, NameRule::OwnPattern) => key.len(),
+    let shown_len = names.literal_start_len(key).unwrap_or_else(|| match verdict {
         Verdict::Declared => harmless_start(key).len(),
         _ => harmless_start(key).len().min(len_in_label(key)),
-    };
+    });
     hash_after(key, shown_len)
 }
 
@@ -58,13 +58,17 @@ mod tests {
 
     #[test]
     fn each_logged_key_has_as_much_as_is_known_to_be_no_secret_and_leads_back() {
-        let names = LockNames::new(b"*lock* listed:*");
+        let names = LockNames::new(br"*lock* listed:* listed:eu:?* *:cart listed:job a\*[0-9]");
         for (key, declared, by_use) in [
             (&b"orders:eu:42"[..], "orders:eu:42", "orders:#"),
             (b"lock:cart:alice@example.com", "lock:cart:#", "lock:cart:#"),
             (b"nightly-backup", "nightly-backup", "#"),
-            (b"LISTED:alice@example.com", "LISTED:alice@example.com", "LISTED:alice@example.com"),
-            (b"listed:a\nb", "listed:a#", "listed:a#"),
+            (b"LISTED:alice@example.com", "LISTED:#", "LISTED:#"),
+            (b"listed:123456", "listed:#", "listed:#"),
+            (b"listed:eu:7", "listed:eu:#", "listed:eu:#"),
+            (b"listed:job", "listed:job", "listed:job"),
+            (b"alice:cart", "#", "#"),
+            (b"a*7", "a*#", "a*#"),
             (b"\xac\xed\0\x05t\0\x0dpay:123456789", "pay:# (Java-serialized)", "pay:# (Java-serialized)"),
         ] {
             for (verdict, expected) in [(Verdict::Declared, declared), (Verdict::Proven, by_use)] {

@@ -103,6 +103,15 @@ impl LockNames {
         self.patterns.iter().any(|pattern| *pattern != NamePattern::Default)
     }
 
+    /// How many of the first bytes of `key` a pattern other than `*lock*` spells out; `None` if none matches.
+    pub(crate) fn literal_start_len(&self, key: &[u8]) -> Option<usize> {
+        let len_in = |pattern: &NamePattern| match pattern {
+            NamePattern::Glob(pattern) if glob::matches_nocase(pattern, key) => Some(glob::literal_start_len(pattern)),
+            _ => None,
+        };
+        self.patterns.iter().filter_map(len_in).max()
+    }
+
     /// Whether `*lock*` is among the patterns.
     #[inline]
     pub(crate) fn has_default_pattern(&self) -> bool {

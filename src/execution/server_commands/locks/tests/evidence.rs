@@ -57,7 +57,8 @@ fn other_releases_make_a_likely_lock_until_lock_names_confirms_it() {
 
         send(&mut stage, "A", &["CONFIG SET lock-names reset:*"]);
         pass(&mut stage, 1000);
-        assert!(ask(&mut stage, "A", "LOCKS SLOW REDACT").contains(r#""key", "reset:20""#));
+        let label = format!(r#""key", "reset:{}""#, crate::base::secrets::hash_of(b"reset:20"));
+        assert!(ask(&mut stage, "A", "LOCKS SLOW REDACT").contains(&label));
         assert!(!ask(&mut stage, "A", "LOCKS STATS").contains("likely"));
     }
 }

@@ -51,7 +51,7 @@ fn key_of_a_metric_finds_its_lock_and_no_other() {
         stage.play(&format!("advance 20000\nA: LOCK \"{key}0\" bystander PX 90000\nA~ :"));
         let slow = ask(&mut stage, "A", "LOCKS SLOW REDACT");
         let label = slow.split('"').nth(7).expect("a key");
-        assert_eq!(label.contains("<sha256:"), key != "listed:x7Qz9kVb2J", "{label}");
+        assert!(label.contains("<sha256:"), "{label}");
 
         for command in ["LIST", "SLOW", "HISTORY"] {
             if command == "HISTORY" {
