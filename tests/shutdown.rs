@@ -50,6 +50,19 @@ fn each_stored_write_has_its_reply() {
     }
 }
 
+#[test]
+fn client_that_does_not_read_does_not_prolong_a_stop() {
+    let mut server = Server::start(&[]);
+    let (mut stalled, mut other) = (server.connect(), server.connect());
+    assert_eq!(stalled.ask("SETRANGE long 30000000 x"), ":30000001");
+    stalled.send("GET long");
+    wait_for("the reply is not pending", || info(&mut other, "keyspace_hits") == "1");
+
+    send_signal(server.pid(), Signal::SIGTERM);
+    // The time limit of the whole drain is longer.
+    assert!(server.end_within(Duration::from_secs(4)).expect("it ends").success());
+}
+
 /// Returns the holder of a lock, and a client that waits for it.
 fn holder_and_waiter(server: &Server) -> [Connection; 2] {
     let [mut holder, mut waiter] = [server.connect(), server.connect()];

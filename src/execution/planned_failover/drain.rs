@@ -8,7 +8,10 @@
 //! it closes last.
 
 use super::libraries::{is_anonymous, is_anonymous_subscriber, repeats_refused_batch, resends_after_close};
-use super::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_DELAY_MS, DRAIN_MS_MAX, DRAIN_REST_MS, DRAIN_SUBSCRIBERS_MS, after};
+use super::timeline::{
+    DRAIN_AGENT_DELAY_MS, DRAIN_DELAY_MS, DRAIN_MS_MAX, DRAIN_REST_MS, DRAIN_SUBSCRIBERS_MS, SINGLE_DRAIN_DELAY_MS,
+    SINGLE_DRAIN_MS_MAX, after,
+};
 use crate::base::time::Millis;
 use crate::execution::session::{Session, SessionFlags};
 use std::collections::BTreeMap;
@@ -43,13 +46,15 @@ pub(crate) struct Drains {
 }
 
 impl Drains {
-    /// The next step for a connection whose drain has begun at `start`; `None` if it must wait.
+    /// The next step for a connection whose drain has begun at `start`; `None` if it must wait. `is_single` says that
+    /// the server has no cluster.
     pub(crate) fn next_step(
         &mut self,
         session: &Session,
         start: Millis,
         now: Millis,
         has_output: bool,
+        is_single: bool,
     ) -> Option<Step> {
         let (is_delayed, drained_ms) = (session.has(SessionFlags::PAUSED), now.since(start));
         if session.is_link() && session.has(SessionFlags::DRAINING) && is_anonymous(session) {
@@ -63,14 +68,19 @@ impl Drains {
             true => drained_ms >= DRAIN_SUBSCRIBERS_MS,
             false => !has_output && now.since(start.max(session.last_active())) >= DRAIN_REST_MS,
         };
+        // The drain of a link is that of its agent, beside which the server runs on.
+        let (delay_ms, drain_ms_max) = match is_single && !session.is_link() {
+            true => (SINGLE_DRAIN_DELAY_MS, SINGLE_DRAIN_MS_MAX),
+            false => (DRAIN_DELAY_MS, DRAIN_MS_MAX),
+        };
         let end_wait = if resends_after_close(session) { Step::Close } else { Step::EndWait };
         if !session.has(SessionFlags::DRAINING) {
             self.begin(session, now);
             Some(end_wait)
-        } else if is_quiet && !is_delayed || drained_ms >= DRAIN_MS_MAX {
+        } else if is_quiet && !is_delayed || drained_ms >= drain_ms_max {
             Some(Step::Close)
         } else {
-            (session.has(SessionFlags::BLOCKED) || is_delayed && drained_ms >= DRAIN_DELAY_MS).then_some(end_wait)
+            (session.has(SessionFlags::BLOCKED) || is_delayed && drained_ms >= delay_ms).then_some(end_wait)
         }
     }
 

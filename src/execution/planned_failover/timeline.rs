@@ -83,6 +83,10 @@ pub(crate) const DRAIN_DELAY_MS: i64 = 700;
 pub(crate) const DRAIN_AGENT_DELAY_MS: i64 = 1500;
 /// After this time the drain closes all connections, after the replies to the requests that have run.
 pub(crate) const DRAIN_MS_MAX: i64 = 1000;
+/// These two times for a single server that stops. No client can replace a connection, and all wait for the next server.
+/// So a busy connection gets hardly more time than an idle one.
+pub(crate) const SINGLE_DRAIN_DELAY_MS: i64 = 220;
+pub(crate) const SINGLE_DRAIN_MS_MAX: i64 = 300;
 
 // Automatic choice of the leader
 
@@ -150,6 +154,11 @@ const _: () = {
     assert!(DRAIN_REST_MS + DRAIN_PAUSE_MS < CLIENT_RETRY_MS_MIN, "a refused client comes to rest before it retries");
     assert!(DRAIN_REST_MS < DRAIN_DELAY_MS, "idle connections are replaced before delayed requests run");
     assert!(DRAIN_DELAY_MS + DRAIN_REST_MS < DRAIN_MS_MAX, "a delayed connection can still come to rest");
+    assert!(
+        DRAIN_REST_MS + DRAIN_PAUSE_MS < SINGLE_DRAIN_DELAY_MS,
+        "idle connections close before delayed requests run"
+    );
+    assert!(SINGLE_DRAIN_DELAY_MS + DRAIN_PAUSE_MS < SINGLE_DRAIN_MS_MAX, "delayed requests still run");
     assert!(DRAIN_AGENT_DELAY_MS < CLIENT_TIMEOUT_MS);
     assert!(DRAIN_DELAY_MS < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
 };

@@ -3,7 +3,10 @@
 use super::SharedServer;
 use super::link::Link;
 use crate::execution::planned_failover::drain::Progress;
-use crate::execution::planned_failover::timeline::{DRAIN_PAUSE_MS, REPLY_PAUSE_MS, STOP_DRAIN_MS_MAX, duration};
+use crate::execution::planned_failover::timeline::{
+    DRAIN_PAUSE_MS, DRAIN_REST_MS, REPLY_PAUSE_MS, STOP_DRAIN_MS_MAX, duration,
+};
+use crate::execution::session::SessionFlags;
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
 
@@ -24,15 +27,20 @@ impl SharedServer {
         }
     }
 
-    /// Drains all connections of a single server, and waits until their last replies are sent.
+    /// Drains all connections of a single server, and waits until their last replies are sent. It does not wait for a
+    /// client that has stopped reading, because all others wait for the next server.
     pub(crate) async fn drain_all(&self) {
+        let is_awaited = |link: &Arc<Link>| {
+            let has_read_lately = self.clock.now().since(link.session.last_active()) < DRAIN_REST_MS;
+            link.session.has(SessionFlags::CLOSE_AFTER_REPLY) && (has_read_lately || !link.is_full())
+        };
         let drained = async {
             self.drain(|| self.links()).await;
-            while self.sends_last_replies() {
+            while self.links().iter().any(is_awaited) {
                 sleep(duration(REPLY_PAUSE_MS)).await;
             }
         };
-        if timeout(duration(STOP_DRAIN_MS_MAX), drained).await.is_err() {
+        if timeout(duration(STOP_DRAIN_MS_MAX), drained).await.is_err() || self.sends_last_replies() {
             tracing::warn!("Some clients have not received their last replies");
         }
     }

@@ -141,9 +141,14 @@ impl Link {
         !self.session.outbox.lock().is_empty() || self.writer.has_output()
     }
 
+    /// Whether the socket takes no more output until the client reads.
+    pub(super) fn is_full(&self) -> bool {
+        self.full.load(Ordering::Relaxed)
+    }
+
     /// Whether the client can receive output that is not sent yet. False for a client that does not read.
     pub(crate) fn owes_output(&self) -> bool {
-        !self.full.load(Ordering::Relaxed) && !self.session.has(SessionFlags::KILLED) && self.has_output()
+        !self.is_full() && !self.session.has(SessionFlags::KILLED) && self.has_output()
     }
 
     /// Whether the connection would be closed if its last replies did not wait for the journal.

@@ -44,7 +44,7 @@ impl Engine {
         start: Millis,
         has_output: bool,
     ) {
-        match self.local.drains.next_step(session, start, self.dataset.now, has_output) {
+        match self.local.drains.next_step(session, start, self.dataset.now, has_output, self.dataset.term() == 0) {
             None => {}
             Some(Step::EndWait) => {
                 self.refuse_wait(session);
@@ -109,6 +109,24 @@ mod tests {
         assert_eq!(closed_after(&mut stage, "advance 150"), [true, false]);
         assert_eq!(closed_after(&mut stage, "advance 50"), [true, true]);
         stage.play("advance 499\nA!\nadvance 1\nA= :2");
+    }
+
+    #[test]
+    fn busy_client_of_a_single_server_gets_hardly_more_time_than_an_idle_one() {
+        let mut stage = Stage::new();
+        stage.play("Busy: PING\nBusy= +PONG\nDelayed: PING\nDelayed= +PONG");
+        let (drained, start) = (stage.engine.open_sessions(), stage.engine.dataset.now);
+        let flags_after = |stage: &mut Stage, transcript: &str, flag| {
+            stage.play(transcript);
+            stage.engine.drain(drained.iter().map(|session| (session.clone(), true)), start);
+            drained.iter().map(|session| session.has(flag)).collect::<Vec<_>>()
+        };
+        assert_eq!(flags_after(&mut stage, "", SessionFlags::REFUSED), [true, true]);
+        assert!(delay_drained_batch(&drained[1], b"EVAL", false));
+        assert_eq!(flags_after(&mut stage, "advance 219", SessionFlags::PAUSED), [false, true]);
+        assert_eq!(flags_after(&mut stage, "advance 1", SessionFlags::PAUSED), [false, false]);
+        assert_eq!(flags_after(&mut stage, "advance 79", SessionFlags::CLOSE_AFTER_REPLY), [false, false]);
+        assert_eq!(flags_after(&mut stage, "advance 1", SessionFlags::CLOSE_AFTER_REPLY), [true, true]);
     }
 
     #[test]
