@@ -1,6 +1,6 @@
 //! Settings of a node of a cluster.
 
-use super::{Config, ConfigError, Settings};
+use super::{Config, ConfigError, Given, Settings};
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -161,6 +161,15 @@ impl Config {
         if self.tls_replication && !self.cluster.tls {
             let why = "`tls-replication yes` needs `tls-cluster yes`, because the nodes replicate on the cluster port";
             return Err(ConfigError::Other(why.to_owned()));
+        }
+        let has_only_tls = self.port == 0 && self.tls.port != 0;
+        if has_only_tls && !self.given.contains(Given::TLS_CLUSTER) && !self.tls_cluster_optional {
+            return Err(ConfigError::Other(
+                "This node accepts clients only with TLS, but would send all data to the other nodes without it. For \
+                 a new cluster, set `tls-cluster yes`. If the cluster already runs without that option, set \
+                 `tls-cluster no` first, and then turn on TLS with `tls-cluster-optional`"
+                    .to_owned(),
+            ));
         }
         for (name, value) in REQUIRED {
             self.replace(name, value);

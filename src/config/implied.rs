@@ -20,13 +20,14 @@ bitflags::bitflags! {
         const APPENDONLY = 1;
         const SAVE = 1 << 1;
         const MAXMEMORY = 1 << 2;
+        const TLS_CLUSTER = 1 << 3;
     }
 }
 
 impl Given {
     /// The flag of this setting; empty for all others.
     pub(super) fn of(name: &str) -> Self {
-        Self::from_name(&name.to_ascii_uppercase()).unwrap_or_default()
+        Self::from_name(&name.to_ascii_uppercase().replace('-', "_")).unwrap_or_default()
     }
 }
 

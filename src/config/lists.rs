@@ -2,11 +2,14 @@
 //!
 //! The lines of one source add up, unless a longer list would open more ports or protocols. A line in another source
 //! replaces the list, so that the command line can override a file. A line that drops items of a file gets a warning.
+//!
+//! Almost any word is a valid pattern or host name. So a list in the syntax of a shell, JSON or YAML would be accepted
+//! and match nothing, and this module refuses it.
 
 use super::error::SourceLine;
 use super::table::SettingSpec;
 use super::text::split_list;
-use super::value::{Kind, Value};
+use super::value::{Kind, Reason, Value};
 use super::{Config, watchdog};
 
 /// The text of each item of `value`; `None` unless the setting takes a list.
@@ -23,6 +26,49 @@ fn items(kind: Kind, value: &Value) -> Option<Vec<Vec<u8>>> {
 /// The first word, which identifies an item.
 fn name(item: &[u8]) -> &[u8] {
     item.split(|byte| *byte == b' ').next().unwrap_or(item)
+}
+
+const QUOTES: [char; 8] = ['"', '\'', '`', '‘', '’', '“', '”', '„'];
+
+/// Refuses a list in which an item has a remainder of another syntax. The error quotes nothing, because an address can
+/// contain a password.
+pub(super) fn check_items(kind: Kind, value: &Value) -> Result<(), Reason> {
+    let items = items(kind, value).unwrap_or_default();
+    let Some(why) = items.iter().find_map(|item| foreign_syntax(kind, &String::from_utf8_lossy(name(item)))) else {
+        return Ok(());
+    };
+    let has_patterns = matches!(kind, Kind::Patterns | Kind::Watchdog);
+    let escape = if has_patterns { ". If a key has this character, write `\\` before it" } else { "" };
+    Err(format!("{why}{escape}").into())
+}
+
+fn foreign_syntax(kind: Kind, item: &str) -> Option<&'static str> {
+    // Without escaped characters, which are meant as they are.
+    let mut chars = item.chars();
+    let unescaped =
+        std::iter::from_fn(|| chars.next().map(|it| if it == '\\' { chars.next().map_or(it, |_| '_') } else { it }));
+    let item: String = unescaped.collect();
+
+    let is_bracketed_list = item.strip_prefix('[').is_some_and(|rest| match rest.split_once(']') {
+        _ if rest.starts_with(QUOTES) => true,
+        // An IPv6 address has this form too. As a pattern it would match only a key of one byte.
+        Some((inner, "")) => kind.takes_any_words() || inner.contains(','),
+        Some(_) => false,
+        None => true,
+    });
+    let mut outside_classes = item.split('[').map(|part| part.split_once(']').map_or(part, |(_, after)| after));
+
+    if is_bracketed_list {
+        Some("a list has no brackets around it. Write only its items, with spaces between them")
+    } else if item.starts_with(QUOTES) || item.ends_with(QUOTES) {
+        Some("an item begins or ends with a quote. Write only the items, with spaces between them")
+    } else if item.starts_with('#') {
+        Some("an item begins with `#`. A comment needs a line of its own")
+    } else if outside_classes.any(|part| part.contains([';', '；', '，'])) {
+        Some("an item contains a semicolon or a wide comma. Separate items with spaces")
+    } else {
+        None
+    }
 }
 
 impl Config {
@@ -67,5 +113,16 @@ impl Config {
     /// A warning for each line that has dropped items of an earlier one.
     pub(crate) fn list_warnings(&self) -> impl Iterator<Item = String> {
         self.lost_items.iter().cloned()
+    }
+
+    /// A warning if the patterns of `lock-names` have replaced the default. That can be intended, for a cache whose
+    /// keys have the word `lock`.
+    pub(crate) fn lock_names_warning(&self) -> Option<String> {
+        let is_default = |pattern: &&[u8]| pattern.eq_ignore_ascii_case(b"*lock*") || *pattern == b"*";
+        (!split_list(&[&self.lock_names]).iter().any(is_default)).then(|| {
+            "`lock-names` lacks its default `*lock*`, so the word `lock` no longer protects a key from eviction or \
+             gives it the reserve for locks. To keep that, add `*lock*` to the list"
+                .to_owned()
+        })
     }
 }

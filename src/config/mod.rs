@@ -211,6 +211,7 @@ impl Config {
                 || matches!(row.name, "requirepass" | "masterauth");
             let text = if is_whole { text } else { before_nul(text) };
             next.assign(*index, row, &row.kind.words(text))
+                .and_then(|()| lists::check_items(row.kind, &next.values[*index]))
                 .map_err(|why| ConfigError::Set { name: (*name).to_owned(), why: why.into_owned() })?;
         }
         next.imply_save_points();

@@ -12,7 +12,7 @@ use super::table::SettingSpec;
 use super::text::{split_words, trim};
 use super::value::Reason;
 use super::wildcards::{expand, has_wildcard};
-use super::{Config, ConfigError, eviction, other_versions, table, text};
+use super::{Config, ConfigError, eviction, lists, other_versions, table, text};
 use crate::base::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
 
 /// Loads text into a config. It skips invalid lines, and collects their errors.
@@ -182,6 +182,7 @@ impl<'a> Loader<'a> {
         self.config.external.remove(&index);
         let before = self.config.values[index].clone();
         self.config.assign(index, row, &row.kind.words_of_line(args))?;
+        lists::check_items(row.kind, &self.config.values[index])?;
 
         if let Some(earlier) = self.last_lines.insert(index, line.clone()) {
             self.config.combine_lines((index, row), (&earlier, &before), line);

@@ -101,8 +101,9 @@ impl Loader<'_> {
         value: &[u8],
     ) -> Result<(), String> {
         let text = trim(value);
-        // A file of variables can keep the quotes in a value, and an empty variable counts as unset.
-        let text = if text == b"\"\"" { b"" } else { text };
+        // A file of variables can keep the quotes in a value, and an empty variable counts as unset. Quotes can be part
+        // of a password or a file name, so only a list loses them.
+        let text = unquoted(text).filter(|_| row.kind.is_multi() || text == b"\"\"").map_or(text, trim);
         if text.is_empty() && (row.sensitive || NEVER_EMPTY.contains(&row.name)) {
             return Err("it is empty. Give it a value, or remove it".to_owned());
         }
@@ -143,6 +144,12 @@ impl Loader<'_> {
             }
         }
     }
+}
+
+/// The text inside the quotes, if one pair encloses all of it.
+fn unquoted(text: &[u8]) -> Option<&[u8]> {
+    let [quote @ (b'"' | b'\''), inner @ .., last] = text else { return None };
+    (quote == last && !inner.contains(quote)).then_some(inner)
 }
 
 /// The setting that this name gives a value, directly or from a file. A few names of Redis 7.0 have underscores.

@@ -1,6 +1,5 @@
 //! The value of `lock-watchdog`: key patterns, each followed by a time and optionally by `connection`.
 
-use super::Config;
 use super::settings::WatchdogRule;
 use super::text::split_list;
 use super::value::{Reason, Value};
@@ -63,34 +62,12 @@ fn milliseconds(word: &[u8]) -> Option<i64> {
     (1..=365 * DAY_MS).contains(&ms).then_some(ms)
 }
 
-impl Config {
-    /// A warning for each pattern that is valid, but probably matches no key.
-    pub(crate) fn watchdog_pattern_warnings(&self) -> impl Iterator<Item = String> {
-        self.lock_watchdog.iter().filter_map(|(pattern, ..)| {
-            let pattern = String::from_utf8_lossy(pattern);
-            let (what, remedy) = if pattern.contains(['‘', '’', '“', '”', '„']) {
-                ("its curly quotes", "Remove them")
-            } else if pattern.starts_with('#') {
-                ("its `#`", "Put a comment on a line of its own")
-            } else {
-                return None;
-            };
-            Some(format!("The pattern `{pattern}` of `{NAME}` matches only keys that contain {what}. {remedy}"))
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(text: &str) -> Option<Vec<WatchdogRule>> {
         rules(&parse(&[text.as_bytes()]).ok()?)
-    }
-
-    fn warnings(file: &str) -> Vec<String> {
-        let config = Config::read(&["-".into()], &mut file.as_bytes(), &[], |_| Vec::new());
-        config.expect("it is valid").watchdog_pattern_warnings().collect()
     }
 
     #[test]
@@ -107,19 +84,5 @@ mod tests {
     #[test]
     fn off_removes_all_rules() {
         assert_eq!(["off", "NO", ""].map(read), [const { Some(Vec::new()) }; 3]);
-    }
-
-    #[test]
-    fn pattern_that_matches_no_key_has_a_warning() {
-        for (file, expected) in [
-            ("lock-watchdog “a:*” 1s", "curly quotes"),
-            (
-                "lock-watchdog 'a:* 5m # 10m'",
-                "The pattern `#` of `lock-watchdog` matches only keys that contain its `#`",
-            ),
-        ] {
-            assert!(matches!(&warnings(file)[..], [warning] if warning.contains(expected)), "{:?}", warnings(file));
-        }
-        assert_eq!(warnings("lock-watchdog a:* 1s\nlock-watchdog a:* 2s b:* 1s\nlock-watchdog off"), [""; 0]);
     }
 }

@@ -87,7 +87,7 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
     ),
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
         "The nodes encrypt their connections with `tls-cert-file`, which must be valid for clients and for \
-         servers. Without it, followers reject TLS clients.",
+         servers. Without it, followers reject TLS clients. With `port 0`, a node needs a value for this option.",
     ),
     int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
         .immutable()

@@ -51,6 +51,19 @@ fn node_of_a_cluster_is_not_repaired() {
 }
 
 #[test]
+fn node_with_only_tls_ports_must_say_whether_it_encrypts_replication() {
+    let node = "cluster-nodes a,b,c\ntls-port 6380\n";
+    let error = from_text(&format!("{node}port 0")).expect_err("it would send clear text").to_string();
+    assert!(error.contains("set `tls-cluster yes`") && error.contains("`tls-cluster no` first"), "{error}");
+
+    for lines in ["port 0\ntls-cluster yes", "port 0\ntls-cluster no", "port 0\ntls-cluster-optional yes", "port 1"] {
+        let rewritten = from_text(&format!("{node}{lines}")).expect(lines).rewritten(b"", false, &[]);
+        from_text(str::from_utf8(&rewritten).expect("text")).expect(lines);
+    }
+    from_text("tls-port 6380\nport 0").expect("a single server has no other nodes");
+}
+
+#[test]
 fn port_leaves_space_for_the_cluster_port() {
     let args = ["--port", "55536", "--cluster-nodes", "a:1"];
     assert!(matches!(invoke(&args, ""), Err(ConfigError::Other(why)) if why.contains("port number too high")));

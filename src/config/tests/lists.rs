@@ -61,6 +61,43 @@ fn line_that_is_no_list_is_refused_with_the_remedy() {
 }
 
 #[test]
+fn list_in_another_syntax_is_refused_from_each_source() {
+    for (name, value, why) in [
+        ("lock-names", r#""a*" "b*""#, "a quote"),
+        ("lock-names", "'a* b*", "a quote"),
+        ("lock-names", r#"["a[0-9]","b*"]"#, "no brackets"),
+        ("lock-names-exclude", "[a* b*]", "no brackets"),
+        ("cache-names", "[a*,b*]", "no brackets"),
+        ("cache-names", "a*;b*", "a semicolon"),
+        ("cache-names", "a*，b*", "a wide comma"),
+        ("cache-names", "page:* # evict *", "A comment needs a line of its own"),
+        ("lock-watchdog", "“a:*” 1s", "a quote"),
+        ("lock-watchdog", "a:* 5m # 10m", "A comment needs a line of its own"),
+        ("cluster-nodes", "a:1;b:1;c:1", "a semicolon"),
+        ("cluster-nodes", "[a,b,c]", "no brackets"),
+        ("bind", "10.0.0.1;::1", "a semicolon"),
+    ] {
+        let variable = (format!("HOLDFAST_{}", name.to_uppercase().replace('-', "_")).into(), value.into());
+        let from_variable = Config::read(&[], &mut &b""[..], &[variable], |_| Vec::new()).expect_err(value);
+        let mut errors = vec![from_variable.to_string(), invalid_line(&[&format!("--{name}"), value]).1];
+        errors.extend((name != "cluster-nodes").then(|| set_error(name, value)));
+        assert!(errors.iter().all(|error| error.contains(why)), "{value}: {errors:?}");
+    }
+
+    let meant = r#"\"a* a\;b \#tag:* [ab]* it's:* a#b"#;
+    assert_eq!(value_of(&serve(&["--lock-names", meant]), "lock-names"), meant);
+    assert_eq!(serve(&["--cluster-nodes", "[::1],[::2]:7"]).cluster_nodes().len(), 2);
+}
+
+#[test]
+fn lock_names_without_the_default_have_a_warning() {
+    assert_eq!(serve(&[]).lock_names_warning(), None);
+    for (patterns, warns) in [("orders:*", true), ("", true), ("lock:*", true), ("a *LOCK*", false), ("*", false)] {
+        assert_eq!(serve(&["--lock-names", patterns]).lock_names_warning().is_some(), warns, "{patterns}");
+    }
+}
+
+#[test]
 fn line_that_drops_items_has_a_warning() {
     for (args, file, expected) in [
         (&["-"][..], "bind 10.0.0.1\nbind ::1", Some("line 2: `bind` replaces its earlier value")),

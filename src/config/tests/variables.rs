@@ -75,6 +75,24 @@ fn variables_override_files_and_options_override_variables() {
 }
 
 #[test]
+fn quotes_around_a_list_are_no_part_of_it() {
+    for (name, value) in [
+        ("lock-names", r"*lock* a\,b:*"),
+        ("cache-names", "a*"),
+        ("lock-watchdog", "a:* 5m"),
+        ("cluster-nodes", "a b c"),
+        ("save", "900 1"),
+        ("lock-names", ""),
+    ] {
+        let variable = format!("HOLDFAST_{}", name.to_uppercase().replace('-', "_"));
+        for quote in ['"', '\''] {
+            assert_eq!(value_of(&from_variables(&[(&variable, &format!("{quote}{value}{quote}"))]), name), value);
+        }
+    }
+    assert_eq!(from_variables(&[("HOLDFAST_REQUIREPASS", "'a'")]).requirepass, b"'a'");
+}
+
+#[test]
 fn variable_that_a_script_passes_as_an_option_applies_once() {
     let folder = Folder::new("once");
     let variables = [("HOLDFAST_DIR", "data"), ("HOLDFAST_REQUIREPASS", "")];

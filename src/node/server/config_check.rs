@@ -74,6 +74,6 @@ pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
         .into_iter()
         .chain(warnings.into_iter().flatten())
         .chain(config.list_warnings())
-        .chain(config.watchdog_pattern_warnings())
+        .chain(config.lock_names_warning())
         .collect()
 }

@@ -93,7 +93,6 @@ impl Engine {
     pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
         if config.lock_watchdog != self.local.config.lock_watchdog {
             self.dataset.state.confirm_expiries(self.dataset.now);
-            config.watchdog_pattern_warnings().for_each(|warning| tracing::warn!("{warning}"));
         }
         self.set_config(config);
         if self.dataset.term() == 0 {
