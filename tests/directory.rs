@@ -99,13 +99,20 @@ fn directory_that_was_moved_while_the_server_ran_needs_a_repair() {
     let [old, new] = ["old", "new"].map(|name| format!("{}/{name}", dir.text()));
     std::fs::create_dir(&old).expect("a directory");
     let mut server = Server::start(&["--dir", &old, "--appendonly", "yes"]);
-    assert_eq!(server.connect().ask("SET lock a"), "+OK");
+    assert_eq!(server.connect().ask("MSET lock a redisson_lock_token:{lock} 3"), "+OK");
     std::fs::rename(&old, &new).expect("a directory");
     send_signal(server.pid(), Signal::SIGTERM);
     assert!(server.end_within(SOON).is_some());
     let options = ["--dir", &new, "--appendonly", "yes", "--repair"];
     assert!(refusal(&options[..4]).contains("moved while the server ran"));
     assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"a\"");
+
+    // The lost changes may have had larger tokens, also for a counter that is gone.
+    let server = Server::start(&options[..4]);
+    for lock in ["lock", "lost"] {
+        let token = server.connect().ask(&format!("INCR redisson_lock_token:{{{lock}}}"));
+        assert!(token[1..].parse::<u64>().is_ok_and(|token| token > 1 << 50), "{token}");
+    }
 }
 
 #[test]

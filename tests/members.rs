@@ -110,6 +110,10 @@ fn one_node_continues_after_the_others_are_lost_for_good() {
     let mut cluster = Cluster::start("members-reset", Vec::new());
     let survivor = cluster.leader();
     assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
+    let next_token = |cluster: &Cluster| -> u64 {
+        cluster.connect_to_leader().ask("INCR redisson_lock_token:{lock}")[1..].parse().expect("a token")
+    };
+    assert_eq!(next_token(&cluster), 1);
     assert!(cluster.administer(survivor, "CLUSTER RESET").starts_with("-ERR 3 of 3 nodes answer"));
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     lost.iter().for_each(|node| cluster.destroy(*node));
@@ -121,6 +125,13 @@ fn one_node_continues_after_the_others_are_lost_for_good() {
     cluster.wait_for_exit(survivor);
     cluster.start_node(survivor);
     assert_eq!(cluster.connect_to_leader().ask("SET lock b NX"), "nil");
+
+    // The lost nodes may have counted further. A later restart loses nothing.
+    let token = next_token(&cluster);
+    cluster.kill(survivor);
+    cluster.start_node(survivor);
+    assert_eq!((token > 1 << 50, next_token(&cluster)), (true, token + 1));
+
     for (node, count) in lost.into_iter().zip([2, 3]) {
         cluster.start_node(node);
         assert_eq!(cluster.administer(survivor, &cluster.meet(node)), "+OK");

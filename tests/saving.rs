@@ -46,6 +46,35 @@ fn shutdown_and_sigterm_save_the_data() {
 }
 
 #[test]
+fn held_locks_keep_their_tokens_only_through_a_clean_restart() {
+    let dir = Scratch::new("kept-tokens");
+    let start = || Server::start(&["--dir", dir.text(), "--save", "900 1"]);
+    let tokens = |server: &Server| {
+        let requests = ["LOCK lease a PX 600000", "LOCK session a SESSION", "LOCK shared a PX 600000 SHARED"];
+        let mut client = server.connect();
+        (requests.map(|request| client.ask(request)[1..].parse::<u64>().expect("a token")), client)
+    };
+
+    let mut server = start();
+    let (first, mut _holder) = tokens(&server);
+    for _ in 0..2 {
+        signal(&server, Signal::SIGTERM);
+        assert!(server.end_within(SOON).expect("it ends").success());
+        server = start();
+        let again;
+        (again, _holder) = tokens(&server);
+        assert_eq!(again, first);
+    }
+
+    // The dump is still that of the clean stop, but other owners may have had the locks since.
+    signal(&server, Signal::SIGKILL);
+    assert!(server.end_within(SOON).is_some());
+    let (after_crash, _holder) = tokens(&start());
+    assert!(after_crash.iter().all(|token| *token > first[2]), "{first:?} {after_crash:?}");
+    assert_eq!(files(&dir), ["dump.rdb"]);
+}
+
+#[test]
 fn server_killed_while_saving_keeps_the_previous_file() {
     let dir = Scratch::new("killed");
     let start = || Server::start(&["--dir", dir.text(), "--rdb-key-save-delay", "20000"]);

@@ -3,7 +3,8 @@
 
 use super::field_deadlines::{LEASES_NOTE, leases_note, write_commands};
 use super::{
-    CLOCK_NOTE, DATE_NOTE, LINEAGE_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note,
+    CLOCK_NOTE, DATE_NOTE, LINEAGE_NOTE, LOCK_TOKEN_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE,
+    clock_note,
 };
 use crate::base::time::{ClockAnchor, Deadline};
 use crate::data_types::rdb::{Format, ImageOptions, ImageWriter};
@@ -194,8 +195,7 @@ impl<W: Write> ImageFile<W> {
         self.image.library(code)
     }
 
-    /// Adds a key. Notes whether it is a session lock, but not the number of its token: after someone has restored an
-    /// old image, LOCK would return that number again, although later owners had larger ones.
+    /// Adds a key. Notes whether it is a session lock, but not the number of its token.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -218,6 +218,11 @@ impl<W: Write> ImageFile<W> {
         }
         let expires_ms = deadline.map(|deadline| deadline.at.0.saturating_add(self.wall_offset_ms));
         self.image.key_at_offset((db, name), value, expires_ms, self.wall_offset_ms)
+    }
+
+    /// Notes the number of the next key's token. An import uses it only if it knows that no later owner has existed.
+    pub(crate) fn token(&mut self, token: Option<Token>) -> io::Result<()> {
+        token.map_or(Ok(()), |token| self.image.note(LOCK_TOKEN_NOTE, token.number.to_string().as_bytes()))
     }
 
     /// Notes the origin of the next key.

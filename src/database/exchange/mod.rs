@@ -74,6 +74,8 @@ const CLOCK_NOTE: &[u8] = b"holdfast-clock";
 const LINEAGE_NOTE: &[u8] = b"holdfast-lineage";
 /// The name of the note in an image that contains the largest fencing token.
 const TOKEN_NOTE: &[u8] = b"holdfast-token";
+/// The name of the note before a key that LOCK took. It contains the fencing token.
+const LOCK_TOKEN_NOTE: &[u8] = b"holdfast-lock-token";
 /// The name of the note before a key whose deadline was given as a date. It follows the wall clock.
 const DATE_NOTE: &[u8] = b"holdfast-date";
 /// The name of the note before a key that LOCK .. SESSION took.
@@ -111,6 +113,10 @@ pub(crate) struct Import<'a> {
     is_date: bool,
     /// The next key is a session lock.
     is_session_lock: bool,
+    /// Whether locks keep the tokens that the image has.
+    keeps_tokens: bool,
+    /// The token that the next key keeps.
+    token: Option<u64>,
     /// Which deadlines in the next hash are in server time.
     field_leases: Option<Vec<u8>>,
     /// The origin of the next key.
@@ -148,9 +154,16 @@ impl<'a> Import<'a> {
             lead_ms: None,
             is_date: false,
             is_session_lock: false,
+            keeps_tokens: false,
+            token: None,
             field_leases: None,
             origin: StringOrigin::Unknown,
         }
+    }
+
+    /// Lets the locks keep their tokens. The caller must know that no server has run since it wrote the image.
+    pub(crate) fn keeping_tokens(self, keeps_tokens: bool) -> Self {
+        Self { keeps_tokens, ..self }
     }
 
     /// Adds the content of the RDB image `file`, except expired keys (Redis 7.0). An existing key is an error unless
@@ -209,7 +222,7 @@ impl<'a> Import<'a> {
         };
         let keep = expires_ms.map_or(NewDeadline::None, |at| NewDeadline::At(deadline(at)));
         let is_session_lock = std::mem::take(&mut self.is_session_lock);
-        let origin = std::mem::take(&mut self.origin);
+        let (origin, token) = (std::mem::take(&mut self.origin), self.token.take());
         // A session lock gets a new lease after the start.
         let expires = self.expires && !is_session_lock;
         if expires && matches!(keep, NewDeadline::At(deadline) if deadline.passed(self.now)) {
@@ -225,8 +238,8 @@ impl<'a> Import<'a> {
         }
         keys.put(&name, value, keep);
         keys.restore_origin(&name, origin);
-        if is_session_lock {
-            keys.set_token(&name, Token { number: keys.state.next_token(self.now), session: true });
+        if let Some(number) = token.or_else(|| is_session_lock.then(|| keys.state.next_token(self.now))) {
+            keys.set_token(&name, Token { number, session: is_session_lock });
         }
         if let Some(idle_s) = idle_s {
             keys.set_idle(&name, idle_s);
@@ -240,11 +253,12 @@ impl<'a> Import<'a> {
             // Rounded up, because no restart may shorten a lease.
             self.lead_ms = same_boot.map(|(then, now)| (now.ahead_us - then.ahead_us + 999).div_euclid(1000));
         }
-        if name == TOKEN_NOTE
-            && let Some(number) = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok())
-            && number < RESTORED_TOKEN_MAX
-        {
-            self.state.raise_last_token(number);
+        let token = || str::from_utf8(value).ok()?.parse::<u64>().ok().filter(|number| *number < RESTORED_TOKEN_MAX);
+        if name == TOKEN_NOTE {
+            self.state.raise_last_token(token().unwrap_or(0));
+        }
+        if name == LOCK_TOKEN_NOTE && self.keeps_tokens {
+            self.token = token();
         }
         if let Some(change) = settings::parse_note(name, value) {
             self.state.cluster_settings.change(&mut Recorder::applying(), change);

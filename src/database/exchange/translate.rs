@@ -9,8 +9,8 @@ use super::field_deadlines::commands_for_payload;
 use super::libraries::push_function;
 use crate::base::number::parse_int;
 use crate::base::time::{Deadline, Millis};
-use crate::database::effect::apply::redis::remove_comparison;
 use crate::data_types::rdb::{self, Foreign, Format, Payload};
+use crate::database::effect::apply::redis::remove_comparison;
 use crate::storage::journal::Effects;
 
 type Words = Vec<Vec<u8>>;

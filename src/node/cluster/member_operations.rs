@@ -125,7 +125,13 @@ pub(super) fn reset(request: Request<'_>) -> Running<'_> {
         let cluster = Arc::clone(request.cluster);
         cluster.check_majority_is_lost().await?;
         // On another thread, because the disk may be slow.
-        let left = spawn_blocking(move || cluster.leave_others()).await;
+        let shared = Arc::clone(request.shared);
+        let left = spawn_blocking(move || {
+            let mut token_floor = None;
+            shared.with_engine(|engine| token_floor = Some(engine.token_floor()));
+            cluster.leave_others(token_floor.ok_or("This node is busy. Try again")?)
+        })
+        .await;
         left.unwrap_or_else(|ended| Err(ended.to_string())).map_err(|why| CommandError::Owned(format!("ERR {why}")))?;
         tracing::warn!("CLUSTER RESET: {RESET}");
         let shared = Arc::clone(request.shared);

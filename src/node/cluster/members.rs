@@ -107,7 +107,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The file of the node cannot be written. The text is complete.
-    pub(super) fn leave_others(&self) -> Result<(), String> {
+    pub(super) fn leave_others(&self, token_floor: u64) -> Result<(), String> {
         let address = self.address(self.node).ok_or("This node has no address")?;
         let databases = self.member.statement.lock().databases;
         let mut file = self.member.file.lock();
@@ -115,7 +115,7 @@ impl Cluster {
             // The command came twice.
             return Ok(());
         }
-        let alone = file.alone(address, databases)?;
+        let alone = file.alone(address, databases, token_floor)?;
         alone.save_instead_of(&file)?;
         *file = alone;
         Ok(())

@@ -36,6 +36,8 @@ pub(super) struct NodeFile {
     pub(super) was_copy: bool,
     /// The id of this node before CLUSTER RESET. Its log may still belong to that.
     pub(super) former: Option<NodeId>,
+    /// After CLUSTER RESET, the fencing tokens continue above this number. Otherwise it is 0.
+    pub(super) token_floor: u64,
     /// The value of `cluster-nodes` when the cluster was bootstrapped.
     pub(super) listed: String,
     pub(super) lagging_names: LaggingNames,
@@ -126,6 +128,7 @@ impl NodeFile {
             was_member: false,
             was_copy: false,
             former: None,
+            token_floor: 0,
             listed: String::new(),
             lagging_names: LaggingNames::new(),
             directory: None,
@@ -144,12 +147,12 @@ impl NodeFile {
     ///
     /// # Errors
     /// There is no randomness. The text is complete.
-    pub(super) fn alone(&self, address: NodeAddress, databases: usize) -> Result<Self, String> {
+    pub(super) fn alone(&self, address: NodeAddress, databases: usize, token_floor: u64) -> Result<Self, String> {
         let node = new_id()?;
         let membership =
             Membership { nodes: [(node, address)].into(), initial_members: [node].into(), seed: node, databases };
         let (membership, former) = (Some(membership), Some(self.node));
-        Ok(Self { node, membership, former, member_at: None, logins: None, ..self.clone() })
+        Ok(Self { node, membership, former, token_floor, member_at: None, logins: None, ..self.clone() })
     }
 
     /// The file of a new node in the place of this retired one.
@@ -209,7 +212,7 @@ impl NodeFile {
                 let _ = writeln!(text, "member-at {number}");
             }
             if let Some(former) = self.former {
-                let _ = writeln!(text, "former {former:016x}");
+                let _ = writeln!(text, "former {former:016x}\ntoken-floor {}", self.token_floor);
             }
             if let Some(directory) = &self.directory {
                 let _ = writeln!(text, "directory {directory}");
@@ -245,12 +248,13 @@ impl NodeFile {
         });
         let member_at = value(text, "member-at").map(str::parse).transpose().ok()?;
         let former = value(text, "former").map(read_id).map_or(Some(None), |former| former.map(Some))?;
+        let token_floor = value(text, "token-floor").map_or(Ok(0), str::parse).ok()?;
         let names = text.lines().filter_map(|line| line.strip_prefix("name ")?.split_once(' '));
         let lagging_names = names.map(|(node, name)| Some((read_id(node)?, name.to_owned()))).collect::<Option<_>>()?;
         let directory = value(text, "directory").map(str::to_owned);
         let read_logins = |line: &str| line.split_whitespace().map(|it| u32::from_str_radix(it, 16).ok()).collect();
         let logins = value(text, "logins").map(read_logins).map_or(Some(None), |logins: Option<_>| logins.map(Some))?;
-        let (membership, empty) = (Some(membership), Self { logins, ..Self::new(path, node) });
+        let (membership, empty) = (Some(membership), Self { logins, token_floor, ..Self::new(path, node) });
         Some(Self { membership, has_log, retirement, member_at, former, listed, lagging_names, directory, ..empty })
     }
 }
@@ -277,7 +281,7 @@ mod tests {
         let address = |port| NodeAddress::parse("host", port, None).expect("an address");
         let nodes = [(file.node, address(1)), (8, address(2))].into();
         file.membership = Some(Membership { nodes, initial_members: [file.node, 7].into(), seed: 7, databases: 4 });
-        file.former = Some(9);
+        (file.former, file.token_floor) = (Some(9), 17);
         file.logins = Some([7, u32::MAX].into());
         file.directory = Some(file.current_directory().expect("it exists"));
         file.lagging_names.insert(8, "node-8".to_owned());

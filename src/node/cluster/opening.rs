@@ -129,6 +129,11 @@ impl Cluster {
         Ok(log)
     }
 
+    /// See [`Engine::set_token_floor`](crate::execution::engine::Engine::set_token_floor).
+    pub(crate) fn token_floor(&self) -> u64 {
+        self.member.file.lock().token_floor
+    }
+
     pub(super) fn connect_members(self: &Arc<Self>) {
         self.expect_election();
         self.follow_members();

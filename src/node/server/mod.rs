@@ -97,7 +97,10 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let mut engine = Engine::without_data(config, clock, journal, Arc::default(), process.clone(), FAMILIES)
         .map_err(StartError::Other)?;
     engine.keep_locks(locks, guard);
-    cluster.iter().for_each(|cluster| cluster.describe_shard_to(&mut engine));
+    if let Some(cluster) = &cluster {
+        cluster.describe_shard_to(&mut engine);
+        engine.set_token_floor(cluster.token_floor());
+    }
 
     let shared = Arc::new(SharedServer::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     shared.limiter.allow_channels_up_to(requested_maxclients);

@@ -29,16 +29,16 @@ impl State {
         next_token(self.locks.last_token, now.0.saturating_add(self.wall_offset_ms()))
     }
 
-    /// After a restore: lets each counter of Redisson continue from the next token, because the server of the backup
-    /// may have counted further. So does a counter that the backup lacks, now that there is a token. Logs nothing.
-    pub(crate) fn raise_token_counters(&mut self, now: Millis) {
+    /// After a loss of changes: lets each counter of Redisson continue from the next token, because the server may have
+    /// counted further. So does a counter that was lost, now that there is a token.
+    pub(crate) fn raise_token_counters(&mut self, recorder: &mut Recorder, now: Millis) {
         let token = self.next_token(now);
         self.raise_last_token(token);
+        self.db_handle(recorder, 0, now).log_effect(&Effect::LastToken(token));
 
         let counters = self.all().filter(|(_, key, ..)| is_token_counter(key));
         for (db, counter) in Vec::from_iter(counters.map(|(db, key, ..)| (db, key.to_vec()))) {
-            let mut recorder = Recorder::applying();
-            let mut keys = self.db_handle(&mut recorder, db, now);
+            let mut keys = self.db_handle(recorder, db, now);
             if keys.count_of(&counter).is_some_and(|count| count < token.cast_signed()) {
                 keys.set_token_counter(&counter, token);
             }

@@ -172,7 +172,9 @@ impl Engine {
         if !has_active_clients && self.leads() && self.dataset.term() == 0 {
             self.stop_serving();
         }
-        if !is_saved {
+        if is_saved {
+            self.leave_stop_mark();
+        } else {
             self.log_discarded_locks();
         }
         // A later change would be lost.

@@ -153,6 +153,7 @@ impl Engine {
         self.require_minimum_level();
         self.apply_wall_clock_step();
         self.begin_serving(handover.is_some());
+        self.raise_tokens_after_reset();
 
         // Last, because this runs the blocked commands again, which can use every part. But it precedes the timers,
         // because a key that expires must find its watches and its waiters.

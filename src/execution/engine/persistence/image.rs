@@ -304,6 +304,7 @@ impl Storage<'_> {
         let mut delay = SaveDelay::new(self.config);
         for ((db, key, origin), value, deadline, token) in self.dataset.state.all_with_origin_and_token() {
             image.origin(origin)?;
+            image.token(token)?;
             image.key(db, key, value, deadline, token)?;
             delay.sleep_after_key(&self.dataset.clock);
         }

@@ -5,7 +5,9 @@
 use super::image::image_path;
 use super::opening::{open_wal, setting};
 use super::stored_data::{DataSource, StoredData};
+use super::tokens::take_stop_mark;
 use crate::database::exchange::{ImportError, Loaded};
+use crate::database::keyspace::Recorder;
 use crate::execution::engine::Engine;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::storage::journal::Memory;
@@ -23,6 +25,8 @@ impl Engine {
         let stored = if has_entries { StoredData::with_journal(config, true) } else { StoredData::find(config) };
         let source = stored.choose()?;
         stored.log_ignored_files(source);
+        // With a journal, such a dump counts as a backup.
+        let was_stopped = take_stop_mark(config) && !config.appendonly;
 
         // Before the import, because a journal with data must know the files that they came from.
         let lineage = stored.lineage_after(source);
@@ -34,9 +38,11 @@ impl Engine {
             return Ok(source);
         }
 
+        self.local.persistence.dump_keeps_tokens = was_stopped;
         self.load_source(&stored, source)?;
         if stored.is_restore(source, self.dataset.state.key_count()) {
-            self.dataset.state.raise_token_counters(self.dataset.now);
+            // The snapshot that follows stores the result.
+            self.dataset.state.raise_token_counters(&mut Recorder::applying(), self.dataset.now);
             tracing::info!("These data are from a backup, so the tokens of RFencedLock continue from the present time");
         }
         if source == DataSource::DumpAfterJournal && self.local.config.appendonly {

@@ -53,6 +53,9 @@ impl Engine {
         self.apply_wall_clock_step();
         self.grant_restart_grace();
         self.begin_serving(is_seamless);
+        if self.local.config.repair {
+            self.raise_tokens_after_loss();
+        }
         for _ in 0..EXPIRIES_AT_START_MAX {
             if self.defers_expiry() || !self.expire_one() {
                 break;
@@ -189,7 +192,9 @@ impl Engine {
     fn load_into_state(&mut self, replaces: bool) -> Result<(), ImportError> {
         let file = image_path(&self.local.config);
         let clock = self.dataset.clock.anchor();
-        let KeyCount { loaded, expired } = self.begin_import().rdb(&file, replaces, clock)?;
+        let keeps_tokens = std::mem::take(&mut self.local.persistence.dump_keeps_tokens);
+        let KeyCount { loaded, expired } =
+            self.begin_import().keeping_tokens(keeps_tokens).rdb(&file, replaces, clock)?;
         self.local.persistence.saves.loaded = loaded;
         self.local.persistence.saves.expired = expired;
         self.drop_settings_if_single();

@@ -2,8 +2,8 @@
 //! snapshots, and locks directories.
 //!
 //! Its work needs State and the journal, so it runs on a [`Storage`], which borrows those and cannot reach a client or
-//! a script. Four files use the whole engine: `load.rs` and `import.rs` replace the data, `journal_control.rs` the
-//! journal, and `follower_saves.rs` blocks clients.
+//! a script. Five files use the whole engine: `load.rs` and `import.rs` replace the data, `journal_control.rs` the
+//! journal, `tokens.rs` raises counters, and `follower_saves.rs` blocks clients.
 
 mod backpressure;
 pub(crate) mod compaction;
@@ -20,6 +20,7 @@ mod opening;
 mod snapshot;
 mod stored_data;
 mod stream;
+mod tokens;
 
 pub(crate) use directory::{DirectoryGuard, DirectoryLocks};
 pub(crate) use image::unfinished_image;
@@ -67,6 +68,10 @@ pub(crate) struct Persistence {
     journal_is_deleted: bool,
     /// `None` in a cluster, whose members never load a dump.
     lineage: Option<Lineage>,
+    /// See [`Engine::set_token_floor`](super::Engine::set_token_floor).
+    token_floor: u64,
+    /// Whether the dump that the start is about to load has the tokens of the present owners.
+    dump_keeps_tokens: bool,
     /// When and how the engine has recently extended leases.
     lease_extensions: Vec<leases::Extension>,
     directory_locks: DirectoryLocks,
@@ -106,6 +111,8 @@ impl Persistence {
             journal_opener: Arc::default(),
             journal_is_deleted: false,
             lineage: None,
+            token_floor: 0,
+            dump_keeps_tokens: false,
             lease_extensions: Vec::new(),
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
