@@ -83,8 +83,8 @@ pub(crate) const DRAIN_DELAY_MS: i64 = 700;
 pub(crate) const DRAIN_AGENT_DELAY_MS: i64 = 1500;
 /// After this time the drain closes all connections, after the replies to the requests that have run.
 pub(crate) const DRAIN_MS_MAX: i64 = 1000;
-/// These two times for a single server that stops. No client can replace a connection, and all wait for the next server.
-/// So a busy connection gets hardly more time than an idle one.
+/// These two times for a single server that stops. No client can replace a connection, and all wait for the next
+/// server. So a busy connection gets hardly more time than an idle one.
 pub(crate) const SINGLE_DRAIN_DELAY_MS: i64 = 220;
 pub(crate) const SINGLE_DRAIN_MS_MAX: i64 = 300;
 
