@@ -41,18 +41,27 @@ class Builds(Downloads):
     def tests(self):
         return self.jars[1].with_name("test-classes")
 
-    def class_path(self, boot, with_redisson=False):
-        """The jars of an application that depends on the starter, with the versions that `boot` selects."""
+    def class_path(self, boot, beside="alone"):
+        """The jars of an application that depends on the starter, with the versions that `boot` selects. `beside` can
+        add a profile of pom.xml."""
         shedlock, redisson, mybatis, mybatis_spring = BOOTS[boot]
         versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}", f"-Dmybatis.version={mybatis}",
-                    f"-Dmybatis-spring.version={mybatis_spring}"]
-        versions += [f"-Dredisson.version={redisson}"] if with_redisson else []
-        ours, folder = self.jars, self.home / f"boot-{boot}-{with_redisson}"
+                    f"-Dmybatis-spring.version={mybatis_spring}", f"-Dredisson.version={redisson}",
+                    f"-Dbeside={beside}"]
+        ours, folder = self.jars, self.home / f"boot-{boot}-{beside}"
         poms = digest(HERE / "pom.xml", SOURCES / "java/pom.xml", SOURCES / "spring/pom.xml")
         self._once(folder, f"{versions} {poms}", lambda: self.mvn(
             HERE, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", *versions,
             "-DexcludeGroupIds=holdfast", f"-DoutputDirectory={folder}"))
         return [*ours, *sorted(folder.glob("*.jar"))]
+
+    def kotlin(self, boot):
+        """The class path with KotlinTest.kt."""
+        path, source, folder = self.class_path(boot, "kotlin"), HERE / "KotlinTest.kt", self.home / "kotlin"
+        self._once(folder, digest(source, *path[:2]), lambda: self.fetch(java(
+            path, "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler", "-no-stdlib", "-no-reflect", "-jvm-target", "25",
+            "-cp", ":".join(map(str, [self.tests, *path])), "-d", folder, source)))
+        return [folder, *(jar for jar in path if "kotlin-compiler" not in jar.name)]
 
     def mysql(self):
         """The directory with the binaries of MySQL, which Debian does not package."""

@@ -132,12 +132,30 @@
   <profiles>
     <profile>
       <id>redisson</id>
-      <activation><property><name>redisson.version</name></property></activation>
+      <activation><property><name>beside</name><value>redisson</value></property></activation>
       <dependencies>
         <dependency>
           <groupId>org.redisson</groupId>
           <artifactId>redisson-spring-boot-starter</artifactId>
           <version>${redisson.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>kotlin</id>
+      <activation><property><name>beside</name><value>kotlin</value></property></activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.jetbrains.kotlin</groupId>
+          <artifactId>kotlin-compiler-embeddable</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.jetbrains.kotlin</groupId>
+          <artifactId>kotlin-reflect</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.jetbrains.kotlinx</groupId>
+          <artifactId>kotlinx-coroutines-core-jvm</artifactId>
         </dependency>
       </dependencies>
     </profile>

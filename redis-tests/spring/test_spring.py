@@ -70,12 +70,16 @@ def test_recipes_are_tested(page):
 ])
 def test_starter(client, boot, database, beside):
     """The same jar on each version of Boot, also beside Redisson's starter. Without a database, it uses H2."""
-    starter(client, builds.class_path(boot, beside == "redisson"), database)
+    starter(client, builds.class_path(boot, beside), database)
 
 
 @pytest.mark.gate
 def test_fenced_calls_with_mybatis_on_mysql(client):
     starter(client, builds.class_path(NEWEST), MySQL, ["MyBatisPatternsTest"])
+
+
+def test_starter_with_kotlin(client):
+    starter(client, builds.kotlin(NEWEST), None, ["KotlinTest"])
 
 
 @pytest.mark.parametrize(("lack", "test"), [*zip(OPTIONAL, ("JdbcTransactionTest", "AnnotationTest"), strict=True)])

@@ -34,8 +34,7 @@ public final class CurrentLock {
 
     private static Section section() {
         Section section = Section.innermost();
-        Assert.state(section != null, "this thread is in no call of @DistributedLock or LockTemplate;"
-                + " the annotation has no effect on a call from the same object");
+        Assert.state(section != null, "this thread is in no call of @DistributedLock or LockTemplate");
         return section;
     }
 }

@@ -15,9 +15,9 @@ import java.util.concurrent.CompletableFuture;
  * <p>{@link CurrentLock} has the token. An interrupt ends the wait with
  * {@link java.util.concurrent.CancellationException}.
  *
- * <p>As with {@code @Transactional}, a call on {@code this} bypasses the proxy. The application fails to start if a
- * method that takes no lock makes such a call, directly or through other methods and lambdas of the bean. It gets a
- * warning if the caller may hold a lock, is an inner class, or is woven by AspectJ.
+ * <p>A call on {@code this} also takes the lock and applies {@code @Transactional}, but no other annotation of the
+ * method. For that, the bean is an instance of a generated subclass. The application gets a warning for each bean that
+ * cannot be one, such as the result of a {@code @Bean} method.
  *
  * <p>The lock is reentrant in its thread, and a key that the thread already holds keeps its lease and hold times. A
  * writer can also read, but a reader that asks to write gets {@link LockException.Deadlock}.

@@ -6,7 +6,6 @@ import javax.sql.DataSource;
 import org.hibernate.FlushMode;
 import org.hibernate.Session;
 import org.springframework.aop.framework.AopProxyUtils;
-import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -103,9 +102,8 @@ final class FencedDatabase {
     private record SuspendedFlush(Session session, FlushMode before) implements TransactionSynchronization {
         static void begin(PlatformTransactionManager manager) {
             if (manager instanceof JpaTransactionManager jpa
-                    && TransactionSynchronizationManager.getResource(jpa.getResourceFactory())
-                            instanceof EntityManagerHolder holder
-                    && holder.getEntityManager().getDelegate() instanceof Session session) {
+                    && LoadedEntities.sessionOf(TransactionSynchronizationManager.getResource(jpa.getResourceFactory()))
+                            instanceof Session session) {
                 TransactionSynchronizationManager.registerSynchronization(
                         new SuspendedFlush(session, session.getHibernateFlushMode()));
                 session.setHibernateFlushMode(FlushMode.MANUAL);

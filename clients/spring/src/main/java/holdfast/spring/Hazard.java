@@ -23,13 +23,18 @@ enum Hazard {
             + " @TransactionalEventListener or in afterCommit(). Use propagation = REQUIRES_NEW"),
     DS_TRANSACTIONAL("it runs inside @DSTransactional, which commits after the release. Take the lock outside of that"
             + " transaction, or use @Transactional instead"),
-    LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, so it takes no lock."
-            + " Use LockTemplate in it, or move the work to an ApplicationRunner"),
-    CALL_ON_THIS("%s takes no lock and calls it on `this`, which bypasses Spring's proxy, so it runs without its lock."
-            + " Call it through another bean, or use LockTemplate in it instead of the annotation"),
-    POSSIBLE_CALL_ON_THIS("%s may call it on `this`, which bypasses Spring's proxy and takes no lock. Unless that"
-            + " caller holds the same keys, call it through another bean, or use LockTemplate"),
-    UNREADABLE_CLASS("its class cannot be searched for calls on `this`, which take no lock (%s)"),
+    UNGUARDED_BEAN("a call on `this` would take no lock, because the starter cannot make a subclass of this bean (%s)."
+            + " Move the locked methods to a @Component, or make sure that only other beans call them"),
+    LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, and this bean has no"
+            + " generated subclass, so it takes no lock. Move it to a @Component, or use LockTemplate in it"),
+    EARLY_BEAN("Spring has created this bean without a proxy, so its methods take no lock. This happens if a"
+            + " post-processor needs the bean. Declare the @Bean method of that post-processor static, inject this bean"
+            + " with @Lazy, or make it a @Component"),
+    READY_MADE_BEAN("this object was registered without a proxy, so its methods take no lock. Unless it is a mock, let"
+            + " Spring create it"),
+    CALL_OF_SUPER("%s, which takes no lock. Unless that caller holds the same keys, call the method on `this`"),
+    OVERLOOKED_ANNOTATION("its interface has the annotation, but its code is inherited from a class without that"
+            + " interface, so it takes no lock. Override the method"),
     COLLECTION_IN_KEY("a collection is concatenated into one key, which does not exclude the keys of its elements. Use"
             + " a projection, as in \"#ids.!['articles:' + #this]\", or toString() if you mean one key"),
     UNFINISHED_RESULT("it returns a %s, whose work goes on after the call. Return a plain value"),

@@ -16,6 +16,7 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.AbstractAutowireCapableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -44,6 +45,8 @@ import org.springframework.util.StringUtils;
 @Import(HoldfastAutoConfiguration.Proxies.class)
 public class HoldfastAutoConfiguration {
     static final String RUNNER = "holdfastLockRunner";
+    static final String LOCK_ADVISOR = "holdfastLockAdvisor";
+    static final String BODY_ADVISOR = "holdfastBodyAdvisor";
 
     @Bean
     @ConditionalOnMissingBean
@@ -85,21 +88,21 @@ public class HoldfastAutoConfiguration {
         return new LockInterceptor(beans);
     }
 
-    @Bean
+    @Bean(LOCK_ADVISOR)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor holdfastLockAdvisor(LockInterceptor interceptor, Environment environment) {
         return advisor(interceptor, CallProperties.of(environment).order());
     }
 
-    @Bean
+    @Bean(BODY_ADVISOR)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor holdfastBodyAdvisor() {
         return advisor(new BodyInterceptor(), Ordered.LOWEST_PRECEDENCE);
     }
 
     @Bean
-    static LifecycleCheck holdfastLifecycleCheck(ConfigurableListableBeanFactory beans, Environment environment) {
-        return new LifecycleCheck(beans, CallProperties.of(environment));
+    static BeanCheck holdfastBeanCheck(ConfigurableListableBeanFactory beans, Environment environment) {
+        return new BeanCheck(beans, CallProperties.of(environment));
     }
 
     @Bean
@@ -129,11 +132,14 @@ public class HoldfastAutoConfiguration {
         return client;
     }
 
-    /** The annotation must also work with {@code spring.aop.auto=false}. */
+    /** The annotation must also work with {@code spring.aop.auto=false}, and on beans that are created very early. */
     static class Proxies implements ImportBeanDefinitionRegistrar {
         @Override
         public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
             AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
+            if (registry instanceof AbstractAutowireCapableBeanFactory beans) {
+                GuardedBeans.of(beans);
+            }
         }
     }
 

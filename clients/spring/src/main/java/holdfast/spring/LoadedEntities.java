@@ -27,13 +27,21 @@ record LoadedEntities(SessionImplementor session, CallSite site) {
     static List<Runnable> refresh(CallSite site) {
         List<Runnable> checks = new ArrayList<>();
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values().toArray()) {
-            if (resource instanceof EntityManagerHolder holder
-                    && holder.getEntityManager().getDelegate() instanceof SessionImplementor session
-                    && session.isOpen()) {
+            if (sessionOf(resource) instanceof SessionImplementor session && session.isOpen()) {
                 checks.addAll(new LoadedEntities(session, site).refresh());
             }
         }
         return checks;
+    }
+
+    /** The provider's session in a resource of the thread, or null. */
+    static Object sessionOf(Object resource) {
+        try {
+            return resource instanceof EntityManagerHolder holder ? holder.getEntityManager().getDelegate() : null;
+        } catch (IllegalStateException withoutEntities) {
+            // Spring has no other way to tell that a holder has only a StatelessSession, which keeps no entities.
+            return null;
+        }
     }
 
     private List<Runnable> refresh() {

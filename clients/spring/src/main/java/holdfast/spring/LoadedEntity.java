@@ -2,9 +2,11 @@ package holdfast.spring;
 
 import holdfast.spring.RowReader.Row;
 import holdfast.spring.RowReader.State;
+import java.util.ArrayList;
 import java.util.BitSet;
 import java.util.HashMap;
 import java.util.IdentityHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.function.IntPredicate;
 import java.util.stream.IntStream;
@@ -13,6 +15,7 @@ import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.EntityKey;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
+import org.hibernate.metamodel.mapping.SelectableConsumer;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.ComponentType;
 import org.hibernate.type.OneToOneType;
@@ -62,9 +65,13 @@ final class LoadedEntity {
         return row.state() == State.FOUND;
     }
 
-    /** A change that hides a row is how many applications delete it. */
+    /**
+     * A change that hides a row is how many applications delete it. A hidden row only stays if it was certainly hidden
+     * before the lock too, as when a native query has loaded it.
+     */
     boolean isGone() {
-        return row.state() == State.DELETED || row.state() == State.HIDDEN && !changedByOthers.isEmpty();
+        return row.state() == State.DELETED || row.state() == State.HIDDEN
+                && (!changedByOthers.isEmpty() || !Restrictions.dependOnlyOn(persister, comparedColumns()));
     }
 
     /** Refuses a change of the caller that would overwrite the change of another transaction. */
@@ -153,6 +160,16 @@ final class LoadedEntity {
     private BitSet version() {
         return attributes(at -> persister.isVersioned()
                 && nameOf(at).equals(persister.getVersionMapping().getPartName()));
+    }
+
+    /** The columns in which {@link #changedByOthers} shows each change. */
+    private List<String> comparedColumns() {
+        List<String> columns = new ArrayList<>();
+        SelectableConsumer collect = (_, column) -> columns.add(column.getSelectionExpression());
+        persister.getIdentifierMapping().forEachSelectable(collect);
+        attributes(at -> isUpdatable(at) && !types[at].isCollectionType()).stream()
+                .forEach(at -> persister.getAttributeMapping(at).forEachUpdatable(collect));
+        return columns;
     }
 
     /** Whether an update of the row writes this attribute. */

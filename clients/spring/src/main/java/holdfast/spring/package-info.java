@@ -6,5 +6,8 @@
  * {@code Grant}s with nested sections, and with the {@code TransactionLocks} of a transaction around it.
  * {@code CommitGuard} lets both refuse a commit, and a {@code Fence} lets the database decide that. Waits, renewals and
  * failover belong to the library {@code holdfast.lock}.
+ *
+ * <p>The annotation is advice on Spring's proxy. A call that bypasses the proxy meets a {@code Guard} in the bean's
+ * {@code GuardedClass}, which applies the same advice. {@code BeanCheck} names what neither can reach.
  */
 package holdfast.spring;

@@ -7,9 +7,11 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import jakarta.persistence.AttributeConverter;
 import jakarta.persistence.CascadeType;
+import jakarta.persistence.Column;
 import jakarta.persistence.Convert;
 import jakarta.persistence.Embeddable;
 import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.Id;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.Version;
@@ -21,6 +23,8 @@ import java.time.ZoneOffset;
 import java.util.Date;
 import java.util.List;
 import java.util.function.Consumer;
+import org.hibernate.SessionFactory;
+import org.hibernate.StatelessSession;
 import org.hibernate.annotations.JdbcTypeCode;
 import org.hibernate.annotations.SQLRestriction;
 import org.hibernate.annotations.SoftDelete;
@@ -28,6 +32,10 @@ import org.hibernate.type.SqlTypes;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.orm.jpa.hibernate.SharedSessionCreator;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** The refresh of entities whose values do not equal their copies, or that cannot be loaded by their id. */
 class MappingsTest extends WithEntities {
@@ -117,6 +125,24 @@ class MappingsTest extends WithEntities {
         int id;
     }
 
+    @Entity(name = "voucher")
+    @SQLRestriction("used = false")
+    static class Voucher {
+        @Id
+        int id;
+        int amount;
+    }
+
+    @Entity(name = "ticket")
+    @SQLRestriction("used = false")
+    static class Ticket {
+        @Id
+        int id;
+        int amount;
+        @Column(insertable = false, updatable = false)
+        boolean used;
+    }
+
     @BeforeAll
     void createTables() {
         String time = IS_INNODB ? "DATETIME" : "TIMESTAMP";
@@ -130,6 +156,8 @@ class MappingsTest extends WithEntities {
                 "CREATE TABLE IF NOT EXISTS document (id INT PRIMARY KEY, archived BOOLEAN, edited " + time + "(0),"
                         + " author_id INT)",
                 "CREATE TABLE IF NOT EXISTS remark (id INT PRIMARY KEY, likes INT, document_id INT)",
+                "CREATE TABLE IF NOT EXISTS voucher (id INT PRIMARY KEY, amount INT, used BOOLEAN)",
+                "CREATE TABLE IF NOT EXISTS ticket (id INT PRIMARY KEY, amount INT, used BOOLEAN)",
                 "CREATE TABLE IF NOT EXISTS coupon (id INT PRIMARY KEY, deleted BOOLEAN)");
     }
 
@@ -297,6 +325,31 @@ class MappingsTest extends WithEntities {
             });
         })).hasMessageContaining("another transaction has deleted or hidden its row");
         assertThat(stored("COUNT(*) FROM document WHERE archived = false")).isZero();
+    }
+
+    @Test
+    void rowThatAnUnmappedOrReadOnlyColumnHidesIsNotFound() {
+        for (Class<?> type : List.of(Voucher.class, Ticket.class)) {
+            String table = type.getAnnotation(Entity.class).name();
+            meanwhile("DELETE FROM " + table, "INSERT INTO " + table + " VALUES (1, 5, false)");
+            openInView(() -> {
+                assertThat(entities.find(type, 1)).isNotNull();
+                meanwhile("UPDATE " + table + " SET used = true");
+                methods.fenced(key, () -> assertThat(entities.find(type, 1)).as(table).isNull());
+            });
+        }
+    }
+
+    @Test
+    void statelessSessionInAJdbcTransactionNeedsNoRefresh() {
+        SessionFactory factory = context.getBean(EntityManagerFactory.class).unwrap(SessionFactory.class);
+        StatelessSession session = SharedSessionCreator.createSharedStatelessSession(factory);
+        TransactionTemplate transaction = new TransactionTemplate(new JdbcTransactionManager(jdbc.getDataSource()));
+        transaction.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
+        transaction.executeWithoutResult(status -> {
+            assertThat(session.get(Coupon.class, 1)).isNotNull();
+            assertThat(context.getBean(LockTemplate.class).lock(key).call(() -> isLocked(key))).isTrue();
+        });
     }
 
     private Customer customer() {

@@ -23,7 +23,8 @@ class MyBatisPatternsTest extends PatternsContract {
         void write(int row, int amount);
     }
 
-    @EnableAutoConfiguration(exclude = {HibernateJpaAutoConfiguration.class, DataJpaRepositoriesAutoConfiguration.class})
+    @EnableAutoConfiguration(
+            exclude = {HibernateJpaAutoConfiguration.class, DataJpaRepositoriesAutoConfiguration.class})
     static class Application {
         @Bean
         PlatformTransactionManager transactionManager(DataSource source) {

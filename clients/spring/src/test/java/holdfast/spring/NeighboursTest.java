@@ -27,6 +27,7 @@ import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.http.HttpStatus;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.resilience.annotation.EnableResilientMethods;
 import org.springframework.retry.annotation.Backoff;
 import org.springframework.retry.annotation.EnableRetry;
 import org.springframework.retry.annotation.Retryable;
@@ -48,6 +49,12 @@ class NeighboursTest extends WithServer {
         @Retryable(backoff = @Backoff(1))
         @DistributedLock(key = "#key", waitFor = "0")
         void retried(String key, Runnable work) {
+            work.run();
+        }
+
+        @org.springframework.resilience.annotation.Retryable(delay = 1)
+        @DistributedLock(key = "#key", waitFor = "0")
+        void retriedBySpring(String key, Runnable work) {
             work.run();
         }
 
@@ -91,6 +98,7 @@ class NeighboursTest extends WithServer {
 
     @EnableRetry
     @EnableCaching
+    @EnableResilientMethods
     static class DefaultOrder {}
 
     @EnableRetry(order = 1000)
@@ -121,6 +129,20 @@ class NeighboursTest extends WithServer {
                 lose();
             })).isInstanceOf(LockException.Lost.class);
             assertThat(runs).hasValue(1);
+        });
+    }
+
+    @Test
+    void retryOfSpringItselfLocksForEachAttempt() {
+        ordered(DefaultOrder.class).run(context -> {
+            List<Long> tokens = new ArrayList<>();
+            context.getBean(Methods.class).retriedBySpring(key, () -> {
+                tokens.add(CurrentLock.token());
+                if (tokens.size() == 1) {
+                    lose();
+                }
+            });
+            assertThat(tokens).hasSize(2).doesNotHaveDuplicates();
         });
     }
 
@@ -193,12 +215,12 @@ class NeighboursTest extends WithServer {
     }
 
     @Test
-    void lifecycleMethodFailsTheStartUnlessThePropertyAllowsIt(CapturedOutput log) {
-        for (Class<?> seed : List.of(FencedSeed.class, Seed.class)) {
-            starter().withUserConfiguration(seed).run(
+    void lifecycleMethodOfAnUnguardedBeanFailsTheStartUnlessThePropertyAllowsIt(CapturedOutput log) {
+        for (Object seed : List.of(new FencedSeed(), new Seed())) {
+            starter().withBean(Object.class, () -> seed).run(
                     context -> assertThat(context).getFailure().hasMessageContaining("Seed.run: Spring calls a"));
         }
-        starter().withUserConfiguration(Seed.class).withPropertyValues("holdfast.strict-fencing=false")
+        starter().withBean(Seed.class, Seed::new).withPropertyValues("holdfast.strict-fencing=false")
                 .run(context -> assertThat(context).hasNotFailed());
         assertThat(log).containsPattern("Seed.run: Spring calls a lifecycle method.*logged only once");
     }
