@@ -100,14 +100,14 @@ def test_the_history_says_since_when_it_is_complete(browser):
 
     with open_page(browser, tab="#history") as window:
         started = since()
-        window.sees(f"No hold has ended since {started}.")
+        window.sees(f"No known hold has ended since {started}.")
         hold_briefly(window, ["orders:42"])
         window.search("orders:42")
         window.row("orders:42").wait_for()
 
         wait_until("the server has forgotten", lambda: hold_briefly(window, ["other"] * 5000) or since() != started)
-        window.sees(f"Complete since {since()}. Earlier holds may be missing")
-        window.sees(f"No hold with the key “orders:42” has ended since {since()}.")
+        window.sees(f"Complete since {since()} for the known locks that you may read. Earlier holds may be")
+        window.sees(f"No known hold with the key “orders:42” has ended since {since()}.")
         window.assert_readable("forgotten history")
 
 

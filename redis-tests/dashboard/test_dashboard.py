@@ -38,7 +38,7 @@ def redisson():
 @pytest.mark.gate
 def test_locks_and_their_waiters_appear_without_a_reload(browser):
     with open_page(browser) as window:
-        window.sees("No lock is held.")
+        window.sees("No known lock is held.")
         window.lock("orders:42", "worker-1")
         window.sees("orders:42")
         row = window.row("orders:42")
@@ -80,13 +80,13 @@ def test_the_example_of_the_manual_is_found_and_is_listed_while_others_wait(brow
             window.search("orders")
             window.sees("orders:42")
             window.search("")
-            window.sees("No lock is held.")
+            window.sees("No known lock is held.")
             lock.extend(600, replace_ttl=True)
             with waiting_threads(lambda: client.lock("orders:42", timeout=30), 4):
-                window.sees("1 lock held, 4 owners waiting")
+                window.sees("1 known lock held, 4 owners waiting")
                 window.shows_rows(1)
                 window.picture("redis-py with waiters")
-            window.sees("No lock is held.")
+            window.sees("No known lock is held.")
         window.select("History")
         window.row("orders:42").filter(has_text="released").wait_for()
 
@@ -198,13 +198,13 @@ def test_each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browse
         window.wait_for_lock("orders:42", "worker-2")
         for http in ports:
             page.goto(f"http://127.0.0.1:{http}/#age")
-            window.sees("2 locks held, 1 owner waiting")
+            window.sees("2 known locks held, 1 owner waiting")
         window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
         cluster.nodes[0].manage("FAILOVER")
         page.reload()
         window.row("lock:job").filter(has_text="127.0.0.1:").filter(has_text="never expires").wait_for()
         window.row("orders:42").filter(has_text="billing").wait_for()
-        window.sees("2 locks held, 1 owner waiting")
+        window.sees("2 known locks held, 1 owner waiting")
 
 
 def test_a_search_finds_keys(browser):
@@ -543,7 +543,7 @@ def test_a_hundred_thousand_locks_do_not_slow_the_page_down(browser):
     with open_page(browser) as window:
         window.page.evaluate(MEASURE_STALLS)
         window.ask("EVAL", "for i = 1, 1e5 do redis.call('SET', 'lock:' .. i, 'worker-' .. i, 'PX', 1e8) end", 0)
-        window.sees("100,000 locks held")
+        window.sees("100,000 known locks held")
         window.page.get_by_role("button", name="Show more").click()
         window.shows_rows(200)
         window.search("lock:77777")

@@ -235,7 +235,7 @@ def test_a_revoked_hold_is_one_row_of_the_history(window):
     window.ask_to_release("orders:42")
     window.answer("Revoke", "Revoked orders:42.")
     window.ask("PEXPIRE", "orders:42", 1)
-    window.sees("No lock is held.")
+    window.sees("No known lock is held.")
     window.select("History")
     window.row("orders:42").filter(has_text="revoked").wait_for()
     assert keys(window) == ["orders:42"]

@@ -42,6 +42,43 @@ fn only_one_holder_is_released_and_data_stay() {
 }
 
 #[test]
+fn string_that_may_be_data_is_labelled_and_needs_more_than_yes() {
+    const RECORD: &str = "SET idempotency:8841 paid NX PX 600000";
+    let server = Server::start(&[]);
+    let (holdfast, mut admin) = (|words: &str| run(&mut client(server.port, words)), server.connect());
+
+    for confirmation in ["--owner paid", "--delete"] {
+        assert_eq!(admin.ask(RECORD), "+OK");
+        for words in ["locks --with-nx", "locks idempotency:8841"] {
+            assert!(holdfast(words).errors.contains("not known to be locks, and may be data: idempotency:8841"));
+        }
+        holdfast("unlock idempotency:8841 --yes").assert_failure(64, "add --owner VALUE or --delete");
+        holdfast("unlock idempotency:8841 --yes --now").assert_failure(64, "Its value will be deleted");
+        holdfast("unlock idempotency:8841 --delete").assert_failure(64, "confirm with --yes");
+        assert_eq!(admin.ask("DBSIZE"), ":1");
+
+        let done = holdfast(&format!("unlock idempotency:8841 --yes {confirmation}"));
+        assert!(done.output == "Deleted idempotency:8841.\n" && done.errors.contains("will be deleted"), "{done:?}");
+        assert_eq!(admin.ask("DBSIZE"), ":0");
+    }
+}
+
+#[test]
+fn empty_table_says_what_it_cannot_see() {
+    let server = Server::start(&[]);
+    for (words, message) in [
+        ("locks", "--with-nx lists all of them"),
+        ("locks --with-nx", "strings that you may not read"),
+        ("locks --history", "did not know to be locks"),
+        ("locks --overlaps", "did not know to be locks"),
+        ("locks settle:1", "did not know to be locks"),
+    ] {
+        let done = run(&mut client(server.port, words));
+        assert!(done.errors.contains(message), "{done:?}");
+    }
+}
+
+#[test]
 fn each_listed_lock_is_released_by_the_name_that_is_shown() {
     let server = Server::start(&[]);
     let mut admin = server.connect();
@@ -177,15 +214,16 @@ fn answer_applies_only_to_the_hold_that_was_shown() {
     let (mut shell, mut holder) = (super::terminal::Shell::start(&server), server.connect());
     assert_eq!(holder.ask("SET k worker-a NX PX 600000"), "+OK");
     for (takes_again, answer, result) in
-        [(false, "\n", "nothing was changed"), (true, "y\n", "has ended meanwhile"), (false, "y\n", "Released")]
+        [(false, "\n", "nothing was changed"), (true, "y\n", "has ended meanwhile"), (false, "y\n", "Deleted")]
     {
         shell.press("$H unlock k\n");
-        assert!(shell.expect("[y/N]").contains("worker-a"));
+        let question = shell.expect("[y/N]");
+        assert!(question.contains("worker-a") && question.contains("Its value will be deleted"), "{question}");
         if takes_again {
             assert!(holder.ask("UNLOCK k worker-a") == ":1" && holder.ask("SET k worker-a NX PX 600000") == "+OK");
         }
         shell.press(answer);
         shell.expect(result);
-        assert_eq!(holder.ask("EXISTS k") == ":1", result != "Released");
+        assert_eq!(holder.ask("EXISTS k") == ":1", result != "Deleted");
     }
 }

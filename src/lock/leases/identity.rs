@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 
 /// The error for an identity that no present hold has.
 pub(crate) const HAS_ENDED: &str = "NOTHELD this hold has ended";
+/// The same, if a placeholder has taken the place of its owner.
+pub(crate) const WAS_REVOKED: &str = "NOTHELD this owner's hold was revoked, and keeps the lock until its lease ends";
 /// The error for an identity of another [`Issuer`].
 pub(crate) const IS_UNKNOWN: &str =
     "UNKNOWNHOLD the server has restarted or the leader has changed, so look at the lock again";

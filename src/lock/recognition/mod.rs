@@ -7,7 +7,7 @@ pub(crate) mod logged_key;
 pub(super) mod names;
 pub(crate) mod naming;
 pub(crate) mod origin;
-pub(super) mod quoting;
+pub(crate) mod quoting;
 pub(in crate::lock) mod spelling;
 pub(crate) mod usage;
 pub(crate) mod values;

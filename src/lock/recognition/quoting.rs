@@ -14,7 +14,7 @@ pub(crate) fn shorten_owner(owner: &[u8]) -> Vec<u8> {
 
 /// An owner for the log and the metrics. An application can make any text an owner, but the random part of one that a
 /// library has generated is no secret.
-pub(in crate::lock) fn logged_owner(owner: &[u8]) -> Vec<u8> {
+pub(crate) fn logged_owner(owner: &[u8]) -> Vec<u8> {
     const RANDOM_DIGITS_MIN: usize = 16;
     let has_process_id = match owner.splitn(3, |byte| *byte == b':').collect::<Vec<_>>()[..] {
         [_, pid, rest] => {

@@ -6,6 +6,9 @@ use rand::rngs::SysRng;
 use sha2::Sha256;
 use std::sync::LazyLock;
 
+/// How a digest begins.
+pub(crate) const DIGEST_MARK: &str = "digest:";
+
 /// Has a random key, which never leaves the process. Without it, a reader could find a short value by trying all.
 static KEYED: LazyLock<Hmac<Sha256>> = LazyLock::new(|| {
     let mut secret = [0; 32];
@@ -16,5 +19,5 @@ static KEYED: LazyLock<Hmac<Sha256>> = LazyLock::new(|| {
 /// `digest:` and twelve hexadecimal digits. Equal values have equal digests until the process ends.
 pub(crate) fn digest(value: &[u8]) -> String {
     let mac = KEYED.clone().chain_update(value).finalize().into_bytes();
-    format!("digest:{:012x}", mac[..6].iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    format!("{DIGEST_MARK}{:012x}", mac[..6].iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }

@@ -28,7 +28,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// The name in the reply of LOCKS HISTORY.
+    /// The name in LOCKS HISTORY, in LOCKS SLOW and in the log.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Released => "released",

@@ -3,6 +3,7 @@
 //! A long hold alone is normal: a leader keeps its lock for days, and a scheduled job leaves it to expire.
 
 use crate::lock::format::{Content, Hold, Lock, Renewal, Sharing};
+use crate::lock::is_revoked;
 use crate::lock::leases::lease_info::NEVER;
 
 /// A lock that gets its TTL in a second command has none for a moment.
@@ -26,6 +27,11 @@ impl Stuck {
         let format = lock.format().filter(|format| format.content != Content::Count)?;
         if lock.item.deadline == NEVER {
             return (lock.item.lease.age_ms(lock.now) >= WITHOUT_TTL_MS_MIN).then_some(Self::NeverExpires);
+        }
+
+        // An operator has dealt with it, and nothing can renew it.
+        if oldest.is_some_and(|hold| is_revoked(&hold.owner)) {
+            return None;
         }
 
         // The key of a busy lock with several holders is old, however short each hold is.

@@ -159,6 +159,9 @@ pub(super) struct UnlockArguments {
     /// the next owner gets the lock when the lease ends
     #[arg(long)]
     pub(super) revoke: bool,
+    /// With --yes, also delete a string that is not known to be a lock, whatever its value. It may be data
+    #[arg(long, conflicts_with = "revoke")]
+    pub(super) delete: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(super) yes: bool,

@@ -9,10 +9,11 @@ use crate::database::dataset::Dataset;
 use crate::execution::engine::Engine;
 use crate::execution::engine::commands::{Flow, ServerContext, ServerResult};
 use crate::lock::format::{Change, Release};
-use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN, Issuer};
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN, Issuer, WAS_REVOKED};
 use crate::lock::libraries::fair_queue::FairQueue;
 use crate::lock::libraries::key_names::signal_of;
-use crate::lock::{NAME_BYTES_MAX, shorten_owner};
+use crate::lock::native::revocation::placeholder;
+use crate::lock::{NAME_BYTES_MAX, is_revoked, shorten_owner};
 use crate::protocol::reply::Sink;
 
 /// UNLOCK with an option.
@@ -48,7 +49,7 @@ impl Engine {
     /// The whole owner of the hold that LOCKS GET has shown with this `owner` and `identity`.
     ///
     /// # Errors
-    /// That hold has ended, or another leader has shown it.
+    /// That hold has ended or was revoked, or another leader has shown it.
     pub(super) fn owner_of_shown_hold(
         &mut self,
         db: usize,
@@ -66,7 +67,12 @@ impl Engine {
             _ => lock.hold_of(owner),
         });
         let hold = hold.filter(|hold| keys.state.identity(hold) == Some(number));
-        hold.map(|hold| hold.owner.into_owned()).ok_or(CommandError::Text(HAS_ENDED))
+        if let Some(hold) = hold {
+            return Ok(hold.owner.into_owned());
+        }
+
+        let has_placeholder = keys.peek_lock(key).is_some_and(|lock| lock.hold_of(&placeholder(owner)).is_some());
+        Err(CommandError::Text(if has_placeholder && !is_revoked(owner) { WAS_REVOKED } else { HAS_ENDED }))
     }
 
     fn release_shown_hold(

@@ -114,7 +114,6 @@ impl ViewMut<'_> {
         if ending.owner.is_empty() && stored == Stored::Lock {
             ending.owner = argument().unwrap_or_default();
         }
-        self.note_slow_ending(&ending);
         let Ending { key, owner, .. } = ending;
         if is_revoked(owner) {
             // The hold has got its entry when it was revoked.
@@ -122,6 +121,8 @@ impl ViewMut<'_> {
             if outcome != Outcome::Forced {
                 return;
             }
+        } else {
+            self.note_slow_ending(&ending, outcome);
         }
         let is_awaited = || self.observation.attempts.of(hold.db, key).next().is_some();
         let note = match stored {
@@ -144,7 +145,7 @@ impl ViewMut<'_> {
 
     /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
     /// purpose.
-    fn note_slow_ending(&mut self, ending: &Ending<'_>) {
+    fn note_slow_ending(&mut self, ending: &Ending<'_>, outcome: Outcome) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, self.observation.slow_ms);
         let is_confirmed = ending.end == HoldEnd::Released || !ending.details.is_awaited_string;
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
@@ -163,7 +164,7 @@ impl ViewMut<'_> {
             verdict: ending.details.verdict,
             stuck: None,
             began: Millis(hold.ended.0 - hold.held_ms),
-            end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
+            end: Some((hold.ended, outcome.name())),
             client: self.read().find_label(hold.client),
         };
         if is_forgotten {

@@ -22,7 +22,7 @@ use crate::lock::view::owner::OwnerSource;
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::view::stuck::Stuck;
 use crate::lock::view::top_locks::OldestLocks;
-use crate::lock::{LockName, shorten_owner};
+use crate::lock::{LockName, is_revoked, shorten_owner};
 use indexmap::IndexSet;
 
 /// The minimum time between two scans for slow holds, and this time as a multiple of the duration of the last scan.
@@ -189,12 +189,17 @@ impl<'a> LockView<'a> {
         }
     }
 
-    /// The oldest hold of a lock, if it is slow; `None` for a counter, which nobody holds.
+    /// The oldest hold of a lock, if it is slow; `None` for a counter, which nobody holds. As in the history, a hold
+    /// has ended when it was revoked.
     fn ongoing_hold(self, db: usize, key: &[u8]) -> Option<SlowEntry> {
         let lock = self.read(self.lock(db, key)?);
         lock.shown_format().filter(|_| !lock.is_counter())?;
-        let oldest = lock.holds().into_iter().next();
-        let (name, item) = oldest.as_ref().map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));
+        let holds = lock.holds();
+        let oldest = holds.iter().find(|hold| !is_revoked(&hold.owner));
+        if oldest.is_none() && !holds.is_empty() {
+            return None;
+        }
+        let (name, item) = oldest.map_or((Vec::new(), lock.item), |it| (shorten_owner(&it.owner), it.item));
 
         let verdict = self.verdict(db, key);
         (item.lease.age_ms(lock.now) >= self.slow_ms()).then(|| SlowEntry {
@@ -204,7 +209,7 @@ impl<'a> LockView<'a> {
             logged_key: logged_key(key, verdict, &self.known.names),
             owner: Owner { name, source: OwnerSource::of(lock) },
             verdict,
-            stuck: self.stuck(lock, oldest.as_ref()),
+            stuck: self.stuck(lock, oldest),
             began: Millis(lock.now.0 - item.lease.age_ms(lock.now)),
             end: None,
             client: self.client(item),

@@ -70,7 +70,17 @@ impl<'a> LockView<'a> {
 
     /// The number of owners that wait for any key.
     pub(crate) fn waiter_count(self) -> usize {
-        self.awaited().map(|(_, waiters)| waiters).sum()
+        self.count_once(&self.awaited().collect::<Vec<_>>())
+    }
+
+    /// The sum of the waiters of these keys, in which a request of MLOCK counts once.
+    pub(crate) fn count_once(self, awaited: &[(LockName, usize)]) -> usize {
+        let (mut requests, mut others) = (AHashSet::new(), 0);
+        for ((db, key), waiters) in awaited {
+            requests.extend(self.queues.orders(*db, key));
+            others += waiters.saturating_sub(self.queues.owner_count(*db, key));
+        }
+        requests.len() + others
     }
 
     /// The keys for which owners wait or have just waited.

@@ -2,9 +2,9 @@
 
 use super::readable::ShowsOwner;
 use crate::lock::format::{Hold, Lock};
-use crate::lock::shorten_owner;
 use crate::lock::view::digest::digest;
 use crate::lock::view::owner::OwnerSource;
+use crate::lock::{is_revoked, shorten_owner};
 
 /// A key that counts as a lock, as one user may see it.
 pub(super) struct Held<'a> {
@@ -23,6 +23,11 @@ impl<'a> Held<'a> {
         let hides_owners =
             holds.first().is_some_and(|it| !shows_owner(lock.item.key, &it.owner, OwnerSource::of(lock)));
         Some(Self { lock, kind, holds, hides_owners })
+    }
+
+    /// `None` for a revoked hold, whose placeholder has a token that no client has ever got.
+    pub(super) fn token(&self, hold: &Hold<'_>) -> Option<i64> {
+        self.lock.token(&hold.owner).filter(|_| !is_revoked(&hold.owner))
     }
 
     pub(super) fn shown_owner(&self, hold: &Hold<'_>) -> Vec<u8> {

@@ -163,7 +163,7 @@ impl Scan {
     fn add_awaited(&mut self, engine: &Engine, options: &ListOptions) -> Rows {
         let (view, shows_owner) = (engine.view(), options.readable.owner_filter(engine));
         let mut awaited: Vec<_> = view.awaited().collect();
-        let waiters = awaited.iter().map(|(_, waiters)| *waiters).sum();
+        let waiters = view.count_once(&awaited);
 
         // The scan has ranked each lock, but has not counted its subscribers as waiters.
         let ranks_again = matches!(options.selection, Selection::MostAwaited);

@@ -44,13 +44,15 @@ impl LockView<'_> {
         let item = item.filter(|item| item.lease.has_begun());
         let held_ms = item.map_or(0, |item| item.lease.age_ms(now));
         let expiring = item.filter(|item| item.left_ms(now).is_some());
-        let token = oldest.and_then(|(held, hold)| held.lock.token(&hold.owner));
+        let token = oldest.and_then(|(held, hold)| held.token(hold));
 
-        // A reentry sets the TTL too, but is no renewal.
+        // A reentry sets the TTL too, but is no renewal. And a hold has no client until its first renewal after a
+        // restart or a crash, so it was the server that has set its present TTL.
         let own_lease = self.state.own_lease(db, key);
         let renewed_ms = match own_lease {
-            Some(lease) => lease.renewed_ms(now),
-            None => expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline)),
+            _ if item.is_some_and(|item| item.lease.client() == 0) => None,
+            Some(lease) => Some(lease.renewed_ms(now)),
+            None => Some(expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline))),
         };
 
         let mut pairs = vec![
@@ -62,7 +64,7 @@ impl LockView<'_> {
             ("holds", Reply::Int(holds.iter().map(|hold| hold.count).fold(0, i64::saturating_add))),
             ("token", token.map_or(Reply::Nil, Reply::Int)),
             ("held-ms", Reply::Int(held_ms)),
-            ("renewed-ms", Reply::Int(renewed_ms)),
+            ("renewed-ms", renewed_ms.map_or(Reply::Nil, Reply::Int)),
             ("left-ms", lock.map_or(Reply::Int(0), |lock| left_ms(lock.item, now))),
         ];
         pairs.extend(client_fields(item.and_then(|item| self.client(item))));
@@ -91,7 +93,8 @@ impl LockView<'_> {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
         pairs.extend(own_lease.and_then(|it| it.overdue_ms(now)).map(|ms| ("reentered-ms", Reply::Int(ms))));
-        pairs.extend(lock.and_then(|lock| self.stuck(lock, holds.first())).map(|_| ("stuck", Reply::Int(1))));
+        let blocking = holds.iter().find(|hold| !is_revoked(&hold.owner)).or(holds.first());
+        pairs.extend(lock.and_then(|lock| self.stuck(lock, blocking)).map(|_| ("stuck", Reply::Int(1))));
         Some(map(pairs))
     }
 
@@ -115,7 +118,7 @@ impl LockView<'_> {
         let HeldLock { db, key, .. } = held.lock.item;
         let mut pairs = vec![
             ("owner", Reply::Bulk(held.shown_owner(hold))),
-            ("token", held.lock.token(&hold.owner).map_or(Reply::Nil, Reply::Int)),
+            ("token", held.token(hold).map_or(Reply::Nil, Reply::Int)),
             ("left-ms", left_ms(hold.item, now)),
         ];
         pairs.extend(client_fields(self.client(hold.item).filter(|_| hold.is_exact)));

@@ -1,12 +1,16 @@
 //! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST, HISTORY and SLOW.
 
 use crate::base::glob;
+use crate::base::secrets::{HASH_MARK, hash_unless_host_name};
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::recognition::logged_key::HashedKey;
 use crate::lock::recognition::naming::{JAVA_REMARK, readable};
+use crate::lock::recognition::quoting::logged_owner;
+use crate::lock::view::digest::{DIGEST_MARK, digest};
+use memchr::memmem;
 
 /// Patterns that must all match. A missing one matches everything.
 #[derive(Default)]
@@ -54,12 +58,23 @@ impl Search {
         key.len() <= NAME_BYTES_MAX && self.key.as_ref().is_none_or(matches)
     }
 
-    /// A client matches by its name or by its address. An unknown one matches no pattern.
+    /// A client matches by its name or by its address. An unknown one matches no pattern. As with keys, names also
+    /// match what the log and the metrics show for them.
     pub(super) fn matches_holder(&self, owner: &[u8], client: impl FnOnce() -> Option<ClientLabel>) -> bool {
-        self.owner.as_ref().is_none_or(|pattern| glob::matches(pattern, owner))
-            && self.client.as_ref().is_none_or(|pattern| {
-                client()
-                    .is_some_and(|it| glob::matches(pattern, &it.name) || glob::matches(pattern, it.addr.as_bytes()))
-            })
+        // Hashing takes time, so only a pattern that has a hash causes it.
+        let has = |pattern: &[u8], mark: &str| memmem::find(pattern, mark.as_bytes()).is_some();
+        let matches_owner = |pattern: &[u8]| {
+            glob::matches(pattern, owner)
+                || has(pattern, HASH_MARK) && glob::matches(pattern, &logged_owner(owner))
+                || has(pattern, DIGEST_MARK) && glob::matches(pattern, digest(owner).as_bytes())
+        };
+        let matches_client = |pattern: &[u8], client: ClientLabel| {
+            glob::matches(pattern, &client.name)
+                || glob::matches(pattern, client.addr.as_bytes())
+                || has(pattern, HASH_MARK) && glob::matches(pattern, &hash_unless_host_name(&client.name))
+        };
+
+        self.owner.as_deref().is_none_or(matches_owner)
+            && self.client.as_deref().is_none_or(|pattern| client().is_some_and(|it| matches_client(pattern, it)))
     }
 }

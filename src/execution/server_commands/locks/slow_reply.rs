@@ -48,9 +48,17 @@ impl SlowEntry {
     fn reply(&self, view: LockView<'_>, key: Vec<u8>, owner: Vec<u8>, client: Option<ClientLabel>) -> Reply {
         let is_held = self.kind == SlowKind::Hold && self.end.is_none();
         let lock = view.lock(self.db, &self.key).filter(|_| is_held).map(|item| view.read(item));
-        let is_stuck = lock.is_some_and(|lock| view.stuck(lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
-        let marks = [("likely", !self.verdict.is_certain()), ("stuck", is_stuck)];
-        let marks = marks.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, Reply::Int(1))));
+        let stuck = lock.filter(|lock| view.stuck(*lock, lock.hold_of(&self.owner.name).as_ref()).is_some());
+        let mut marks = Vec::from_iter((!self.verdict.is_certain()).then_some(("likely", 1)));
+        if let Some(lock) = stuck {
+            let left_ms = lock.item.left_ms(view.now).unwrap_or(-1);
+            marks.extend([
+                ("stuck", 1),
+                ("left-ms", left_ms),
+                ("waiters", view.count_waiters(self.db, &self.key) as i64),
+            ]);
+        }
+        let marks = marks.into_iter().map(|(name, number)| (name, Reply::Int(number)));
 
         let what = if self.kind == SlowKind::Hold { "hold" } else { "wait" };
         let fields = [

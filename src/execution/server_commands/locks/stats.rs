@@ -5,13 +5,13 @@ use super::search::Search;
 use super::{DEFAULT_COUNT, count};
 use crate::base::limits::{STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
 use crate::base::number;
-use crate::base::time::Millis;
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
 use crate::execution::engine::{Engine, Flow, LockView, ServerContext, ServerResult};
 use crate::lock::format::readers::as_shared;
 use crate::lock::view::slow::SlowKind;
 use crate::lock::view::stats::{Counts, MINUTE_MS, Period};
+use crate::lock::{LockName, shorten_owner};
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use ahash::AHashMap;
@@ -77,7 +77,7 @@ fn write_stats(
         names.filter(|(name, ..)| options.search.matches_key(name) && may_read(&any_key(name)))
     {
         let sum = Period::sum(minutes.clone().map(|(_, period)| period));
-        let running = running.get(name).copied();
+        let running = running.get(name).cloned();
         found.extend(
             (running.is_some() || !sum.is_empty()).then(|| (name, running.unwrap_or_default(), sum, minutes, is_guess)),
         );
@@ -93,7 +93,13 @@ fn write_stats(
     out.bulk(b"found");
     out.array(found.len());
     for (name, running, sum, minutes, is_guess) in found {
-        out.map(5 + PERIOD_FIELDS + FINDING_FIELDS + usize::from(options.with_minutes) + usize::from(is_guess));
+        // The callers of the busiest key may all have given up, although its hold goes on.
+        let busiest = (0..view.state.databases()).filter_map(|db| RunningHold::of(view, db, &sum.busiest_key));
+        let longest = busiest.chain(running.longest).max();
+        let holder = longest.as_ref().filter(|hold| may_read(&hold.lock.1)).and_then(|hold| hold.fields(view));
+
+        let optional = usize::from(options.with_minutes) + usize::from(is_guess) + holder.iter().flatten().count();
+        out.map(5 + PERIOD_FIELDS + FINDING_FIELDS + optional);
         out.bulk(b"name");
         out.bulk(name);
         write_number(out, "waiters", running.waiters as i64);
@@ -110,59 +116,90 @@ fn write_stats(
         }
         write_findings(out, &sum, view, &may_read);
         write_number(out, "waiting-ms", running.waiting_ms);
-        write_number(out, "holding-ms", running.holding_ms);
+        write_number(out, "holding-ms", longest.map_or(0, |hold| hold.ms));
         write_number(out, "forced", sum.counts.forced as i64);
         if is_guess {
             write_number(out, "likely", 1);
+        }
+        for (field, text) in holder.into_iter().flatten() {
+            out.bulk(field.as_bytes());
+            out.bulk(&text);
         }
     }
 }
 
 /// The waits and holds of one name that have not ended.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Running {
     waiters: usize,
     /// The sum of their waits so far.
     waiting_ms: i64,
     /// The longest of the holds that are slow or have waiters. Finding the others would take a scan.
-    holding_ms: i64,
+    longest: Option<RunningHold>,
+}
+
+/// The greater one has lasted longer.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct RunningHold {
+    ms: i64,
+    lock: LockName,
 }
 
 /// Each of these names has a row afterwards.
 fn running_by_name(engine: &mut Engine) -> AHashMap<Vec<u8>, Running> {
     let view = engine.view();
-    let awaited = view.awaited().map(|(lock, waiters)| (lock, waiters, None));
-    let slow = view.own.slow.ongoing.iter();
-    let slow = slow.map(|it| ((it.db, it.key.clone()), 0, (it.kind == SlowKind::Hold).then_some(it.began)));
-    let locks = awaited.chain(slow).filter(|((db, key), ..)| !view.is_unconfirmed(*db, key));
-    let by_key: Vec<_> =
-        locks.map(|((db, key), waiters, slow_hold)| (Running::of(view, (db, &key), waiters, slow_hold), key)).collect();
+    let slow = view.own.slow.ongoing.iter().map(|it| ((it.db, it.key.clone()), 0));
+    let mut locks: AHashMap<LockName, usize> = slow.chain(view.awaited()).collect();
+    locks.retain(|(db, key), _| !view.is_unconfirmed(*db, key));
 
     let (now, observation) = (engine.now(), engine.view_mut().observation);
     observation.stats.advance(now);
-    let mut by_name = AHashMap::<_, Running>::new();
-    for (running, key) in by_key {
-        let sum = by_name.entry(observation.stats.name(&key, now).to_vec()).or_default();
-        sum.waiters += running.waiters;
-        sum.waiting_ms += running.waiting_ms;
-        sum.holding_ms = sum.holding_ms.max(running.holding_ms);
+    let mut by_name = AHashMap::<_, Vec<_>>::new();
+    for (lock, waiters) in locks {
+        by_name.entry(observation.stats.name(&lock.1, now).to_vec()).or_default().push((lock, waiters));
     }
-    by_name
+    by_name.into_iter().map(|(name, locks)| (name, Running::of(engine.view(), &locks))).collect()
 }
 
 impl Running {
-    /// For one key. `slow_hold` is the beginning of its oldest hold, if that is slow.
-    fn of(view: LockView<'_>, (db, key): (usize, &[u8]), waiters: usize, slow_hold: Option<Millis>) -> Self {
-        let waits = view.attempts().of(db, key).filter(|(_, attempts)| attempts.is_measured_wait()).take(waiters);
-        let waiting_ms = waits.map(|(_, attempts)| view.now.since(attempts.first)).sum();
+    /// For these keys, each with the number of its waiters.
+    fn of(view: LockView<'_>, locks: &[(LockName, usize)]) -> Self {
+        let mut running = Self { waiters: view.count_once(locks), ..Self::default() };
+        for ((db, key), waiters) in locks {
+            let waits = view.attempts().of(*db, key).filter(|(_, attempts)| attempts.is_measured_wait());
+            running.waiting_ms += waits.take(*waiters).map(|(_, attempts)| view.now.since(attempts.first)).sum::<i64>();
+            running.longest = running.longest.take().max(RunningHold::of(view, *db, key));
+        }
+        running
+    }
+}
 
-        // Finding the oldest reader takes long, so only the scan for slow holds does that.
-        let holding_ms = match view.lock(db, key).filter(|item| !view.read(*item).is_counter()) {
-            Some(item) if as_shared(item.value).is_none() => item.lease.age_ms(view.now),
-            Some(_) => slow_hold.map_or(0, |began| view.now.since(began)),
-            None => 0,
+impl RunningHold {
+    /// The oldest hold of a key; `None` if nobody holds it.
+    fn of(view: LockView<'_>, db: usize, key: &[u8]) -> Option<Self> {
+        let item = view.lock(db, key).filter(|item| !view.read(*item).is_counter() && !view.is_unconfirmed(db, key))?;
+        let ms = if as_shared(item.value).is_none() {
+            item.lease.age_ms(view.now)
+        } else {
+            // Finding the oldest reader takes long, so only the scan for slow holds does that.
+            let mut slow = view.own.slow.ongoing.iter();
+            slow.find(|it| (it.kind, it.db, &*it.key) == (SlowKind::Hold, db, key))?.ms(view.now)
         };
-        Self { waiters, waiting_ms, holding_ms }
+        Some(Self { ms, lock: (db, key.into()) })
+    }
+
+    /// The fields that say whose hold it is.
+    fn fields(&self, view: LockView<'_>) -> Option<[(&'static str, Vec<u8>); 4]> {
+        let (db, key) = &self.lock;
+        let lock = view.read(view.lock(*db, key)?);
+        let oldest = lock.holds().into_iter().next();
+        let client = view.client(oldest.as_ref().map_or(lock.item, |hold| hold.item)).unwrap_or_default();
+        Some([
+            ("holding-key", key.to_vec()),
+            ("holding-owner", oldest.map_or(Vec::new(), |hold| shorten_owner(&hold.owner))),
+            ("holding-client-addr", client.addr.into_bytes()),
+            ("holding-client-name", client.name),
+        ])
     }
 }
 

@@ -24,6 +24,8 @@ use std::os::unix::ffi::OsStrExt;
 
 /// The earlier holds that one lock shows without `--count`.
 const EARLIER_HOLDS: i64 = 10;
+const NOT_IN_HISTORY: &str = "the history lacks keys that you may not read, keys that the server did not know to be \
+                              locks, and holds from before a restart or from another leader";
 
 pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
     let outcome = show(&arguments).await?;
@@ -62,16 +64,29 @@ async fn show(arguments: &LocksArguments) -> Result<Outcome, Outcome> {
     let outcome = with_remarks(outcome, &rows);
     let may_have_more = arguments.count.is_none() && !arguments.all && rows.len() as i64 == count;
     Ok(match (may_have_more && !arguments.deadlocks, is_past) {
-        (false, false) if rows.is_empty() && !(arguments.deadlocks || arguments.with_nx || arguments.json) => outcome
-            .with_message("a key of SET NX is listed only once it is known to be a lock; --with-nx lists all of them"),
+        (false, _) if rows.is_empty() && !(arguments.deadlocks || arguments.json) => {
+            outcome.with_message(blind_spots(arguments))
+        }
         (false, _) => outcome,
         (true, true) => outcome.with_message(format_args!("these are the newest {count} holds; use --match")),
         (true, false) => outcome.with_message(format_args!("these are the first {count} locks; use --all or --match")),
     })
 }
 
-/// Says which of these locks or names may be stuck, are past their lease, or are only likely locks. These are messages,
-/// so that the columns stay the same for scripts.
+/// What an empty table cannot have.
+fn blind_spots(arguments: &LocksArguments) -> &'static str {
+    if arguments.history || arguments.overlaps {
+        NOT_IN_HISTORY
+    } else if arguments.with_nx {
+        "strings that you may not read are missing, and so are locks in other formats unless they match the option \
+         lock-names"
+    } else {
+        "a key of SET NX is listed only once it is known to be a lock; --with-nx lists all of them"
+    }
+}
+
+/// Says which of these locks or names may be stuck, are past their lease, or may be data. These are messages, so that
+/// the columns stay the same for scripts.
 fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     const LISTED_MAX: usize = 5;
     let list = |mark: &str, describe: fn(&Entry<'_>) -> Option<String>| {
@@ -93,6 +108,9 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
         outcome = outcome.with_message(format_args!(
             "only likely locks, which raise no alert: {names}; to confirm one, add it to the option lock-names"
         ));
+    }
+    if let Some(keys) = list("unconfirmed", |row| row.text("key")) {
+        outcome = outcome.with_message(format_args!("not known to be locks, and may be data: {keys}"));
     }
     outcome
 }
@@ -179,6 +197,9 @@ impl Query<'_> {
         };
         let mut history = Entry::all(&history);
         history.retain(|hold| hold.number("db") == Some(db));
+        if history.is_empty() && lock.is_none() && !self.arguments.json {
+            outcome = outcome.with_message(NOT_IN_HISTORY);
+        }
         history.truncate(self.arguments.count.unwrap_or(EARLIER_HOLDS) as usize);
         outcome.output = if self.arguments.json {
             let history: Vec<_> = history.into_iter().map(Entry::to_json).collect();

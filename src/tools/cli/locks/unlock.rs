@@ -3,7 +3,7 @@
 
 use super::{lookup, tables};
 use crate::lock::leases::clients::UNLOCK_CLIENT_NAME;
-use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN};
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN, WAS_REVOKED};
 use crate::lock::native::revocation::NOT_REVOCABLE;
 use crate::tools::cli::arguments::UnlockArguments;
 use crate::tools::cli::client::{Client, ClientError};
@@ -30,9 +30,17 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
         return remove_absent_waiters(&mut client, lock, &arguments).await;
     }
     let holder = choose(key, &holders, arguments.owner.as_deref().map(OsStrExt::as_bytes))?;
-    let hold = Hold::of(key, holder, holders.len() - 1);
+    let hold = Hold::of(lock, holder, holders.len() - 1);
     if arguments.revoke && !hold.is_revocable {
         return Err(Exit::NOT_DONE.because(NOT_REVOCABLE.trim_start_matches("ERR ")));
+    }
+
+    // Whoever names the owner knows the value, and so knows what the key is.
+    if let Some(doubt) = hold.doubt() {
+        if hold.is_unconfirmed && arguments.yes && arguments.owner.is_none() && !arguments.delete {
+            return Err(Exit::Usage.because(format_args!("{doubt}. To confirm that, add --owner VALUE or --delete")));
+        }
+        console::note(doubt);
     }
 
     // A hold that is revoked already stays as it is, so nothing needs a confirmation.
@@ -49,6 +57,7 @@ pub(in crate::tools::cli) async fn run(arguments: UnlockArguments) -> Result<Out
             result["left-ms"] = left_ms.into();
             hold.describe_revocation(left_ms)
         }
+        _ if hold.is_unconfirmed => format!("Deleted {}.", shown(key)),
         _ => format!("Released {}.", hold.name),
     };
     Ok(Outcome::done(arguments.json, &result, text))
@@ -82,18 +91,37 @@ struct Hold<'a> {
     name: String,
     is_revocable: bool,
     is_revoked: bool,
+    /// Nothing but its creation by `SET .. NX` suggests that the key is a lock.
+    is_unconfirmed: bool,
+    is_only_likely: bool,
     other_holders: usize,
 }
 
 impl<'a> Hold<'a> {
-    fn of(key: &'a [u8], holder: Entry<'a>, other_holders: usize) -> Self {
+    fn of(lock: Entry<'a>, holder: Entry<'a>, other_holders: usize) -> Self {
+        let key = lock.bytes("key").unwrap_or_default();
         let name = match holder.text("owner") {
             Some(owner) => format!("the hold of {owner} on {}", shown(key)),
             None => format!("the lock {}", shown(key)),
         };
         let [is_revocable, is_revoked] = ["revocable", "revoked"].map(|flag| holder.number(flag) == Some(1));
         let [owner, identity] = ["owner", "hold"].map(|field| holder.bytes(field).unwrap_or_default());
-        Self { key, owner, identity, name, is_revocable, is_revoked, other_holders }
+        let [is_unconfirmed, is_only_likely] = ["unconfirmed", "likely"].map(|flag| lock.number(flag) == Some(1));
+        Self { key, owner, identity, name, is_revocable, is_revoked, is_unconfirmed, is_only_likely, other_holders }
+    }
+
+    /// The warning for a key that may be data.
+    fn doubt(&self) -> Option<String> {
+        let what = match (self.is_unconfirmed, self.is_only_likely) {
+            (true, _) => "is not known to be a lock",
+            (false, true) => "is only likely a lock",
+            (false, false) => return None,
+        };
+        let part = if self.other_holders == 0 { "Its value" } else { "This part of its value" };
+        Some(format!(
+            "{} {what}, and may be data such as an idempotency record. {part} will be deleted",
+            shown(self.key)
+        ))
     }
 
     fn question(&self, revokes: bool) -> String {
@@ -102,6 +130,9 @@ impl<'a> Hold<'a> {
             return format!(
                 "The holder finds out at its next renewal, and has the rest of its lease to stop.\nRevoke {name}?"
             );
+        }
+        if self.is_unconfirmed {
+            return format!("If it is a lock, stop its holder first, who is not notified. Delete {}?", shown(self.key));
         }
         let advice = match (self.is_revocable, self.owner) {
             (true, _) => "",
@@ -121,6 +152,11 @@ impl<'a> Hold<'a> {
             ClientError::Refused(why) if why == HAS_ENDED => {
                 Exit::NOT_DONE.because(format_args!("{} has ended meanwhile. No later hold was touched", self.name))
             }
+            ClientError::Refused(why) if why == WAS_REVOKED => Exit::NOT_DONE.because(format_args!(
+                "{} was revoked meanwhile, and keeps the lock until its lease ends. To end it at once, stop the \
+                 holder and run the command again with --now",
+                self.name
+            )),
             ClientError::Refused(why) if why == IS_UNKNOWN => {
                 Exit::NOT_DONE.because("the server has restarted or the leader has changed, so run the command again")
             }

@@ -76,7 +76,7 @@ fn each_reader_has_its_own_age_and_client_and_ends_with_its_lease() {
     pass(&mut stage, 1000);
     stage.play(&format!(
         r#"A: LOCKS SLOW
-        A~ [["what", "hold", "key", "rw", "db", :0, "owner", "{OTHER}", "ms", :106.*"slow", "stuck", :1]]"#
+        A~ [["what", "hold", "key", "rw", "db", :0, "owner", "{OTHER}", "ms", :106.*"slow", "stuck", :1, "left-ms", :.*, "waiters", :1]]"#
     ));
 
     // The last reader deletes the hash, although that still names the first one.

@@ -141,13 +141,13 @@ fn slow_holds_and_waits_are_kept_while_they_last_and_when_they_end() {
     stage.play(
         r#"
         C: LOCKS SLOW
-        C~ [["what", "hold", "key", "lock", "db", :0, "owner", "a", "ms", :1.*, "state", "lasts", "client-id", :1, "client-addr", "127.*", "client-name", "billing", "stuck", :1], ["what", "wait", .* "owner", "b", .* "state", "lasts", .*]]
+        C~ [["what", "hold", "key", "lock", "db", :0, "owner", "a", "ms", :1.*, "state", "lasts", "client-id", :1, "client-addr", "127.*", "client-name", "billing", "stuck", :1, "left-ms", :.*, "waiters", :1], ["what", "wait", .* "owner", "b", .* "state", "lasts", .*]]
         C: DEL lock
         C= :1
         B: SET lock b NX PX 60000
         B= +OK
         C: LOCKS SLOW
-        C~ [["what", "wait", .* "owner", "b", "ms", :15.*, "state", "taken", .*], ["what", "hold", .* "owner", "a", "ms", :15.*, "state", "released", .* "billing"]]
+        C~ [["what", "wait", .* "owner", "b", "ms", :15.*, "state", "taken", .*], ["what", "hold", .* "owner", "a", "ms", :15.*, "state", "forced", .* "billing"]]
         advance 60001
         C: LOCKS SLOW COUNT 1
         C~ [["what", "hold", .* "owner", "b", "ms", :600.*, "state", "expired", .*]]

@@ -3,7 +3,7 @@
 use super::holds::{read, run, server};
 use super::stats::{pass, stock};
 use super::{OTHER, OWNER, ask, redisson_lock, send};
-use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN};
+use crate::lock::leases::identity::{HAS_ENDED, IS_UNKNOWN, WAS_REVOKED};
 use crate::testing::transcript::{BEGINNING, Stage};
 
 pub(super) const SYMFONY: [&str; 2] =
@@ -320,5 +320,65 @@ fn absent_waiters_do_not_keep_a_living_one_from_a_fair_lock() {
             "#
         ));
         stage.assert_replays();
+    }
+}
+
+#[test]
+fn hold_that_a_colleague_has_revoked_is_not_said_to_have_ended() {
+    for mode in ["", "SHARED"] {
+        let mut stage = server();
+        send(&mut stage, "A", &[&format!("LOCK k a PX 1000 {mode}")]);
+        let id = identity(&mut stage, "LOCKS GET k", "a");
+        send(&mut stage, "B", &["LOCKREVOKE k a"]);
+        assert!(!ask(&mut stage, "B", "LOCKS GET k").contains(r#""token", :"#), "its owner never had that token");
+
+        for command in ["UNLOCK", "LOCKREVOKE"] {
+            assert_eq!(ask(&mut stage, "C", &format!("{command} k a HOLD {id}")), format!("-{WAS_REVOKED}"));
+        }
+        pass(&mut stage, 1100);
+        assert_eq!(ask(&mut stage, "C", &format!("UNLOCK k a HOLD {id}")), format!("-{HAS_ENDED}"));
+    }
+}
+
+#[test]
+fn slow_hold_is_listed_once_and_ends_as_in_the_history() {
+    for (take, end, name) in [
+        ("LOCK k a PX 30000", "A: UNLOCK k a\nA= :1", "released"),
+        ("LOCK k a PX 30000", "B: DEL k\nB= :1", "forced"),
+        ("LOCK k a PX 30000", "B: LOCKREVOKE k a\nB~ :", "revoked"),
+        ("LOCK k a PX 30000 SHARED", "B: LOCKREVOKE k a\nB~ :", "revoked"),
+        ("LOCK k a PX 30000", "advance 19000", "expired"),
+    ] {
+        let mut stage = Stage::new();
+        send(&mut stage, "A", &[take]);
+        pass(&mut stage, 12_000);
+        stage.play(end);
+
+        // A placeholder lasts at the first of these times, and has expired at the second.
+        for _ in 0..2 {
+            pass(&mut stage, 12_000);
+            for (command, field) in [("SLOW", "state"), ("HISTORY", "end")] {
+                let reply = ask(&mut stage, "C", &format!("LOCKS {command}"));
+                assert_eq!(reply.matches(r#""key""#).count(), 1, "{take}, {end}: {reply}");
+                assert!(reply.contains(&format!(r#""{field}", "{name}""#)), "{take}, {end}: {reply}");
+            }
+        }
+    }
+}
+
+#[test]
+fn revoked_reader_hides_no_stuck_one() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["LOCK k a PX 90000 SHARED"]);
+    stage.advance(100);
+    send(&mut stage, "A", &["LOCK k b PX 90000 SHARED"]);
+    stage.play("W: LOCK k w PX 1000 BLOCK 0");
+
+    for (owner, is_stuck) in [("a", true), ("b", false)] {
+        send(&mut stage, "B", &[&format!("LOCKREVOKE k {owner}")]);
+        pass(&mut stage, 21_000);
+        for request in ["LOCKS LIST", "LOCKS SLOW"] {
+            assert_eq!(ask(&mut stage, "B", request).contains(r#""stuck""#), is_stuck, "{request} after {owner}");
+        }
     }
 }

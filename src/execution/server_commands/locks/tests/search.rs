@@ -104,3 +104,21 @@ fn cursor_is_checked() {
         "#,
     );
 }
+
+#[test]
+fn owner_and_client_of_a_metric_find_their_lock_and_no_other() {
+    for take in ["LOCK # PX 90000", "SET # NX PX 90000"] {
+        let mut stage = Stage::new();
+        send(&mut stage, "B", &["CLIENT SETNAME ann@example.com", &take.replace('#', "lock:1 ann@example.com")]);
+        stage.advance(20_000);
+        send(&mut stage, "C", &["CLIENT SETNAME bob@example.com", &take.replace('#', "lock:2 bob@example.com")]);
+
+        let slow = ask(&mut stage, "A", "LOCKS SLOW REDACT");
+        for (option, field) in [("OWNER", "owner"), ("CLIENT", "client-name")] {
+            let (_, rest) = slow.split_once(&format!("\"{field}\", \"")).expect("the field");
+            let label = rest.split('"').next().expect("its value");
+            assert!(!label.contains("ann"), "{slow}");
+            assert_eq!(listed(&mut stage, &format!("LOCKS LIST {option} {label}")), ["lock:1"], "{label}");
+        }
+    }
+}

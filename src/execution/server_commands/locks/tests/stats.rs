@@ -234,3 +234,31 @@ fn many_healthy_long_holds_and_waits_hide_no_stuck_lock() {
         assert!(reply.contains(&format!(r#""{what}", "key", "{key}""#)), "{what} of {key}");
     }
 }
+
+#[test]
+fn running_hold_is_named_also_after_its_callers_have_given_up() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["CLIENT SETNAME billing", "SELECT 2", "LOCK stock:7 a PX 60000"]);
+    stage.play("B: SELECT 2\nB= +OK\nB: LOCK stock:7 b PX 9 BLOCK 500");
+    for (ms, expected) in [(400, [1, 400]), (2800, [0, 3200])] {
+        pass(&mut stage, ms);
+        assert_eq!(stock(&mut stage, ["waiters", "holding-ms"]), expected);
+        stage.play(
+            r#"
+            Z: LOCKS STATS
+            Z~ .*"holding-key", "stock:7", "holding-owner", "a", "holding-client-addr", "127.*", "holding-client-name", "billing"]]]
+            "#,
+        );
+    }
+}
+
+#[test]
+fn request_for_several_locks_is_one_waiter() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["MLOCK 3 stock:1 stock:2 cart:1 a PX 60000"]);
+    stage.play("B: MLOCK 3 stock:1 stock:2 cart:1 b PX 9 BLOCK 0\nC: LOCK stock:1 c PX 9 BLOCK 0");
+    assert_eq!(stock(&mut stage, ["waiters"]), [2]);
+    for command in ["LIST", "SLOW"] {
+        stage.play(&format!("A: LOCKS {command} WITHTOTALS\nA~ [\"locks\", :3, \"waiters\", :2, .*"));
+    }
+}

@@ -11,6 +11,19 @@ import { searchHref } from './route.js';
 /** @import { View } from './route.js' */
 
 export const LIKELY = 'likely a lock';
+export const UNCONFIRMED = 'not known to be a lock';
+
+/**
+ * How sure the server is that a key is a lock; empty if it is certain.
+ * @param {{ likely?: 1, unconfirmed?: 1 }} entry
+ */
+export const doubt = entry => entry.unconfirmed ? UNCONFIRMED : entry.likely ? LIKELY : '';
+
+/**
+ * How a hold has ended, in the word that the server, its log and `holdfast locks` use too.
+ * @param {string} end
+ */
+export const ending = end => h('span', end, end);
 
 /**
  * A name keeps its spaces, and its direction does not affect the text around it.

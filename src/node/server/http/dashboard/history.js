@@ -5,7 +5,7 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { client, database, name, note, owner, ownerAndClient, whenLoaded } from './elements.js';
+import { client, database, ending, name, note, owner, ownerAndClient, whenLoaded } from './elements.js';
 import { commas, duration, number, timeOfDay } from './format.js';
 import { shortened } from './names.js';
 import { isLate, isOverlap, lateReport, secondHolder } from './overlap.js';
@@ -25,17 +25,24 @@ export const EARLIER_HOLDS = 10;
 const PAGE_ROWS = api.COUNT_MAX;
 const WHY_INCOMPLETE = 'Earlier holds may be missing, because the server keeps only a few thousand of each kind, and '
     + 'none from before a restart or from another leader.';
+const NOT_RECORDED = 'The history lacks the keys that you may not read, and those that the server did not know to be '
+    + 'locks, such as a string of SET NX that expired while nobody waited for it.';
 /** @type {Record<string, string | undefined>} */
 const LATE = { overlap: 'overlap', 'outlived-lease': 'outlived its lease' };
 
 /** @type {Set<string>} */
 const opened = new Set();
+/** The first page as the user has left it, because a busy server has newer holds by now. */
+let firstPage = { href: '', holds: /** @type {PastHold[]} */ ([]) };
 
 /** @param {PastHold} hold */
 const identify = hold => JSON.stringify([hold.db, hold.key, hold.owner, hold['ended-at']]);
 
 /** @param {History} history */
 const sinceText = ({ since }) => since === undefined ? '' : ` since ${timeOfDay(since)}`;
+
+/** @param {History} history */
+const completeness = history => `Complete${sinceText(history)} for the known locks that you may read.`;
 
 /** @param {Route} route */
 export function historyView(route) {
@@ -50,7 +57,7 @@ export function historyView(route) {
             'Only overlaps'),
         whenLoaded(part, history => [
             history.since !== undefined &&
-                h('p', 'footnote', h('b', '', `Complete${sinceText(history)}. `), WHY_INCOMPLETE),
+                h('p', 'footnote', h('b', '', completeness(history)), ' ', WHY_INCOMPLETE),
             route.page ? olderPage(route, history, part.loadedAt) : newestPage(route, history, part.isCurrent),
         ]),
     ];
@@ -71,10 +78,30 @@ const pageLink = (route, page, text) =>
  */
 function newestPage(route, history, isCurrent) {
     const [what, typed] = [route.overlaps ? 'overlap' : 'hold', route.text.trim()];
-    const nothing = `No ${what}${typed && ` with the ${route.field} “${typed}”`} has ended${sinceText(history)}.`;
+    const which = typed && ` with the ${route.field} “${typed}”`;
+    const nothing = `No known ${what}${which} has ended${sinceText(history)}.`;
     const rest = h('p', 'pages', pageLink(route, 1, 'Older holds'));
-    const layout = { ...layoutOf(history.found), empty: nothing, noMatch: nothing, rest, isCurrent };
-    return table(route, history.found, layout);
+    firstPage = { href: hrefOf(route), holds: history.found };
+    const texts = { empty: nothing, noMatch: nothing, unseen: NOT_RECORDED };
+    return table(route, history.found, { ...layoutOf(history.found), ...texts, rest, isCurrent });
+}
+
+/**
+ * The first page as it was shown, and then the holds that follow it in a later copy of the history.
+ * @param {Route} route
+ * @param {PastHold[]} copy
+ */
+function continued(route, copy) {
+    const { href, holds } = firstPage;
+    if (href !== hrefOf({ ...route, page: 0 }) || holds.length !== PAGE_ROWS) return copy;
+
+    // An owner can end several holds of one key within a millisecond, and these look alike.
+    const last = holds[PAGE_ROWS - 1];
+    const lastId = identify(last);
+    const placesIn = (/** @type {PastHold[]} */ all) => all.flatMap((hold, at) => identify(hold) === lastId ? at : []);
+    const end = placesIn(copy).at(placesIn(holds).length - 1);
+    const older = end === undefined ? copy.filter(hold => hold['ended-at'] < last['ended-at']) : copy.slice(end + 1);
+    return [...holds, ...older];
 }
 
 /**
@@ -82,19 +109,22 @@ function newestPage(route, history, isCurrent) {
  * @param {History} history
  * @param {number} loadedAt
  */
-function olderPage(route, { found }, loadedAt) {
-    // The server may have forgotten holds since the link was shown.
-    const lastPage = Math.max(0, Math.ceil(found.length / PAGE_ROWS) - 1);
-    const page = Math.min(route.page ?? 0, lastPage);
+function olderPage(route, history, loadedAt) {
+    // The server may have forgotten all older holds since the link was shown.
+    const found = continued(route, history.found);
+    const lastPage = Math.max(1, Math.ceil(found.length / PAGE_ROWS) - 1);
+    const page = Math.min(route.page ?? 1, lastPage);
     const skipped = page * PAGE_ROWS;
     const holds = found.slice(skipped, skipped + PAGE_ROWS);
 
     const range = `${number(skipped + 1)} to ${number(skipped + holds.length)} of ${number(found.length)}`;
     const links = h('p', 'pages',
-        pageLink(route, Math.max(0, page - 1), 'Newer holds'),
+        pageLink(route, page - 1, 'Newer holds'),
         holds.length > 0 && h('span', 'quiet', `${range}, as of ${timeOfDay(loadedAt)}`),
         page < lastPage && pageLink(route, page + 1, 'Older holds'));
-    return [links, table(route, holds, { ...layoutOf(holds), empty: 'No older holds.', isWhole: true }), links];
+    const nothing = 'The server has no older holds.';
+    const layout = { ...layoutOf(holds), empty: nothing, noMatch: nothing, isWhole: true };
+    return [links, table(route, holds, layout), links];
 }
 
 /** @param {PastHold[]} holds */
@@ -118,7 +148,7 @@ function layoutOf(holds) {
                 clientCell(hold),
                 cell('Taken at', '', timeOfDay(hold['taken-at'])),
                 cell('Held for', '', duration(hold['held-ms']), note(waited(hold))),
-                cell('End', 'client', ending(hold), h('small', '', aboutEnd(hold))),
+                cell('End', 'client', endOf(hold), h('small', '', aboutEnd(hold))),
                 cell('', 'wide', times.track(hold))),
             isLate(hold) && opened.has(id) && wideRow('detail', id, columns, h('div', 'late', lateReport(hold))),
         ];
@@ -133,20 +163,20 @@ function layoutOf(holds) {
  */
 export function earlierHolds(history, showsKeys) {
     const holds = history.found.slice(0, EARLIER_HOLDS);
-    if (!holds.length) return h('p', 'quiet', `No earlier holds${sinceText(history)}.`);
+    if (!holds.length) return h('p', 'quiet', `No earlier hold is known${sinceText(history)}.`, note(NOT_RECORDED));
 
     const times = timeline(holds);
     const items = holds.map(hold => h('li', { key: identify(hold) },
         h('span', '', timeOfDay(hold['taken-at'])),
         h('span', '', showsKeys && [h('b', '', name(hold.key)), ' '], ownerAndClient(hold)),
-        h('span', 'end', commas(waited(hold), `held ${duration(hold['held-ms'])}`), ', ', ending(hold), ' ',
+        h('span', 'end', commas(waited(hold), `held ${duration(hold['held-ms'])}`), ', ', endOf(hold), ' ',
             aboutEnd(hold)),
         times.track(hold)));
 
     const hasGaps = holds.some(hold => hold['ended-at'] < (history.since ?? 0)) || holds.length < EARLIER_HOLDS;
     return [
         h('ul', 'holds', items, h('li', '', times.axis())),
-        hasGaps && history.since !== undefined && h('p', 'quiet', `Complete${sinceText(history)}.`),
+        hasGaps && history.since !== undefined && h('p', 'quiet', completeness(history)),
     ];
 }
 
@@ -154,8 +184,8 @@ export function earlierHolds(history, showsKeys) {
 const waited = hold => hold['waited-ms'] ? `waited ${duration(hold['waited-ms'])}` : '';
 
 /** @param {PastHold} hold */
-const ending = hold =>
-    h('span', isOverlap(hold) ? 'bad' : hold.end, LATE[hold.late ?? ''] ?? hold.end.replace('-', ' '));
+const endOf = hold =>
+    [ending(hold.end), isLate(hold) && [', ', h('span', isOverlap(hold) ? 'bad' : 'warning', LATE[hold.late ?? ''])]];
 
 /** @param {PastHold} hold @returns {Content} */
 function aboutEnd(hold) {

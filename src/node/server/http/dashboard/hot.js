@@ -44,8 +44,27 @@ export function judge(minutes) {
     };
 }
 
-/** @param {Period} period @returns {Content} */
-export function longestHold(period) {
+/**
+ * Names the longest hold of a period. One that has not ended counts too, unless it began after the period.
+ * @param {Period} period
+ * @param {NameStats} stats
+ * @param {number} endedAgoMs The time since the end of the period.
+ * @returns {Content}
+ */
+export function longestHold(period, stats, endedAgoMs = 0) {
+    const { 'holding-ms': runningMs, 'holding-key': runningKey } = stats;
+    if (runningMs > Math.max(period['longest-hold-ms'], endedAgoMs)) {
+        const running = {
+            owner: stats['holding-owner'] ?? '',
+            'client-name': stats['holding-client-name'] ?? '',
+            'client-addr': stats['holding-client-addr'] ?? '',
+        };
+        return [
+            `The longest hold has lasted ${duration(runningMs)} so far`,
+            runningKey !== undefined && [': ', name(runningKey), ' by ', ownerAndClient(running)], '.',
+        ];
+    }
+
     const holder = {
         owner: period['longest-hold-owner'],
         'client-name': period['longest-hold-client-name'],
@@ -80,7 +99,8 @@ function runsOf(minutes) {
  * @param {number} now
  * @returns {Finding | undefined}
  */
-function worstRun({ minutes }, now) {
+function worstRun(stats, now) {
+    const { minutes } = stats;
     const verdict = judge(minutes);
     const harm = (/** @type {Minute[]} */ run) => sum(run, minute => 1000 * minute['gave-up'] + minute['wait-ms'] + 1);
     const [worst] = runsOf(minutes.filter(verdict)).sort((a, b) => harm(b) - harm(a));
@@ -98,7 +118,7 @@ function worstRun({ minutes }, now) {
         h('b', '', end > now ? `Since ${clockMinute(start)}: ` : `${clockMinute(start)} to ${clockMinute(end)}: `),
         gaveUp > 0 && `${number(gaveUp)} of ${plural(callers, 'caller')} gave up (${share(gaveUp, callers)}). `,
         slowMs >= 1.5 * usualMs + 20 && `Holds took ${duration(slowMs)} instead of ${duration(usualMs)}. `,
-        longestHold(during.reduce((a, b) => b['longest-hold-ms'] > a['longest-hold-ms'] ? b : a)),
+        longestHold(during.reduce((a, b) => b['longest-hold-ms'] > a['longest-hold-ms'] ? b : a), stats, now - end),
     ];
     return { weight: 1 + gaveUp, text };
 }

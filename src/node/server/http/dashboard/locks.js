@@ -3,7 +3,7 @@
 import * as api from './api.js';
 import { h } from './dom.js';
 import {
-    LIKELY, database, note, otherOwners, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName,
+    database, doubt, note, otherOwners, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName,
 } from './elements.js';
 import { commas, duration, number } from './format.js';
 import { earlierHolds } from './history.js';
@@ -24,6 +24,10 @@ import { cell, clientCell, openingCell, rowCount, table, wideRow } from './table
 const COLUMNS = [
     ['Key', 25], ['Owner', 20], ['Client', 15], ['Held for', 11], ['Time left', 13], ['Waiters', 7], ['', 9],
 ];
+const NOT_LISTED = 'A string of SET NX is listed only if its name or its use shows it to be a lock, or while clients '
+    + 'wait for it. A search for its key finds it anyway.';
+const NOT_SEARCHED = 'The search covers known locks, and the strings of SET NX that you may read. Other keys count as '
+    + 'locks only if they match the option lock-names.';
 const DETAIL_ROWS = 50;
 const MORE_DETAIL_ROWS = 1000;
 
@@ -40,9 +44,9 @@ export const pollLocks = by => poll(`locks by ${by}`, api.locks({ by, count: api
 
 /**
  * How often a holder has taken the lock without unlocking it. A count that grows points to a leak.
- * @param {Lock} lock
+ * @param {Partial<Lock>} lock
  */
-export const holdCount = lock => lock.holds > lock.owners && `hold count ${lock.holds}`;
+export const holdCount = ({ holds = 0, owners = 0 }) => holds > owners && `hold count ${holds}`;
 
 /**
  * @param {Route} route
@@ -51,7 +55,8 @@ export const holdCount = lock => lock.holds > lock.owners && `hold count ${lock.
 export function locksView(route, slowMs) {
     const layout = {
         columns: COLUMNS,
-        empty: 'No lock is held.',
+        empty: 'No known lock is held.',
+        unseen: route.text.trim() ? NOT_SEARCHED : NOT_LISTED,
         rows: (/** @type {Lock} */ lock) => [row(lock, slowMs ?? Infinity), opened.has(idOf(lock)) && details(lock)],
     };
     if (!route.text.trim()) return whenLoaded(pollLocks(route.view), ({ found }) => table(route, found, layout));
@@ -73,12 +78,12 @@ function row(lock, slowMs) {
     const id = idOf(lock);
     const onclick = () => toggle(opened, id);
     const token = lock.token !== null && lock.owners === 1 && `token\u00a0${lock.token}`;
-    const about = commas(database(lock), KINDS[lock.kind] ?? lock.kind, lock.likely && LIKELY, holdCount(lock), token);
+    const about = commas(database(lock), KINDS[lock.kind] ?? lock.kind, doubt(lock), holdCount(lock), token);
 
     const isHeld = lock.owners > 0 || COLLECTIONS.includes(lock.kind);
     const holderCells = isHeld ? [
-        cell('Owner', 'owner wide', lock.owners ? owner(lock.owner) : h('span', 'quiet', 'unknown format'),
-            otherOwners(lock)),
+        cell(lock.unconfirmed ? 'Value' : 'Owner', 'owner wide',
+            lock.owners ? owner(lock.owner) : h('span', 'quiet', 'unknown format'), otherOwners(lock)),
         clientCell(lock, 'It may still be running, and will appear if it renews the lock.'),
         cell('Held for', lock['held-ms'] >= slowMs ? 'warning' : '', duration(lock['held-ms'])),
         cell('Time left', '', lease(lock)),
@@ -113,8 +118,8 @@ function lease(lock) {
     if (lock.session) return ['no expiry', note('ends with its session')];
     if (lock.revoked) return [timeLeft(lock['left-ms']), note('revoked, so it cannot be renewed')];
 
-    const isRenewed = lock['renewed-ms'] < lock['held-ms'];
-    return [timeLeft(lock['left-ms']), isRenewed && note(`renewed ${duration(lock['renewed-ms'])} ago`)];
+    const renewedMs = lock['renewed-ms'] ?? Infinity;
+    return [timeLeft(lock['left-ms']), renewedMs < lock['held-ms'] && note(`renewed ${duration(renewedMs)} ago`)];
 }
 
 /** @param {Lock} lock */
@@ -176,7 +181,7 @@ function holdersAndQueue(lock, count) {
 
     const nobody = COLLECTIONS.includes(lock.kind) ? 'The server does not know this format.' : 'Nobody holds the lock.';
     return [
-        panel('Holders', 'holders', lock.owners
+        panel(lock.unconfirmed ? 'Value' : 'Holders', 'holders', lock.owners
             ? list('ul', lock.holders.slice(0, count).map(holderItem), lock.holders.length, !lock['next-from'])
             : h('p', 'quiet', nobody)),
         panel('Queue', '', lock.waiters

@@ -24,7 +24,8 @@ import { statisticsView } from './statistics.js';
 function page() {
     const route = currentRoute();
     const totals = poll('totals', api.slow({ count: 1 })).value;
-    const summary = totals && `${plural(totals.locks, 'lock')} held, ${plural(totals.waiters, 'owner')} waiting`;
+    const summary = totals &&
+        `${plural(totals.locks, 'known lock')} held, ${plural(totals.waiters, 'owner')} waiting`;
     const nodes = pollNodes();
     const cards = route.view === 'age' && !route.text.trim() && problems();
     const list = listOf(route, totals?.['slow-ms']);
@@ -80,7 +81,7 @@ function navigation(route) {
         h('div', 'tabs', links),
         h('input', {
             type: 'search', placeholder: label, 'aria-label': label, autocomplete: 'off', spellcheck: false,
-            value: route.text,
+            autocapitalize: 'none', autocorrect: 'off', value: route.text,
             oninput: (/** @type {Input<string>} */ event) => changeSearch({ text: event.target.value }),
         }),
         h('select', {

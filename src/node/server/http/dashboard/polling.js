@@ -29,6 +29,7 @@ export class Part {
     #loadedId = '';
     #isLoading = false;
     #dueAt = 0;
+    #askedAt = 0;
 
     /**
      * @param {Query<T>} query
@@ -63,7 +64,8 @@ export class Part {
         const now = Date.now();
         if (now >= this.#dueAt && !this.#isLoading) this.#load();
 
-        const isLate = now - this.loadedAt > this.periodMs + LATENESS_MS_MAX;
+        // A hidden tab or a sleeping laptop asks nothing, and the server is not to blame for that time.
+        const isLate = now - Math.max(this.loadedAt + this.periodMs, this.#askedAt) > LATENESS_MS_MAX;
         if (isLate !== this.isLate) redraw();
         this.isLate = isLate;
     }
@@ -71,6 +73,7 @@ export class Part {
     async #load() {
         const { query } = this;
         this.#isLoading = true;
+        this.#askedAt = Date.now();
         this.#dueAt = Infinity;
 
         try {

@@ -2,7 +2,7 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { LIKELY, client, database, name, owner, ownerAndClient, searchLink } from './elements.js';
+import { client, database, doubt, name, owner, ownerAndClient, searchLink } from './elements.js';
 import { MINUTE_MS, commas, duration, number, plural } from './format.js';
 import { hottestFirst, pollStats } from './hot.js';
 import { holdCount, pollLocks } from './locks.js';
@@ -10,9 +10,11 @@ import { bytesOf, hasName, idOf, readable } from './names.js';
 import { isOverlap, lateReport } from './overlap.js';
 import { poll } from './polling.js';
 import { hrefOf } from './route.js';
+import { toggle } from './screen.js';
 
 /** @import { Content } from './dom.js' */
-/** @import { Deadlock, Lock, Name, NameStats, Overlap, Place, Stats } from './replies.js' */
+/** @import { Deadlock, Lock, Name, NameStats, Overlap, Party, Place, Stats } from './replies.js' */
+/** A lock of a list, or a slow hold. @typedef {Place & Party & Partial<Lock>} Hold */
 /**
  * Locks or holds of one name.
  * @template T
@@ -23,6 +25,9 @@ const OVERLAP_CARDS = 2;
 const OVERLAP_AGE_MS_MAX = 60 * MINUTE_MS;
 const LINES_PER_CARD = 4;
 
+/** The titles of the cards that show all their lines. @type {Set<string>} */
+const expanded = new Set();
+
 /** A card is missing if the user lacks the permission for it. */
 export function problems() {
     const stats = pollStats().value;
@@ -31,10 +36,7 @@ export function problems() {
     const overlaps = (poll('overlaps', api.overlaps({ count: 100 })).value?.found ?? []).filter(isOverlap)
         .filter(hold => (stats?.now ?? Date.now()) - hold['returned-at'] < OVERLAP_AGE_MS_MAX);
 
-    const listed = ['waiters', 'age'].flatMap(order => pollLocks(order).value?.found ?? []);
-    const locks = [...new Map(listed.map(lock => [idOf(lock), lock])).values()].sort((a, b) =>
-        b.waiters - a.waiters || Number(b['left-ms'] < 0) - Number(a['left-ms'] < 0) || b['held-ms'] - a['held-ms']);
-
+    const locks = worstFirst();
     return h('div', 'problems',
         overlapCards(byName(overlaps, names)),
         deadlocks.map(deadlockCard),
@@ -42,6 +44,27 @@ export function problems() {
         extendedCard(byName(locks.filter(lock => lock['past-lease-ms']), names)),
         stats && hotCard(stats));
 }
+
+/**
+ * The metrics take their stuck locks from the slow holds, in which each name has its share however many locks there
+ * are. The lists say more about the locks that they have, and have them sooner.
+ */
+function worstFirst() {
+    const slow = poll('slow holds', api.slow({ count: api.COUNT_MAX })).value?.found ?? [];
+    /** @type {Hold[]} */
+    const all = [
+        ...slow.filter(hold => hold.stuck).map(hold => ({ ...hold, 'held-ms': hold.ms })),
+        ...['waiters', 'age'].flatMap(order => pollLocks(order).value?.found ?? []),
+    ];
+
+    const by = (/** @type {(lock: Hold) => number | boolean | undefined} */ value) =>
+        (/** @type {Hold} */ a, /** @type {Hold} */ b) => Number(value(b) ?? 0) - Number(value(a) ?? 0);
+    const unique = [...new Map(all.map(lock => [idOf(lock), lock])).values()];
+    return unique.sort(by(lock => lock['held-ms'])).sort(by(neverExpires)).sort(by(lock => lock.waiters));
+}
+
+/** @param {Hold} lock */
+const neverExpires = lock => lock['left-ms'] === -1;
 
 /**
  * Groups items by the most specific of the names in the statistics, and keeps their order.
@@ -118,19 +141,20 @@ function deadlockCard({ certain, waits, 'age-ms': ageMs }) {
  * @param {string} title
  * @param {string} className
  * @param {Content[]} lines
- * @param {string} moreHref The view that has the lines which do not fit.
  */
-function listCard(title, className, lines, moreHref) {
-    const rest = lines.length - LINES_PER_CARD;
+function listCard(title, className, lines) {
+    const [rest, isExpanded] = [lines.length - LINES_PER_CARD, expanded.has(title)];
     return lines.length > 0 && h('section', `card ${className}`,
         h('h2', '', title),
-        h('ul', 'keys', lines.slice(0, LINES_PER_CARD)),
-        rest > 0 && h('a', { href: moreHref }, `and ${plural(rest, 'more name')}`));
+        h('ul', 'keys', isExpanded ? lines : lines.slice(0, LINES_PER_CARD)),
+        rest > 0 && h('button',
+            { class: 'expand', 'aria-expanded': isExpanded, onclick: () => toggle(expanded, title) },
+            isExpanded ? 'Show fewer' : `and ${plural(rest, 'more name')}`));
 }
 
 /**
  * The first lock of a group stands for all of them.
- * @param {Group<Lock>} group
+ * @param {Group<Hold>} group
  * @param {string} state
  * @param {string} signs
  */
@@ -140,27 +164,27 @@ function lockLine(group, state, signs) {
         searchLink('age', lock.key),
         h('span', '', `${state} by `, ownerAndClient(lock),
             others.length > 0 && h('span', 'quiet', ', like other keys of ', name(group.name))),
-        h('span', 'warning', commas(signs, lock.waiters > 0 && `${number(lock.waiters)} waiting`)));
+        h('span', 'warning', commas(signs, lock.waiters && `${number(lock.waiters)} waiting`)));
 }
 
-/** @param {Group<Lock>[]} groups */
+/** @param {Group<Hold>[]} groups */
 function stuckCard(groups) {
     const lines = groups.map(group => {
         const [lock] = group.items;
-        const signs = commas(lock.likely && LIKELY, lock['left-ms'] < 0 && 'never expires',
+        const signs = commas(doubt(lock), neverExpires(lock) && 'never expires',
             'reentered-ms' in lock && 'only reentered', holdCount(lock));
-        return lockLine(group, `held for ${duration(lock['held-ms'])}`, signs);
+        return lockLine(group, `held for ${duration(lock['held-ms'] ?? 0)}`, signs);
     });
-    return listCard('Possibly stuck', 'stuck', lines, '#waiters');
+    return listCard('Possibly stuck', 'stuck', lines);
 }
 
-/** @param {Group<Lock>[]} groups */
+/** @param {Group<Hold>[]} groups */
 function extendedCard(groups) {
     const lines = groups.map(group => {
         const [{ 'past-lease-ms': pastMs = 0, 'watchdog-left-ms': leftMs = 0 }] = group.items;
         return lockLine(group, `${duration(pastMs)} past its lease, held`, `up to ${duration(leftMs)} more`);
     });
-    return listCard('Kept by the watchdog', 'extended', lines, '#waiters');
+    return listCard('Kept by the watchdog', 'extended', lines);
 }
 
 /** @param {Stats} stats */
@@ -168,5 +192,5 @@ function hotCard(stats) {
     const hot = hottestFirst(stats).filter(one => one.finding?.weight && !one.likely);
     const lines = hot.map(one => h('li', { key: JSON.stringify(one.name) },
         h('a', { href: '#names' }, name(one.name)), h('span', '', one.finding?.text)));
-    return listCard('Hot locks', 'hot', lines, '#names');
+    return listCard('Hot locks', 'hot', lines);
 }

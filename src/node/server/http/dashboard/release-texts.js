@@ -1,7 +1,7 @@
 // What the dialog of release.js says before and after it ends a hold.
 
 import { h } from './dom.js';
-import { name, otherOwners, owner, ownerAndClient } from './elements.js';
+import { client, doubt, name, otherOwners, owner, ownerAndClient } from './elements.js';
 import { duration } from './format.js';
 import { isShared } from './kinds.js';
 import { redrawNextSecond } from './screen.js';
@@ -34,13 +34,29 @@ function countdown(end) {
 /** @param {Hold} hold @returns {Content} */
 export function describe(hold) {
     const { lock, holder, isNewer } = hold;
+    if (lock.unconfirmed) {
+        const from = client(holder['client-name'], holder['client-addr']) || 'an unknown client';
+        return [
+            dataWarning(lock),
+            h('p', '', isNewer && 'It has been stored again since it was listed. ', 'Its value is ',
+                holder.owner ? owner(holder.owner) : 'empty', `, from ${from}.`),
+            h('p', '', `If it is a lock, stop its holder first, who is not notified. ${OVERLAP}`),
+        ];
+    }
+
     const age = holder['held-ms'] === null ? ' holds it.' : ` has held it for ${duration(holder['held-ms'])}.`;
     return [
         isNewer && h('p', 'notice', 'The hold that was listed has ended. This is a newer one of the same owner.'),
+        lock.likely && dataWarning(lock),
         h('p', '', ownerAndClient(holder), age, isShared(lock) && ' Any other holders keep the lock.'),
         advice(hold).map(text => text && h('p', '', text)),
     ];
 }
+
+/** @param {Lock} lock */
+const dataWarning = lock => h('p', 'notice',
+    `This key is ${lock.likely ? 'only ' : ''}${doubt(lock)}, and may be data such as an idempotency record. `,
+    `${lock.owners > 1 ? 'This part of its' : 'Its'} value will be deleted.`);
 
 /** @param {Hold} hold @returns {Content[]} */
 function advice({ lock, holder, seenAt }) {
@@ -78,6 +94,7 @@ function advice({ lock, holder, seenAt }) {
 
 /** @param {RequestError} error */
 export function refusal({ message }) {
+    if (/^NOTHELD .*revoked/.test(message)) return 'Somebody has revoked this hold in the meantime.';
     if (message.startsWith('NOTHELD')) return 'This hold has ended in the meantime.';
     if (message.startsWith('UNKNOWNHOLD')) return 'The server has restarted or the leader has changed, so look again.';
     return message;
@@ -91,16 +108,22 @@ export function refusal({ message }) {
  */
 export function success({ lock, holder }, action, leaseEnd) {
     const what = isShared(lock) ? ['the hold of ', owner(holder.owner), ' on ', name(lock.key)] : name(lock.key);
-    if (action === 'release') return ['Released ', what, '.'];
+    if (action === 'release') return [lock.unconfirmed ? 'Deleted ' : 'Released ', what, '.'];
 
     const left = countdown(leaseEnd);
     const next = isShared(lock) ? 'It ends in ' : 'The next owner can get the lock in ';
     return ['Revoked ', what, '. ', left ? [next, left] : 'Its lease has ended', '.'];
 }
 
-/** @param {Lock | null} lock @returns {Content} */
-export function presentState(lock) {
-    if (!lock || lock['left-ms'] === 0) return 'The lock is free now.';
+/**
+ * @param {Lock | null} lock
+ * @param {Hold} asked
+ * @returns {Content}
+ */
+export function presentState(lock, asked) {
+    if (!lock || lock['left-ms'] === 0) return !asked.lock.unconfirmed && 'The lock is free now.';
+    if (lock.unconfirmed) return ['The key now has the value ', ownerAndClient(lock), '.'];
+    if (lock.revoked) return `The lock stays taken for ${duration(lock['left-ms'])}, until the revoked lease ends.`;
     if (!lock.owners) return 'The key exists now, but has no known holder.';
     return ['The lock is now held by ', ownerAndClient(lock), otherOwners(lock), '.'];
 }

@@ -16,7 +16,8 @@ import { redraw, toggle } from './screen.js';
 /**
  * With a `hold` and without a `message`, it waits for the user, whose answer counts once it `isArmed`.
  * @typedef {{
- *     place: Place, hold?: Hold, message?: Message, isArmed?: boolean, request?: 'sent' | 'done' | 'failed',
+ *     place: Place, hold?: Hold, message?: Message, isArmed?: boolean,
+ *     request?: 'sent' | 'done' | 'outdated' | 'failed',
  * }} Question
  */
 
@@ -24,6 +25,8 @@ import { redraw, toggle } from './screen.js';
 const AGE_TOLERANCE_MS = 100;
 /** The buttons may appear under a finger that is still tapping. They work once it has rested for this long. */
 const REST_MS = 800;
+/** The server adds this to the owner of a hold when somebody revokes it. */
+const REVOKED_MARK = ' (revoked)';
 
 /** @type {Question | undefined} */
 let shown;
@@ -40,11 +43,11 @@ const failure = (...text) => ({ className: 'notice', text: () => text });
 const dialog = () => /** @type {HTMLDialogElement} */ (document.querySelector('dialog'));
 
 /**
- * @param {Place} place
+ * @param {Lock} lock
  * @param {Lock | Holder} listed
  */
-export const releaseButton = (place, listed) =>
-    h('button', { class: 'release', onclick: () => ask(place, listed) }, 'Release');
+export const releaseButton = (lock, listed) =>
+    h('button', { class: 'release', onclick: () => ask(lock, listed) }, lock.unconfirmed ? 'Delete' : 'Release');
 
 /**
  * @param {Place} place
@@ -57,10 +60,11 @@ async function ask(place, listed) {
     dialog().showModal();
     redraw();
 
-    const isListed = (/** @type {Holder} */ holder) => bytesOf(holder.owner) === bytesOf(listed.owner);
+    /** @type {(mark: string) => (holder: Holder) => boolean} */
+    const hasOwner = mark => holder => bytesOf(holder.owner) === bytesOf(listed.owner) + mark;
     try {
-        const lock = await api.lock(place, 'holder', holders => holders.some(isListed)).load();
-        const holder = lock?.holders.find(isListed);
+        const lock = await api.lock(place, 'holder', holders => holders.some(hasOwner(''))).load();
+        const holder = lock?.holders.find(hasOwner('')) ?? lock?.holders.find(hasOwner(REVOKED_MARK));
         if (!lock || !holder) {
             question.message = failure(owner(listed.owner), ' no longer holds this lock.');
         } else {
@@ -105,10 +109,11 @@ async function answer(question, hold, action) {
         question.request = 'done';
     } catch (thrown) {
         const error = api.RequestError.from(thrown);
+        const [what, done] = hold.lock.unconfirmed ? ['key', 'deleted'] : ['hold', `${action}d`];
         question.message = error.isRefusal
-            ? failure(`Nothing was ${action}d. ${refusal(error)}`)
-            : failure(`The hold may or may not have been ${action}d, so look at the lock again. ${error.message}`);
-        question.request = 'failed';
+            ? failure(`Nothing was ${done}. ${refusal(error)}`)
+            : failure(`The ${what} may or may not have been ${done}, so look at the lock again. ${error.message}`);
+        question.request = error.message.startsWith('NOTHELD') ? 'outdated' : 'failed';
     }
 
     if (question !== shown || !dialog().open) unread.add(question);
@@ -119,7 +124,7 @@ async function answer(question, hold, action) {
 /** The outcomes that the dialog could not show. Each stays until the user dismisses it. */
 export function unreadOutcomes() {
     return [...unread].map(question => h('p', { key: question.hold?.holder.hold, class: question.message?.className },
-        question.request === 'failed' && h('b', '', name(question.place.key), ': '), question.message?.text(), ' ',
+        question.request !== 'done' && h('b', '', name(question.place.key), ': '), question.message?.text(), ' ',
         h('button', { class: 'expand', onclick: () => toggle(unread, question) }, 'Dismiss')));
 }
 
@@ -133,16 +138,16 @@ function choices(question, hold) {
         { class: className, 'aria-disabled': !question.isArmed, onclick: () => answer(question, hold, action) }, text);
     return canRevoke(hold.holder)
         ? [button('release', 'release', 'Release now'), button('revoke', 'safe', 'Revoke')]
-        : button('release', 'dangerous', 'Release now');
+        : button('release', 'dangerous', hold.lock.unconfirmed ? 'Delete the key' : 'Release now');
 }
 
 /**
  * Others may have come or gone since the question, so only the server can say who has the lock now.
- * @param {Place} place
+ * @param {Hold} hold
  */
-function stateAfterwards(place) {
-    const part = poll(`after the release of ${idOf(place)}`, api.lock(place, 'state', () => true));
-    return part.value !== undefined && !part.isStale && h('p', '', presentState(part.value));
+function stateAfterwards(hold) {
+    const part = poll(`after the release of ${idOf(hold.lock)}`, api.lock(hold.lock, 'state', () => true));
+    return part.value !== undefined && !part.isStale && h('p', '', presentState(part.value, hold));
 }
 
 /** The first button is always there, so the focus begins and ends on it. */
@@ -150,7 +155,8 @@ export function releaseDialog() {
     const question = shown;
     const { place, hold, message } = question ?? {};
     const buttons = question && hold && !message && choices(question, hold);
-    const verb = hold && canRevoke(hold.holder) ? 'Revoke or release ' : 'Release ';
+    const verb = hold?.lock.unconfirmed ? 'Delete '
+        : hold && canRevoke(hold.holder) ? 'Revoke or release ' : 'Release ';
 
     const props = {
         'aria-labelledby': 'question',
@@ -166,6 +172,6 @@ export function releaseDialog() {
         h('h2', { id: 'question' }, place && [verb, name(place.key), '? ', h('small', '', `in database ${place.db}`)]),
         h('div', { role: 'status' },
             message ? h('p', message.className, message.text()) : hold && describe(hold),
-            question?.request === 'done' && stateAfterwards(question.place)),
+            hold && ['done', 'outdated'].includes(question?.request ?? '') && stateAfterwards(hold)),
         h('footer', '', h('button', { onclick: () => dialog().close() }, buttons ? 'Cancel' : 'Close'), buttons));
 }

@@ -12,9 +12,9 @@
 /**
  * @typedef {Place & Party & {
  *     kind: string, owners: number, holds: number, token: number | null, waiters: number,
- *     'held-ms': number, 'renewed-ms': number, 'left-ms': number,
+ *     'held-ms': number, 'renewed-ms': number | null, 'left-ms': number,
  *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1, session?: 1, revoked?: 1,
- *     'reentered-ms'?: number, 'next-from'?: number,
+ *     unconfirmed?: 1, 'reentered-ms'?: number, 'next-from'?: number,
  * }} Lock
  */
 /**
@@ -26,7 +26,11 @@
 /** @typedef {Party & { 'waited-ms': number | null, absent?: 1 }} Waiter */
 /** @typedef {Lock & { holders: Holder[], waiting: Waiter[] }} LockDetails */
 
-/** @typedef {Place & Party & { what: 'hold' | 'wait', ms: number, state: string, likely?: 1 }} Slow */
+/**
+ * @typedef {Place & Party & {
+ *     what: 'hold' | 'wait', ms: number, state: string, likely?: 1, stuck?: 1, 'left-ms'?: number, waiters?: number,
+ * }} Slow
+ */
 
 /**
  * @typedef {Place & Party & {
@@ -68,7 +72,8 @@
 /**
  * @typedef {Period & {
  *     name: Name, minutes: Minute[], waiters: number, 'waiting-ms': number, 'holding-ms': number,
- *     forced: number, likely?: 1,
+ *     forced: number, likely?: 1, 'holding-key'?: Name, 'holding-owner'?: Name, 'holding-client-name'?: Name,
+ *     'holding-client-addr'?: string,
  * }} NameStats
  */
 /** @typedef {{ since: number, now: number, found: NameStats[] }} Stats */

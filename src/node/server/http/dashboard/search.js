@@ -8,6 +8,8 @@ import { HASH_MARK, bytesOf, literal, parseReadable } from './names.js';
 /** @import { Route } from './route.js' */
 
 const PARAMETERS = { key: 'match', owner: 'owner', client: 'client' };
+/** @type {Record<string, string | undefined>} */
+const LOG_ESCAPES = { n: '\n', r: '\r', t: '\t' };
 
 /**
  * @template {Place & Party} T
@@ -20,22 +22,15 @@ const PARAMETERS = { key: 'match', owner: 'owner', client: 'client' };
  */
 export function search({ field, text }, count, list, identify) {
     const typed = text.trim();
-    // People also paste names as the dashboard shows them, with escapes or with an ellipsis.
-    const spellings = [...new Set([bytesOf(typed), parseReadable(typed)])];
-    const patterns = typed.includes(HASH_MARK) ? [bytesOf(typed)]
-        : /[*?[…]/.test(typed) ? [parseReadable(typed.replaceAll('…', '*'))] : [];
 
     /** @param {string} pattern */
     const find = pattern => list({ count, [PARAMETERS[field]]: pattern }).load();
 
-    /** @param {T} entry */
-    function isExact(entry) {
-        const names = field === 'client' ? [entry['client-name'], entry['client-addr']] : [entry[field]];
-        return names.some(name => spellings.includes(bytesOf(name)));
-    }
-
-    async function load() {
-        if (!typed) return find('');
+    /** @param {string} sought */
+    async function findAll(sought) {
+        const spellings = spellingsOf(sought);
+        const patterns = sought.includes(HASH_MARK) ? spellings
+            : /[*?[…]/.test(sought) ? [parseReadable(sought.replaceAll('…', '*'))] : [];
 
         const replies = [];
         for (const spelling of spellings) {
@@ -46,13 +41,38 @@ export function search({ field, text }, count, list, identify) {
         }
         for (const pattern of patterns) replies.push(await find(pattern));
 
+        /** @param {T} entry */
+        function isExact(entry) {
+            const names = field === 'client' ? [entry['client-name'], entry['client-addr']] : [entry[field]];
+            return names.some(name => spellings.includes(bytesOf(name)));
+        }
+
         const found = merge(replies.map(reply => reply.found), identify);
         found.sort((a, b) => Number(isExact(b)) - Number(isExact(a)));
         return { ...replies[replies.length - 1], found: found.slice(0, count) };
     }
 
+    async function load() {
+        if (!typed) return find('');
+        const reply = await findAll(typed);
+        return reply.found.length || withoutCapital(typed) === typed ? reply : findAll(withoutCapital(typed));
+    }
+
     return { id: JSON.stringify([field, typed, String(count)]), load };
 }
+
+/**
+ * The bytes that a text may stand for. People also paste names with the escapes of the dashboard, or with the quotes
+ * and escapes of the log.
+ * @param {string} text
+ */
+export function spellingsOf(text) {
+    const quoted = text.match(/^"(.+)"$/)?.[1].replace(/\\([nrt"'\\])/g, (_, one) => LOG_ESCAPES[one] ?? one);
+    return [...new Set([bytesOf(text), ...[text, quoted ?? text].map(parseReadable)])];
+}
+
+/** A phone may have capitalized the first letter. @param {string} text */
+export const withoutCapital = text => text.replace(/^\p{Lu}/u, letter => letter.toLowerCase());
 
 /**
  * Omits the entries that an earlier reply has too. Within one reply, two entries that look alike are still two.

@@ -2,7 +2,7 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { LIKELY, database, name, note, owner, whenLoaded } from './elements.js';
+import { database, doubt, ending, name, note, owner, whenLoaded } from './elements.js';
 import { commas, duration } from './format.js';
 import { poll } from './polling.js';
 import { search } from './search.js';
@@ -20,6 +20,7 @@ export function slowView(route) {
     return whenLoaded(part, ({ found }) => table(route, found, {
         columns: [['Key', 30], ['Owner', 28], ['Client', 18], ['Duration', 12], ['State', 12]],
         empty: 'No slow holds or waits.',
+        unseen: 'This view covers only the keys that the server knows to be locks.',
         isCurrent: part.isCurrent,
         rows: row,
     }));
@@ -30,9 +31,9 @@ function row(slow) {
     const lasts = slow.state === 'lasts';
     const running = slow.what === 'hold' ? 'still held' : 'still waiting';
     return h('tr', { key: identify(slow) },
-        cell('', 'key wide', name(slow.key), note(commas(database(slow), slow.what, slow.likely && LIKELY))),
+        cell('', 'key wide', name(slow.key), note(commas(database(slow), slow.what, doubt(slow)))),
         cell('Owner', 'owner wide', owner(slow.owner)),
         clientCell(slow),
         cell('Duration', lasts ? 'warning' : '', duration(slow.ms)),
-        cell('State', '', lasts ? running : slow.state === 'taken' ? 'got the lock' : slow.state));
+        cell('State', '', lasts ? running : slow.state === 'taken' ? 'got the lock' : ending(slow.state)));
 }

@@ -2,16 +2,18 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { LIKELY, name, note, ownerAndClient, panel, searchLink, whenLoaded } from './elements.js';
+import { doubt, name, note, ownerAndClient, panel, searchLink, whenLoaded } from './elements.js';
 import { MINUTE_MS, clockMinute, commas, duration, number, plural, share, timeOfDay } from './format.js';
 import { EARLIER_HOLDS, earlierHolds } from './history.js';
 import { hottestFirst, judge, longestHold, pollStats } from './hot.js';
-import { HASH_MARK, bytesOf, hasName, idOf, parseReadable } from './names.js';
+import { HASH_MARK, bytesOf, hasName, idOf } from './names.js';
 import { poll } from './polling.js';
 import { toggle } from './screen.js';
+import { spellingsOf, withoutCapital } from './search.js';
 import { cell, openingCell, table, wideRow } from './table.js';
 import { axis } from './timeline.js';
 
+/** @import { Bytes } from './names.js' */
 /** @import { Lock, NameStats, Stats } from './replies.js' */
 /** @import { Route } from './route.js' */
 /** @import { Column } from './table.js' */
@@ -30,12 +32,15 @@ const opened = new Set();
 
 /** @param {Route} route */
 export function statisticsView(route) {
+    const { isSought, isCurrent } = searchOfNames(route.text.trim());
     return whenLoaded(pollStats(), stats => [
         h('p', 'footnote', `Data since ${timeOfDay(stats.since)}. `,
             'Hot names come first, and then those with the longest total wait.'),
-        table(route, hottestFirst(stats).filter(one => isSought(one, route.text.trim())), {
+        table(route, hottestFirst(stats).filter(one => isSought(bytesOf(one.name))), {
             columns: COLUMNS,
-            empty: 'No locks were used in this period.',
+            empty: 'No known locks were used in this period.',
+            unseen: 'A name appears only if you may read all of its keys, and the server knows them to be locks.',
+            isCurrent,
             noMatch: `No name matches “${route.text.trim()}”.`,
             rows: one => {
                 const id = JSON.stringify(one.name);
@@ -50,13 +55,30 @@ export function statisticsView(route) {
 }
 
 /**
- * Whether the text is a part of the name, a pattern for it, or one of its keys. A hash stands for any id.
- * @param {NameStats} one
+ * Finds the names of which the text is a part, for which it is a pattern, or of which it is a key.
  * @param {string} text
+ * @returns {{ isSought: (name: Bytes) => boolean, isCurrent: boolean }}
  */
-function isSought(one, text) {
-    const [own, typed] = [bytesOf(one.name), parseReadable(text).replace(new RegExp(`${HASH_MARK}.*`), '*')];
-    return own.includes(typed) || hasName(own, typed) || hasName(typed, own);
+function searchOfNames(text) {
+    const spellings = [text, withoutCapital(text)].flatMap(spellingsOf);
+
+    // Only the server can tell which key a hash stands for, if nothing of that key comes before it.
+    const match = spellings.find(spelling => spelling.startsWith(HASH_MARK));
+    if (match) {
+        const parts = [
+            poll('hashed lock', api.locks({ match, nx: 1, count: 1 })),
+            poll('hashed hold', api.history({ match, count: 1 })),
+        ];
+        const keys = parts.flatMap(part => part.isCurrent && part.value?.found[0] || []).map(one => bytesOf(one.key));
+        const isCurrent = parts.every(part => part.isCurrent || part.error);
+        return { isSought: own => keys.some(key => hasName(key, own)), isCurrent };
+    }
+
+    // After the start of a key, a hash stands for any id.
+    const patterns = spellings.map(spelling => spelling.replace(new RegExp(`${HASH_MARK}.*`), '*'));
+    const isSought = (/** @type {Bytes} */ own) =>
+        patterns.some(typed => own.includes(typed) || hasName(own, typed) || hasName(typed, own));
+    return { isSought, isCurrent: true };
 }
 
 /**
@@ -71,7 +93,7 @@ function row(one, id, stats) {
     const longestMs = Math.max(one['longest-hold-ms'], one['holding-ms']);
 
     const hasBusiest = busiest !== '' && JSON.stringify(busiest) !== id;
-    const about = [commas(one.likely && LIKELY, hasBusiest && 'busiest: '), hasBusiest && name(busiest)];
+    const about = [commas(doubt(one), hasBusiest && 'busiest: '), hasBusiest && name(busiest)];
     return h('tr', { key: id },
         openingCell(one.name, about, opened.has(id), () => toggle(opened, id)),
         cell('Wait per minute', 'wide', chart(one, stats, 'wait-ms')),
@@ -84,7 +106,7 @@ function row(one, id, stats) {
             longestMs > 0 && note(`longest ${duration(longestMs)}`)),
         cell('Expired', expired ? 'warning' : '', orDash(expired),
             overlaps > 0 && h('small', 'bad', plural(overlaps, 'overlap')),
-            forced > 0 && note(`${number(forced)} forced`)));
+            forced > 0 && note(`${number(forced)} forced or revoked`)));
 }
 
 /**
@@ -127,10 +149,10 @@ function details(one, id, stats) {
         panel('Mean hold per minute', '', chart(one, stats, 'mean-hold-ms'), times),
         panel('Current keys and holders', 'full',
             whenLoaded(locks, ({ found }) =>
-                found.length ? h('ul', 'keys', found.map(keyItem)) : h('p', 'quiet', 'No key is held.')),
+                found.length ? h('ul', 'keys', found.map(keyItem)) : h('p', 'quiet', 'No known lock is held.')),
             searchLink('waiters', one.name, 'All keys')),
         panel('Earlier holds', 'full',
-            h('p', '', longestHold(one)),
+            h('p', '', longestHold(one, one)),
             whenLoaded(history, past => earlierHolds(past, true)),
             searchLink('history', one.name, 'Full history')));
 }

@@ -2,7 +2,7 @@
 
 import { COUNT_MAX } from './api.js';
 import { h } from './dom.js';
-import { LIKELY, name, note } from './elements.js';
+import { LIKELY, UNCONFIRMED, name, note } from './elements.js';
 import { shortened } from './names.js';
 import { redraw } from './screen.js';
 
@@ -14,6 +14,8 @@ import { redraw } from './screen.js';
 const FIRST_COUNT = 50;
 const HOW_TO_CONFIRM =
     `A key that is only “${LIKELY}” raises no alert. To confirm it, add a pattern for it to the option lock-names.`;
+const MAY_BE_DATA = `A key that is “${UNCONFIRMED}” was only created like one, with SET NX. So are idempotency `
+    + 'records and sessions, and its “owner” is just its value.';
 
 /** @type {Map<View, number>} */
 const counts = new Map();
@@ -30,16 +32,18 @@ export const rowCount = ({ view }) => counts.get(view) ?? FIRST_COUNT;
  * @param {(entry: T) => Content} layout.rows
  * @param {string} layout.empty
  * @param {string} [layout.noMatch] Replaces `empty` during a search.
+ * @param {string} [layout.unseen] Says what an empty table would not have shown.
  * @param {Content} [layout.rest] Leads to the entries after the most that a table shows.
  * @param {boolean} [layout.isCurrent] False if the entries are those of an earlier search.
  * @param {boolean} [layout.isWhole] Shows all entries at once.
  * @returns {Content}
  */
-export function table(route, entries, { columns, rows, empty, noMatch, rest, isCurrent = true, isWhole = false }) {
+export function table(route, entries, layout) {
+    const { columns, rows, empty, noMatch, unseen = '', rest, isCurrent = true, isWhole = false } = layout;
     const typed = route.text.trim();
     if (!entries.length) {
         const nothing = typed ? noMatch ?? `No ${route.field} matches “${typed}”.` : empty;
-        return h('p', 'empty', isCurrent ? nothing : 'Searching…');
+        return h('p', 'empty', isCurrent ? [h('span', '', nothing), note(unseen)] : 'Searching…');
     }
 
     const count = isWhole ? Infinity : rowCount(route);
@@ -55,6 +59,7 @@ export function table(route, entries, { columns, rows, empty, noMatch, rest, isC
             ? h('button', { class: 'more', onclick: showMore }, 'Show more')
             : rest ?? h('p', 'footnote', `These are the first ${count}. A search finds the others.`)),
         shown.some(entry => 'likely' in entry) && h('p', 'footnote', HOW_TO_CONFIRM),
+        shown.some(entry => 'unconfirmed' in entry) && h('p', 'footnote', MAY_BE_DATA),
     ];
 }
 
