@@ -2,11 +2,13 @@
 
 import hashlib
 import re
+import subprocess
 import urllib.request
 
 import pytest
 from dashboard.test_accuracy import hold_briefly, run_until_visible, stop_time
 from dashboard.window import LEASE_MS, PHONE, open_page
+from lib import BINARY
 from lib.resp import encode
 from lib.waiting import wait_for, wait_until
 
@@ -54,14 +56,14 @@ def test_data_are_labelled_and_the_question_says_that_they_will_be_deleted(brows
         window.lock("order:8841", "worker-1")
         shop = window.client("shop")
         assert shop.ask("SET", "idempotency:8841", "paid", "NX", "PX", LEASE_MS)
-        assert shop.ask("HSET", "lock:settings:8841", "mode", "strict") and shop.ask("LOCKS", "LIST")
+        assert shop.ask("HSET", "lock:row:8841", "xid", "7a", "branch", "8b")
         window.search("8841")
         window.shows_rows(3)
         assert "a lock" not in window.row("order:8841").inner_text()
         assert "deleted" not in window.ask_to_release("order:8841")
         window.cancel()
 
-        question = window.ask_to_release("lock:settings")
+        question = window.ask_to_release("lock:row")
         assert "only likely a lock" in question and "Its value will be deleted." in question, question
         window.cancel()
 
@@ -136,7 +138,7 @@ def test_each_end_of_a_hold_has_one_name_and_one_row_in_all_views(browser):
         wait_for(5, lambda: len(window.ask("LOCKS", "SLOW")))
         assert holder.ask("PEXPIRE", "job:1", 1) and holder.ask("UNLOCK", "job:3", "worker")
         assert window.ask("DEL", "job:2") and window.ask("LOCKREVOKE", "job:4", "worker")
-        session.socket.close()
+        session.close()
 
         def check_views():
             for view, label in (("Slow", "State"), ("History", "End")):
@@ -250,3 +252,18 @@ def test_the_tabs_fit_on_a_phone_with_large_text_and_can_be_tapped(browser):
             assert len(boxes) == 5
             assert all(min(box["width"], box["height"]) >= 44 and box["x"] + box["width"] <= width for box in boxes)
             window.assert_readable(f"tabs {width}")
+
+
+def test_the_lock_of_a_dead_pod_does_not_look_like_that_of_a_living_one(browser):
+    with open_page(browser) as window:
+        window.lock("jobs:1", "worker-1", client="pod-1")
+        window.lock("jobs:2", "worker-2", client="pod-2")
+        window.clients[0].close()
+        window.row("jobs:1").filter(has_text="no connection for").wait_for()
+        assert "no connection" not in window.row("jobs:2").inner_text()
+        assert "no connection for" in window.ask_to_release("jobs:1")
+        window.assert_readable("dead pod")
+
+        command = [BINARY, "locks", "--url", window.server.address, "--client", "pod-1"]
+        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        assert "has no connection: jobs:1 (for " in done.stderr and "jobs:2" not in done.stdout, done

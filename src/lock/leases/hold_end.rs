@@ -14,7 +14,7 @@ pub(crate) enum HoldEnd {
 pub(crate) enum EndReason {
     /// It is released, because it was a session lock and its connections have ended.
     SessionClosed,
-    /// The lease of `LOCK .. FINAL` has ended, which counts as a release.
+    /// The lease of `LOCK .. FINAL` has ended, or one that the holder of a string has shortened. It counts as released.
     Planned,
     /// It expires, because its thread has [forgotten](super::forgotten) it.
     Forgotten,

@@ -112,6 +112,7 @@ impl DbHandle<'_> {
                 } else if matches!(by, Renewer::Anyone) && self.recorder.caller().is_scripted {
                     self.note_renewal(handle);
                 }
+                self.note_if_shortened(handle, deadline, by);
                 return;
             }
         } else {

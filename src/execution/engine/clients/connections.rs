@@ -97,7 +97,7 @@ impl Engine {
         session_locks.end_client(session.id, ending_of(session), now);
         local.timer.request_any(session_locks.next_timer());
 
-        local.view.client_left(session);
+        local.view.client_left(session, now);
         local.observers.iter_mut().for_each(|observer| observer.client_left(session));
     }
 

@@ -3,11 +3,12 @@
 //! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
 //! server compares the two clients, and checks whether the request names the owner.
 
+use super::clients::process_of;
 use super::{LockView, ViewMut};
 use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
 use crate::execution::engine::Call;
-use crate::execution::session::ip_of;
+use crate::lock::format::redisson::is_redisson_owner;
 use crate::lock::format::removed_owner;
 use crate::lock::leases::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::leases::extras::HoldNote;
@@ -51,22 +52,22 @@ impl Ending<'_> {
         let holder = holder.as_ref().map(|holder| if holder.name == MIGRATE_CLIENT_NAME { ender } else { holder });
         let is_same_program =
             |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
-        let is_same_process =
-            |holder: &ClientLabel| (&holder.name, ip_of(&holder.addr)) == (&ender.name, ip_of(&ender.addr));
+        let is_other_process = || holder.is_none_or(|holder| process_of(holder) != process_of(ender));
         if is_operator(ender) {
             return true;
         }
         if !self.owner.is_empty() && call.argv.contains(&self.owner) {
             return holder.is_some_and(|holder| !is_same_program(holder));
         }
+        let is_script = call.row.spec.name.starts_with("eval");
         match self.details.stored {
+            // Some frameworks release each lock with Redisson's `forceUnlock`, on any connection of the pool.
+            Stored::Lock | Stored::SharedLock if is_script && is_redisson_owner(self.owner) => is_other_process(),
             Stored::Lock | Stored::SharedLock => true,
             // Any program may replace its data, or remove the last element.
             Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,
             // Some libraries release their own lock with DEL.
-            Stored::String | Stored::Other => {
-                holder.is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder))
-            }
+            Stored::String | Stored::Other => is_other_process(),
             Stored::UnlistedString => false,
         }
     }

@@ -57,11 +57,12 @@ impl View {
     /// This server begins to lead. The waits that it has seen in an earlier term are over.
     pub(super) fn promote(&mut self) {
         self.deadlocks.forget_probable();
+        self.labels.forget_absences();
         self.next_departures = Some(Millis(0));
     }
 
-    pub(super) fn client_left(&mut self, session: &Session) {
-        self.labels.add_disconnected(session);
+    pub(super) fn client_left(&mut self, session: &Session, now: Millis) {
+        self.labels.add_disconnected(session, now);
     }
 
     pub(super) fn next_timer(&self) -> Millis {

@@ -158,6 +158,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     options.selection = page.or(order).unwrap_or_default();
     // The reply depends on all keys.
     cx.engine.depend_on_all_keys();
+    cx.engine.view_mut().find_connected_processes();
     let mut request = ListRequest::new(options, max_count);
     let is_first = cx.engine.observer::<ListRequests>().waiting.is_empty();
     if is_first && let Some(reply) = request.advance(cx.engine) {
@@ -179,6 +180,7 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     };
     cx.keys().depend_on(key);
     let issuer = cx.engine.identify_holds(db, key, skipped);
+    cx.engine.view_mut().find_connected_processes();
 
     // The key is an argument, so the user may read it.
     let report = cx.engine.view().report(db, key, Some((skipped, &issuer)), |_: &[u8], _: &[u8], _| true);

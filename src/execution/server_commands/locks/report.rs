@@ -95,6 +95,7 @@ impl LockView<'_> {
         pairs.extend(own_lease.and_then(|it| it.overdue_ms(now)).map(|ms| ("reentered-ms", Reply::Int(ms))));
         let blocking = holds.iter().find(|hold| !is_revoked(&hold.owner)).or(holds.first());
         pairs.extend(lock.and_then(|lock| self.stuck(lock, blocking)).map(|_| ("stuck", Reply::Int(1))));
+        pairs.extend(item.and_then(|item| self.absence(item)));
         Some(map(pairs))
     }
 
@@ -131,7 +132,13 @@ impl LockView<'_> {
         pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
         pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
         pairs.extend(self.mark(hold).map(|mark| (mark, Reply::Int(1))));
+        pairs.extend(self.absence(hold.item).filter(|_| hold.is_exact));
         map(pairs)
+    }
+
+    /// The field for a hold whose client has gone.
+    fn absence(self, hold: HeldLock<'_>) -> Option<(&'static str, Reply)> {
+        Some(("disconnected-ms", Reply::Int(self.absence_ms(&self.client(hold)?)?)))
     }
 
     /// The field for a hold that has no ordinary lease.

@@ -86,7 +86,12 @@ impl Events<'_> {
         // The holder of an expired lease may still be working, which its return would prove. But a value that several
         // callers use cannot say who has returned.
         let is_lock = lease.is_lock() || is_hold_key(key);
-        if end == HoldEnd::Expired && note.map_or(is_lock || lease.is_candidate(), |note| !note.has_common_value) {
+        // That the holder of a string has finished when it shortens its lease is only a guess.
+        let was_shortened = note.is_some_and(|note| note.end_reason == Some(EndReason::Planned))
+            && matches!(item.value, Value::String(_));
+        if (end == HoldEnd::Expired || was_shortened)
+            && note.map_or(is_lock || lease.is_candidate(), |note| !note.has_common_value)
+        {
             self.note_loss(item, if is_lock { KeyClass::Lock } else { KeyClass::Candidate }, watchdog());
         }
 

@@ -85,8 +85,8 @@ fn blind_spots(arguments: &LocksArguments) -> &'static str {
     }
 }
 
-/// Says which of these locks or names may be stuck, are past their lease, or may be data. These are messages, so that
-/// the columns stay the same for scripts.
+/// Says which of these locks or names may be stuck, have lost their client, are past their lease, or may be data. These
+/// are messages, so that the columns stay the same for scripts.
 fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     const LISTED_MAX: usize = 5;
     let list = |mark: &str, describe: fn(&Entry<'_>) -> Option<String>| {
@@ -97,6 +97,9 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
 
     if let Some(keys) = list("stuck", |row| row.text("key")) {
         outcome = outcome.with_message(format_args!("possibly stuck: {keys}"));
+    }
+    if let Some(keys) = list("disconnected-ms", with_absence) {
+        outcome = outcome.with_message(format_args!("the holder's client has no connection: {keys}"));
     }
     if let Some(keys) = list("past-lease-ms", with_maximum) {
         outcome = outcome.with_message(format_args!("past the lease, and kept by the watchdog: {keys}"));
@@ -113,6 +116,10 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
         outcome = outcome.with_message(format_args!("not known to be locks, and may be data: {keys}"));
     }
     outcome
+}
+
+fn with_absence(lock: &Entry<'_>) -> Option<String> {
+    Some(format!("{} (for {})", lock.text("key")?, duration(lock.number("disconnected-ms")?)))
 }
 
 fn with_maximum(lock: &Entry<'_>) -> Option<String> {

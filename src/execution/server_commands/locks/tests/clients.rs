@@ -36,3 +36,45 @@ fn bare_expire_names_only_an_unknown_client() {
     send(&mut stage, "C", &["CLIENT SETNAME operator", "PEXPIRE lock 9000"]);
     assert_eq!(listed(&mut stage, "LOCKS LIST CLIENT holder"), ["lock"]);
 }
+
+#[test]
+fn holder_is_absent_once_its_process_has_had_no_connection_for_some_time() {
+    let absence = |stage: &mut Stage| {
+        let [of_list, of_get] = ["LOCKS LIST", "LOCKS GET k"].map(|request| {
+            let reply = super::ask(stage, "operator", request);
+            reply
+                .split_once(r#""disconnected-ms", :"#)
+                .and_then(|(_, rest)| rest.split(']').next()?.parse::<i64>().ok())
+        });
+        assert_eq!(of_list, of_get);
+        of_list
+    };
+    let mut stage = Stage::new();
+    super::send(&mut stage, "holder", &["CLIENT SETNAME pod-1", "LOCK k a PX 900000"]);
+    super::send(&mut stage, "pooled", &["CLIENT SETNAME pod-1"]);
+    super::send(&mut stage, "neighbour", &["CLIENT SETNAME pod-2"]);
+
+    stage.play("holder.close\nadvance 9000");
+    assert_eq!(absence(&mut stage), None, "the pool has another connection");
+    stage.play("pooled.close\nadvance 4000");
+    assert_eq!(absence(&mut stage), None, "it may be reconnecting");
+    stage.advance(2000);
+    assert_eq!(absence(&mut stage), Some(6000));
+
+    super::send(&mut stage, "returned", &["CLIENT SETNAME pod-1"]);
+    stage.advance(1000);
+    assert_eq!(absence(&mut stage), None);
+}
+
+#[test]
+fn force_unlock_is_forced_only_if_it_comes_from_another_process() {
+    let force_unlock = "EVAL \"return redis.call('del', KEYS[1])\" 1 k";
+    for (name, release, end) in
+        [("pod-1", force_unlock, "released"), ("pod-2", force_unlock, "forced"), ("pod-1", "DEL k", "forced")]
+    {
+        let mut stage = Stage::new();
+        super::send(&mut stage, "A", &["CLIENT SETNAME pod-1", &super::redisson_lock("k", super::OWNER)]);
+        super::send(&mut stage, "B", &[&format!("CLIENT SETNAME {name}"), release]);
+        stage.play(&format!("C: LOCKS HISTORY\nC~ [[.*\"end\", \"{end}\", .*]]"));
+    }
+}

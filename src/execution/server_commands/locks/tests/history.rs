@@ -56,7 +56,7 @@ fn a_release_is_forced_if_it_comes_from_another_program() {
         (set, "PING", "DEL lock", "released"),
         (set, "CLIENT SETNAME operator", "DEL lock", "forced"),
         (&redisson, "PING", &unlock, "released"),
-        (&redisson, "PING", "EVAL \"return redis.call('del', 'lock')\" 0", "forced"),
+        (&redisson, "CLIENT SETNAME other-pod", "EVAL \"return redis.call('del', 'lock')\" 0", "forced"),
     ] {
         let mut stage = Stage::new();
         for (client, request) in

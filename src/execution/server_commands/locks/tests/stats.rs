@@ -262,3 +262,26 @@ fn request_for_several_locks_is_one_waiter() {
         stage.play(&format!("A: LOCKS {command} WITHTOTALS\nA~ [\"locks\", :3, \"waiters\", :2, .*"));
     }
 }
+
+#[test]
+fn lease_that_its_holder_has_shortened_did_not_expire() {
+    let script = "EVAL \"return redis.call('pexpire', KEYS[1], 500)\" 1 stock:7 a";
+    for (requests, expired) in [
+        (&["SET stock:7 a XX PX 500"][..], 0),
+        (&[script], 0),
+        (&["PEXPIRE stock:7 500"], 1),
+        (&["SET stock:7 a XX PX 500", "SET stock:7 a XX PX 900"], 1),
+    ] {
+        let mut stage = Stage::with_options(&["--lock-names", "stock:*"]);
+        send(&mut stage, "A", &["SET stock:7 a NX PX 60000"]);
+        send(&mut stage, "B", requests);
+        pass(&mut stage, 1000);
+        assert_eq!(stock(&mut stage, ["holds", "expired", "forced"]), [1, expired, 0], "{requests:?}");
+
+        // If it was still working, that is reported all the same.
+        send(&mut stage, "C", &["SET stock:7 c NX PX 60000"]);
+        pass(&mut stage, 1000);
+        send(&mut stage, "A", &["DELIFEQ stock:7 a"]);
+        assert_eq!(stock(&mut stage, ["overlaps"]), [1], "{requests:?}");
+    }
+}

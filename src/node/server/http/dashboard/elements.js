@@ -53,8 +53,11 @@ export const client = (clientName, address) => commas(shortened(clientName), add
  */
 export function ownerAndClient(party, showOwner = owner) {
     const text = client(party['client-name'], party['client-addr']);
-    return [showOwner(party.owner), ' ', h('span', 'quiet', `(${text || 'unknown client'})`)];
+    return [showOwner(party.owner), ' ', h('span', 'quiet', `(${commas(text || 'unknown client', absence(party))})`)];
 }
+
+/** @param {Party} party */
+export const absence = ({ 'disconnected-ms': ms }) => ms === undefined ? '' : `no connection for ${duration(ms)}`;
 
 /**
  * The holders after the first. The server counts only those of its first page.

@@ -1,7 +1,10 @@
 // The types of the server's replies, as far as the dashboard reads them. The reference of LOCKS explains the fields.
 
 /** A key, an owner or another string of bytes. @typedef {string | { base64: string }} Name */
-/** @typedef {{ owner: Name, 'client-name': Name, 'client-addr': string }} Party An owner and its client. */
+/**
+ * An owner and its client.
+ * @typedef {{ owner: Name, 'client-name': Name, 'client-addr': string, 'disconnected-ms'?: number }} Party
+ */
 /** @typedef {{ db: number, key: Name }} Place */
 
 /**

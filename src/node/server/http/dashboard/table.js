@@ -2,7 +2,7 @@
 
 import { COUNT_MAX } from './api.js';
 import { h } from './dom.js';
-import { LIKELY, UNCONFIRMED, name, note } from './elements.js';
+import { LIKELY, UNCONFIRMED, absence, name, note } from './elements.js';
 import { shortened } from './names.js';
 import { redraw } from './screen.js';
 
@@ -75,9 +75,11 @@ export const cell = (label, className, ...content) =>
  * @param {Party} party
  * @param {string} hint Explains an unknown client.
  */
-export function clientCell({ 'client-name': clientName, 'client-addr': address }, hint = '') {
+export function clientCell(party, hint = '') {
+    const { 'client-name': clientName, 'client-addr': address } = party;
     if (!address) return cell('Client', 'client', 'unknown', note(hint));
-    return cell('Client', 'client', clientName ? [name(clientName), note(address)] : address);
+    return cell('Client', 'client', clientName ? [name(clientName), note(address)] : address,
+        absence(party) && h('small', 'warning', absence(party)));
 }
 
 /**
