@@ -159,16 +159,42 @@ fn node_without_a_cluster_answers_over_tls() {
 }
 
 #[test]
+fn each_node_says_that_new_locks_are_refused_and_stays_ready_for_renewals() {
+    let (cluster, http) = start("status-full", &[]);
+    let mut admin = cluster.connect_to_leader();
+    let get = |port: u16, path: &str| request(port, &format!("GET {path}"), "Host: localhost\r\n");
+    assert!(admin.ask("LOCK held a PX 600000").starts_with(':'));
+
+    for (maxmemory, code, state) in [(1, 3, "refusing locks"), (0, 0, "healthy")] {
+        wait_for("the feature level", || admin.ask(&format!("CONFIG SET maxmemory {maxmemory}")) == "+OK");
+        let summary = format!("{state}: 3 of 3 nodes reachable");
+        for (node, port) in http.into_iter().enumerate() {
+            wait_for_status(&format!("--url 127.0.0.1:{}", cluster.ports[node].0), code, &summary);
+            wait_for("the same on the dashboard", || get(port, "/nodes").contains(&summary));
+            wait_for("a check that keeps holders connected", || get(port, "/writablez").starts_with("HTTP/1.1 200"));
+        }
+        assert_eq!(admin.ask("LOCK new a PX 600000").starts_with("-OOM"), code == 3);
+        assert!(admin.ask("LOCK held a PX 600000").starts_with(':'));
+    }
+
+    let metrics = get(http[0], "/metrics");
+    let bytes = |name: &str| -> Option<u64> { metrics.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()) };
+    let (free, size) = (bytes("holdfast_disk_free_bytes "), bytes("holdfast_disk_size_bytes "));
+    assert!(Some(0) < free && free < size, "{free:?} of {size:?}");
+}
+
+#[test]
 fn each_node_says_that_it_follows_a_redis_and_fails_only_the_check_for_writes() {
     let (cluster, http) = start("status-source", &[]);
     let (mut admin, source) = (cluster.connect_to_leader(), free_port());
     let get = |port: u16, path: &str| request(port, &format!("GET {path}"), "Host: localhost\r\n");
     wait_for("the feature level", || admin.ask(&format!("REPLICAOF 127.0.0.1 {source}")) == "+OK");
     let summary = format!(
-        "healthy: 3 of 3 nodes reachable; refuses all locks as a replica of 127.0.0.1:{source} (interrupted, lag unknown)"
+        "refusing locks: 3 of 3 nodes reachable; refuses all locks as a replica of 127.0.0.1:{source} (interrupted, \
+         lag unknown)"
     );
     for (node, port) in http.into_iter().enumerate() {
-        wait_for_status(&format!("--url 127.0.0.1:{}", cluster.ports[node].0), 0, &summary);
+        wait_for_status(&format!("--url 127.0.0.1:{}", cluster.ports[node].0), 3, &summary);
         wait_for("the source on the page", || get(port, "/nodes").contains(&summary));
         wait_for("a refusal", || get(port, "/writablez").contains("follows a Redis"));
         assert!(get(port, "/writablez").starts_with("HTTP/1.1 503"));

@@ -218,3 +218,30 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastMemoryNearlyFull", instance="keeps"}', value: 1 }
           - { labels: '{alertname="HoldfastMemoryNearlyFull", instance="old"}', value: 1 }
+
+  - name: a disk is nearly full if little is free, both as a share and in bytes
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_disk_free_bytes{instance="full"}', values: 50000000x5 }
+      - { series: 'holdfast_disk_size_bytes{instance="full"}', values: 1000000000x5 }
+      - { series: 'holdfast_disk_free_bytes{instance="small"}', values: 800000000x5 }
+      - { series: 'holdfast_disk_size_bytes{instance="small"}', values: 1000000000x5 }
+      - { series: 'holdfast_disk_free_bytes{instance="large"}', values: 50000000000x5 }
+      - { series: 'holdfast_disk_size_bytes{instance="large"}', values: 1000000000000x5 }
+      - { series: 'holdfast_disk_free_bytes{instance="none"}', values: 0x5 }
+      - { series: 'holdfast_disk_size_bytes{instance="none"}', values: 0x5 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="HoldfastDiskNearlyFull", instance="full"}', value: 1 }]
+
+  - name: a failover and clients that leave raise no alert of an agent, but a connection that it closes does
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_agent_has_leader{instance="a"}', values: 1 1 1 1 1 1 1 0 1 }
+      - { series: 'holdfast_agent_closed_connections_total{instance="a", reason="client"}', values: 0+5x8 }
+      - { series: 'holdfast_agent_closed_connections_total{instance="b", reason="no_receipt"}', values: 0 0 1x6 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="HoldfastAgentClosedConnections", instance="b"}', value: 1 }]

@@ -10,10 +10,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from lib import BINARY, releases
-from lib.agent import error_of
+from lib.agent import Agent, error_of
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.prometheus import RULES, dashboard_queries, start_prometheus
+from lib.server import Server
 from lib.waiting import wait_for, wait_until
 
 HERE = Path(__file__).resolve().parent
@@ -68,7 +69,7 @@ def check_metrics(client, cluster, prometheus):
             wait_for([count], prometheus.values, f"count({query} > 0 < 2)")
     # The suite `third-party` has the queries that need busy locks, and the schema of Grafana.
     for title, query in dashboard_queries():
-        if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota|refused|evicted)", query):
+        if re.search("holdfast_(has_leader|leader|voters|peer|memory|disk|clients|quota|refused|evicted)", query):
             with client.check(f"dashboard: {title}: {query}"):
                 wait_for(True, lambda text: bool(prometheus.values(text)), query)
 
@@ -103,8 +104,8 @@ def check_lost_nodes(client, cluster, prometheus):
 
 
 def shortage_warnings(node):
-    """Those of `holdfast status`, whose exit code must remain 0, and those of the dashboard."""
-    done = subprocess.run([BINARY, "status", "--url", node.address], capture_output=True, text=True, check=True)
+    """Those of `holdfast status`, and those of the dashboard."""
+    done = subprocess.run([BINARY, "status", "--url", node.address], capture_output=True, text=True, check=False)
     texts = done.stdout + done.stderr, fetch(node.http, "/nodes")[1]
     return [[warning for warning in SHORTAGE_WARNINGS if warning in text] for text in texts]
 
@@ -125,7 +126,7 @@ def check_memory(client, cluster, prometheus):
         wait_until("the cache has turned over", has_evicted_for_five_scrapes)
         assert prometheus.values("holdfast_memory_used_bytes / holdfast_memory_max_bytes > 0.9")
         assert prometheus.values('count_over_time(ALERTS{alertname=~"Holdfast(Quota|Memory|Locks).*"}[5m])') == []
-        assert shortage_warnings(leader) == [[], []]
+        assert shortage_warnings(leader) == [[], []] and status(leader.address)[0] == 0
     with client.check("memory is short"):
         leader.ask("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", 1)
         assert "OOM" in error_of(leader.ask, "SET", "page", "<p>")
@@ -138,6 +139,7 @@ def check_memory(client, cluster, prometheus):
         assert f"{leader.http} has refused locks, because it was short of memory" in texts[0]
         for node in cluster.nodes:
             wait_for([SHORTAGE_WARNINGS] * 2, shortage_warnings, node)
+            wait_for((3, "refusing locks: 3 of 3 nodes reachable"), status, node.address)
     with client.check("the alerts end when there is memory again"):
         leader.ask("CONFIG", "SET", "maxmemory", 0)
         wait_for(set(), firing, prometheus)
@@ -171,6 +173,22 @@ def check_resources(client, cluster, prometheus):
 def test_promtool_accepts_the_rules(client):
     promtool(client, "check", "rules", RULES)
     promtool(client, "test", "rules", HERE / "rules.yml")
+
+
+def test_an_agent_without_a_leader_raises_an_alert(client):
+    rules = re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE)
+    with Server() as server, Agent([server]) as agent:
+        address = f"127.0.0.1:{agent.http_port}"
+        with start_prometheus(client, [address], rules, job_name="holdfast-agent") as prometheus:
+            agent.wait_until_ready()
+            for query in (query for _, query in dashboard_queries() if "holdfast_agent_" in query):
+                wait_for([0], prometheus.values, query)
+            wait_for(set(), firing, prometheus)
+
+            server.kill()
+            wait_for({("HoldfastAgentNoLeader", address)}, firing, prometheus)
+            agent.kill()
+            wait_for({("HoldfastAgentDown", address)}, firing, prometheus)
 
 
 def test_alerts_fire_and_end(client):

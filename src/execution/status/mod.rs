@@ -24,6 +24,10 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Marks the permanent id among the [ids](ClusterStatus::ids) of a cluster.
 pub(crate) const CLUSTER_ID_PREFIX: &str = "cluster:";
 
+/// A part of the leader's warning while it is short of memory or disk space for new locks. Nodes of all versions pass
+/// warnings on, so each of them can tell that state from this text.
+pub(crate) const LOCKS_ARE_REFUSED: &str = "New locks are refused";
+
 /// Whether a cluster serves clients, and whether it has all its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -31,6 +35,8 @@ pub(crate) enum Health {
     /// A node leads, but another one is unreachable or lags. Or the disk of a single server hangs.
     Degraded,
     NoLeader,
+    /// All nodes are online, so it is safe to restart one. But the leader grants no new locks.
+    RefusingLocks,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -106,6 +112,7 @@ impl Health {
             Self::Healthy => "healthy",
             Self::Degraded => "degraded",
             Self::NoLeader => "no-leader",
+            Self::RefusingLocks => "refusing-locks",
         }
     }
 }
@@ -220,10 +227,12 @@ impl ClusterStatus {
     }
 
     pub(crate) fn health(&self) -> Health {
+        let is_short = self.node_warnings.iter().any(|warning| warning.contains(LOCKS_ARE_REFUSED));
         match self.leader() {
             None => Health::NoLeader,
-            Some(_) if self.nodes.iter().all(|node| node.state() == NodeStatus::ONLINE) => Health::Healthy,
-            Some(_) => Health::Degraded,
+            Some(_) if self.nodes.iter().any(|node| node.state() != NodeStatus::ONLINE) => Health::Degraded,
+            Some(_) if is_short || self.source.is_some() => Health::RefusingLocks,
+            Some(_) => Health::Healthy,
         }
     }
 
@@ -356,6 +365,14 @@ mod tests {
             (&[], "no leader: this node belongs to no cluster yet"),
         ] {
             assert_eq!(cluster(nodes).summary(), summary);
+        }
+    }
+
+    #[test]
+    fn refusal_of_locks_hides_no_missing_node() {
+        for (other, health) in [("follower online", Health::RefusingLocks), ("follower loading", Health::Degraded)] {
+            let node_warnings = [format!("The disk is full. {LOCKS_ARE_REFUSED}. Add disk space")].into();
+            assert_eq!(ClusterStatus { node_warnings, ..cluster(&["leader online 0", other]) }.health(), health);
         }
     }
 

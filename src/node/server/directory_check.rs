@@ -58,7 +58,7 @@ pub(super) fn unusable(config: &Config, why: impl Display) -> String {
 }
 
 /// The directory that must take new files; `None` for a server in memory.
-fn written_dir(config: &Config) -> Option<PathBuf> {
+pub(super) fn written_dir(config: &Config) -> Option<PathBuf> {
     // The directory of the journal may be a link to a place outside of `dir`.
     let journal_dir = Some(config.journal_dir()).filter(|dir| config.appendonly && dir.is_dir());
     (config.appendonly || !config.save.is_empty()).then(|| journal_dir.unwrap_or_else(|| config.dir.clone()))

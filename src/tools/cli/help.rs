@@ -75,7 +75,8 @@ ACL permissions: +info.
 Exit codes:
   0  healthy                                64  invalid arguments
   1  degraded: a member is not online       69  no server is reachable
-  2  no leader                              77  wrong password, or no permission to run INFO";
+  2  no leader                              77  wrong password, or no permission to run INFO
+  3  all members are online, but new locks are refused: memory or disk space is short, or it follows a Redis";
 
 pub(super) const COMPLETIONS: &str = "\
 Example, for ~/.bashrc:

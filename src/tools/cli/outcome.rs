@@ -41,11 +41,12 @@ impl Outcome {
     }
 }
 
-/// The exit codes of failures: two of `holdfast status`, those of sysexits.h, and the last two of shells.
+/// The exit codes of failures: three of `holdfast status`, those of sysexits.h, and the last two of shells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
     Degraded = 1,
     NoLeader = 2,
+    RefusingLocks = 3,
     Usage = 64,
     Unavailable = 69,
     File = 74,

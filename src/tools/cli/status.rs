@@ -64,6 +64,7 @@ fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
         Health::Healthy => 0,
         Health::Degraded => Exit::Degraded as u8,
         Health::NoLeader => Exit::NoLeader as u8,
+        Health::RefusingLocks => Exit::RefusingLocks as u8,
     };
     Outcome { output, ..Outcome::silent(code) }
 }

@@ -1,5 +1,5 @@
 # Alert rules for locks, the cluster and its resources. Add this file to `rule_files` in prometheus.yml. The rules
-# HoldfastDown and HoldfastAllDown expect the `job_name` holdfast.
+# HoldfastDown and HoldfastAllDown expect the `job_name` holdfast, and HoldfastAgentDown expects holdfast-agent.
 #
 # A leader's lock looks stuck while standbys wait for it. To hide it from all reports, add it to the server's option
 # `lock-names-exclude`. To keep its overlaps, exclude it only in the first two rules:
@@ -232,6 +232,18 @@ groups:
             Above maxmemory, holdfast refuses new data, and new locks depend on a small reserve. Raise the limit, or
             delete keys. If a cache takes the memory, set maxmemory-policy.
 
+      - alert: HoldfastDiskNearlyFull
+        # On a large volume, a tenth is still more than holdfast needs.
+        expr: >-
+          holdfast_disk_free_bytes / (holdfast_disk_size_bytes > 0) < 0.1
+          and holdfast_disk_free_bytes < 5e9
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Only {{ humanizePercentage $value }} of the disk of {{ $labels.instance }} is free'
+          description: On a full disk, holdfast refuses new locks. Add disk space, or delete keys or other files.
+
       - alert: HoldfastClientsNearLimit
         expr: holdfast_clients / holdfast_clients_max > 0.9
         for: 1m
@@ -258,3 +270,35 @@ groups:
         annotations:
           summary: 'The certificate of {{ $labels.instance }} has expired'
           description: New TLS connections fail, including those between nodes. Renew it before you restart a node.
+
+  - name: holdfast-agents
+    rules:
+      - alert: HoldfastAgentDown
+        expr: up{job="holdfast-agent"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The agent {{ $labels.instance }} returns no metrics'
+          description: If it is down, its application cannot take or renew locks.
+
+      - alert: HoldfastAgentNoLeader
+        expr: holdfast_agent_has_leader == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The agent {{ $labels.instance }} reaches no leader'
+          description: >-
+            Its application cannot take or renew locks. If `holdfast status` shows a leader, the agent's log says why
+            it cannot connect, as after a change of a password or a certificate.
+
+      - alert: HoldfastAgentClosedConnections
+        expr: increase(holdfast_agent_closed_connections_total{reason!~"client|server|stop"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The agent {{ $labels.instance }} has closed connections ({{ $labels.reason }})'
+          description: >-
+            Its application has noticed a failure, and may have sent a request twice. Look for stuck locks with
+            `holdfast locks`. The guide to the agent explains each reason.

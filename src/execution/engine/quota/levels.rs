@@ -11,11 +11,14 @@ use crate::execution::engine::Engine;
 use crate::execution::engine::commands::RegisteredCommand;
 use crate::execution::engine::commands::transaction::for_each_request;
 use crate::execution::session::Client;
+use crate::execution::status::LOCKS_ARE_REFUSED;
 use crate::lock::Verdict;
 use crate::protocol::request::Argv;
 
 /// A warning about refused locks stays this long, because a shortage can come and go between two looks at it.
 const WARNING_MS: i64 = 60_000;
+/// The reserve counts as used up if a lock with a key and an owner of this size no longer fits.
+const USUAL_LOCK_BYTES: usize = 256;
 /// The charges that each tick reviews in each ledger, in about a millisecond.
 const REVIEWS_PER_TICK: usize = 5000;
 
@@ -159,7 +162,9 @@ impl Engine {
     fn describe_effect(&mut self, levels: Levels) -> &'static str {
         match levels.highest() {
             Level::Normal => "All writes run",
-            _ if levels.disk > Level::Normal || self.gate().reserve_bytes() == 0 => "New locks are refused",
+            _ if levels.disk > Level::Normal || !self.gate().reserve_admits(Verdict::Declared, USUAL_LOCK_BYTES) => {
+                LOCKS_ARE_REFUSED
+            }
             _ if self.evicts() => "New data are refused, because too little can be evicted: see `cache-names`",
             _ => "New data are refused, and new locks use their reserve",
         }

@@ -46,6 +46,14 @@ pub(super) struct Figures {
     pub(super) maxmemory_bytes: u64,
     pub(super) clients: u64,
     pub(super) maxclients: u64,
+    pub(super) disk: DiskSpace,
+}
+
+/// The volume of the data. Both values are 0 if they are unknown.
+#[derive(Debug, Default)]
+pub(super) struct DiskSpace {
+    pub(super) free_bytes: u64,
+    pub(super) size_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -193,6 +201,10 @@ impl Writer<'_> {
         self.gauge("memory_used_bytes", "Memory that counts toward maxmemory", figures.used_bytes)?;
         self.gauge("memory_resident_bytes", "Resident memory (RSS) of the process", figures.resident_bytes)?;
         self.gauge("memory_max_bytes", "Value of the maxmemory option; 0 means no limit", figures.maxmemory_bytes)?;
+        let help = "Free space on the volume of the data, without the blocks that are reserved for root";
+        self.gauge("disk_free_bytes", help, figures.disk.free_bytes)?;
+        let help = "Size of that volume; 0 if the server writes no files, or if the volume does not answer";
+        self.gauge("disk_size_bytes", help, figures.disk.size_bytes)?;
         let help =
             "Connections that count toward maxclients; on the leader, this includes those forwarded by followers";
         self.gauge("clients", help, figures.clients)?;
@@ -393,7 +405,8 @@ mod tests {
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
         for file in [dashboard, include_str!("../../../../docs/deploy/chart/monitoring/prometheus-alerts.yml")] {
             let words = file.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
-            let names: HashSet<&str> = words.filter(|word| word.starts_with("holdfast_")).collect();
+            let names: HashSet<&str> =
+                words.filter(|word| word.starts_with("holdfast_") && !word.starts_with("holdfast_agent_")).collect();
             let exists =
                 |name: &&str| metrics.contains(&format!("\n{name} ")) || metrics.contains(&format!("\n{name}{{"));
             let missing: Vec<&str> = names.into_iter().filter(|name| !exists(name)).collect();

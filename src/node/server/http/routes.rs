@@ -2,11 +2,12 @@
 
 use super::client::{CallError, CommandClient};
 use super::format::Format;
-use super::metrics::{self, Figures};
+use super::metrics::{self, DiskSpace, Figures};
 use super::response::{HttpResponse, plain, typed};
 use super::{api, dashboard};
 use crate::base::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX};
 use crate::base::platform::process::resident_bytes;
+use crate::config::Config;
 use crate::execution::engine::{Engine, Handshake};
 use crate::execution::server_commands::{deadlock_counts, lock_metrics, lock_totals, own_status};
 use crate::execution::session::Client;
@@ -15,7 +16,7 @@ use crate::node::cluster::Cluster;
 use crate::node::net::SharedServer;
 use crate::node::net::peer_stream::damaged_connections;
 use crate::node::server::acceptor::Acceptor;
-use crate::node::server::certificate_expiry;
+use crate::node::server::{certificate_expiry, directory_check};
 use base64ct::{Base64, Encoding};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
@@ -150,6 +151,7 @@ async fn metrics(
         check_host(headers, user_has_password(headers, &acceptor.shared))?;
     }
     let figures = Figures {
+        disk: disk_space(read_engine(acceptor, |engine| engine.config().clone())?).await.unwrap_or_default(),
         cluster: status(acceptor),
         leader_changes: acceptor.cluster.as_deref().map_or(0, Cluster::leader_changes),
         damaged_connections: damaged_connections(),
@@ -161,6 +163,17 @@ async fn metrics(
     let format = Format::accepted(headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or(""));
     let text = format.convert(metrics::text(figures, &slow.unwrap_or_default()));
     Ok(typed(StatusCode::OK, format.content_type(), text))
+}
+
+/// A volume that hangs must stop neither this thread nor the other metrics.
+async fn disk_space(config: Config) -> Option<DiskSpace> {
+    let measure = move || rustix::fs::statvfs(directory_check::written_dir(&config)?).ok();
+    let volume =
+        tokio::time::timeout(Duration::from_secs(1), tokio::task::spawn_blocking(measure)).await.ok()?.ok()??;
+
+    // A full XFS can report a negative number of free blocks.
+    let bytes = |blocks: u64| if blocks > volume.f_blocks { 0 } else { blocks.saturating_mul(volume.f_frsize) };
+    Some(DiskSpace { free_bytes: bytes(volume.f_bavail), size_bytes: bytes(volume.f_blocks) })
 }
 
 fn figures_of_engine(engine: &mut Engine) -> Figures {

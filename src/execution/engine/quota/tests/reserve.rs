@@ -123,6 +123,17 @@ fn recipes_take_and_await_locks_under_any_name() {
 }
 
 #[test]
+fn server_is_healthy_for_as_long_as_the_reserve_takes_new_locks() {
+    let mut stage = full_server(&[]);
+    stage.play("A: INFO nodes\nA~ .*nodes_state:healthy.*new locks use their reserve");
+    assert!(count_admitted(&mut stage, "LOCK orders:# me PX 60000") > 0);
+    stage.play("A: INFO nodes\nA~ .*nodes_state:refusing-locks.*New locks are refused");
+
+    stage.engine.simulate_memory(0);
+    stage.play("A: INFO nodes\nA~ .*nodes_state:healthy");
+}
+
+#[test]
 fn refused_writes_are_counted_and_refused_locks_raise_a_warning() {
     let mut stage = full_server(&["--lock-memory-reserve", "no"]);
     let script = "EVAL \"return redis.call('set', KEYS[1], 'me', 'px', 1000)\" 1 lock:2";
@@ -131,8 +142,9 @@ fn refused_writes_are_counted_and_refused_locks_raise_a_warning() {
     }
     let counts: Vec<_> = stage.engine.refused_writes().series().filter(|(.., count)| *count > 0).collect();
     assert_eq!(counts, [("memory", "data", 1), ("memory", "possible_lock", 1), ("memory", "lock", 3)]);
-    stage
-        .play("A: INFO nodes\nA~ .*nodes_state:healthy.*Locks were refused.*The memory is full. New locks are refused");
+    stage.play(
+        "A: INFO nodes\nA~ .*nodes_state:refusing-locks.*Locks were refused.*The memory is full. New locks are refused",
+    );
 
     stage.engine.simulate_memory(0);
     assert_eq!(stage.engine.quota_warnings().len(), 1);
