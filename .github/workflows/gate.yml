@@ -29,6 +29,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: brew install redis
+      # The runner's Rust can be some weeks old.
+      - run: rustup update --no-self-update stable
       - run: cargo build --locked --profile quick
       - name: Take a lock
         timeout-minutes: 5
