@@ -1,6 +1,7 @@
 //! [`OwnerSource`]: who may see the owner of a key that may be data.
 
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
+use crate::lock::format::redisson::is_redisson_owner;
 use crate::lock::format::{Content, Lock};
 use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, has_default_name};
 
@@ -41,4 +42,10 @@ impl OwnerSource {
             Self::Element => false,
         }
     }
+}
+
+/// Whether `owner` may release its own lock with a script that does not name it. Some frameworks release each lock with
+/// Redisson's `forceUnlock`, on any connection of the pool.
+pub(crate) fn may_release_unnamed(owner: &[u8]) -> bool {
+    is_redisson_owner(owner)
 }

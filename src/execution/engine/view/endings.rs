@@ -8,7 +8,6 @@ use super::{LockView, ViewMut};
 use crate::base::time::Millis;
 use crate::database::keyspace::HoldEnd;
 use crate::execution::engine::Call;
-use crate::lock::format::redisson::is_redisson_owner;
 use crate::lock::format::removed_owner;
 use crate::lock::leases::clients::{ClientLabel, MIGRATE_CLIENT_NAME, UNLOCK_CLIENT_NAME};
 use crate::lock::leases::extras::HoldNote;
@@ -17,6 +16,7 @@ use crate::lock::native::revocation::placeholder;
 use crate::lock::recognition::logged_key::logged_key;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{LateReport, NewEntry, Outcome, Participants};
+use crate::lock::view::owner::may_release_unnamed;
 use crate::lock::view::slow::{Owner, SlowEntry, SlowKind};
 use crate::lock::{Verdict, is_revoked, quoted};
 
@@ -61,8 +61,7 @@ impl Ending<'_> {
         }
         let is_script = call.row.spec.name.starts_with("eval");
         match self.details.stored {
-            // Some frameworks release each lock with Redisson's `forceUnlock`, on any connection of the pool.
-            Stored::Lock | Stored::SharedLock if is_script && is_redisson_owner(self.owner) => is_other_process(),
+            Stored::Lock | Stored::SharedLock if is_script && may_release_unnamed(self.owner) => is_other_process(),
             Stored::Lock | Stored::SharedLock => true,
             // Any program may replace its data, or remove the last element.
             Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,

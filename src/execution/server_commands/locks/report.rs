@@ -43,17 +43,7 @@ impl LockView<'_> {
         let item = held.as_ref().map(|held| holds.first().map_or(held.lock.item, |hold| hold.item));
         let item = item.filter(|item| item.lease.has_begun());
         let held_ms = item.map_or(0, |item| item.lease.age_ms(now));
-        let expiring = item.filter(|item| item.left_ms(now).is_some());
         let token = oldest.and_then(|(held, hold)| held.token(hold));
-
-        // A reentry sets the TTL too, but is no renewal. And a hold has no client until its first renewal after a
-        // restart or a crash, so it was the server that has set its present TTL.
-        let own_lease = self.state.own_lease(db, key);
-        let renewed_ms = match own_lease {
-            _ if item.is_some_and(|item| item.lease.client() == 0) => None,
-            Some(lease) => Some(lease.renewed_ms(now)),
-            None => Some(expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline))),
-        };
 
         let mut pairs = vec![
             ("key", Reply::Bulk(key.to_vec())),
@@ -64,7 +54,7 @@ impl LockView<'_> {
             ("holds", Reply::Int(holds.iter().map(|hold| hold.count).fold(0, i64::saturating_add))),
             ("token", token.map_or(Reply::Nil, Reply::Int)),
             ("held-ms", Reply::Int(held_ms)),
-            ("renewed-ms", renewed_ms.map_or(Reply::Nil, Reply::Int)),
+            ("renewed-ms", self.renewed_ms(db, key, item).map_or(Reply::Nil, Reply::Int)),
             ("left-ms", lock.map_or(Reply::Int(0), |lock| left_ms(lock.item, now))),
         ];
         pairs.extend(client_fields(item.and_then(|item| self.client(item))));
@@ -92,11 +82,27 @@ impl LockView<'_> {
         if let Some((past_ms, left_ms)) = self.state.extension_ms(db, key, now) {
             pairs.extend([("past-lease-ms", Reply::Int(past_ms)), ("watchdog-left-ms", Reply::Int(left_ms))]);
         }
+        let own_lease = self.state.own_lease(db, key);
         pairs.extend(own_lease.and_then(|it| it.overdue_ms(now)).map(|ms| ("reentered-ms", Reply::Int(ms))));
         let blocking = holds.iter().find(|hold| !is_revoked(&hold.owner)).or(holds.first());
         pairs.extend(lock.and_then(|lock| self.stuck(lock, blocking)).map(|_| ("stuck", Reply::Int(1))));
         pairs.extend(item.and_then(|item| self.absence(item)));
         Some(map(pairs))
+    }
+
+    /// The time since the last renewal of the hold that has its lease in `item`; `None` if that is unknown.
+    fn renewed_ms(self, db: usize, key: &[u8], item: Option<HeldLock<'_>>) -> Option<i64> {
+        let now = self.now;
+        let held_ms = item.map_or(0, |item| item.lease.age_ms(now));
+        let expiring = item.filter(|item| item.left_ms(now).is_some());
+
+        // A reentry sets the TTL too, but is no renewal. And a hold has no client until its first renewal after a
+        // restart or a crash, so it was the server that has set its present TTL.
+        match self.state.own_lease(db, key) {
+            _ if item.is_some_and(|item| item.lease.client() == 0) => None,
+            Some(lease) => Some(lease.renewed_ms(now)),
+            None => Some(expiring.map_or(held_ms, |item| item.lease.renewed_ms(now, item.deadline))),
+        }
     }
 
     /// The format of a lock. For data and for a counter, what its waiters take it for.
