@@ -115,8 +115,6 @@ def test_connections(redis):
                              if line.startswith(b"connected_clients:")).split(b":")[1]) - 1
         all_of("connections open at once", connected, CROWD, "connections")
         at_most("memory of an idle connection", (server.rss_bytes() - before) / CROWD, 4096, "bytes")
-        # A new subscriber to the channel of a free lock would get one more message.
-        assert control.ask("LOCK", "order", "holder", "PX", 3_600_000)
         crowd.pipe.send("subscribe")
         crowd.receive()
 

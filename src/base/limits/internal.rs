@@ -58,6 +58,9 @@ pub(crate) const TURN_MS: i64 = 20;
 pub(crate) const READER_DELAY_MS: i64 = 100;
 /// Turns that help nobody may take one part in so many of the time of a lock. Then it gets none for a while.
 pub(crate) const TURN_WASTE_RATIO: i64 = 50;
+/// The same for one process, on all of its locks together. It is more generous, so that a few locks on which turns keep
+/// failing do not end them on the others.
+pub(crate) const PROCESS_WASTE_RATIO: i64 = 10;
 /// A subscriber is passed over for at most so many turns for each subscriber of its lock. With fewer, the threads of a
 /// large process would wait much longer than those of a small one.
 pub(crate) const TURN_ROUNDS_MAX: u64 = 4;
@@ -71,6 +74,9 @@ pub(crate) const HOT_WAIT_PLACES: u64 = 32;
 pub(crate) const CONTENDED_LOCKS_MAX: usize = 4096;
 /// The callers of all these locks together. Each takes about 100 bytes.
 pub(crate) const CONTENDERS_MAX: usize = 50_000;
+/// The locks for which the server remembers that a caller may sleep. Each takes about 20 bytes. Beyond that, any new
+/// subscriber of a free lock may get a message.
+pub(crate) const AWAITED_LOCKS_MAX: usize = 50_000;
 
 // Observation of locks
 

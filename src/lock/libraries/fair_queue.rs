@@ -39,7 +39,7 @@ impl<'a> FairQueue<'a> {
     /// The first 1,000 owners.
     pub(crate) fn owners(self) -> Vec<Vec<u8>> {
         match self.list {
-            Some(list) => list.iter().take(LOCK_OWNERS_MAX).map(|it| it.bytes(&mut IntBuffer::new()).into()).collect(),
+            Some(list) => first_owners(list).collect(),
             None => listeners(self.channels, self.key).map(Vec::from).collect(),
         }
     }
@@ -63,6 +63,11 @@ impl<'a> FairQueue<'a> {
             Change::RemoveMember { key: fair_heartbeats(self.key), member: owner.to_vec() },
         ]
     }
+}
+
+/// The first 1,000 owners in the list of a fair lock.
+pub(super) fn first_owners(list: &List) -> impl Iterator<Item = Vec<u8>> {
+    list.iter().take(LOCK_OWNERS_MAX).map(|owner| owner.bytes(&mut IntBuffer::new()).into())
 }
 
 /// The first 1,000 owners that listen for the fair lock `key`. They stand for its queue if that has another name:

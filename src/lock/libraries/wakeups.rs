@@ -1,10 +1,10 @@
 //! The messages that wake clients which wait for a lock on a channel.
 //!
 //! Their libraries publish a message when they release a lock, and the waiting clients try again. The server adds the
-//! messages that would be missing: when a lock expires or another command deletes it ([`Wakeups`]), and when a client
-//! had no connection at the release ([`missed_message`]). Without them a client would sleep until the end of the lease
-//! that it knows of, or forever. Such a message gives nothing to a client: it only makes the client send its request
-//! again.
+//! messages that would be missing: when a lock expires, another command deletes it, or the first waiter of a free fair
+//! lock leaves ([`Wakeups`]), and when a client had no connection at the release ([`missed_message`]). Without them a
+//! client would sleep until the end of the lease that it knows of, or forever. Such a message gives nothing to a
+//! client: it only makes the client send its request again.
 //!
 //! `peek` returns the value of a key that has not expired.
 
@@ -13,7 +13,8 @@ use super::fair_queue::listeners;
 use crate::base::limits::{LOCK_OWNERS_MAX, SEMAPHORE_MESSAGES_MAX};
 use crate::data_types::value::{IntBuffer, Value};
 use crate::lock::format::redisson::{
-    PERMITS_SUFFIX, fair_queue, fair_timeouts, redisson_keys, split_owner, without_owner,
+    PERMITS_SUFFIX, fair_queue, fair_timeouts, key_of_name, name_of_fair_queue, redisson_keys, split_owner,
+    without_owner,
 };
 use crate::lock::format::{Format, Sharing};
 use crate::lock::{LockName, NAME_BYTES_MAX};
@@ -27,7 +28,7 @@ pub(crate) const WAKE_ONE: &[u8] = b"0";
 /// After so many channels in one command, the server may publish a second message for a release.
 const PUBLISHED_MAX: usize = 10_000;
 
-/// The keys that the running command has deleted, until Redisson's clients know of them.
+/// The keys that the running command has freed for a waiter, until Redisson's clients know of them.
 #[derive(Default)]
 pub(crate) struct Wakeups {
     freed: Vec<LockName>,
@@ -40,8 +41,26 @@ impl Wakeups {
         self.freed.is_empty()
     }
 
-    /// Event: a key without a queue was deleted.
-    pub(crate) fn key_deleted(&mut self, db: usize, key: &[u8]) {
+    /// Event: a key without a queue of LOCK has changed. `exists` says whether a key of its database exists now.
+    pub(crate) fn key_changed(
+        &mut self,
+        (db, key): (usize, &[u8]),
+        channels: &AwaitedChannels,
+        exists: impl Fn(&[u8]) -> bool,
+    ) {
+        if !exists(key) {
+            return self.key_freed(db, key);
+        }
+
+        // A fair lock is free only for its first waiter. If that one gives up, Redisson wakes nobody.
+        let lock = name_of_fair_queue(key).and_then(|name| key_of_name(name, &exists));
+        if let Some(lock) = lock.filter(|lock| !exists(lock) && listeners(channels, lock).next().is_some()) {
+            self.key_freed(db, lock);
+        }
+    }
+
+    /// Event: a key is missing, and the waiter that can take it may not know that.
+    pub(crate) fn key_freed(&mut self, db: usize, key: &[u8]) {
         if key.len() <= NAME_BYTES_MAX {
             self.freed.push((db, key.into()));
         }
@@ -123,16 +142,21 @@ pub(crate) fn wakeups_of<'a>(
     heard.map(|(channel, message)| Wakeup::Signal(channel, message)).collect()
 }
 
-/// The message for a new subscriber whose next attempt could succeed, and how often it gets it. `name` is the name in
-/// its channel. `None` for a registry, whose messages name single locks.
+/// The message for a new subscriber that may have missed a release, and how often it gets it. `name` is the name in its
+/// channel, and `may_sleep` says whether it [may sleep](super::sleepers) for a lock. `None` for a registry, whose
+/// messages name single locks.
 pub(crate) fn missed_message<'a>(
     (awaited, name): (Awaited, &[u8]),
     unix_ms: i64,
     peek: impl Fn(&[u8]) -> Option<&'a Value>,
+    may_sleep: impl Fn(&[u8]) -> bool,
 ) -> Option<(&'static [u8], i64)> {
+    let fair_name = without_owner(name);
+    let keys = || fair_name.into_iter().chain([name]).flat_map(redisson_keys);
     let may_be_taken = || {
-        let keys = without_owner(name).into_iter().chain([name]).flat_map(redisson_keys);
-        i64::from(!keys.filter_map(&peek).any(|value| excludes(value, awaited)))
+        // Only a waiter of a fair lock has its owner in the name of its channel.
+        let is_waiter = keys().any(|key| fair_name.is_some() || peek(key).is_some() || may_sleep(key));
+        i64::from(is_waiter && !keys().filter_map(&peek).any(|value| excludes(value, awaited)))
     };
     Some(match awaited {
         // One client tries again. When it releases the lock, it notifies the next one itself.
@@ -151,7 +175,7 @@ pub(crate) fn missed_message<'a>(
 /// Whether the channel with this name belongs to a waiter of a fair lock that is not in its queue. It may have been
 /// removed as [dead](super::dead_waiters). No release would wake it then, and only another attempt gives it a place.
 fn lacks_place<'a>(name: &[u8], peek: impl Fn(&[u8]) -> Option<&'a Value>) -> bool {
-    split_owner(name).is_some_and(|(name, owner)| {
+    split_owner(name).filter(|(name, _)| redisson_keys(name).next().is_some()).is_some_and(|(name, owner)| {
         !matches!(peek(&fair_timeouts(name)), Some(Value::SortedSet(places)) if places.score(owner).is_some())
     })
 }
@@ -190,7 +214,7 @@ mod tests {
     fn each_deleted_key_is_announced_once_unless_a_client_has_done_so() {
         let mut wakeups = Wakeups::default();
         wakeups.client_published(b"redisson_lock__channel:{early}");
-        ["early", "plain", "fair", "shared", "early"].iter().for_each(|key| wakeups.key_deleted(0, key.as_bytes()));
+        ["early", "plain", "fair", "shared", "early"].iter().for_each(|key| wakeups.key_freed(0, key.as_bytes()));
         for channel in
             ["redisson_lock__channel:{plain}", "redisson_lock__channel:{fair}:a:1", "redisson_rwlock:{shared}"]
         {

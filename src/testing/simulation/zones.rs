@@ -20,7 +20,7 @@ fn start(seed: u64, listeners: &[(&str, &str)]) -> (World, NodeId) {
     for (name, request) in listeners {
         assert!(world.ask(leader, &format!("{name}.listener"), request).is_some());
     }
-    // A new subscriber of a free lock gets a message.
+    // A subscriber of a free lock may have missed a release at an earlier leader, so it gets a message.
     world.pass(100);
     world.replies.clear();
     (world, leader)

@@ -3,7 +3,7 @@
 use super::lifecycle::NewKey;
 use crate::base::limits::NAMED_LOCK_ELEMENTS_MAX;
 use crate::base::time::Millis;
-use crate::data_types::value::Value;
+use crate::data_types::value::{List, Value};
 use crate::database::keyspace::{Db, HeldLock, LeaseInfo, Recorder, State};
 use crate::lock::StringOrigin;
 use crate::lock::format::Keys;
@@ -71,6 +71,19 @@ impl State {
             }
         }
         false
+    }
+
+    /// Visits the lists among the handles that [`State::recheck_locks`] checks next.
+    pub(crate) fn peek_lists(&self, mut cursor: LockCursor, count: usize, mut visit: impl FnMut(&[u8], &List)) {
+        while let Some(db) = self.dbs.get(cursor.db) {
+            let Some(handles) = cursor.next_handles(db, count) else { continue };
+            for item in handles.filter_map(|handle| db.items.get(handle)) {
+                if let Value::List(list) = &item.value {
+                    visit(item.key.as_bytes(), list);
+                }
+            }
+            return;
+        }
     }
 
     /// Among the first `count` keys of the databases that have locks: the locks and their hold keys, and then the other

@@ -91,6 +91,7 @@ impl Engine {
             }
         }
         self.change_source(None);
+        self.local.sleepers.took_over(self.dataset.now);
         // From now on keys expire here.
         self.local.timer.request(self.dataset.now);
         Ok(())

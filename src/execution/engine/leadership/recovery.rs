@@ -146,6 +146,7 @@ impl Engine {
         self.dataset.recorder.observed_mut().restart(self.dataset.now);
         self.local.view.promote();
         self.local.sweep.restart();
+        self.local.sleepers.took_over(self.dataset.now);
 
         // The first entries of the term. The extensions come first, because they must not follow the later time. Then
         // comes the level, so that a node which is too old stops before an entry that it cannot apply.

@@ -39,6 +39,7 @@ use crate::execution::planned_failover::drain::Drains;
 use crate::execution::session::Registry;
 use crate::execution::status::DiskWatch;
 use crate::lock;
+use crate::lock::libraries::sleepers::Sleepers;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::BTreeSet;
@@ -86,6 +87,7 @@ pub(super) struct Local {
     pub(super) links: Links,
     pub(super) waiters: Waiters,
     pub(super) dead_waiters: DeadWaiterSearch,
+    pub(super) sleepers: Sleepers,
     pub(super) view: View,
     pub(super) sweep: Sweep,
     /// The number of the newest [identity of a hold](lock::identity). It outlasts State, so that none is used twice.
@@ -137,6 +139,7 @@ impl Local {
             clients: Clients::new(sessions, Arc::clone(&atomics)),
             waiters: Waiters::default(),
             dead_waiters: DeadWaiterSearch::default(),
+            sleepers: Sleepers::default(),
             view: View::default(),
             sweep: Sweep::default(),
             last_hold_identity: 0,

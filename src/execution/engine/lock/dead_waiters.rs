@@ -3,13 +3,14 @@
 use crate::database::command::lock;
 use crate::database::keyspace::Caller;
 use crate::execution::engine::Engine;
+use crate::execution::pubsub::Kind;
 use crate::lock::libraries::dead_waiters::{DeadWaiters, FreeFairLock};
 use crate::storage::journal::Position;
 
 /// What the search for dead waiters remembers between two ticks.
 #[derive(Default)]
 pub(in crate::execution::engine) struct DeadWaiterSearch {
-    waiters: DeadWaiters,
+    pub(super) waiters: DeadWaiters,
     /// The term and the newest entry at the last round.
     last_round: (u64, Position),
 }
@@ -34,16 +35,18 @@ impl Engine {
 
         let state = &self.dataset.state;
         let dbs: Vec<_> = (0..state.databases()).filter(|db| !state.db(*db).is_empty()).collect();
-        let free = search.waiters.run_round(state, &dbs, self.local.clients.pubsub().awaited(), self.dataset.now);
+        let pubsub = self.local.clients.pubsub();
+        let all_channels = || [Kind::Channel, Kind::Shard].map(|kind| pubsub.active(kind, None)).concat();
+        let free = search.waiters.run_round(state, &dbs, (pubsub.awaited(), all_channels), self.dataset.now);
         let dead_count: usize = free.iter().map(|lock| lock.dead_count).sum();
         if dead_count > 0 {
             tracing::info!(limited = true, "Waiters removed from fair locks, because nobody listens: {dead_count}");
         }
 
-        // Also without a removal: a first waiter that gives up does not pass its message on.
+        // Also without a removal: a first waiter that hangs loses its place when its own timeout has passed.
         for FreeFairLock { db, key, changes, .. } in free {
             self.change_keys(Caller::SERVER, db, |mut keys| lock::apply(&mut keys, &key, changes));
-            self.wake_subscribers(db, &key);
+            self.local.waiters.wakeups_mut().key_freed(db, &key);
             self.finish_command();
         }
     }

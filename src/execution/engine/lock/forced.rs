@@ -124,9 +124,6 @@ impl Engine {
 
         let changes = queue.removal(owner).into();
         lock::apply(&mut self.dataset.db_handle(db), key, changes);
-        if self.dataset.db_handle(db).peek(key).is_none() {
-            self.wake_subscribers(db, key);
-        }
         true
     }
 

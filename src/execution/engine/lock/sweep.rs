@@ -1,5 +1,6 @@
 //! The [`Sweep`] judges all keys again, in slices. The keyspace judges a key when its hold begins, but that verdict can
 //! become wrong: `lock-names` changes, the use of a name proves it a lock, or a follower becomes the leader.
+//! The first sweep also finds the queues of fair locks, whose waiters may have died with an earlier server.
 
 use crate::base::time::{Clock, Millis};
 use crate::database::dataset::Dataset;
@@ -36,6 +37,7 @@ pub(in crate::execution::engine) struct Sweep {
     pub(in crate::execution::engine) next_slice: Millis,
     /// What clients do begins no sweep before this time.
     rest_end: Millis,
+    has_found_queues: bool,
 }
 
 impl Sweep {
@@ -67,7 +69,13 @@ impl Engine {
         }
 
         let cursor = sweep.cursor.get_or_insert_default();
-        let is_complete = scan_slice(clock, |count| state.recheck_locks(cursor, count, recorder, *now));
+        let is_complete = scan_slice(clock, |count| {
+            if !sweep.has_found_queues {
+                state.peek_lists(*cursor, count, |key, list| self.local.dead_waiters.waiters.found(key, list));
+            }
+            state.recheck_locks(cursor, count, recorder, *now)
+        });
+        sweep.has_found_queues |= is_complete;
         sweep.cursor.take_if(|_| is_complete);
         sweep.rest_end = Millis(sweep.rest_end.max(*now).0 + REST_MS_PER_SLICE);
         sweep.next_slice = Millis(now.0 + if is_complete { DAY_MS } else { SCAN_PAUSE_MS });

@@ -109,12 +109,15 @@ impl Local {
             return self.timer.request_any(self.waiters.locks().next_timer());
         }
         let Some((awaited, name)) = Awaited::of_subscription(channel, kind == Kind::Pattern) else { return };
+        self.sleepers.subscribed(&*keys.state, keys.db, channel, keys.now);
         if self.waiters.locks().is_reserved(keys.db, channel) {
             return;
         }
+
         let to = Subscription { session, kind, name: channel };
+        let may_sleep = |key: &[u8]| self.sleepers.may_include(&session.info.lock().lib_name, key, keys.now);
         let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
-        if let Some((message, count)) = missed_message((awaited, name), unix_ms, |key| keys.peek(key)) {
+        if let Some((message, count)) = missed_message((awaited, name), unix_ms, |key| keys.peek(key), may_sleep) {
             to.send(self.clients.messages_mut(), message, count);
         } else if kind != Kind::Shard {
             // Of all databases, as PUBLISH would.

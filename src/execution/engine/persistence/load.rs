@@ -34,7 +34,8 @@ impl Engine {
             }
             return Ok(());
         }
-        let has_journal = self.open_stored_data()? == DataSource::Journal;
+        let source = self.open_stored_data()?;
+        let has_journal = source == DataSource::Journal;
         let is_seamless = !has_journal || self.follows_short_stop();
         if has_journal {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
@@ -53,6 +54,9 @@ impl Engine {
         self.apply_wall_clock_step();
         self.grant_restart_grace();
         self.begin_serving(is_seamless);
+        if source != DataSource::Nothing {
+            self.local.sleepers.took_over(self.dataset.now);
+        }
         if self.local.config.repair {
             self.raise_tokens_after_loss();
         }

@@ -91,9 +91,10 @@ impl Engine {
                 self.local.waiters.signal(change.db, &change.key);
                 if !self.local.waiters.locks_mut().key_changed(change.db, &change.key)
                     && self.local.clients.pubsub().has_lock_channels()
-                    && self.dataset.db_handle(change.db).peek(&change.key).is_none()
                 {
-                    self.local.waiters.wakeups_mut().key_deleted(change.db, &change.key);
+                    let (keys, channels) = (self.dataset.db_handle(change.db), self.local.clients.pubsub().awaited());
+                    let exists = |key: &[u8]| keys.peek(key).is_some();
+                    self.local.waiters.wakeups_mut().key_changed((change.db, &change.key), channels, exists);
                 }
             }
             if let Some(event) = change.event {

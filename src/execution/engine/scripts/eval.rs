@@ -309,6 +309,10 @@ impl ServerContext<'_> {
         (self.client.db, self.client.no_touch) = (db, no_touch);
         let has_written = self.engine.dataset.recorder.dirty != dirty;
         self.engine.dataset.db_handle(db).end_script(name.as_bytes(), keys, args, has_written);
+        if !has_written && let Some(key) = keys.first() {
+            let dataset = &self.engine.dataset;
+            self.engine.local.sleepers.script_changed_nothing(&dataset.state, db, key, dataset.now);
+        }
         let stats = &mut self.engine.local.stats;
         stats.fails = !error_recorder.errors.is_empty();
         if status.uncounted_error {

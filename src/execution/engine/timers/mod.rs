@@ -179,6 +179,7 @@ impl Engine {
             self.tend_links();
             self.tend_watchdog();
             self.pass_dead_waiters();
+            self.local.sleepers.remove_old(self.dataset.now);
             self.local.waiters.locks_mut().forget_outsiders(self.local.clients.pubsub(), self.dataset.now);
             self.finish_turns();
             self.store_names();

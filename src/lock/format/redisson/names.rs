@@ -93,6 +93,11 @@ pub(in crate::lock) fn fair_queue(key: &[u8]) -> Vec<u8> {
     redisson_name(FAIR_QUEUE_PREFIX, key)
 }
 
+/// The name that the channels of a fair lock have, if `key` is named like its queue.
+pub(in crate::lock) fn name_of_fair_queue(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(FAIR_QUEUE_PREFIX.as_bytes())?.strip_prefix(b":")
+}
+
 /// The key of the sorted set that says when each of these owners loses its place, in the Unix time of its client.
 pub(in crate::lock) fn fair_timeouts(key: &[u8]) -> Vec<u8> {
     redisson_name("redisson_lock_timeout", key)

@@ -4,15 +4,11 @@ use super::{Attempt, Digest};
 use crate::base::limits::{HOT_WAIT_MS, HOT_WAIT_PLACES, POLLING_WAITER_MS_MAX};
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
-use crate::protocol::request::ClientId;
 use ahash::AHashMap;
-use std::collections::{BTreeSet, VecDeque};
-use std::ops::Range;
+use std::collections::BTreeSet;
 
 /// A sleeping caller tries again when the lease of the holder should have ended, which by default takes 30 seconds.
 const SLEEP_MS_MAX: i64 = 60_000;
-/// By default, Redisson opens 24 connections at first, and another one whenever all are in use, up to 64.
-const GROWING_POOL: Range<usize> = 24..64;
 
 /// A caller takes the next place of its lock when it goes to sleep.
 pub(super) type Place = u64;
@@ -34,23 +30,20 @@ pub(super) struct Caller {
     place: Option<Place>,
 }
 
-/// One client of Redisson, which is usually one JVM.
+/// The callers of one process.
 #[derive(Default)]
 struct Process {
     /// The places of its sleeping callers. Messages wake them in this order.
     line: BTreeSet<Place>,
     /// The places of the callers that have used its last two turns.
     woken: [Place; 2],
-    /// The connections of its attempts, newest first.
-    connections: VecDeque<ClientId>,
-    last_attempt: Millis,
 }
 
 /// Events.
 impl Callers {
     /// Returns whether the caller has lost a race after a long wait.
     pub(super) fn refused(&mut self, attempt: Attempt<'_>, now: Millis) -> bool {
-        let earlier = self.remove(attempt, now).filter(|caller| !caller.is_gone(now));
+        let earlier = self.remove(attempt).filter(|caller| !caller.is_gone(now));
         let has_lost = earlier.is_some_and(|caller| caller.place.is_some() && self.has_waited_long(caller, now));
 
         let mut caller = Caller { process: attempt.process(), first_refusal: now, last_refusal: now, place: None };
@@ -64,8 +57,8 @@ impl Callers {
     }
 
     /// An attempt has got the lock. Returns its caller, if that has waited.
-    pub(super) fn taken(&mut self, attempt: Attempt<'_>, now: Millis) -> Option<Caller> {
-        self.remove(attempt, now)
+    pub(super) fn taken(&mut self, attempt: Attempt<'_>) -> Option<Caller> {
+        self.remove(attempt)
     }
 
     /// The caller that [`Callers::taken`] has returned has used a turn. Returns whether it was the first of its line.
@@ -78,10 +71,10 @@ impl Callers {
         was_first
     }
 
-    /// Forgets all callers, but not the connections of their processes.
+    /// Forgets all callers.
     pub(super) fn clear(&mut self) {
         self.by_owner.clear();
-        self.processes.values_mut().for_each(|process| process.line.clear());
+        self.processes.clear();
     }
 
     /// Forgets the callers that have given up. O(callers).
@@ -91,26 +84,15 @@ impl Callers {
         }
         self.by_owner.shrink_if_sparse();
 
-        self.processes.retain(|_, it| !it.line.is_empty() || now.since(it.last_attempt) <= POLLING_WAITER_MS_MAX);
+        self.processes.retain(|_, process| !process.line.is_empty());
         self.processes.shrink_if_sparse();
     }
 
     /// A caller that makes an attempt does not sleep.
-    fn remove(&mut self, attempt: Attempt<'_>, now: Millis) -> Option<Caller> {
-        let caller = self.by_owner.remove(&attempt.caller());
-        let process = self.process_of(attempt, now);
-        caller.inspect(|caller| process.remove(*caller))
-    }
-
-    /// Also notes the connection of the attempt.
-    fn process_of(&mut self, attempt: Attempt<'_>, now: Millis) -> &mut Process {
-        let process = self.processes.entry(attempt.process()).or_default();
-        process.last_attempt = now;
-        if !process.connections.contains(&attempt.client) {
-            process.connections.truncate(GROWING_POOL.end - 1);
-            process.connections.push_front(attempt.client);
-        }
-        process
+    fn remove(&mut self, attempt: Attempt<'_>) -> Option<Caller> {
+        let caller = self.by_owner.remove(&attempt.caller())?;
+        self.processes.entry(caller.process).and_modify(|process| process.remove(caller));
+        Some(caller)
     }
 }
 
@@ -142,20 +124,6 @@ impl Callers {
         let passed = self.processes.get(&caller.process).map_or(0, Process::passed);
         let has_given_up = caller.place.is_some_and(|place| place < passed);
         caller.sleeps(now) && !(has_given_up && woken_process.is_some_and(|woken| woken != caller.process))
-    }
-
-    /// Whether the process of an attempt can still send requests if that attempt waits. Its woken caller needs a
-    /// connection of the same pool, and so do its releases and renewals.
-    pub(super) fn can_spare_connection(
-        &mut self,
-        attempt: Attempt<'_>,
-        delayed: &[ClientId],
-        is_idle: impl Fn(ClientId) -> bool,
-        now: Millis,
-    ) -> bool {
-        let known = &self.process_of(attempt, now).connections;
-        let occupied = || 1 + delayed.iter().filter(|client| known.contains(client)).count();
-        known.iter().any(|client| *client != attempt.client && is_idle(*client)) || GROWING_POOL.contains(&occupied())
     }
 }
 

@@ -14,28 +14,32 @@
 //! woken. So the writers that have lined up during the reads go one by one, and then the readers behind them together.
 //!
 //! No request says when a caller gives up, or to which process a subscription belongs. So these records are guesses.
-//! That is safe, because they only choose an order. Two bounds limit what any wrong guess can cost: `rotation.rs`
-//! passes over no subscriber for long, and `budget.rs` stops turns that waste time. `callers.rs` has the lines, and
-//! `attempt.rs` reads the requests.
+//! That is safe, because they only choose an order. Three bounds limit what any wrong guess can cost: `rotation.rs`
+//! passes over no process for long, `budget.rs` stops the turns of a lock if they waste time, and `processes.rs` limits
+//! what all locks together cost one process. `callers.rs` has the lines, and `attempt.rs` reads the requests.
 
 mod attempt;
 mod budget;
 mod callers;
+mod processes;
 mod rotation;
 
 pub(crate) use attempt::{Attempt, Holder, LockThread};
 pub(crate) use rotation::{Audience, Subscriber};
 
 use super::channels::Subscriptions;
-use super::turns::{Stage, SubscriptionId};
-use crate::base::limits::{CONTENDED_LOCKS_MAX, CONTENDERS_MAX, HOT_WAIT_MS, READER_DELAY_MS, TURN_MS};
+use super::turns::{Stage, SubscriptionId, Turn};
+use crate::base::limits::{
+    CONTENDED_LOCKS_MAX, CONTENDERS_MAX, HOT_WAIT_MS, READER_DELAY_MS, TURN_MS, TURN_WASTE_RATIO,
+};
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use budget::Budget;
 use callers::Callers;
-use rotation::{Line, Rotation};
+use processes::Processes;
+use rotation::Rotation;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A single short wait means nothing, because a caller that is about to sleep can take the message of the first one.
@@ -50,9 +54,7 @@ pub(in crate::lock) struct Contention {
     locks: AHashMap<Digest, ContendedLock>,
     /// The sum of the callers of all locks.
     caller_count: usize,
-    /// For the connection of a subscriber, the process that has used its last turn. Subscriptions come and go with
-    /// their callers, but the connection stays.
-    processes: AHashMap<ClientId, Digest>,
+    processes: Processes,
 }
 
 struct ContendedLock {
@@ -89,6 +91,7 @@ impl Contention {
             (lock.channel, lock.awaited_since) = (channel, now);
         }
         let lock = self.locks.get_mut(&digest).expect("the lock has a record");
+        self.processes.attempted(attempt, now);
 
         if self.caller_count >= CONTENDERS_MAX && !lock.callers.contains(attempt) {
             // This caller would later be mistaken for a newcomer, and wait for its own turn.
@@ -114,26 +117,31 @@ impl Contention {
         now: Millis,
     ) {
         let Some(lock) = self.locks.get_mut(&digest_of_lock(attempt.db, attempt.key)) else { return };
+        self.processes.attempted(attempt, now);
         if before == Holder::Nobody {
             lock.awaited_since = now;
         }
 
-        let Some(caller) = lock.callers.taken(attempt, now) else { return };
+        let Some(caller) = lock.callers.taken(attempt) else { return };
         self.caller_count -= 1;
         let Some(chosen) = chosen.filter(|_| caller.sleeps(now)) else { return };
 
         lock.heat = if lock.callers.has_waited_long(caller, now) { HEAT } else { lock.heat.saturating_sub(1) };
         let was_first = lock.callers.woken(caller);
-        if self.processes.len() >= CONTENDERS_MAX {
-            self.processes.clear();
+        if let Some(client) = lock.rotation.used(chosen, was_first) {
+            self.processes.identified(client, caller.process);
         }
-        self.processes.extend(lock.rotation.used(chosen, was_first).map(|client| (client, caller.process)));
     }
 
     /// A turn has delayed callers for `lost_ms`, and has given the lock to nobody.
-    pub(in crate::lock) fn wasted(&mut self, (db, key): (usize, &[u8]), stage: Stage, lost_ms: i64, now: Millis) {
+    pub(in crate::lock) fn wasted(&mut self, (db, key): (usize, &[u8]), turn: &Turn, lost_ms: i64, now: Millis) {
         let Some(lock) = self.locks.get_mut(&digest_of_lock(db, key)) else { return };
-        match stage {
+        let chosen = turn.stage.chosen().and_then(|chosen| lock.rotation.client(chosen));
+        for client in turn.delayed.iter().copied().chain(chosen) {
+            self.processes.wasted(client, lost_ms, now);
+        }
+
+        match turn.stage {
             Stage::Emptying => {
                 lock.reader_budget.spend(lost_ms, now);
                 lock.awaited_since = now;
@@ -171,8 +179,9 @@ impl Contention {
         self.locks.shrink_if_sparse();
         self.caller_count = self.locks.values().map(|lock| lock.callers.len()).sum();
 
+        self.processes.remove_old(now);
         if self.locks.is_empty() {
-            self.processes = AHashMap::new();
+            self.processes = Processes::default();
         }
     }
 }
@@ -190,12 +199,10 @@ impl Contention {
         &mut self,
         (db, key): (usize, &[u8]),
         subscribers: impl Iterator<Item = Subscriber>,
+        now: Millis,
     ) -> Option<Audience> {
         let ContendedLock { callers, rotation, .. } = self.locks.get_mut(&digest_of_lock(db, key))?;
-        rotation.choose(db, subscribers, |client| match self.processes.get(&client) {
-            Some(process) => callers.first_place(*process).map_or(Line::Empty, Line::Begins),
-            None => Line::Unknown,
-        })
+        rotation.choose(db, subscribers, (&self.processes, callers), now)
     }
 
     /// Whether the readers that hold the lock have kept others out for so long that new readers should wait.
@@ -224,13 +231,13 @@ impl Contention {
         let Some(lock) = self.locks.get_mut(&digest_of_lock(attempt.db, attempt.key)) else { return false };
         let (is_in_the_way, woken_process) = match stage {
             Stage::Emptying => (attempt.is_reader(), None),
-            Stage::Chosen(chosen) => (true, lock.rotation.client(chosen).and_then(|it| self.processes.get(&it))),
+            Stage::Chosen(chosen) => (true, lock.rotation.client(chosen).and_then(|it| self.processes.of(it))),
             // A new reader would let the delayed ones in. Any other newcomer makes them lose, as they should.
             Stage::All => (attempt.is_reader() && !delayed.is_empty(), None),
         };
         let must_wait = is_in_the_way
-            && !lock.callers.may_be_woken(attempt, woken_process.copied(), now)
-            && lock.callers.can_spare_connection(attempt, delayed, is_idle, now);
+            && !lock.callers.may_be_woken(attempt, woken_process, now)
+            && self.processes.delay(attempt, is_idle, now);
 
         if must_wait && stage == Stage::Emptying {
             lock.heat = HEAT;
@@ -248,8 +255,8 @@ impl ContendedLock {
             callers: Callers::default(),
             rotation: Rotation::default(),
             // One garbage collection can cost a process two turns, and one slow read can outlast a delay.
-            turn_budget: Budget::new(2 * TURN_MS),
-            reader_budget: Budget::new(READER_DELAY_MS),
+            turn_budget: Budget::new(2 * TURN_MS, TURN_WASTE_RATIO),
+            reader_budget: Budget::new(READER_DELAY_MS, TURN_WASTE_RATIO),
         }
     }
 }

@@ -3,16 +3,25 @@
 //! That is the one whose caller has waited longest, as far as the server knows. On Redis, all processes have the same
 //! chance instead, and two rules keep any process from faring much worse here:
 //!
-//! - After a turn that the expected caller has not used, the next one goes to the subscriber whose last turn is the
-//!   oldest. So while callers give up, as in an overload, the processes simply alternate.
+//! - After a turn that the expected caller has not used, the next one goes to the subscriber that was passed over most
+//!   often. So while callers give up, as in an overload, the processes simply alternate.
 //! - The same goes for a subscriber that was passed over for [`TURN_ROUNDS_MAX`] times as many turns as there are
-//!   subscribers. This rule depends on no guess.
+//!   subscribers. This rule does not depend on the lines.
+//!
+//! Redisson unsubscribes whenever the last caller of a process gives up, and may subscribe on another connection for
+//! the next one. So a subscription continues the count of the earlier ones of its process.
 
-use super::callers::Place;
+use super::callers::{Callers, Place};
+use super::processes::Processes;
 use crate::base::limits::TURN_ROUNDS_MAX;
+use crate::base::time::Millis;
 use crate::lock::libraries::turns::{Backoff, SubscriptionId};
 use crate::protocol::request::ClientId;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// A lock remembers so many subscribers that have left without a message.
+const ABSENTEES_MAX: usize = 256;
 
 /// A subscription to the channel of a lock.
 pub(crate) struct Subscriber {
@@ -25,7 +34,7 @@ pub(crate) struct Subscriber {
 /// The subscriptions that get the message of a release.
 pub(crate) struct Audience {
     pub(in crate::lock) chosen: SubscriptionId,
-    /// In ascending order. They have missed a turn or use another database, so they get each message, as on Redis.
+    /// In ascending order. They have missed turns or use another database, so they get each message, as on Redis.
     without_turns: Vec<SubscriptionId>,
 }
 
@@ -36,7 +45,7 @@ impl Audience {
 }
 
 /// The sleeping callers in the process of a subscriber.
-pub(super) enum Line {
+enum Line {
     /// No turn has shown its process yet.
     Unknown,
     Empty,
@@ -46,8 +55,8 @@ pub(super) enum Line {
 /// The claim of a subscriber to the next turn. The smallest wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
-    /// With the number of its last turn.
-    Overdue(u64),
+    /// With [`Member::passed`].
+    Overdue(Reverse<u64>),
     /// Its turn will show its process.
     Unknown,
     Waiting(Place),
@@ -59,15 +68,15 @@ enum Claim {
 pub(super) struct Rotation {
     /// The subscribers at the last turn.
     members: BTreeMap<SubscriptionId, Member>,
-    /// Counts the turns.
-    turn: u64,
+    /// The members that have left after they were passed over, oldest first.
+    absentees: Vec<Member>,
     was_guess_wrong: bool,
 }
 
 struct Member {
     client: ClientId,
-    /// The last turn at which it has got the message, or had not subscribed yet.
-    last_turn: u64,
+    /// The turns for which its process has waited since its last message.
+    passed: u64,
     backoff: Backoff,
 }
 
@@ -77,45 +86,75 @@ impl Rotation {
         &mut self,
         db: usize,
         subscribers: impl Iterator<Item = Subscriber>,
-        line_of: impl Fn(ClientId) -> Line,
+        (processes, callers): (&Processes, &Callers),
+        now: Millis,
     ) -> Option<Audience> {
-        let mut earlier = std::mem::take(&mut self.members);
-        let newest = earlier.last_key_value().map(|(id, _)| *id);
-        let mut without_turns = Vec::new();
-        for Subscriber { id, client, db: its_db } in subscribers {
-            let new = || Member { client, last_turn: self.turn, backoff: Backoff::default() };
-            let member = earlier.remove(&id).unwrap_or_else(new);
-            if its_db != db || !member.backoff.is_due() {
-                without_turns.push(id);
-            }
-            self.members.extend((its_db == db).then_some((id, member)));
-        }
+        let newest = self.members.last_key_value().map(|(id, _)| *id);
+        let subscribers: Vec<_> = subscribers.collect();
+        self.update_members(subscribers.iter().filter(|it| it.db == db), processes);
 
-        let claims = self.members.iter().filter_map(|(id, member)| {
-            self.claim(member, line_of(member.client), newest < Some(*id)).map(|claim| (claim, *id))
-        });
-        let audience = claims.min().map(|(_, chosen)| Audience { chosen, without_turns });
+        let (mut claims, mut without_turns) = (Vec::new(), Vec::new());
+        for Subscriber { id, client, .. } in subscribers {
+            match self.members.get(&id).filter(|it| it.backoff.is_due() && processes.has_budget(client, now)) {
+                Some(member) => {
+                    let line = processes.of(client).map_or(Line::Unknown, |process| {
+                        callers.first_place(process).map_or(Line::Empty, Line::Begins)
+                    });
+                    claims.extend(self.claim(member, line, newest < Some(id)).map(|claim| (claim, id)));
+                }
+                None => without_turns.push(id),
+            }
+        }
+        let audience = claims.into_iter().min().map(|(_, chosen)| Audience { chosen, without_turns });
 
         // The guess counts as wrong until the expected caller has come.
-        (self.turn, self.was_guess_wrong) = (self.turn + 1, audience.is_some());
+        self.was_guess_wrong = audience.is_some();
         for (id, member) in &mut self.members {
             if audience.as_ref().is_none_or(|audience| audience.contains(*id)) {
-                member.last_turn = self.turn;
+                member.passed = 0;
                 member.backoff.skipped();
+            } else {
+                member.passed += 1;
             }
         }
         audience
     }
 
+    /// Makes these subscribers the members.
+    fn update_members<'a>(&mut self, subscribers: impl Iterator<Item = &'a Subscriber>, processes: &Processes) {
+        let (mut earlier, mut joining) = (std::mem::take(&mut self.members), Vec::new());
+        for subscriber in subscribers {
+            match earlier.remove_entry(&subscriber.id) {
+                Some(member) => self.members.extend([member]),
+                None => joining.push(subscriber),
+            }
+        }
+
+        // First, because a process may have left and returned since the last turn.
+        self.absentees.extend(earlier.into_values().filter(|member| member.passed > 0));
+        self.absentees.drain(..self.absentees.len().saturating_sub(ABSENTEES_MAX));
+
+        let overdue = TURN_ROUNDS_MAX * (self.members.len() + joining.len()) as u64;
+        for &Subscriber { id, client, .. } in joining {
+            // An unknown connection may belong to any absentee, but must not pass a member that is overdue.
+            let others = self.absentees.iter().filter(|_| processes.of(client).is_none());
+            let guess = others.map(|it| it.passed.min(overdue)).max().unwrap_or(0);
+
+            let own = self.absentees.extract_if(.., |it| processes.name(it.client) == processes.name(client));
+            let passed = own.map(|it| it.passed).fold(guess, u64::max);
+            self.members.insert(id, Member { client, passed, backoff: Backoff::default() });
+        }
+    }
+
     fn claim(&self, member: &Member, line: Line, is_new: bool) -> Option<Claim> {
-        let is_overdue = self.turn - member.last_turn >= TURN_ROUNDS_MAX * self.members.len() as u64;
+        let is_overdue = member.passed >= TURN_ROUNDS_MAX * self.members.len() as u64;
         match line {
-            _ if !member.backoff.is_due() => None,
-            Line::Empty if !is_overdue => None,
+            _ if is_overdue => Some(Claim::Overdue(Reverse(member.passed))),
+            Line::Empty => None,
             Line::Unknown if is_new => Some(Claim::New),
-            Line::Unknown if !is_overdue && !self.was_guess_wrong => Some(Claim::Unknown),
-            Line::Begins(place) if !is_overdue && !self.was_guess_wrong => Some(Claim::Waiting(place)),
-            _ => Some(Claim::Overdue(member.last_turn)),
+            _ if self.was_guess_wrong => Some(Claim::Overdue(Reverse(member.passed))),
+            Line::Unknown => Some(Claim::Unknown),
+            Line::Begins(place) => Some(Claim::Waiting(place)),
         }
     }
 

@@ -65,7 +65,7 @@ impl Queues {
         if let End::TimedOut(now) | End::Abandoned(now) = why
             && turn.orders_outsiders()
         {
-            self.contention.wasted((db, key), turn.stage, now.min(turn.end()).since(turn.start), now);
+            self.contention.wasted((db, key), &turn, now.min(turn.end()).since(turn.start), now);
         }
 
         let mut next = None;
@@ -120,7 +120,7 @@ impl Queues {
             return None;
         }
 
-        let audience = self.contention.choose((db, key), subscribers)?;
+        let audience = self.contention.choose((db, key), subscribers, now)?;
         let stage = Stage::Chosen(audience.chosen);
         if self.stage(db, key) == Some(Stage::Emptying) {
             self.end_turn((db, key), End::Emptied(stage, now));

@@ -32,12 +32,16 @@ pub(super) struct App {
     pub(super) keys: usize,
     pub(super) threads: usize,
     pub(super) pool: usize,
+    /// Each subscription uses one of so many connections.
+    pub(super) listeners: usize,
     pub(super) db: usize,
     pub(super) start_ms: i64,
     pub(super) wait_ms: i64,
     pub(super) work_ms: i64,
     /// The mean time between two calls of a thread.
     pub(super) pause_ms: i64,
+    /// It notices each reply and message so much later, as a process does that lacks CPU time.
+    pub(super) lag_ms: i64,
     /// So many calls are interrupted within 200 ms, unless they have got the lock by then.
     pub(super) interrupted_percent: u32,
 }
@@ -45,9 +49,22 @@ pub(super) struct App {
 impl Default for App {
     /// A process of the benchmark.
     fn default() -> Self {
-        let (lock, keys, threads, pool, db) = (Lock::Plain, 1, 25, 64, 0);
-        let (start_ms, wait_ms, work_ms, pause_ms) = (0, 5000, 2, 10);
-        Self { lock, keys, threads, pool, db, start_ms, wait_ms, work_ms, pause_ms, interrupted_percent: 0 }
+        let (lock, keys, threads, pool, listeners, db) = (Lock::Plain, 1, 25, 64, 1, 0);
+        let (start_ms, wait_ms, work_ms, pause_ms, lag_ms, interrupted_percent) = (0, 5000, 2, 10, 0, 0);
+        Self {
+            lock,
+            keys,
+            threads,
+            pool,
+            listeners,
+            db,
+            start_ms,
+            wait_ms,
+            work_ms,
+            pause_ms,
+            lag_ms,
+            interrupted_percent,
+        }
     }
 }
 
@@ -92,12 +109,14 @@ enum Event {
     Message(usize, bool),
     /// A sleeping thread needs some time to take a permit, so another one can be faster.
     Unpark(usize),
-    Resubscribe,
+    /// With the number of a listener.
+    Resubscribe(usize),
 }
 
 /// What the threads of a process share that wait for one lock.
 #[derive(Default)]
 struct Subscription {
+    listener: usize,
     users: usize,
     is_confirmed: bool,
     joining: Vec<Caller>,
@@ -110,12 +129,12 @@ struct Process {
     app: App,
     threads: Vec<(Step, Caller)>,
     subscriptions: BTreeMap<usize, Subscription>,
-    listener: String,
+    listeners: Vec<String>,
     idle: VecDeque<String>,
-    /// Each with the time at which it was sent.
-    busy: BTreeMap<String, (Request, i64)>,
-    /// The requests that wait for a connection.
-    backlog: VecDeque<Request>,
+    /// Each with the time at which it was sent, until the reply has arrived.
+    busy: BTreeMap<String, (Request, Option<i64>)>,
+    /// The requests that wait for a connection, each since that time.
+    backlog: VecDeque<(Request, i64)>,
     paused_until_us: i64,
     is_dead: bool,
 }
@@ -146,7 +165,8 @@ impl<S: Servers> Crowd<S> {
             if app.threads == 0 {
                 crowd.processes[nth].subscriptions.entry(0).or_default();
             }
-            crowd.handle(nth, Event::Resubscribe);
+            crowd.processes[nth].listeners = vec![String::new(); app.listeners];
+            (0..app.listeners).for_each(|listener| crowd.handle(nth, Event::Resubscribe(listener)));
 
             for thread in 0..app.threads {
                 let caller =
@@ -216,7 +236,10 @@ impl<S: Servers> Crowd<S> {
             Event::Replied(request, connection, is_success) => {
                 self.processes[app].busy.remove(&connection);
                 self.processes[app].idle.push_back(connection);
-                self.processes[app].backlog.pop_front().into_iter().for_each(|next| self.send(app, next));
+                if let Some((next, since_us)) = self.processes[app].backlog.pop_front() {
+                    self.ledger.pool_wait_us += self.servers.now_us() - since_us;
+                    self.send(app, next);
+                }
                 self.continue_call(request, is_success);
             }
             Event::Subscribed(key) => self.confirm(app, key),
@@ -227,9 +250,10 @@ impl<S: Servers> Crowd<S> {
                 self.schedule(after_us, app, Event::Unpark(key));
             }
             Event::Unpark(key) => self.unpark(app, key),
-            Event::Resubscribe => {
-                self.processes[app].listener = self.connect(app, LISTENER);
-                let keys: Vec<_> = self.processes[app].subscriptions.keys().copied().collect();
+            Event::Resubscribe(listener) => {
+                self.processes[app].listeners[listener] = self.connect(app, LISTENER);
+                let own = self.processes[app].subscriptions.iter().filter(|(_, it)| it.listener == listener);
+                let keys: Vec<_> = own.map(|(key, _)| *key).collect();
                 keys.into_iter().for_each(|key| self.tell_listener(app, "SUBSCRIBE", key));
             }
             Event::Timeout(_) => {}
@@ -246,7 +270,7 @@ impl Crowd<OneServer> {
         }
 
         let process = &mut self.processes[app];
-        for connection in process.idle.drain(..).chain([process.listener.clone()]) {
+        for connection in process.idle.drain(..).chain(process.listeners.clone()) {
             self.servers.close(&connection);
         }
         process.subscriptions.keys().for_each(|key| self.ledger.unsubscribed((process.app.db, *key), app));

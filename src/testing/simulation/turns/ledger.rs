@@ -26,6 +26,8 @@ pub(super) struct Ledger {
     pub(super) orphans: usize,
     /// The attempts that have won after a noticeable delay, during which an interrupt would have made them orphans.
     pub(super) late_grants: usize,
+    /// The time for which all requests together have waited for a connection.
+    pub(super) pool_wait_us: i64,
     /// Whether the timing of the servers is exact enough to check the bounds.
     pub(super) checks_bounds: bool,
     locks: BTreeMap<LockId, Lock>,
@@ -38,25 +40,24 @@ struct Lock {
     /// When it was released, unless it was taken since.
     freed_us: Option<i64>,
     last_grant_us: i64,
-    /// By process.
-    subscribers: BTreeMap<usize, Subscriber>,
-}
-
-struct Subscriber {
-    /// When it last got a message, or subscribed.
-    heard_us: i64,
-    releases_since: u64,
+    /// When each process that subscribes has last got a message, or subscribed.
+    heard_us: BTreeMap<usize, i64>,
+    /// For each process, the releases since its last message during which it has subscribed.
+    passed: BTreeMap<usize, u64>,
 }
 
 /// Events, at the time at which the clients see them.
 impl Ledger {
     pub(super) fn heard(&mut self, lock: LockId, app: usize, now_us: i64) {
-        let subscriber = Subscriber { heard_us: now_us, releases_since: 0 };
-        self.locks.entry(lock).or_default().subscribers.insert(app, subscriber);
+        self.locks.entry(lock).or_default().heard_us.insert(app, now_us);
+    }
+
+    pub(super) fn woken(&mut self, lock: LockId, app: usize) {
+        self.locks.entry(lock).or_default().passed.remove(&app);
     }
 
     pub(super) fn unsubscribed(&mut self, lock: LockId, app: usize) {
-        self.locks.entry(lock).or_default().subscribers.remove(&app);
+        self.locks.entry(lock).or_default().heard_us.remove(&app);
     }
 
     /// The server has granted the lock, whether or not a thread still wants it.
@@ -84,11 +85,20 @@ impl Ledger {
         lock.freed_us = (now_us > lock.last_grant_us + 500).then_some(now_us);
 
         let releases_max = (TURN_ROUNDS_MAX + 1) * apps as u64 + 1;
-        for (app, subscriber) in &mut lock.subscribers {
-            subscriber.releases_since += 1;
-            let is_passed_over = subscriber.releases_since > releases_max;
+        for app in lock.heard_us.keys() {
+            let passed = lock.passed.entry(*app).or_default();
+            *passed += 1;
+            let is_passed_over = *passed > releases_max;
             assert!(!is_passed_over || !self.checks_bounds, "process {app} has waited for {releases_max} turns");
         }
+    }
+
+    /// `attempts` are those of one process that have no reply yet, each with its key and the time at which it was sent.
+    pub(super) fn assert_pool_is_shared(&self, attempts: impl Iterator<Item = (usize, i64)>, pool: usize, now_us: i64) {
+        let delayed = attempts.filter(|(_, sent_us)| self.checks_bounds && now_us - sent_us > TRAVEL_US);
+        let keys: Vec<_> = delayed.map(|(key, _)| key).collect();
+        let is_one_lock = keys.iter().all(|key| *key == keys[0]);
+        assert!(is_one_lock || keys.len() <= pool / 2, "{} of {pool} connections wait for turns", keys.len());
     }
 
     pub(super) fn assert_announced(&self, now_us: i64) {
@@ -96,8 +106,8 @@ impl Ledger {
             let Some(freed_us) = lock.freed_us.filter(|at_us| now_us > at_us + TURN_MS * 1000 + TRAVEL_US) else {
                 continue;
             };
-            for (app, subscriber) in &lock.subscribers {
-                assert!(subscriber.heard_us > freed_us - TRAVEL_US, "process {app} has not heard of a free lock");
+            for (app, heard_us) in &lock.heard_us {
+                assert!(*heard_us > freed_us - TRAVEL_US, "process {app} has not heard of a free lock");
             }
         }
     }

@@ -36,6 +36,10 @@ impl Run {
         self.ledger.scripts as f64 / self.ledger.calls.iter().filter(|call| call.is_granted).count() as f64
     }
 
+    fn mean_pool_wait_us(&self) -> f64 {
+        self.ledger.pool_wait_us as f64 / self.ledger.scripts as f64
+    }
+
     fn timeouts(&self, counts: impl Fn(&Call) -> bool) -> usize {
         self.ledger.calls.iter().filter(|call| !call.is_granted && counts(call)).count()
     }
@@ -105,6 +109,24 @@ fn patient_caller_beside_an_overloaded_process_never_times_out() {
     let [with, without] = Run::both(&[overloaded(), patient], 10_000);
     assert_eq!(with.timeouts(|call| call.app == 1), 0);
     assert!(with.ledger.grants(1) * 10 >= without.ledger.grants(1) * 8);
+}
+
+#[test]
+fn process_with_one_impatient_caller_gets_its_share_beside_patient_ones() {
+    let patient = App { threads: 8, wait_ms: 30_000, work_ms: 100, pause_ms: 20, ..App::default() };
+    for listeners in [1, 5] {
+        let impatient = App { threads: 1, wait_ms: 1000, listeners, ..patient };
+        let with = Run::new("yes", &[patient, patient, patient, impatient], 30_000);
+        assert!(with.ledger.grants(3) as f64 >= with.grants() / 20.0);
+    }
+}
+
+#[test]
+fn slow_processes_with_many_hot_locks_wait_little_longer_for_a_connection() {
+    let slow = App { keys: 40, threads: 40, pool: 10, listeners: 5, lag_ms: 25, work_ms: 200, ..App::default() };
+    let [with, without] = Run::both(&[App { pause_ms: 0, ..slow }; 3], 5000);
+    assert!(with.mean_pool_wait_us() <= 1.2 * without.mean_pool_wait_us());
+    assert!(with.grants() >= 0.95 * without.grants());
 }
 
 #[test]

@@ -16,7 +16,8 @@ use servers::{Cluster, OneServer};
 
 const PAUSE_MS: i64 = 400;
 
-/// Plays one seed. Panics if two threads hold a lock, or if a process is not woken in time.
+/// Plays one seed. Panics if two threads hold a lock, if a process is not woken in time, or if turns take too much
+/// of its pool.
 pub(super) fn play(seed: u64) {
     play_faults_of_callers(seed);
     play_faults_of_leaders(seed);
@@ -29,22 +30,25 @@ fn random_lock(random: &mut SmallRng) -> Lock {
 
 fn play_faults_of_callers(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
-    let (lock, keys, count) = (random_lock(&mut random), random.random_range(1..=2), random.random_range(2..=6));
+    let (lock, count) = (random_lock(&mut random), random.random_range(2..=6));
     let mut pick = |choices: &[i64]| *choices.choose(&mut random).expect("a choice");
+    let keys = pick(&[1, 1, 2, 6]) as usize;
     let app = |_| App {
         lock,
         keys,
         threads: pick(&[0, 1, 2, 5, 30]) as usize,
         pool: pick(&[1, 10, 64, 64]) as usize,
+        listeners: pick(&[1, 1, 5]) as usize,
         db: pick(&[0, 0, 0, 0, 1]) as usize,
         start_ms: pick(&[0, 0, 500]),
         wait_ms: pick(&[0, 30, 200, 5000]),
         work_ms: pick(&[0, 5, 5, 20]),
         pause_ms: pick(&[20, 100]),
+        lag_ms: pick(&[0, 0, 0, 10, 30]),
         interrupted_percent: pick(&[0, 0, 30]) as u32,
     };
     let mut apps: Vec<_> = (0..count).map(app).collect();
-    apps.push(App { lock, keys, threads: 8, work_ms: 10, ..App::default() });
+    apps.push(App { lock, keys, threads: 8 * keys, work_ms: 10, ..App::default() });
 
     let mut crowd = Crowd::new(OneServer::new(seed, "yes"), &apps, seed);
     for _ in 0..3 {

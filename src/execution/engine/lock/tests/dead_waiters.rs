@@ -1,8 +1,9 @@
 //! The waiters of a fair lock for which nobody listens.
 
+use super::wakeups::start;
 use crate::config::Config;
-use crate::storage::journal::Memory;
-use crate::testing::transcript::Stage;
+use crate::storage::journal::{Flaky, Memory};
+use crate::testing::transcript::{Scratch, Stage};
 
 const QUEUE: &str = "redisson_lock_queue:{k}";
 
@@ -166,13 +167,79 @@ fn removed_waiter_that_comes_back_is_woken_although_the_lock_is_held() {
 }
 
 #[test]
-fn next_waiter_is_woken_if_the_first_one_gives_up_after_its_message() {
-    let mut lock = FairLock::with_waiters(Stage::new(), &[1, 2]);
+fn next_waiter_is_woken_at_once_if_the_first_one_gives_up_after_its_message() {
+    let mut lock = FairLock::with_waiters(Stage::new(), &[1, 2, 3, 4]);
+    let give_up = |lock: &mut FairLock, thread| lock.0.play(&format!("A: LREM {QUEUE} 0 {}\nA= :1", owner(thread)));
+    give_up(&mut lock, 1);
+    assert!(!lock.is_woken(2), "the lock is held");
+
     lock.release();
-    lock.0.play(&format!("A: LREM {QUEUE} 0 {}\nA= :1", owner(1)));
-    assert!(!lock.is_woken(2));
-    lock.wait(1);
-    assert!(lock.is_woken(2));
+    assert_eq!([2, 3, 4].map(|thread| lock.is_woken(thread)), [true, false, false]);
+    give_up(&mut lock, 2);
+    assert_eq!([2, 3, 4].map(|thread| lock.is_woken(thread)), [false, true, false]);
+}
+
+#[test]
+fn script_that_changes_the_queue_causes_no_message_if_it_takes_the_lock_or_has_its_own() {
+    let channel = format!("redisson_lock__channel:{{k}}:{}", owner(2));
+    for (then, messages) in [("hset', 'k', 'me', '1".to_owned(), 0), (format!("publish', '{channel}', '0"), 1)] {
+        let mut lock = FairLock::with_waiters(Stage::new(), &[1, 2]);
+        lock.release();
+        lock.0.play(&format!("A: EVAL \"redis.call('lpop', '{QUEUE}') redis.call('{then}')\" 0\nA= nil"));
+        assert_eq!(std::iter::from_fn(|| lock.0.next_reply("T2")).count(), messages);
+    }
+}
+
+/// A server that has crashed and started again with these threads in the queue of the free lock.
+struct Restarted {
+    lock: FairLock,
+    journal: Flaky,
+    _dir: Scratch,
+}
+
+impl Restarted {
+    fn with_waiters(threads: &[u32]) -> Self {
+        let (journal, dir) = (Flaky::new(), Scratch::new());
+        let mut stage = start(&journal, &dir);
+        threads.iter().for_each(|thread| stage.play(&format!("A: RPUSH {QUEUE} {}", owner(*thread))));
+        journal.commit_all();
+        drop(stage);
+        Self { lock: FairLock(start(&journal, &dir)), journal, _dir: dir }
+    }
+
+    fn queue_len_after(&mut self, seconds: u32) -> Option<String> {
+        for _ in 0..seconds {
+            self.journal.commit_all();
+            self.lock.wait(1);
+        }
+        self.lock.0.play(&format!("Q: LLEN {QUEUE}"));
+        self.journal.commit_all();
+        self.lock.0.next_reply("Q")
+    }
+}
+
+#[test]
+fn waiters_that_have_died_with_the_server_go_although_nobody_subscribes() {
+    let mut server = Restarted::with_waiters(&[1, 2]);
+    assert_eq!(server.queue_len_after(5).as_deref(), Some(":2"));
+    assert_eq!(server.queue_len_after(1).as_deref(), Some(":0"));
+}
+
+#[test]
+fn inherited_queue_stays_if_a_waiter_listens_under_another_name() {
+    for name in ["redisson_lock__channel:{shop:k}", "shop:channel"] {
+        let mut server = Restarted::with_waiters(&[1, 2]);
+        server.lock.0.play(&format!("T: SUBSCRIBE {name}:{}", owner(2)));
+        assert_eq!(server.queue_len_after(20).as_deref(), Some(":2"));
+    }
+}
+
+#[test]
+fn name_of_an_inherited_queue_proves_nothing_about_later_waiters() {
+    let mut server = Restarted::with_waiters(&[1]);
+    server.queue_len_after(1);
+    server.lock.0.play(&format!("A: RPUSH {QUEUE} {}", owner(2)));
+    assert_eq!(server.queue_len_after(20).as_deref(), Some(":1"));
 }
 
 #[test]

@@ -21,7 +21,7 @@ impl Library {
     /// `a1` and `b1` read, and the writer `c1` has waited long for them.
     fn with_waiting_writer() -> Self {
         let mut library = Self(Stage::new());
-        library.0.play(&format!("C: SUBSCRIBE {CHANNEL}\nC~ [\"subscribe\nC~ [\"message"));
+        library.0.play(&format!("C: SUBSCRIBE {CHANNEL}\nC~ [\"subscribe"));
         library.read("a1", TAKEN);
         library.write("c1", REFUSED);
 

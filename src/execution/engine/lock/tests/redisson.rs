@@ -17,12 +17,6 @@ fn the_clients_of_redisson_are_notified_of_every_free_lock() {
         T: SUBSCRIBE redisson_lock__channel:{a}b redisson_lock__channel:{lock}:uuid:1
         T~ [
         T~ [
-        # The locks are free, so each subscription gets a message at once.
-        R~ ["message"
-        S~ ["smessage"
-        W~ ["message"
-        T~ ["message"
-        T~ ["message"
         A: SET lock token PX 100
         A= +OK
         A: PEXPIRE lock 200
@@ -162,7 +156,7 @@ fn replaced_database_reports_only_the_locks_for_which_redisson_waits() {
 fn long_element_in_the_queue_of_a_fair_lock_is_no_name_of_a_channel() {
     let mut stage = crate::testing::transcript::Stage::new();
     let name = "x".repeat(crate::lock::NAME_BYTES_MAX + 1);
-    stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{{k}}:{name}\nR~ [\nR~ [\"message\nA: SET k 1\nA= +OK"));
+    stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{{k}}:{name}\nR~ [\nA: SET k 1\nA= +OK"));
     stage.play(&format!("A: RPUSH redisson_lock_queue:{{k}} {name}\nA= :1\nA: DEL k\nA= :1\nR! nothing"));
 }
 
@@ -172,7 +166,6 @@ fn lock_that_a_script_frees_twice_causes_one_message() {
         r#"
         R: SUBSCRIBE redisson_lock__channel:{k}
         R~ [
-        R~ ["message"
         A: EVAL "for n = 1, 2 do redis.call('set', 'k', 1) redis.call('del', 'k') end" 0
         A= nil
         R= ["message", "redisson_lock__channel:{k}", "0"]
@@ -187,7 +180,6 @@ fn notification_of_a_free_lock_matches_no_patterns() {
         r#"
         R: SUBSCRIBE redisson_lock__channel:{lock}
         R~ .*
-        R~ ["message"
         P: PSUBSCRIBE *
         P~ .*
         A: LOCK lock a PX 1000

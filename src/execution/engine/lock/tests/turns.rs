@@ -157,6 +157,31 @@ fn process_is_passed_over_for_a_bounded_number_of_turns() {
 }
 
 #[test]
+fn process_that_subscribes_again_for_each_call_is_passed_over_no_longer() {
+    for connections in [&["C"][..], &["C1", "C2", "C3", "C4", "C5", "C6", "C7"]] {
+        let mut shop = Shop::hot();
+        ["a1", "b1", "c1", "a2", "b2", "c2", "b0"].iter().for_each(|thread| shop.hand_to(thread));
+        shop.stage.play(&format!("B.close\nC: UNSUBSCRIBE {CHANNEL}\nC~ ["));
+        (10..50).for_each(|nth| shop.begin_wait(&format!("a{nth}")));
+        shop.stage.advance(HOT_WAIT_MS);
+
+        // Each call of `c3` gives up after one release.
+        let passed = (10..50).zip(connections.iter().cycle()).position(|(nth, connection)| {
+            shop.stage.play(&format!("{connection}: SUBSCRIBE {CHANNEL}\n{connection}~ ["));
+            shop.begin_wait("c3");
+            if shop.release() != "A" {
+                return true;
+            }
+            shop.attempt(&format!("a{nth}"), TAKEN);
+            shop.stage.play(&format!("{connection}: UNSUBSCRIBE {CHANNEL}\n{connection}~ [\"unsubscribe"));
+            false
+        });
+        // The turn of `b0` has counted too.
+        assert_eq!(passed, Some(2 * TURN_ROUNDS_MAX as usize - 1));
+    }
+}
+
+#[test]
 fn caller_that_takes_the_message_of_another_costs_its_process_no_place() {
     let mut shop = Shop::hot();
     ["a1", "b1", "c1"].iter().for_each(|thread| shop.hand_to(thread));
@@ -242,6 +267,63 @@ fn attempt_never_waits_on_the_last_free_connection_of_its_process() {
     shop.attempt_on("a1", "a8", WAITS);
     shop.attempt_on("a2", "a9", TAKEN);
     shop.expect("a0", REFUSED);
+}
+
+/// The locks `k0`, `k1` and so on, for each of which `a1` has waited long.
+struct HotLocks(Stage);
+
+impl HotLocks {
+    fn new(count: usize) -> Self {
+        let mut locks = Self(Stage::new());
+        for nth in 0..count {
+            locks.attempt("c0", nth, "c0", TAKEN);
+            locks.0.play(&format!("A: SUBSCRIBE redisson_lock__channel:{{k{nth}}}"));
+            locks.attempt("a1", nth, "a1", REFUSED);
+        }
+        locks.0.advance(HOT_WAIT_MS);
+        (0..count).for_each(|nth| locks.attempt("a1", nth, "a1", REFUSED));
+        locks
+    }
+
+    fn attempt(&mut self, connection: &str, nth: usize, thread: &str, expected: Option<&str>) {
+        self.0.send(connection, split(&format!("EVAL \"{TAKE}\" 1 k{nth} 30000 {}", owner(thread))));
+        assert_eq!(self.0.next_reply(connection).as_deref(), expected, "{thread} on k{nth}");
+    }
+
+    fn release(&mut self, nth: usize) {
+        self.0.play(&format!("H: EVAL \"{RELEASE}\" 2 k{nth} redisson_lock__channel:{{k{nth}}} PUBLISH\nH= :1"));
+    }
+}
+
+#[test]
+fn attempts_for_several_locks_leave_half_of_the_connections_of_their_process() {
+    let mut locks = HotLocks::new(2);
+    (0..6).for_each(|nth| locks.attempt(&format!("p{nth}"), 0, &format!("b{nth}"), REFUSED));
+    (0..2).for_each(|nth| locks.release(nth));
+    for (nth, expected) in [WAITS, WAITS, WAITS, TAKEN].into_iter().enumerate() {
+        locks.attempt(&format!("p{nth}"), nth % 2, &format!("b1{nth}"), expected);
+    }
+}
+
+#[test]
+fn process_that_misses_its_turns_on_many_locks_gets_none_for_a_while() {
+    let mut locks = HotLocks::new(21);
+    for nth in 0..20 {
+        locks.release(nth);
+        locks.0.advance(TURN_MS);
+    }
+    locks.0.play("H: INFO stats\nH~ .*lock_turns:17.*lock_turns_missed:17\nadvance 1000");
+    locks.release(20);
+    locks.0.play("H: INFO stats\nH~ .*lock_turns:18");
+}
+
+#[test]
+fn one_pause_of_a_process_counts_once_however_many_turns_it_misses() {
+    let mut locks = HotLocks::new(31);
+    (0..30).for_each(|nth| locks.release(nth));
+    locks.0.advance(TURN_MS);
+    locks.release(30);
+    locks.0.play("H: INFO stats\nH~ .*lock_turns:31.*lock_turns_missed:30");
 }
 
 #[test]

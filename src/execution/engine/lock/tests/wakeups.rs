@@ -1,23 +1,47 @@
 //! The messages that a new subscriber may have missed.
 
-use crate::testing::transcript::Stage;
+use super::turns::owner;
+use crate::base::limits::AWAITED_LOCKS_MAX;
+use crate::storage::journal::{Flaky, Journal};
+use crate::testing::transcript::{Scratch, Stage, config_of};
 
-const SUBSCRIBE: &str = r#"
-    R: SUBSCRIBE redisson_lock__channel:{l} redisson_lock__channel:{l}:uuid:1 redisson_rwlock:{l} other
-    R= ["subscribe", "redisson_lock__channel:{l}", :1]
-    R= ["subscribe", "redisson_lock__channel:{l}:uuid:1", :2]
-    R= ["subscribe", "redisson_rwlock:{l}", :3]
-    R= ["subscribe", "other", :4]
-"#;
+const CHANNEL: &str = "redisson_lock__channel:{l}";
+
+/// Takes the lock `key` for a minute, refuses it to another thread, and releases it without a subscriber.
+fn refuse_and_release(stage: &mut Stage, key: &str) {
+    stage.play(&format!("A: HSET {key} {} 1\nA= :1\nA: PEXPIRE {key} 60000\nA= :1", owner("a1")));
+    stage.play(&format!("B: EVAL \"return redis.call('pttl', KEYS[1])\" 1 {key} 60000 {}\nB= :60000", owner("b1")));
+    stage.play(&format!("A: DEL {key}\nA= :1"));
+}
+
+/// Whether a new subscriber gets a message. `library` is the name that it gives, if any.
+fn is_woken(stage: &mut Stage, library: &str, channel: &str) -> bool {
+    stage.play(&format!("N: CLIENT SETINFO LIB-NAME \"{library}\"\nN= +OK\nN: SUBSCRIBE {channel}\nN~ [\"subscribe"));
+    let message = stage.next_reply("N");
+    stage.close("N");
+    message.is_some()
+}
+
+/// Starts a server on the data that the last one has left in this journal.
+pub(super) fn start(journal: &Flaky, dir: &Scratch) -> Stage {
+    let journal: Box<dyn Journal> = Box::new(journal.clone());
+    let mut stage = Stage::with_journal(config_of(&["--appendonly", "yes", "--dir", dir.text()]), journal);
+    stage.engine.finish_startup(0).expect("a sound journal");
+    stage
+}
 
 #[test]
-fn subscribers_of_a_free_lock_try_again() {
+fn subscribers_of_a_lock_that_was_refused_and_is_free_try_again() {
     let mut stage = Stage::new();
-    stage.play(SUBSCRIBE);
+    refuse_and_release(&mut stage, "l");
     stage.play(
         r#"
+        R: SUBSCRIBE redisson_lock__channel:{l} redisson_lock__channel:{l}:uuid:1 redisson_rwlock:{l} other
+        R= ["subscribe", "redisson_lock__channel:{l}", :1]
+        R= ["subscribe", "redisson_lock__channel:{l}:uuid:1", :2]
+        R= ["subscribe", "redisson_rwlock:{l}", :3]
+        R= ["subscribe", "other", :4]
         R= ["message", "redisson_lock__channel:{l}", "0"]
-        R= ["message", "redisson_lock__channel:{l}:uuid:1", "0"]
         R= ["message", "redisson_rwlock:{l}", "1"]
         R: SUBSCRIBE redisson_lock__channel:{l}
         R= ["subscribe", "redisson_lock__channel:{l}", :4]
@@ -37,13 +61,80 @@ fn subscribers_of_a_free_lock_try_again() {
         R! nothing
         "#,
     );
+    assert!(is_woken(&mut stage, "ioredis", CHANNEL));
+
+    // The caller has tried again by itself.
+    stage.advance(1);
+    assert!(!is_woken(&mut stage, "", CHANNEL));
 }
 
 #[test]
-fn a_leader_still_sends_the_message_long_after_its_election() {
+fn subscriber_that_cannot_have_missed_a_release_gets_nothing() {
     let mut stage = Stage::new();
-    stage.lead_cluster();
-    stage.play("advance 61000\nR: SUBSCRIBE redisson_lock__channel:{l}\nR~ [\nR~ [\"message");
+    refuse_and_release(&mut stage, "l");
+    stage.play(&format!("A: HSET uncontended {} 1\nA= :1\nA: DEL uncontended\nA= :1", owner("a1")));
+    for name in ["{all_releases}", "{uncontended}", "l", &format!("l:{}", owner("b1"))] {
+        for prefix in ["redisson_lock__channel", "redisson_rwlock"] {
+            assert!(!is_woken(&mut stage, "", &format!("{prefix}:{name}")), "{prefix}:{name}");
+        }
+    }
+}
+
+#[test]
+fn subscriber_that_has_found_its_lock_held_learns_of_a_release_during_its_absence() {
+    let mut stage = Stage::new();
+    stage.play(&format!("A: HSET l {} 1\nA= :1", owner("a1")));
+    assert!(!is_woken(&mut stage, "", CHANNEL));
+    stage.advance(3_600_000);
+    stage.engine.tick();
+    stage.play("A: DEL l\nA= :1");
+    assert!(is_woken(&mut stage, "", CHANNEL));
+}
+
+#[test]
+fn waiter_of_a_free_fair_lock_always_tries_again() {
+    let mut stage = Stage::new();
+    stage.play(&format!("A: ZADD redisson_lock_timeout:{{l}} 9e15 {}\nA= :1", owner("b1")));
+    assert!(is_woken(&mut stage, "ioredis", &format!("{CHANNEL}:{}", owner("b1"))));
+}
+
+#[test]
+fn waiters_of_an_earlier_server_try_again() {
+    let (journal, dir) = (Flaky::new(), Scratch::new());
+    let mut stage = start(&journal, &dir);
+    stage.play(&format!("N: SUBSCRIBE {CHANNEL}\nA: SET data 1"));
+    journal.commit_all();
+    stage.play("N~ [\"subscribe\nN! nothing");
+    drop(stage);
+
+    let mut stage = start(&journal, &dir);
+    for (passed_ms, library, expected) in
+        [(0, "", true), (0, "go-redis", false), (61_000, "", true), (600_000, "", false)]
+    {
+        stage.advance(passed_ms);
+        stage.play(&format!("N: CLIENT SETINFO LIB-NAME \"{library}\"\nN: SUBSCRIBE {CHANNEL}"));
+        journal.commit_all();
+        stage.play("N= +OK\nN~ [\"subscribe");
+        assert_eq!(stage.next_reply("N").is_some(), expected, "{library} after {passed_ms} ms");
+        stage.close("N");
+    }
+}
+
+#[test]
+fn no_waiter_is_forgotten_if_too_many_locks_are_refused() {
+    let mut stage = Stage::new();
+    let owner = owner("a1");
+    stage.play(&format!(
+        "A: EVAL \"for n = 1, {AWAITED_LOCKS_MAX} do redis.call('hset', n, '{owner}', 1) end\" 0\nA= nil"
+    ));
+    let (dataset, sleepers) = (&stage.engine.dataset, &mut stage.engine.local.sleepers);
+    for nth in 1..=AWAITED_LOCKS_MAX {
+        sleepers.script_changed_nothing(&dataset.state, 0, nth.to_string().as_bytes(), dataset.now);
+    }
+    assert!(!is_woken(&mut stage, "", CHANNEL));
+
+    refuse_and_release(&mut stage, "l");
+    assert!(is_woken(&mut stage, "", CHANNEL));
 }
 
 #[test]
@@ -58,7 +149,7 @@ fn subscribers_of_a_held_lock_try_again_only_if_they_can_share_it() {
             "redisson_lock__channel:{a}:b:OWNER",
             None,
         ),
-        ("HSET a OWNER 1", "redisson_lock__channel:{a}:b:c", Some(0)),
+        ("HSET a OWNER 1\nA= :1\nA: HSET {a}:b:c mode read OWNER 1", "redisson_rwlock:{a}:b:c", Some(1)),
         ("LOCK l a PX 100", "redisson_lock__channel:{l}", None),
         ("LOCK l a PX 100", "redisson_rwlock:{l}", None),
         ("HSET l mode write OWNER:write 1", "redisson_rwlock:{l}", None),

@@ -31,7 +31,8 @@ impl<S: Servers> Crowd<S> {
 
     pub(super) fn tell_listener(&mut self, app: usize, command: &str, key: usize) {
         let request = format!("{command} {}", self.channel(app, key));
-        self.servers.send(&self.processes[app].listener, request);
+        let process = &self.processes[app];
+        self.servers.send(&process.listeners[process.subscriptions[&key].listener], request);
     }
 
     pub(super) fn request(&mut self, caller: Caller, step: Step, request: Request) {
@@ -42,7 +43,7 @@ impl<S: Servers> Crowd<S> {
     pub(super) fn send(&mut self, app: usize, request: Request) {
         let process = &mut self.processes[app];
         if process.busy.len() == process.app.pool {
-            return process.backlog.push_back(request);
+            return process.backlog.push_back((request, self.servers.now_us()));
         }
         let connection = process.idle.pop_front().unwrap_or_else(|| self.connect(app, ""));
 
@@ -60,24 +61,34 @@ impl<S: Servers> Crowd<S> {
 
         self.ledger.scripts += 1;
         self.servers.send(&connection, format!("EVAL {text}"));
-        self.processes[app].busy.insert(connection, (request, self.servers.now_us()));
+        self.processes[app].busy.insert(connection, (request, Some(self.servers.now_us())));
     }
 
-    /// The ledger sees a reply at once, but a paused process only later.
+    /// The ledger sees a reply at once, but a paused or slow process only later.
     pub(super) fn receive(&mut self, (connection, text): Reply) {
         let app: usize = connection.split('.').next().and_then(|app| app.parse().ok()).expect("a process");
         let (process, now_us) = (&mut self.processes[app], self.servers.now_us());
+        let lag_us = process.app.lag_ms * 1000;
+        let listener = process.listeners.iter().position(|listener| *listener == connection);
         match (text.as_deref(), process.busy.get(&connection).copied()) {
             (None, Some((request, _))) => {
                 process.busy.remove(&connection);
                 self.schedule(RECONNECT_US, app, Event::Send(request));
             }
-            (None, None) if connection == process.listener => {
-                process.listener += LISTENER;
-                self.schedule(RECONNECT_US, app, Event::Resubscribe);
+            (None, None) if let Some(listener) = listener => {
+                process.listeners[listener] += LISTENER;
+                self.schedule(RECONNECT_US, app, Event::Resubscribe(listener));
             }
             (None | Some("+OK"), _) => {}
             (Some(text), Some((request, sent_us))) => {
+                let attempts = process.busy.values().filter_map(|(request, sent_us)| match request {
+                    Request::Take(caller) => Some((caller.key, (*sent_us)?)),
+                    Request::Release(_) => None,
+                });
+                self.ledger.assert_pool_is_shared(attempts, process.app.pool, now_us);
+                process.busy.insert(connection.clone(), (request, None));
+
+                let sent_us = sent_us.expect("a request has one reply");
                 match (request, text) {
                     (Request::Take(caller), "nil") => self.ledger.granted(self.lock_of(caller), sent_us, now_us),
                     (Request::Release(caller), ":1") => {
@@ -86,7 +97,7 @@ impl<S: Servers> Crowd<S> {
                     (_, ":0" | ":1") => {}
                     _ => panic!("a script replies {text}"),
                 }
-                self.schedule(0, app, Event::Replied(request, connection, text == "nil"));
+                self.schedule(lag_us, app, Event::Replied(request, connection, text == "nil"));
             }
             (Some(text), None) => {
                 let key = text.split(['{', '}']).nth(1).and_then(|key| key[1..].parse().ok()).expect("a channel");
@@ -95,10 +106,13 @@ impl<S: Servers> Crowd<S> {
                     Some("message") => Event::Message(key, text.ends_with("\"1\"]")),
                     _ => return self.ledger.unsubscribed((process.app.db, key), app),
                 };
+                if matches!(event, Event::Message(..)) {
+                    self.ledger.woken((process.app.db, key), app);
+                }
                 if process.subscriptions.contains_key(&key) && !process.is_dead {
                     self.ledger.heard((process.app.db, key), app, now_us);
                 }
-                self.schedule(0, app, event);
+                self.schedule(lag_us, app, event);
             }
         }
     }

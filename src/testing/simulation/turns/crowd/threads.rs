@@ -1,6 +1,6 @@
 //! The steps of a thread of the [`Crowd`], from the start of a call to the rest after it.
 
-use super::{Caller, Crowd, Event, Lock, Process, Request, Step};
+use super::{Caller, Crowd, Event, Lock, Process, Request, Step, Subscription};
 use crate::testing::simulation::turns::ledger::{Call, LockId};
 use crate::testing::simulation::turns::servers::Servers;
 use rand::RngExt;
@@ -64,7 +64,10 @@ impl<S: Servers> Crowd<S> {
 
     fn subscribe(&mut self, caller: Caller) {
         self.set_step(caller, Step::Subscribing);
-        let subscription = self.processes[caller.app].subscriptions.entry(caller.key).or_default();
+        let process = &mut self.processes[caller.app];
+        let listener = caller.number as usize % process.app.listeners;
+        let new = || Subscription { listener, ..Subscription::default() };
+        let subscription = process.subscriptions.entry(caller.key).or_insert_with(new);
         subscription.users += 1;
         subscription.joining.push(caller);
         if subscription.is_confirmed {
@@ -134,9 +137,9 @@ impl<S: Servers> Crowd<S> {
         subscription.sleepers.retain(|sleeper| sleeper.number != caller.number);
         subscription.users -= 1;
         if subscription.users == 0 {
-            subscriptions.remove(&caller.key);
-            self.ledger.unsubscribed(self.lock_of(caller), caller.app);
             self.tell_listener(caller.app, "UNSUBSCRIBE", caller.key);
+            self.processes[caller.app].subscriptions.remove(&caller.key);
+            self.ledger.unsubscribed(self.lock_of(caller), caller.app);
         }
     }
 
