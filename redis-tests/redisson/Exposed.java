@@ -121,7 +121,10 @@ public class Exposed {
                     Thread.sleep(3000);
                 } while (program.repeats);
             } catch (Exception thrown) {
-                error = String.valueOf(thrown.getMessage()).contains("ERR forgotten hold") ? "refused" : thrown.toString();
+                error = thrown.toString();
+                for (Throwable cause = thrown; cause != null; cause = cause.getCause()) {
+                    if (String.valueOf(cause.getMessage()).contains("ERR forgotten hold")) error = "refused";
+                }
             }
         }
     }
@@ -145,7 +148,8 @@ public class Exposed {
                 job.kind = kind;
                 job.client = client;
                 job.lock = open.apply(client, job.name);
-                job.rival = KINDS.get(kind.equals("read") ? "write" : kind.equals("fair") ? "plain" : kind).apply(rival, job.name);
+                String rivalKind = Map.of("read", "write", "fair", "plain").getOrDefault(kind, kind);
+                job.rival = KINDS.get(rivalKind).apply(rival, job.name);
                 jobs.add(job);
                 starts.add(() -> job.run(program, granted));
             }));
@@ -166,7 +170,7 @@ public class Exposed {
             }
             Thread.sleep(1500);
         }
-        jobs.forEach(job -> System.out.println(job.address + " " + job.name + " " + job.hadSecondHolder + " " + job.error));
+        jobs.forEach(job -> System.out.printf("%s %s %b %s%n", job.address, job.name, job.hadSecondHolder, job.error));
         System.out.flush();
         Runtime.getRuntime().halt(0);
     }
