@@ -34,7 +34,7 @@ const (
 
 // Config has the settings of a client. The zero value is the default.
 type Config struct {
-	// Username and Password apply to each URL that has none.
+	// Username and Password apply to each URL that has none. With Password, a single word before @ is the user.
 	Username, Password string
 	// TLS turns TLS on for all URLs. Without it, rediss:// trusts the certificates of the system.
 	TLS *tls.Config

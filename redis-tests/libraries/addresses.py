@@ -16,11 +16,10 @@ PASSWORD = "hunter2"
 
 
 class Reads(NamedTuple):
-    """The lock is taken in this database, as this user. A client whose URL_FORMS lack `form` must refuse the URL."""
+    """The lock is taken in this database, as this user."""
 
     db: int = 0
     user: str = "default"
-    form: str = ""
 
 
 class Refuses(NamedTuple):
@@ -38,12 +37,14 @@ PLAIN = {
     "redis://{h}/2": Reads(2),
     "redis://{down}/2,{h}/2": Reads(2),
     "redis://{h}/0,{h}": Reads(),
-    "redis://{h}?db=2": Reads(2, form="?db"),
-    "unix://{path}": Reads(form="unix"),
-    "unix://{path},{h}": Reads(form="unix"),
-    "unix://app:{pw}@{path}": Reads(user="app", form="unix"),
-    "unix://{path}?db=2": Reads(2, form="unix?db"),
-    "valkey://{h}": Reads(form="valkey"),
+    "redis://{h}?db=2": Reads(2),
+    "redis://{down}?db=2,{h}": Reads(2),
+    "redis://{down}/2,redis://{h}/?db=2": Reads(2),
+    "unix://{path}": Reads(),
+    "unix://{path},{h}": Reads(),
+    "unix://app:{pw}@{path}": Reads(user="app"),
+    "unix://{path}?db=2": Reads(2),
+    "valkey://{h}": Reads(),
     "redis://app:{pw}@{h}": Reads(user="app"),
     "app:{pw}@{h}": Reads(user="app"),
     "redis://app:p%40%2C@{h}": Reads(user="app"),
@@ -53,6 +54,11 @@ PLAIN = {
     "redis://app:{pw}@{down},{h}": Reads(user="app"),
     "redis://app:{pw}@{down},redis://{h}": Reads(user="app"),
     "redis://nobody:wrong@{down},app:{pw}@{h}": Reads(user="app"),
+    "redis://open:@{h}": Reads(user="open"),
+    "redis://app:{pw}@{h}?db=x": Refuses(),
+    "redis://app:{pw}@{h}#x": Refuses(),
+    "redis://{pw}@{h}?name=b@{down}": Refuses(),
+    "redis://{pw}@{h}/db2": Refuses(),
     "redis://app:{pw}@{h}/db2": Refuses(),
     "redis://app:{pw}@{h}/-1": Refuses(),
     "redis://app:{pw}@{h}/2/3": Refuses(),
@@ -68,6 +74,25 @@ PLAIN = {
 WITH_TLS = {
     "rediss://{tls}": Reads(),
     "rediss://app:{pw}@{down}/2,{tls}/2": Reads(2, "app"),
+    "valkeys://app:{pw}@{down},{tls}": Reads(user="app"),
+}
+# The user `default` of {closed} needs a password, and its ACL LOG must stay empty.
+LONE_WORDS = {
+    "redis://{pw}@{closed}": Reads(),
+    "{pw}@{closed}/2": Reads(2),
+    "redis://:{pw}@{closed}": Reads(),
+    "redis://p%40%2C@{closed}": Reads(),
+    "redis:///a+b?c#d=@{closed}": Reads(),
+    "redis://{pw}@{down},{closed}": Reads(),
+}
+# The client also gets PASSWORD separately.
+WITH_PASSWORD = {
+    "redis://{closed}": Reads(),
+    "redis://app@{closed}": Reads(user="app"),
+    "redis://app@{down},{closed}": Reads(user="app"),
+    "redis://app:@{down},{closed}": Reads(user="app"),
+    "redis://other:own@{closed}": Reads(user="other"),
+    "redis://other:own@{down},{closed}": Reads(user="other"),
 }
 
 
@@ -90,10 +115,15 @@ class Table(contextlib.ExitStack):
         path = f"{self.files}/socket"
         self.server, tls = self.start_server("server", "--unixsocket", path)
         _, self.misnamed = self.start_server("elsewhere")
+        self.closed = self.enter_context(Server("--requirepass", PASSWORD))
         self.names = {"h": self.server.address, "tls": tls, "path": path, "pw": PASSWORD,
-                      "down": self.enter_context(closing_address())}
+                      "closed": self.closed.address, "down": self.enter_context(closing_address())}
         passwords = [PASSWORD, "p@,", "x,y%", "p?a=b", f"p@{self.server.address}/s#w^o%r+d:?"]
-        self.server.ask("ACL", "SETUSER", "app", "on", "~*", "&*", "+@all", *(f">{each}" for each in passwords))
+        for server, user, rules in [(self.server, "app", [f">{each}" for each in passwords]),
+                                    (self.server, "open", ["nopass"]),
+                                    (self.closed, "default", [">p@,", ">/a+b?c#d="]),
+                                    (self.closed, "app", [f">{PASSWORD}"]), (self.closed, "other", [">own"])]:
+            self.ask(server, "ACL", "SETUSER", user, "on", "~*", "&*", "+@all", *rules)
         return self
 
     def start_server(self, certificate, *options):
@@ -102,18 +132,28 @@ class Table(contextlib.ExitStack):
                         "--tls-auth-clients", "no", *options)
         return self.enter_context(server), f"127.0.0.1:{port}"
 
+    def ask(self, server, *words):
+        with server.connect() as connection:
+            if server is self.closed:
+                connection.ask("AUTH", PASSWORD)
+            return connection.ask(*words)
+
     def play(self, library, check):
         with check(f"{library.name}: reads the table of URLs"), Stage(library, [self.server]) as stage:
             secure = stage.start(f"rediss://{self.misnamed}", DRIVER_CA=f"{self.files}/ca.crt")
             with check(f"{library.name}: refuses the certificate of another host"):
                 secure.lock(stage.key()).fails("unavailable")
-            for driver, rows in ((stage.driver, PLAIN), (secure, WITH_TLS)):
+            groups = [(stage.driver, PLAIN | LONE_WORDS), (secure, WITH_TLS)]
+            if "password" not in library.lacks:
+                groups.append((stage.start(self.closed.address, DRIVER_PASSWORD=PASSWORD), WITH_PASSWORD))
+            for driver, rows in groups:
                 for url, result in rows.items():
                     with check(f"{library.name}: {url}"):
                         self.play_row(stage, driver, url.format(**self.names), result)
+            assert not self.ask(self.closed, "ACL", "LOG")
 
     def play_row(self, stage, driver, url, result):
-        if isinstance(result, Reads) and result.form and result.form not in stage.library.url_forms:
+        if url.startswith("unix:") and "unix" in stage.library.lacks:
             result = Refuses("")
         if isinstance(result, Refuses):
             text = driver.begin("connect", url).fails("other")
@@ -121,5 +161,6 @@ class Table(contextlib.ExitStack):
             return
         key = stage.key()
         driver.connect(url).lock(key, wait_s=30).held().release()
-        (hold,) = map(fields, stage.ask("LOCKS", "HISTORY", "MATCH", key))
+        server = self.closed if self.closed.address in url else self.server
+        (hold,) = map(fields, self.ask(server, "LOCKS", "HISTORY", "MATCH", key))
         assert (hold["db"], hold["by-user"].decode()) == (result.db, result.user), hold

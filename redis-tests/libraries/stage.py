@@ -18,7 +18,7 @@ class Library:
     def __init__(self, name, command, language=None):
         self.name, self.command = name, command
         self.hows = getattr(language, "HOWS", ("urls", "client", "sentinel", "cluster"))
-        self.url_forms = getattr(language, "URL_FORMS", {"unix"})
+        self.lacks = getattr(language, "LACKS", ())
         self.guesses = getattr(language, "GUESSES", "scoped")
         self.scenarios = getattr(language, "SCENARIOS", None)
         self.omitted = getattr(language, "OMITTED", ())

@@ -7,7 +7,7 @@ import type { ConnectionOptions } from 'node:tls';
 export interface Login {
     /** For each URL that has none. */
     username?: string;
-    /** For each URL that has none. */
+    /** For each URL that has none. With it, a single word before `@` is the user. */
     password?: string;
     /** Turns TLS on for all URLs. Without it, `rediss://` trusts the certificates that Node.js trusts. */
     tls?: ConnectionOptions;
@@ -22,52 +22,66 @@ export interface Address extends Login {
 
 const FORM = 'redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS';
 const DEFAULT_PORT = 6379;
-/** The login is cut off before `URL` reads the rest, because a password may contain `/`, `?`, `#` and `@`. */
-const PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?((?:[^/:?][^:?]*)?(?::.*)?@)?(.*)$/is;
+/** It suits a user without a password. With an empty one, ioredis would not log in at all. */
+const ANY_PASSWORD = 'nopass';
+/**
+ * The login is cut off before `URL` reads the rest, because a password may contain `/`, `?`, `#` and `@`. The path of a
+ * socket is no login, and an option before the first colon ends it.
+ */
+const PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?((?!(?<=^unix:\/\/)\/)(?:(?!\?\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)$/is;
 /** A login that may end in the value of an option. The password would then go to the wrong host. */
 const AMBIGUOUS_LOGIN = /(@.*|^[^:]*:\d+(\/\d*)?)\?\w+=/;
 
 /** A URL without a scheme or a login takes that of the first. Throws `TypeError`. */
 export function parseAddresses(list: string, settings: Login): Address[] {
     const urls = list.split(',').map((text) => {
-        const [, scheme, login, location] = PARTS.exec(text.trim())!;
-        return { scheme: scheme?.toLowerCase(), login, location };
+        const [, scheme, login, location, query] = PARTS.exec(text.trim())!;
+        return { scheme: scheme?.toLowerCase().replace('valkey', 'redis'), login, location, query };
     });
     const first = urls[0]!;
     let firstDb: number | undefined;
 
-    return urls.map(({ scheme = first.scheme === 'rediss' ? 'rediss' : 'redis', login, location }, index) => {
+    return urls.map(({ scheme, login, location, query }, index) => {
+        if (!scheme) query ||= first.query;
+        scheme ??= first.scheme === 'rediss' ? 'rediss' : 'redis';
         const refusal = (problem: string) => new TypeError(`URL ${index + 1}: ${problem}`);
-        const address = locate(`${scheme}://${location}`);
+        const address = locate(`${scheme}://${location}${query}`);
         if (!address || AMBIGUOUS_LOGIN.test(login ?? ''))
-            throw refusal(`it is invalid, or has a query; write ${FORM}`);
+            throw refusal(`it is invalid, or has an unknown option; write ${FORM}`);
         if (address.db !== (firstDb ??= address.db))
             throw refusal('all URLs must name the same database, as in a/2,b/2');
 
         const wouldExposeLogin = first.scheme === 'rediss' && scheme === 'redis';
-        const hasOtherPassword = settings.password && first.login?.includes(':');
-        login ??= wouldExposeLogin || hasOtherPassword ? undefined : first.login;
-        const [username = '', ...password] = login?.slice(0, -1).split(':') ?? [];
+        login ??= wouldExposeLogin ? undefined : first.login;
         return {
             ...address,
-            username: unescape(username) || settings.username,
-            password: unescape(password.join(':')) || settings.password,
+            ...credentials(login?.slice(0, -1) ?? '', settings),
             tls: settings.tls ?? (scheme === 'rediss' ? {} : undefined),
         };
     });
 }
 
+/** A single word is the password, unless `settings` have one. As a user name, it would appear in the ACL LOG. */
+function credentials(login: string, settings: Login): Login {
+    const [user = '', ...rest] = (login.includes(':') || settings.password ? login : `:${login}`).split(':');
+    const password = unescape(rest.join(':')) || settings.password;
+    if (user) return { username: unescape(user), password: password || ANY_PASSWORD };
+    return { username: settings.username, password };
+}
+
 /** Reads a URL without a login. Returns nothing if it is invalid. */
 function locate(text: string): Address | undefined {
     if (!URL.canParse(text)) return undefined;
-    const { protocol, hostname, port, pathname, search } = new URL(text);
-    if (search) return undefined;
+    const { protocol, hostname, port, pathname, search, hash } = new URL(text);
+    if (hash || !/^(\?db=\d+)?$/.test(search)) return undefined;
+    const dbOption = search.slice('?db='.length);
     if (protocol === 'unix:') {
         const path = unescape(pathname);
-        return path && !hostname ? { name: path, socket: { path }, db: 0 } : undefined;
+        return path && !hostname ? { name: path, socket: { path }, db: Number(dbOption) } : undefined;
     }
 
     if (!/^rediss?:$/.test(protocol) || !hostname || port === '0' || !/^(\/\d*)?$/.test(pathname)) return undefined;
+    if (dbOption && pathname.slice(1)) return undefined;
     const socket = { host: hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(port || DEFAULT_PORT) };
-    return { name: `${hostname}:${socket.port}`, socket, db: Number(pathname.slice(1)) };
+    return { name: `${hostname}:${socket.port}`, socket, db: Number(dbOption || pathname.slice(1)) };
 }

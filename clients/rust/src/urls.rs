@@ -48,7 +48,8 @@ impl<'a> Address<'a> {
             Some((scheme, rest)) if !scheme.contains([':', '@', '?']) => (Some(scheme.to_lowercase()), rest),
             _ => (None, text),
         };
-        let parts = rest.rsplit_once('@').filter(|_| !rest.starts_with('/'));
+        let is_path = scheme.as_deref().is_some_and(is_unix) && rest.starts_with('/');
+        let parts = rest.rsplit_once('@').filter(|_| !is_path);
         let parts = parts.filter(|(login, _)| !has_query(login));
         Self { scheme, login: parts.map(|(login, _)| login), location: parts.map_or(rest, |(_, location)| location) }
     }
@@ -66,11 +67,21 @@ impl<'a> Address<'a> {
             return Err("TLS needs the feature `tls` or `tls-no-provider`");
         }
 
+        if self.scheme.is_none() && url.query().is_none() {
+            url.set_query(first.location.split_once('?').and_then(|(_, query)| query.split('#').next()));
+        }
+
         // redis-rs would ignore an option that it does not know, and `db` is one of them except for a socket.
+        let db = url.query().and_then(|query| query.strip_prefix("db=")?.parse::<u32>().ok());
+        if let Some(db) = db.filter(|_| !is_unix(scheme) && matches!(url.path(), "" | "/")) {
+            url.set_path(&format!("/{db}"));
+            url.set_query(None);
+        }
         let ignores_option = url.query_pairs().any(|(name, _)| name != "db" || !is_unix(scheme));
-        let info = Some(url).filter(|url| !ignores_option && url.port() != Some(0));
+        let ignores_fragment = url.fragment().is_some() && !has_tls(scheme);
+        let info = Some(url).filter(|url| !ignores_option && !ignores_fragment && url.port() != Some(0));
         let info = info.and_then(|url| url.into_connection_info().ok()).filter(|info| info.redis_settings().db() >= 0);
-        let info = info.ok_or("it is invalid, or has a query")?;
+        let info = info.ok_or("it is invalid, or has an unknown option")?;
 
         let drops_tls = first_tls.is_some() && !has_tls(scheme) && !is_unix(scheme);
         match self.login.or(first.login.filter(|_| !drops_tls)) {
@@ -80,14 +91,16 @@ impl<'a> Address<'a> {
     }
 }
 
+/// A single word is the password. As a user name, it would appear in the server's ACL LOG.
 fn with_login(info: ConnectionInfo, login: &str) -> Result<ConnectionInfo, &'static str> {
     let decode = |text| percent_decode_str(text).decode_utf8().map_err(|_| "the login is not UTF-8");
-    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let (user, password) = login.split_once(':').unwrap_or(("", login));
     let mut settings = info.redis_settings().clone();
     if !user.is_empty() {
         settings = settings.set_username(decode(user)?);
     }
-    if !password.is_empty() {
+    // A user without a password must log in, too.
+    if !user.is_empty() || !password.is_empty() {
         settings = settings.set_password(decode(password)?);
     }
     Ok(info.set_redis_settings(settings))

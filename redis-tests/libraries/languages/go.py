@@ -8,7 +8,6 @@ from libraries import excerpts
 DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "go"
 # Those of the other suites, so that go-redis is compiled once.
 FLAGS = ["-trimpath", "-buildvcs=false", "-gcflags=all=-N"]
-URL_FORMS = {"?db", "unix", "unix?db"}
 PROGRAM = """package main
 import ("context"; "fmt"; "log"; "holdfast")
 func main() { ctx := context.Background(); %s }

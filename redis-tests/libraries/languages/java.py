@@ -8,7 +8,8 @@ from lib import BINARY, ROOT, jvm
 from lib.packages import BUILT, COPY_JARS, SOURCES, packages
 
 GUESSES = "lock"
-URL_FORMS = {"?db"}
+# A Unix socket needs the native transport of Netty.
+LACKS = {"unix"}
 DRIVER = Path("redis-tests/libraries/drivers/java/Driver.java")
 # The library is built with the newest.
 OLDEST_LETTUCE = "6.1.10.RELEASE"

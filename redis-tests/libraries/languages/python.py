@@ -9,7 +9,6 @@ from lib.packages import SOURCES, copy_source, packages
 DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "python" / "driver.py"
 STYLES = ("threads", "asyncio")
 REDIS_VERSIONS = ("5.0.0", "8.2.1")
-URL_FORMS = {"?db", "unix", "unix?db"}
 # A child task may outlast the block of its parent, so it only gets a warning.
 GUESSES = None
 

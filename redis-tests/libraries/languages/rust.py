@@ -8,7 +8,8 @@ from libraries import excerpts
 
 # A cluster client of redis-rs reveals neither its addresses nor its login, and opens no connection for messages.
 HOWS = ("urls", "client", "sentinel")
-URL_FORMS = {"unix", "unix?db", "valkey"}
+# A separate password belongs into a client of redis-rs.
+LACKS = {"password"}
 # A guard can move to another task, so a request without `inside` only gets a warning.
 GUESSES = None
 # `Error::Busy` has no fields.

@@ -17,6 +17,8 @@ pub(super) struct Address {
     /// The login has no colon.
     pub(super) has_one_word: bool,
     pub(super) db: u32,
+    /// The value of `?db=`, which a later address without a scheme inherits.
+    pub(super) db_option: Option<u32>,
 }
 
 impl Address {
@@ -30,16 +32,18 @@ impl Address {
         Ok(addresses)
     }
 
-    /// Parses `[redis[s]://][LOGIN@]HOST[:PORT][/DB]` or `unix://[LOGIN@]PATH`. The login is `USER:PASSWORD`, of which
-    /// each can be empty, or one word that [`Address::complete_login`] interprets.
+    /// Parses `[redis[s]://][LOGIN@]HOST[:PORT][/DB]` or `unix://[LOGIN@]PATH`, with `?db=DB` as the only option. The
+    /// login is `USER:PASSWORD`, of which each can be empty, or one word that [`Address::complete_login`] interprets.
+    /// The libraries read URLs in the same way, and `redis-tests/libraries/addresses.py` has the cases for all.
     pub(super) fn parse(url: &str) -> Result<Self, &'static str> {
         Self::parse_after(url, None)
     }
 
     fn parse_after(url: &str, first: Option<&Self>) -> Result<Self, &'static str> {
         let inherited = if first.is_some_and(Self::uses_tls) { "rediss" } else { "redis" };
-        let (scheme, rest) = url.trim().split_once("://").unwrap_or((inherited, url.trim()));
-        let scheme = &*scheme.to_ascii_lowercase();
+        let with_scheme = url.trim().split_once("://").filter(|(scheme, _)| !scheme.contains([':', '@', '?']));
+        let (scheme, rest) = with_scheme.unwrap_or((inherited, url.trim()));
+        let scheme = &*scheme.to_ascii_lowercase().replace("valkey", "redis");
 
         // The login is no part of the URL for its parser, because a password may contain `/`, `?` and `#`.
         let is_path = scheme == "unix" && rest.starts_with('/');
@@ -49,14 +53,22 @@ impl Address {
         let has_one_word = !login.contains(':');
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
 
-        let (socket, db) = match scheme {
+        let (rest, db_option) = rest.split_once("?db=").map_or((rest, None), |(rest, db)| (rest, Some(db)));
+        let (socket, db_in_path) = match scheme {
             _ if rest.contains('?') || may_end_in_option(login) => {
-                return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
+                return Err("the only option after `?` is db: use rediss:// for TLS");
             }
             "unix" if rest.is_empty() => return Err("the path is missing"),
-            "unix" => (Socket::Unix(rest.into()), 0),
+            "unix" => (Socket::Unix(rest.into()), None),
             "redis" | "rediss" => parse_tcp(&format!("{scheme}://{rest}"))?,
             _ => return Err("it must begin with redis://, rediss:// or unix://"),
+        };
+
+        let inherited_option = first.filter(|_| with_scheme.is_none()).and_then(|first| first.db_option);
+        let db_option = db_option.map(parse_db).transpose()?.or(inherited_option);
+        let db = match (db_in_path, db_option) {
+            (Some(_), Some(_)) => return Err("it names two databases"),
+            _ => db_in_path.or(db_option).unwrap_or(0),
         };
 
         // A password that was given for TLS must not cross the network without it.
@@ -64,7 +76,7 @@ impl Address {
         match first {
             Some(first) if first.db != db => Err("all URLs must name the same database"),
             Some(first) if with_login.is_none() && !drops_tls => Ok(Self { socket, ..first.clone() }),
-            _ => Ok(Self { socket, user: decode(user), password: decode(password), has_one_word, db }),
+            _ => Ok(Self { socket, user: decode(user), password: decode(password), has_one_word, db, db_option }),
         }
     }
 
@@ -98,12 +110,11 @@ impl Address {
 /// would then go to the wrong host.
 fn may_end_in_option(login: &str) -> bool {
     let Some((start, _)) = login.split_once('?').filter(|(_, query)| query.contains('=')) else { return false };
-    let is_host_and_port = start.contains(':') && parse_tcp(&format!("redis://{start}")).is_ok();
-    start.contains('@') || is_host_and_port
+    start.contains('@') || parse_tcp(&format!("redis://{start}")).is_ok()
 }
 
 /// The socket and the database of a URL without a login.
-fn parse_tcp(text: &str) -> Result<(Socket, u32), &'static str> {
+fn parse_tcp(text: &str) -> Result<(Socket, Option<u32>), &'static str> {
     const INVALID_PORT: &str = "the port must be a number from 1 to 65535";
     let url = match Url::parse(text) {
         // An empty port is usually an environment variable that is not set.
@@ -114,11 +125,12 @@ fn parse_tcp(text: &str) -> Result<(Socket, u32), &'static str> {
     };
 
     let host = url.host_str().ok_or("the host is missing")?.trim_matches(['[', ']']).to_owned();
-    let db = match url.path().strip_prefix('/') {
-        None | Some("") => 0,
-        Some(db) => db.parse().map_err(|_| "the database must be a number")?,
-    };
+    let db = url.path().strip_prefix('/').filter(|db| !db.is_empty()).map(parse_db).transpose()?;
     Ok((Socket::Tcp { host, port: url.port().unwrap_or(DEFAULT_PORT), uses_tls: url.scheme() == "rediss" }, db))
+}
+
+fn parse_db(text: &str) -> Result<u32, &'static str> {
+    text.parse().map_err(|_| "the database must be a number")
 }
 
 impl fmt::Display for Address {
@@ -150,6 +162,7 @@ mod tests {
             password: Some(b"p@:,/?#".into()),
             has_one_word: false,
             db: 3,
+            db_option: None,
         };
         assert_eq!(Address::parse("rediss://cron:p@:%2C/?#@a:1/3"), Ok(full));
         for url in
@@ -157,7 +170,9 @@ mod tests {
         {
             assert!(Address::parse(url).is_err(), "{url}");
         }
-        for (url, is_valid) in [(":p@a?name=b@c", false), ("a:1/2?name=b@c", false), ("u:p?x=y@a", true)] {
+        for (url, is_valid) in
+            [(":p@a?name=b@c", false), ("a:1/2?name=b@c", false), ("a?name=b@c", false), ("u:p?x=y@a", true)]
+        {
             assert_eq!(Address::parse(url).is_ok(), is_valid, "{url}");
         }
     }

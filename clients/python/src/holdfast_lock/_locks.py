@@ -35,8 +35,9 @@ def connect(
 
     Args:
         servers: The URLs of the nodes, separated by commas: `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or
-            `unix://PATH`. Or a plain, Sentinel or cluster client of redis-py, also of `redis.asyncio`: the library
-            copies its addresses, database, login and TLS settings, and takes nothing from its pool.
+            `unix://PATH`, where a single word before `@` is the password, unless `settings` have one. Or a plain,
+            Sentinel or cluster client of redis-py, also of `redis.asyncio`: the library copies its addresses, database,
+            login and TLS settings, and takes nothing from its pool.
             redis-py 5 does not verify host names by default, and the library keeps that setting of your client.
         timeout: The seconds that a node may take to reply before the library replaces the connection.
         key_prefix: Stands before each key on the server.

@@ -12,8 +12,9 @@ from redis.connection import parse_url
 from ._addresses import Address, Node, is_setting
 
 _FORM = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS"
-# The login is cut off before redis-py reads the rest, because a password may contain `/`, `?`, `#` and `@`.
-_PARTS = re.compile(r"(?s)(?:([a-zA-Z][a-zA-Z0-9+.-]*)://)?((?:[^/:?][^:?]*)?(?::.*)?@)?([^?]*)(.*)")
+# The login is cut off before redis-py reads the rest, because a password may contain `/`, `?`, `#` and `@`. The path of
+# a socket is no login, and an option before the first colon ends it.
+_PARTS = re.compile(r"(?is)(?:([a-z][a-z0-9+.-]*)://)?((?!(?<=^unix://)/)(?:(?!\?\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)")
 # A login that may end in the value of an option. The password would then go to the wrong host.
 _AMBIGUOUS_LOGIN = re.compile(r"(@.*|^[^:]*:[0-9]+(/[0-9]*)?)\?\w+=")
 # redis-py would replace port 0 and a database such as `/db2` with its defaults.
@@ -38,7 +39,7 @@ def from_urls(text: str, defaults: Mapping[str, Any]) -> list[Address]:
     for number, url in enumerate(urls, 1):
         node = None
         with suppress(ValueError):  # its text can quote the URL
-            node = _read(_inherit(url, urls[0], defaults) if nodes else url, defaults)
+            node = _read(_inherit(url, urls[0]) if nodes else url, defaults)
         if not node:
             raise ValueError(f"URL {number}: it is invalid, or has an option that does not apply; write {_FORM}")
         if nodes and _database(node) != _database(nodes[0]):
@@ -51,16 +52,15 @@ def _split(text: str) -> _Url:
     parts = _PARTS.fullmatch(text)
     assert parts, "each text matches"
     scheme, *rest = parts.groups("")
-    return _Url(scheme.lower(), *rest)
+    return _Url(scheme.lower().replace("valkey", "redis"), *rest)
 
 
-def _inherit(url: _Url, first: _Url, defaults: Mapping[str, Any]) -> _Url:
-    """A login for TLS never passes to an address without TLS, and no password replaces that of the settings."""
+def _inherit(url: _Url, first: _Url) -> _Url:
+    """A login for TLS never passes to an address without TLS."""
     if not url.scheme:
         url = url._replace(scheme="rediss" if first.scheme == "rediss" else "redis", query=url.query or first.query)
     would_expose_login = (first.scheme, url.scheme) == ("rediss", "redis")
-    has_other_password = ":" in first.login and defaults.get("password")
-    return url if url.login or would_expose_login or has_other_password else url._replace(login=first.login)
+    return url if url.login or would_expose_login else url._replace(login=first.login)
 
 
 def _read(url: _Url, defaults: Mapping[str, Any]) -> Node | None:
@@ -73,7 +73,10 @@ def _read(url: _Url, defaults: Mapping[str, Any]) -> Node | None:
 
     settings = {**defaults, **parse_url(f"{url.scheme or 'redis'}://{url.location}{url.query}")}
     connection_class = settings.pop("connection_class", redis.Connection)
-    username, _, password = url.login.removesuffix("@").partition(":")
+    username, colon, password = url.login.removesuffix("@").partition(":")
+    if not colon and not settings.get("password"):
+        # As a user name, the password would appear in the server's ACL LOG.
+        username, password = "", username
     settings |= {name: unquote(value) for name, value in (("username", username), ("password", password)) if value}
 
     if url.scheme == "rediss":

@@ -104,7 +104,7 @@ func begin(locks *holdfast.Client, command, id string, args []string) {
 }
 
 func connect(how, addresses string) (*holdfast.Client, error) {
-	config := &holdfast.Config{KeyPrefix: os.Getenv("DRIVER_PREFIX")}
+	config := &holdfast.Config{KeyPrefix: os.Getenv("DRIVER_PREFIX"), Password: os.Getenv("DRIVER_PASSWORD")}
 	if os.Getenv("DRIVER_EVENTS") != "" {
 		config.Listener = holdfast.ListenerFunc(func(e holdfast.Event) {
 			fmt.Println("- event", e.Kind, strings.Join(e.Keys, ","), e.Duration.Milliseconds(), cmp.Or(e.Reason, "-"))

@@ -69,6 +69,9 @@ final class Driver {
         if (System.getenv("DRIVER_CA") != null && addresses.startsWith("rediss")) {
             builder.ssl(SslOptions.builder().trustManager(new File(System.getenv("DRIVER_CA"))).build());
         }
+        if (System.getenv("DRIVER_PASSWORD") != null) {
+            builder.password(System.getenv("DRIVER_PASSWORD"));
+        }
         if (System.getenv("DRIVER_EVENTS") != null) {
             builder.listener(Driver::print);
         }

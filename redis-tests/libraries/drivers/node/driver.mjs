@@ -28,11 +28,12 @@ async function newClient() {
 }
 
 function newLocks(servers) {
-    const { DRIVER_CA, DRIVER_PREFIX, DRIVER_EVENTS } = process.env;
+    const { DRIVER_CA, DRIVER_PREFIX, DRIVER_EVENTS, DRIVER_PASSWORD } = process.env;
     const listener = ({ kind, keys, durationMs, reason = '-' }) =>
         console.log('- event', kind, keys.join(), Math.round(durationMs), reason);
     return connect(servers, {
         tls: DRIVER_CA && { ca: readFileSync(DRIVER_CA) }, keyPrefix: DRIVER_PREFIX, listener: DRIVER_EVENTS && listener,
+        password: DRIVER_PASSWORD,
         logger: { warn: (message) => console.log('- log', JSON.stringify(message)) },
     });
 }

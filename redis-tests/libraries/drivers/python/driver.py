@@ -73,7 +73,8 @@ def servers(module, how, addresses):
 
 
 def connect(servers):
-    settings = {"ssl_ca_certs": os.environ["DRIVER_CA"]} if "DRIVER_CA" in os.environ else {}
+    variables = {"ssl_ca_certs": "DRIVER_CA", "password": "DRIVER_PASSWORD"}
+    settings = {name: os.environ[variable] for name, variable in variables.items() if variable in os.environ}
     return holdfast_lock.connect(servers, key_prefix=os.environ.get("DRIVER_PREFIX", ""),
                                  listener=say_event if os.environ.get("DRIVER_EVENTS") else None, **settings)
 

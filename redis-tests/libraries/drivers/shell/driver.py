@@ -39,6 +39,7 @@ def report(name, job):
 
 binary, _, urls = sys.argv[1:]
 jobs = {}
+os.environ["REDISCLI_AUTH"] = os.environ.get("DRIVER_PASSWORD", "")
 say("- ready")
 for line in sys.stdin:
     match line.split():

@@ -19,6 +19,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.TrustManagerFactory;
 
@@ -54,17 +55,19 @@ public final class LockClient implements AutoCloseable {
 
     /** Like {@link #connect}, with further settings. */
     public static Builder builder(String urls) {
-        return new Builder(Urls.parse(urls), null);
+        // An invalid URL fails here, and not only in build().
+        Urls.parse(urls);
+        return new Builder(urls, null);
     }
 
     /** Like {@link #using(RedisClient)}, with further settings. */
     public static Builder builder(RedisClient client) {
-        return new Builder(List.of(), Objects.requireNonNull(client));
+        return new Builder(null, Objects.requireNonNull(client));
     }
 
     /** Like {@link #using(RedisClusterClient)}, with further settings. */
     public static Builder builder(RedisClusterClient client) {
-        return new Builder(List.of(), Objects.requireNonNull(client));
+        return new Builder(null, Objects.requireNonNull(client));
     }
 
     /** A client that opens its connections with yours, which has the URI of a server or of Sentinels. */
@@ -258,29 +261,42 @@ public final class LockClient implements AutoCloseable {
 
     /** The settings that a URL cannot carry, or should not. */
     public static final class Builder {
-        private final List<RedisURI> uris;
+        /** Null for a client of the user. */
+        private final String urls;
         private final ClientOptions.Builder options = ClientOptions.builder();
         /** The client of the user, or null. */
         private final AbstractRedisClient given;
         private final List<LockListener> listeners = new ArrayList<>();
         private Duration timeout = DEFAULT_TIMEOUT;
         private String keyPrefix = "";
+        private String password = "";
+        private UnaryOperator<RedisURI> login = UnaryOperator.identity();
+        private boolean hasTls;
 
-        private Builder(List<RedisURI> uris, AbstractRedisClient given) {
-            this.uris = uris;
+        private Builder(String urls, AbstractRedisClient given) {
+            this.urls = urls;
             this.given = given;
         }
 
         /** Logs in at all nodes. Without ACL, the user is {@code default}. */
         public Builder login(String user, String password) {
-            ownUris().replaceAll(uri -> RedisURI.builder(uri).withAuthentication(user, password).build());
+            requireUrls();
+            login = uri -> RedisURI.builder(uri).withAuthentication(user, password).build();
+            return this;
+        }
+
+        /** Sets the password of each URL that has none. A single word before the at sign is then the user. */
+        public Builder password(String password) {
+            requireUrls();
+            this.password = Objects.requireNonNull(password);
             return this;
         }
 
         /** Turns TLS on for all nodes. Without this, {@code rediss://} trusts the certificates of the JVM. */
         public Builder ssl(SslOptions ssl) {
+            requireUrls();
             options.sslOptions(ssl);
-            ownUris().forEach(uri -> uri.setSsl(true));
+            hasTls = true;
             return this;
         }
 
@@ -315,17 +331,19 @@ public final class LockClient implements AutoCloseable {
 
         /** Creates the client. The first request opens a connection. */
         public LockClient build() {
+            List<RedisURI> uris = urls == null ? List.of() : Urls.parse(urls, password).stream().map(login).toList();
+            uris.forEach(uri -> uri.setSsl(hasTls || uri.isSsl()));
+
             // This library limits each attempt, and makes the next one at another node.
             ClientOptions chosen = options.autoReconnect(false).timeoutOptions(TimeoutOptions.create()).build();
             Supplier<AbstractRedisClient> client = () -> given == null ? new OwnClient(chosen) : given;
             return new LockClient(new Session(client, uris, timeout, listeners), keyPrefix);
         }
 
-        private List<RedisURI> ownUris() {
+        private void requireUrls() {
             if (given != null) {
                 throw new IllegalStateException("set the login and TLS in the Redis client that you have given");
             }
-            return uris;
         }
     }
 }

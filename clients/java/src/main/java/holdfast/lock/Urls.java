@@ -18,9 +18,14 @@ import java.util.stream.Stream;
 /** Reads a list of addresses. No error quotes a part of it, because any part may be a misplaced password. */
 final class Urls {
     private static final String FORM = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS";
-    /** The login is cut off before Lettuce reads the rest, because a password may contain any punctuation. */
-    private static final Pattern PARTS =
-            Pattern.compile("(?s)(?:([a-zA-Z][a-zA-Z0-9+.-]*)://)?((?:[^/:?][^:?]*)?(?::.*)?@)?([^?]*)(.*)");
+    /** It suits a user without a password. With an empty one, Lettuce would not log in at all. */
+    private static final String ANY_PASSWORD = "nopass";
+    /**
+     * The login is cut off before Lettuce reads the rest, because a password may contain any punctuation. The path of a
+     * socket is no login, and an option before the first colon ends it.
+     */
+    private static final Pattern PARTS = Pattern.compile(
+            "(?is)(?:([a-z][a-z0-9+.-]*)://)?((?!(?<=^unix://)/)(?:(?!\\?\\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)");
     /** A login that may end in the value of an option. The password would then go to the wrong host. */
     private static final Pattern AMBIGUOUS_LOGIN = Pattern.compile("(@.*|^[^:]*:\\d+(/\\d*)?)\\?\\w+=");
     /** Lettuce would ignore port 0, the second of two databases, and an option that it does not know. */
@@ -35,8 +40,8 @@ final class Urls {
         static Url split(String text) {
             Matcher parts = PARTS.matcher(text.strip());
             parts.matches();
-            return new Url(Objects.toString(parts.group(1), "").toLowerCase(Locale.ROOT),
-                    Objects.toString(parts.group(2), ""), parts.group(3), parts.group(4));
+            String scheme = Objects.toString(parts.group(1), "").toLowerCase(Locale.ROOT).replace("valkey", "redis");
+            return new Url(scheme, Objects.toString(parts.group(2), ""), parts.group(3), parts.group(4));
         }
 
         /** A login for TLS never passes to an address without TLS. */
@@ -49,6 +54,11 @@ final class Urls {
     }
 
     static List<RedisURI> parse(String list) {
+        return parse(list, "");
+    }
+
+    /** {@code otherPassword} is for each URL that has none, and can be empty. */
+    static List<RedisURI> parse(String list, String otherPassword) {
         List<Url> urls = Stream.of(list.split(",", -1)).map(Url::split).toList();
         List<RedisURI> uris = new ArrayList<>();
         for (Url given : urls) {
@@ -63,7 +73,7 @@ final class Urls {
             } else if (!uris.isEmpty() && uri.getDatabase() != uris.getFirst().getDatabase()) {
                 throw new IllegalArgumentException(name + "all URLs must name the same database, as in a/2,b/2");
             }
-            uris.add(withLogin(uri, url.login.replaceFirst("@\\z", "")));
+            uris.add(withLogin(uri, url.login.replaceFirst("@\\z", ""), otherPassword));
         }
         return uris;
     }
@@ -87,16 +97,15 @@ final class Urls {
         }
     }
 
-    /** As in Lettuce, a login without a colon is a password, and an empty password is no login. */
-    private static RedisURI withLogin(RedisURI uri, String login) {
-        int colon = login.indexOf(':');
-        char[] password = decode(login.substring(colon + 1)).toCharArray();
-        if (password.length == 0) {
-            return uri;
-        } else if (colon <= 0) {
-            return RedisURI.builder(uri).withPassword(password).build();
+    /** A single word is the password, unless there is another one. As a user name, it would appear in the ACL LOG. */
+    private static RedisURI withLogin(RedisURI uri, String login, String otherPassword) {
+        String[] words = (login.contains(":") || !otherPassword.isEmpty() ? login : ":" + login).split(":", 2);
+        String user = decode(words[0]);
+        String password = words.length == 2 && !words[1].isEmpty() ? decode(words[1]) : otherPassword;
+        if (!user.isEmpty()) {
+            return RedisURI.builder(uri).withAuthentication(user, password.isEmpty() ? ANY_PASSWORD : password).build();
         }
-        return RedisURI.builder(uri).withAuthentication(decode(login.substring(0, colon)), password).build();
+        return password.isEmpty() ? uri : RedisURI.builder(uri).withPassword(password.toCharArray()).build();
     }
 
     /** A plus, and a percent sign that begins no escape, stand for themselves. */
