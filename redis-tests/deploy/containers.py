@@ -1,5 +1,5 @@
 """Imitates a container engine. A container has its own namespaces for the network, mounts and processes, no
-capabilities, and a read-only root with the /usr of this machine. The base images and their packages are not used."""
+capabilities, and the files of a built image as its read-only root."""
 
 import ctypes
 import os
@@ -63,10 +63,10 @@ class Machine:
 
 class Container:
     """A running container with a new IP address, unless `address` is given. `mounts` are (path on this machine, path
-    inside, is read-only)."""
+    inside, is read-only). `image` replaces that of the machine."""
 
-    def __init__(self, machine, environment, mounts, arguments=(), address=None):
-        image = machine.image
+    def __init__(self, machine, environment, mounts, arguments=(), address=None, image=None):
+        image = image or machine.image
         self.address = address or next(machine.addresses)
         self.environment = {**image.environment, **environment}
         self.user = image.user
@@ -76,21 +76,17 @@ class Container:
                         "link set {0} master bridge0 up", "-n {0} link set lo up", "-n {0} addr add {1}/24 dev eth0",
                         "-n {0} link set eth0 up"):
             ip(command.format(self.network, self.address, f"02:00:00:00:00:{number:02x}"))
-        root, program = machine.new_folder(), image.add_scripts(machine.new_folder())
-        for name in ("bin", "lib", "lib64"):
-            (root / name).symlink_to(f"usr/{name}")
-        (root / "proc").mkdir()
-        program.touch()
-        mounts = [("/usr", "/usr", True), (program.parent, str(Path(image.program).parent), True),
-                  (image.binary, image.program, True), ("/dev/null", "/dev/null", False),
-                  ("/etc/hosts", "/etc/hosts", True), ("/etc/nsswitch.conf", "/etc/nsswitch.conf", True), *mounts]
+        root, points = machine.new_folder(), machine.new_folder()
+        mounts = [("/dev/null", "/dev/null", False), ("/etc/hosts", "/etc/hosts", True),
+                  ("/etc/nsswitch.conf", "/etc/nsswitch.conf", True), *mounts]
         for source, target, _ in mounts:
-            point = root / target.lstrip("/")
+            point = points / target.lstrip("/")
             point.parent.mkdir(parents=True, exist_ok=True)
             point.mkdir(exist_ok=True) if Path(source).is_dir() else point.touch()
         # Only the container has these mounts, so the removal of its root deletes no other file.
-        script = [["mount", "--bind", "-o", "ro" if is_read_only else "rw", str(source), f"{root}{target}"]
-                  for source, target, is_read_only in [(root, "", True), *mounts]]
+        script = [["mount", "-t", "overlay", "-o", f"lowerdir={points}:{image.root}", "overlay", str(root)]]
+        script += [["mount", "--bind", "-o", "ro" if is_read_only else "rw", str(source), f"{root}{target}"]
+                   for source, target, is_read_only in mounts]
         script.append(["exec", "unshare", "--pid", "--kill-child", f"--root={root}", f"--wd={image.directory}",
                        "--mount-proc", *self.as_user([*image.entrypoint, *arguments])])
         self.log_file = machine.new_folder() / "log"

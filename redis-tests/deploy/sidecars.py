@@ -7,13 +7,14 @@ from contextlib import contextmanager
 
 from deploy.compose import read_compose_file
 from deploy.containers import Container
+from lib import ROOT
 from lib.processes import running
 from lib.waiting import wait_until
 
 
 def in_compose(machine, program):
     """Starts the agent. Returns its container, and the command of the application."""
-    path = machine.image.path.with_name("compose-application.yaml")
+    path = ROOT / "docs/deploy/compose-application.yaml"
     project = read_compose_file(program, path, machine.new_folder())
     agent, application = (project["services"][name] for name in ("agent", "application"))
     assert application["network_mode"] == agent["network_mode"] == "service:network" and "secrets" not in agent

@@ -1,20 +1,19 @@
 """The image with the commands and the environment that Compose files, Testcontainers and the services of a CI give to
 the images of Redis and Valkey."""
 
-import os
 import re
+from pathlib import Path
 
 import pytest
 import redis
 import yaml
 from deploy.containers import Container, Machine
-from lib import BINARY, ROOT
-from lib.image import Image
+from lib import ROOT
+from lib.image import output
 from lib.waiting import LIMIT_S, wait_until
 
 MANUAL = ROOT / "docs/operating/install.md"
 OPEN = {"HOLDFAST_PROTECTED_MODE": "no"}
-REDIS_USER = 999
 # The command, more of the environment, and whether the server has a journal.
 SERVERS = [
     ([], {}, True),
@@ -30,6 +29,8 @@ SERVERS = [
     (["--save", "", "--appendonly", "yes"], {}, True),
     (["--save", ""], {"HOLDFAST_APPENDONLY": "yes"}, True),
     (["--save", "", "--cluster-nodes", "127.0.0.1", "--masterauth", "a-secret-of-the-nodes"], {}, True),
+    ([], {"REDIS_ARGS": "--save 60 1 --appendonly no"}, True),
+    ([], {"VALKEY_EXTRA_FLAGS": '--save ""'}, True),
     (["--save", ""], {}, False),
     (["holdfast", "--save="], {}, False),
     (["redis-server", "--save", "--maxclients", "100"], {}, False),
@@ -81,13 +82,22 @@ def refusal_without_a_password(_, machine):
     wait_until("the log names it too", lambda: "HOLDFAST_PROTECTED_MODE=no" in container.log())
 
 
-def volume_of_redis(_, machine):
-    volume = machine.new_folder()
-    os.chown(volume, REDIS_USER, REDIS_USER)
-    refused = run(machine, ["redis-server"], OPEN, volume)
-    assert refused.process.wait(LIMIT_S) == 1
-    machine.image.user = tuple(map(int, re.search(r"--user (\d+):(\d+)", refused.log()).groups()))
-    assert connect(run(machine, ["redis-server"], OPEN, volume)).set("key", "value")
+def public_certificates(_, machine):
+    """No public server is in reach, so the CA of the test joins those of the image."""
+    bundle, files = "/etc/ssl/certs/ca-certificates.crt", machine.new_folder()
+    public = Path(f"{machine.image.root}{bundle}").read_text()
+    assert public.count("BEGIN CERTIFICATE") > 100
+
+    output(ROOT / "redis-tests/tls/certificates", files)
+    output("chmod", "-R", "a+r", files)
+    (files / "bundle").write_text(public + (files / "ca.crt").read_text())
+    options = ["--port", "0", "--tls-port", "6379", "--tls-cert-file", "/tls/server.crt", "--tls-key-file",
+               "/tls/server.key", "--tls-auth-clients", "no", "--save", ""]
+    for mounts, status, text in [([], 69, "certificate"), ([(files / "bundle", bundle, True)], 0, "")]:
+        container = Container(machine, {}, [(files, "/tls", True), *mounts], options)
+        connect(container)
+        done = container.execute(["holdfast", "lock", "--url", "rediss://127.0.0.1", "-n", "job", "--", "true"])
+        assert done.returncode == status and text in done.stderr, done
 
 
 def examples_of_the_manual(_, machine):
@@ -107,7 +117,7 @@ def examples_of_the_manual(_, machine):
 
 @pytest.mark.forked
 @pytest.mark.parametrize("scenario", [journal_unless_told_to_save_nothing, other_programs_and_subcommands,
-                                      refusal_without_a_password, volume_of_redis, examples_of_the_manual])
-def test_image(client, scenario):
-    with Machine(client.folder("machine"), Image(ROOT / "docs/deploy/Dockerfile", BINARY)) as machine:
+                                      refusal_without_a_password, public_certificates, examples_of_the_manual])
+def test_image(client, image, scenario):
+    with Machine(client.folder("machine"), image) as machine:
         scenario(client, machine)

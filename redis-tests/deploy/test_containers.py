@@ -1,4 +1,4 @@
-"""Checks the Dockerfile and the Compose files, and runs their commands in namespaces, without a container engine.
+"""Checks the Dockerfile and the Compose files, and runs the built image in namespaces, without a container engine.
 The client is redis-py with its default settings."""
 
 import random
@@ -13,7 +13,8 @@ import redis
 from deploy import sidecars
 from deploy.compose import SECRETS, Compose, http_status, read_compose_file, write_secrets
 from deploy.containers import Container, Machine
-from lib import BINARY, IS_LONG, ROOT
+from deploy.images import DOCKERFILE
+from lib import BINARY, ROOT
 from lib.image import Image, output
 from lib.waiting import wait_until
 
@@ -80,15 +81,6 @@ def working(nodes):
     print(f"  {sum(counts)} locks taken meanwhile", flush=True)
 
 
-@pytest.fixture(scope="module")
-def image(tmp_path_factory):
-    """With TEST_SIZE=long, its binary comes from the build command of the Dockerfile."""
-    image = Image(ROOT / "docs/deploy/Dockerfile", BINARY)
-    if IS_LONG:
-        image.build(image.copy_context(tmp_path_factory.mktemp("build")))
-    return image
-
-
 def check_protection(container):
     status = Path(f"/proc/{container.pid}/status").read_text()
     assert re.search(r"^Uid:\t[1-9]", status, re.MULTILINE) and re.search(r"^NSpid:.*\t1$", status, re.MULTILINE)
@@ -100,7 +92,8 @@ def check_protection(container):
     assert not any(secret in shown for secret in SECRETS.values()) and "is ignored" not in shown, shown
 
 
-def test_validators(client, image, programs):
+def test_validators(client, programs):
+    image = Image(ROOT / DOCKERFILE, BINARY)
     with client.check("hadolint accepts the Dockerfile"):
         output(programs["hadolint"], image.path)
     with client.check("the context of the build has all sources, and Cargo.lock is current"):
@@ -137,7 +130,7 @@ def single_server(client, machine, _):
             assert bool(locks.execute_command("LOCK", "held", owner, "PX", LEASE_MS)) == gets_lock
             container.stop(10)
     with client.check("image: with TLS, only the health checks need no certificate"):
-        output(image.top / "redis-tests/tls/certificates", secrets)
+        output(ROOT / "redis-tests/tls/certificates", secrets)
         (secrets / "key-password").write_text("secret\n")
         output("chmod", "-R", "a+r", secrets)
         files = {"CERT_FILE": "server.crt", "KEY_FILE": "sealed.key", "KEY_FILE_PASS_FILE": "key-password",
@@ -149,7 +142,7 @@ def single_server(client, machine, _):
 
 
 def compose(client, machine, programs):
-    path = machine.image.path.with_name("compose.yaml")
+    path = ROOT / "docs/deploy/compose.yaml"
     nodes = Compose(machine, read_compose_file(programs["docker-compose"], path, machine.new_folder()))
 
     def start_all():

@@ -197,6 +197,23 @@ class Downloads:
         self._once(folder, " ".join(packages), make)
         return folder
 
+    def debian_root(self):
+        """Returns a directory with a minimal Debian 12, whose apt has the settings of this machine for downloads."""
+        install("debootstrap")
+        folder = self.home / "debian-root"
+
+        def make():
+            root = folder / "root"
+            # It mounts /proc, and takes too long for `fetch` on a busy machine.
+            subprocess.run(["unshare", "--mount", "debootstrap", "--variant=minbase", "bookworm", root],
+                           stdout=subprocess.DEVNULL, check=True)
+            self.fetch(["chroot", root, "apt-get", "clean"])
+            settings = ["Acquire::Check-Date", "Acquire::Check-Valid-Until", "Acquire::http"]
+            (root / "etc/apt/apt.conf.d/99host").write_text(self.fetch(["apt-config", "dump", *settings]))
+
+        self._once(folder, "bookworm", make)
+        return folder / "root"
+
     def php_with_predis(self, *packages):
         """Returns the command that runs a PHP program which uses Debian's Predis, and its other `packages`."""
         install("php:php-cli")

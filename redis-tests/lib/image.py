@@ -1,4 +1,4 @@
-"""What docs/deploy/Dockerfile says, for suites that run the image without building it."""
+"""What docs/deploy/Dockerfile says, for checks that do not build it. deploy/images.py builds it."""
 
 import json
 import re
@@ -31,7 +31,6 @@ class Image:
         self.directory, self.volume = last["WORKDIR"], last["VOLUME"]
         self.environment = {"PATH": PATH, **dict(word.split("=", 1) for word in shlex.split(last["ENV"]))}
         self.entrypoint = json.loads(last["ENTRYPOINT"])
-        self.health_check = json.loads(last["HEALTHCHECK"].split("CMD", 1)[1])
         self.built = dict(files_stage)["COPY"].split()[1]
         self.program = last["COPY"].split()[-1]
         self.scripts = dict(words.split() for name, words in self.stage if name == "COPY" and "--from" not in words)

@@ -4,7 +4,7 @@
 //! - `coverage` and `mistake`: rare cases that a test can prove to have met, and mistakes that it must notice. Every
 //!   module may use them too.
 //! - `number`, `glob` and `event`: numbers as text, patterns and the classes of keyspace events, as Redis has them.
-//! - `histogram`, `secrets` and `escape`: durations and keys, as the metrics and the log may show them.
+//! - `histogram`, `secrets`, `logins` and `escape`: durations, keys and URLs, as metrics and messages may show them.
 //! - `allocator` and `shrink`: return memory that is not used.
 //! - `platform`: the calls that differ between Linux and macOS. No other module depends on the system.
 //! - `time`: points in time, and the clock. No other module reads a clock.
@@ -18,6 +18,7 @@ pub(crate) mod glob;
 pub(crate) mod hash_index;
 pub(crate) mod histogram;
 pub(crate) mod limits;
+pub(crate) mod logins;
 pub(crate) mod mistake;
 pub(crate) mod number;
 pub(crate) mod platform;

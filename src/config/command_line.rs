@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use nix::unistd::{AccessFlags, access};
 
 use super::error::reason;
+use super::image::{FindOrigin, Image};
+use super::lone_server::NO_SENTINEL;
 use super::source::{Loader, Source};
 use super::text::{in_quotes, split_words};
 use super::{Config, ConfigError, Variable};
@@ -34,7 +36,7 @@ impl Invocation {
     /// Without environment variables.
     #[cfg(test)]
     pub(crate) fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
-        Self::parse_with(args, stdin, &[], |_| Vec::new())
+        Self::parse_with(args, stdin, &[], |_| Vec::new(), |_| super::DataOrigin::Nobody)
     }
 
     /// Parses the arguments after the program's name and the settings in `variables`, and reads the config files. Reads
@@ -44,15 +46,16 @@ impl Invocation {
         stdin: &mut dyn Read,
         variables: &[Variable],
         check: Check,
+        find_origin: FindOrigin,
     ) -> Result<Self, ConfigError> {
         let mut settings = |args: &[OsString]| {
-            let config = Config::read(args, stdin, variables, check)?;
+            let config = Config::read_with(args, stdin, variables, check, find_origin)?;
             config.check_logfile(true).map(|()| Box::new(config))
         };
         match args.first().map(|arg| arg.as_bytes()) {
             Some(b"-h" | b"--help") => return Ok(Self::Help),
             Some(b"-v" | b"--version") => return Ok(Self::Version),
-            Some(refused @ (b"--check-system" | b"--test-memory" | b"--sentinel")) => {
+            Some(refused @ (b"--check-system" | b"--test-memory")) => {
                 let name = String::from_utf8_lossy(refused);
                 return Err(ConfigError::Other(format!("{name} is not supported by holdfast")));
             }
@@ -68,6 +71,7 @@ impl Invocation {
                 let dir = dir.map_err(|error| ConfigError::Other(format!("export-aof: {}", reason(&error))))?;
                 return Ok(Self::ExportAof { config, dir, allows_stale });
             }
+            _ if args.iter().any(|arg| arg == "--sentinel") => return Err(ConfigError::Other(NO_SENTINEL.to_owned())),
             _ => {}
         }
         settings(args).map(Self::Serve)
@@ -75,17 +79,29 @@ impl Invocation {
 }
 
 impl Config {
-    /// The settings of a command line without a subcommand. It changes no file.
-    ///
-    /// # Errors
-    /// All errors in the settings, and those that `check` finds in the valid lines.
+    /// As if no directory had data.
+    #[cfg(test)]
     pub(crate) fn read(
         args: &[OsString],
         stdin: &mut dyn Read,
         variables: &[Variable],
         check: Check,
     ) -> Result<Self, ConfigError> {
-        let mut config = Self::default();
+        Self::read_with(args, stdin, variables, check, |_| super::DataOrigin::Nobody)
+    }
+
+    /// The settings of a command line without a subcommand. It changes no file.
+    ///
+    /// # Errors
+    /// All errors in the settings, and those that `check` finds in the valid lines.
+    pub(crate) fn read_with(
+        args: &[OsString],
+        stdin: &mut dyn Read,
+        variables: &[Variable],
+        check: Check,
+        find_origin: FindOrigin,
+    ) -> Result<Self, ConfigError> {
+        let mut config = Self { image: Image::of(variables), ..Self::default() };
         let mut args = args.to_vec();
         for (name, value) in
             [(&b"--repair"[..], &mut config.settings.repair), (b"--restore-users", &mut config.settings.restore_users)]
@@ -110,10 +126,20 @@ impl Config {
             read.map_err(|error| ConfigError::Other(format!("Can't read standard input: {}", reason(&error))))?;
             loader.load(&Source::StandardInput, &text);
         }
+        loader.load_option_variables(variables, args);
         loader.config.note_stated_appendonly();
+
+        let dir_of_files = loader.last_line("dir").cloned();
         loader.load_variables(variables, &options.lines);
         loader.load(&Source::CommandLine, &options.lines);
         loader.config.note_stated_appendonly();
+        if loader.last_line("dir") == dir_of_files.as_ref()
+            && let Err(error) = loader.config.follow_data(find_origin)
+        {
+            loader.refuse(error);
+        }
+
+        loader.check_lone_server(variables);
         let mut errors = loader.finish();
         errors.extend(config.check_logfile(false).err());
         config.imply_journal();
@@ -136,20 +162,21 @@ impl Config {
             (opened, _) => opened.map(drop),
         };
         checked.map_err(|error| {
-            ConfigError::Other(format!("Can't open the log file {}: {}", path.display(), reason(&error)))
+            let why = format!("Can't open the log file {}: {}", path.display(), reason(&error));
+            ConfigError::Other(self.with_owner_advice(why, path.ancestors().take(2)))
         })
     }
 }
 
 #[derive(Default)]
-struct Options {
+pub(super) struct Options {
     /// In the syntax of redis.conf.
-    lines: Vec<u8>,
+    pub(super) lines: Vec<u8>,
     read_stdin: bool,
 }
 
 impl Options {
-    fn parse(args: &[OsString], after_file: bool) -> Self {
+    pub(super) fn parse(args: &[OsString], after_file: bool) -> Self {
         let mut options = Self::default();
         // The argument directly after a name is a value, even if it starts with two dashes.
         let mut name_may_follow = true;
@@ -161,7 +188,9 @@ impl Options {
                 _ if arg == b"-" && (first || next.is_none()) => options.read_stdin = true,
                 Some(name) if name_may_follow => name_may_follow = options.push_name(name, next),
                 _ => {
-                    options.push_value(arg);
+                    // No shell has removed the quotes of `--save ""` if it comes from a variable. Redis accepts that.
+                    let is_empty = options.lines.ends_with(b"save ") && matches!(arg, b"\"\"" | b"''");
+                    options.push_value(if is_empty { b"" } else { arg });
                     name_may_follow = true;
                 }
             }

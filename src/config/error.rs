@@ -1,5 +1,6 @@
 //! Errors in settings, with their exact texts.
 
+use crate::base::logins::hide_logins;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,7 @@ pub(crate) enum ConfigError {
         why: String,
     },
     /// A file that cannot be read.
-    #[error("Fatal error, can't open config file '{}': {why}", path.display())]
+    #[error("Fatal error, can't open config file '{}': {why}", shown(path))]
     Unreadable {
         /// The path as in the settings.
         path: PathBuf,
@@ -88,6 +89,12 @@ impl ConfigError {
     pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> Self {
         Self::Unreadable { path: path.to_owned(), why: reason(error) }
     }
+}
+
+/// The first argument counts as a config file, even if it is a URL.
+fn shown(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    hide_logins(&text, &text)
 }
 
 /// The start of a long text. A wrong file can have a line of any length, and a reason can quote it.

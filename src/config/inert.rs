@@ -120,8 +120,8 @@ pub(super) static INERT: &[SettingSpec] = &[
     int("set-max-listpack-value", "64", 0, i64::MAX),
 ];
 
-const NO_REPLICA: &str =
-    "send the command REPLICAOF instead: with this setting, a restart would make the server a replica again";
+const NO_REPLICA: &str = "instead of a master and its replicas, run three servers with the same `cluster-nodes`. To \
+                          follow Redis during a move, send the command REPLICAOF, which no restart repeats";
 const FIXED_CIPHERS: &str = "holdfast cannot restrict its ciphers, which are AES-GCM and ChaCha20-Poly1305 with \
                              forward secrecy. Remove this option";
 

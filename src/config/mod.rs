@@ -6,7 +6,8 @@
 //! file, `source` reads files, `wildcards` finds included ones, `lists` combines their lines, `variables` reads the
 //! environment, `secrets` files with one secret, `eviction` has the eviction policy, `implied` chooses the persistence,
 //! `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes files, `title`
-//! makes the title of the process. In tests, `reference` generates the reference of the manual.
+//! makes the title of the process. `image` adapts a server to its container, and `lone_server` refuses one that was
+//! meant to be a node. In tests, `reference` generates the reference of the manual.
 //! A new setting needs a row in `effective/` and a field in `settings.rs`.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
@@ -20,10 +21,12 @@ mod effective;
 mod error;
 mod eviction;
 mod following;
+mod image;
 mod implied;
 mod inert;
 mod leadership;
 mod lists;
+mod lone_server;
 mod memory_limit;
 mod other_versions;
 #[cfg(test)]
@@ -55,6 +58,7 @@ pub(crate) use cluster::NodeAddress;
 pub(crate) use command_line::Invocation;
 pub(crate) use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
+pub(crate) use image::DataOrigin;
 use implied::Given;
 pub(crate) use leadership::{MoveLeader, PlacementSettings};
 pub(crate) use rewrite::replace_file;
@@ -82,6 +86,8 @@ pub(crate) struct Config {
     /// The indexes of the settings that a variable or a secret file has given their values at the start.
     external: BTreeSet<usize>,
     variables: VariableReport,
+    /// `None` outside of the container image.
+    image: Option<image::Image>,
     given: Given,
     stated_appendonly: Option<bool>,
     /// The settings of other versions that were given, and have no effect.
@@ -127,6 +133,7 @@ impl Default for Config {
             set_at_run_time: BTreeSet::new(),
             external: BTreeSet::new(),
             variables: VariableReport::default(),
+            image: None,
             given: Given::empty(),
             stated_appendonly: None,
             ignored: BTreeSet::new(),

@@ -12,6 +12,7 @@ use super::source::Loader;
 use super::table::{self, SettingSpec};
 use super::{Config, ConfigError, other_versions, text};
 use crate::base::limits::SECRET_FILE_BYTES_MAX;
+use crate::base::logins::hide_logins;
 
 const SUFFIX: &str = "-file";
 const ALTERNATE_PASSWORD: &str = "requirepass-alternate";
@@ -46,7 +47,7 @@ pub(super) fn shown_line(line: &str) -> String {
     // A forgotten `--` or line break makes a secret setting a part of this one.
     let has_secret = values.split(|char| !is_in_name(char)).any(|word| Config::is_sensitive(word.as_bytes()));
     if values.is_empty() || has_public_values(&lower) && !has_secret {
-        return line.to_owned();
+        return hide_logins(line, values.trim_start());
     }
 
     // Such a word is no name. It may be a secret that has slipped into a line of its own.

@@ -6,14 +6,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use super::error::SourceLine;
+use super::lone_server::NO_SENTINEL;
 use super::secrets::{self, SecretFile};
 use super::settings::{Rename, UserLine};
 use super::table::SettingSpec;
 use super::text::{split_words, trim};
-use super::value::Reason;
+use super::value::{Kind, Reason};
 use super::wildcards::{expand, has_wildcard};
 use super::{Config, ConfigError, eviction, lists, other_versions, table, text};
 use crate::base::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
+use crate::base::logins::hide_logins;
 
 /// Loads text into a config. It skips invalid lines, and collects their errors.
 pub(super) struct Loader<'a> {
@@ -33,6 +35,8 @@ pub(super) enum Source<'a> {
     File(&'a Path),
     StandardInput,
     CommandLine,
+    /// An environment variable with options.
+    Variable(&'a str),
 }
 
 impl Source<'_> {
@@ -41,11 +45,12 @@ impl Source<'_> {
             Self::File(path) => path.display().to_string(),
             Self::StandardInput => "Standard input".to_owned(),
             Self::CommandLine => "Command line".to_owned(),
+            Self::Variable(name) => format!("Variable {name}"),
         }
     }
 
     fn line(&self, number: usize, text: &[u8]) -> SourceLine {
-        let number = (!matches!(self, Self::CommandLine)).then_some(number);
+        let number = matches!(self, Self::File(_) | Self::StandardInput).then_some(number);
         SourceLine { source: self.name(), number, text: secrets::shown_line(&String::from_utf8_lossy(text)) }
     }
 }
@@ -80,6 +85,11 @@ impl<'a> Loader<'a> {
         self.check_ignored_password();
         self.config.ignore_idle_policy(self.last_lines.remove(&table::index_of(eviction::POLICY)));
         self.errors
+    }
+
+    /// The line or variable that has last given this setting a value.
+    pub(super) fn last_line(&self, name: &str) -> Option<&SourceLine> {
+        self.last_lines.get(&table::index_of(name))
     }
 
     /// Loads each line of `text`, the content of `source`.
@@ -159,7 +169,7 @@ impl<'a> Loader<'a> {
                 self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line: line.clone() });
             }
             (b"loadmodule", [_, ..]) => return Err("modules are not supported".into()),
-            (b"sentinel", _) => return Err("sentinel mode is not supported".into()),
+            (b"sentinel", _) => return Err(NO_SENTINEL.into()),
             _ if lower.contains(&b'=') => return Err(LineError::UnknownName),
             (_, [_]) if lower.contains(&b'.') => return Err("modules are not supported, nor are their settings".into()),
             _ if lower.contains(&b'.') => return Err("Module config specified without value".into()),
@@ -181,7 +191,11 @@ impl<'a> Loader<'a> {
         self.secret_files.remove(&index);
         self.config.external.remove(&index);
         let before = self.config.values[index].clone();
-        self.config.assign(index, row, &row.kind.words_of_line(args))?;
+        if let Err(why) = self.config.assign(index, row, &row.kind.words_of_line(args)) {
+            let dir = args.first().filter(|_| matches!(row.kind, Kind::Dir));
+            let dir = dir.map(|dir| self.config.dir.join(OsStr::from_bytes(dir)));
+            return Err(self.config.with_owner_advice(why.into_owned(), dir).into());
+        }
         lists::check_items(row.kind, &self.config.values[index])?;
 
         if let Some(earlier) = self.last_lines.insert(index, line.clone()) {
@@ -216,7 +230,7 @@ fn unknown_option(text: &[u8]) -> ConfigError {
     let dashes = if text.starts_with(b"\"") { "" } else { "--" };
     let text = String::from_utf8_lossy(text);
     let name = text.split_whitespace().next().unwrap_or_default().trim_matches('"');
-    let hint = suggestion("--", name);
+    let (hint, name) = (suggestion("--", name), hide_logins(name, name));
     ConfigError::Other(format!(
         "Unknown command-line option {dashes}{name}: `holdfast --help` explains the options{hint}"
     ))

@@ -12,6 +12,7 @@ use super::settings::{OutputLimit, OutputLimits};
 use super::text::split_list;
 use crate::base::event::EventClasses;
 use crate::base::limits::BIND_ADDRESSES_MAX;
+use crate::base::logins::hide_logins;
 
 /// Why a value is invalid.
 pub(super) type Reason = Cow<'static, str>;
@@ -394,9 +395,12 @@ fn parse_nodes(words: &[&[u8]]) -> Result<Value, Reason> {
     }
     let is_valid =
         |node: &&[u8]| std::str::from_utf8(node).is_ok_and(|node| NodeAddress::parse(node, 1, Some(1)).is_some());
-    match nodes.iter().find(|node| !is_valid(node)) {
+    match nodes.iter().find(|node| node.contains(&b'/') || !is_valid(node)) {
+        // It can be the start of a password with a comma.
+        Some(node) if node.contains(&b'/') => Err("a node has no URL: write host[:port][@cluster-port]".into()),
         Some(node) => {
             let node = String::from_utf8_lossy(node);
+            let node = hide_logins(&node, &node);
             Err(format!("'{node}' is no address of a node: write host[:port][@cluster-port]").into())
         }
         None => Ok(Value::Words(nodes.iter().map(|node| node.to_vec()).collect())),

@@ -12,6 +12,7 @@ use super::source::Loader;
 use super::table::{self, SettingSpec};
 use super::text::{split_words, trim};
 use super::{Config, ConfigError, other_versions, secrets};
+use crate::base::logins::hide_logins;
 
 /// The name and the value of an environment variable.
 pub(crate) type Variable = (OsString, OsString);
@@ -73,7 +74,7 @@ impl Loader<'_> {
             let Some(suffix) = variable.strip_prefix(PREFIX).filter(|suffix| !is_foreign(suffix, value)) else {
                 continue;
             };
-            let name = suffix.to_ascii_lowercase().replace('_', "-");
+            let name = setting_name(suffix);
             let Some((index, row)) = setting_of(name.as_bytes()) else {
                 self.load_unknown(variable, &name, value);
                 continue;
@@ -123,7 +124,8 @@ impl Loader<'_> {
         let loaded = self.load_setting(index, row, &words, &SourceLine { source, number: None, text: String::new() });
         self.config.external.insert(index);
         // A secret can have any value, so this shows none.
-        loaded.map_err(|why| format!("'{}': {why}", String::from_utf8_lossy(text)))
+        let text = String::from_utf8_lossy(text);
+        loaded.map_err(|why| format!("'{}': {why}", hide_logins(&text, &text)))
     }
 
     /// A variable that is no setting of holdfast.
@@ -152,6 +154,15 @@ fn unquoted(text: &[u8]) -> Option<&[u8]> {
     (quote == last && !inner.contains(quote)).then_some(inner)
 }
 
+/// Whether the server reads this variable as a setting.
+pub(super) fn is_setting(variable: &str) -> bool {
+    variable.strip_prefix(PREFIX).is_some_and(|suffix| setting_of(setting_name(suffix).as_bytes()).is_some())
+}
+
+fn setting_name(suffix: &str) -> String {
+    suffix.to_ascii_lowercase().replace('_', "-")
+}
+
 /// The setting that this name gives a value, directly or from a file. A few names of Redis 7.0 have underscores.
 fn setting_of(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     let underscored: Vec<u8> = name.iter().map(|b| if *b == b'-' { b'_' } else { *b }).collect();
@@ -172,8 +183,8 @@ fn is_foreign(suffix: &str, value: &[u8]) -> bool {
     let words: Vec<&str> = suffix.split('_').collect();
     let is_number = |word: &str| word.parse::<u32>().is_ok();
     match words[..] {
-        // Of the subcommands, and the paths of programs in scripts.
-        ["URL" | "KEY" | "OWNER" | "TOKEN"] | [.., "BIN"] => true,
+        // Of the subcommands and the image, and the paths of programs in scripts.
+        ["URL" | "KEY" | "OWNER" | "TOKEN"] | ["IMAGE", "VOLUME"] | [.., "BIN"] => true,
         ["KEY" | "TOKEN", number] => is_number(number),
         // Kubernetes sets the others for each service whose name begins with `holdfast`. So do the links of Docker.
         [.., "PORT"] if ["tcp://", "udp://", "sctp://"].iter().any(|url| value.starts_with(url.as_bytes())) => true,

@@ -177,15 +177,16 @@ fn report(outcome: &cli::Outcome) -> ExitCode {
 
 fn serve(config: Config) -> ExitCode {
     if let Err(error) = server::prepare(&config).and_then(|()| server::start_log(&config)) {
-        eprintln!("{error}");
+        eprintln!("{}", server::explain_failure(&config, &error));
         return ExitCode::FAILURE;
     }
     let log_shows_errors = config.logfile.is_none() && server::has_one_output();
     server::crash_on_panic();
     log_start(&config);
-    let status = match server::run(config) {
+    let status = match server::run(config.clone()) {
         Ok(status) => ExitCode::from(u8::try_from(status).unwrap_or(1)),
         Err(error) => {
+            let error = server::explain_failure(&config, &error);
             tracing::error!("{error}");
             if !log_shows_errors {
                 eprintln!("{error}");

@@ -1,6 +1,6 @@
 //! Checks all settings before the server starts, and for `--check-config`.
 
-use super::directory_check::check_restart;
+use super::directory_check::{check_restart, explain_failure, find_origin};
 use super::listener::load_tls;
 use super::process::{StartError, enter_dir, fit_to_machine};
 use super::with_large_stack;
@@ -24,7 +24,11 @@ const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 /// # Errors
 /// All errors in the settings, one in each line.
 pub(crate) fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invocation, ConfigError> {
-    Invocation::parse_with(args, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))
+    Invocation::parse_with(args, stdin, &variables(), engine_errors, find_origin)
+}
+
+fn engine_errors(config: &Config) -> Vec<String> {
+    engine::config_errors(config, FAMILIES)
 }
 
 fn variables() -> Vec<Variable> {
@@ -36,8 +40,9 @@ fn variables() -> Vec<Variable> {
 pub(crate) fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
     let others: Vec<_> = args.iter().filter(|arg| *arg != "--check-config").cloned().collect();
     (others.len() < args.len()).then(|| {
-        let mut config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
-        with_large_stack(|| check_files(&config)).map_err(|error| ConfigError::Other(error.to_string()))?;
+        let mut config = Config::read_with(&others, stdin, &variables(), engine_errors, find_origin)?;
+        with_large_stack(|| check_files(&config))
+            .map_err(|error| ConfigError::Other(explain_failure(&config, &error)))?;
 
         let mut lines: Vec<_> = config.variables_line().into_iter().chain(config_warnings(&config)).collect();
         lines.extend(fit_to_machine(&mut config));
@@ -73,6 +78,7 @@ pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
         .variable_warnings()
         .into_iter()
         .chain(warnings.into_iter().flatten())
+        .chain(config.unused_dir_warning())
         .chain(config.list_warnings())
         .chain(config.lock_names_warning())
         .collect()

@@ -5,7 +5,7 @@ use super::process::StartError;
 use super::with_large_stack;
 use crate::base::limits::{DATABASES_MAX, JOURNAL_VOLUME_BYTES_MIN};
 use crate::base::platform::files;
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, DataOrigin};
 use crate::execution::engine::{DataSource, EarlierData, StoredData};
 use crate::node::cluster;
 use crate::storage::journal::{Wal, WalReader};
@@ -22,6 +22,10 @@ pub(super) const READINGS_MAX: usize = 4;
 /// Fails unless the server can use its directories at all. The text is complete.
 pub(super) fn check_directories(config: &Config) -> Result<(), String> {
     check_writable(config).map_err(|why| unusable(config, why))?;
+    if !config.is_clustered() && EarlierData::find(config) == EarlierData::Other {
+        // A failed import would leave a journal that the owner of these files cannot use.
+        StoredData::find_for_restart(config).check_readable()?;
+    }
     check_databases(config)
 }
 
@@ -55,6 +59,22 @@ fn check_journal(config: &Config) -> Result<(), String> {
 pub(super) fn unusable(config: &Config, why: impl Display) -> String {
     let in_memory = ", or keep the data only in memory with `--save \"\" --appendonly no`";
     format!("{why}. Choose another directory with `--dir`{}", if config.is_clustered() { "" } else { in_memory })
+}
+
+/// The text of `error`, with the remedy if the data belong to another user than that of the container.
+pub(crate) fn explain_failure(config: &Config, error: &StartError) -> String {
+    let files = EarlierData::files(config).unwrap_or_default();
+    config.with_owner_advice(error.to_string(), [config.dir.clone(), config.journal_dir()].into_iter().chain(files))
+}
+
+/// Who has left the data in `dir`.
+pub(super) fn find_origin(config: &Config) -> DataOrigin {
+    match EarlierData::find(config) {
+        EarlierData::Absent => DataOrigin::Nobody,
+        _ if EarlierData::files(config).is_err() => DataOrigin::Unknown,
+        EarlierData::Other if !StoredData::find_for_restart(config).has_dump_of_holdfast() => DataOrigin::Redis,
+        EarlierData::Other | EarlierData::Journal => DataOrigin::Holdfast,
+    }
 }
 
 /// The directory that must take new files; `None` for a server in memory.

@@ -28,6 +28,7 @@ mod title;
 pub(crate) use crate::execution::server_commands::may_write;
 pub(crate) use acceptor::pause_after;
 pub(crate) use config_check::{check_config, config_warnings, read_command_line};
+pub(crate) use directory_check::explain_failure;
 pub(crate) use export::export_aof;
 pub(crate) use logging::{flush_log, start_log};
 pub(crate) use process::{StartError, crash_on_panic, has_one_output, prepare};

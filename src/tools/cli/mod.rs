@@ -62,7 +62,7 @@ pub(crate) fn run(args: &[OsString]) -> Option<Outcome> {
         Subcommand::LockWitness => Ok(lock::witness::run()),
         Subcommand::LockExec(job) => Err(lock::exec::run(&job)),
     });
-    Some(outcome.unwrap_or_else(|failure| failure))
+    Some(args.iter().fold(outcome.unwrap_or_else(|failure| failure), |outcome, arg| outcome.without_logins_of(arg)))
 }
 
 fn block_on(subcommand: impl Future<Output = Result<Outcome, Outcome>>) -> Result<Outcome, Outcome> {

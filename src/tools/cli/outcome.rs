@@ -1,6 +1,8 @@
 //! How a subcommand ends: its exit code and its output.
 
-use super::entry::printable_json;
+use super::entry::{printable, printable_json};
+use crate::base::logins::hide_logins;
+use std::ffi::OsStr;
 use std::fmt::Display;
 
 /// What the process must print, and its exit code.
@@ -32,6 +34,17 @@ impl Outcome {
     /// The exit code that shells report for a process that a signal has ended.
     pub(super) fn code_of_signal(signal: nix::sys::signal::Signal) -> u8 {
         128 + signal as u8
+    }
+
+    /// A failure can quote an argument, and that can be a URL in the wrong place. Without a scheme it is usually a key.
+    pub(super) fn without_logins_of(self, arg: &OsStr) -> Self {
+        let arg = arg.to_string_lossy();
+        if self.code == 0 || self.code != Exit::Usage as u8 && !arg.contains("://") {
+            return self;
+        }
+
+        let hide = |text: &str| hide_logins(&hide_logins(text, &arg), &printable(&arg));
+        Self { code: self.code, output: hide(&self.output), errors: hide(&self.errors) }
     }
 
     /// Adds a line for standard error.

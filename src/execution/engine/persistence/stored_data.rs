@@ -11,6 +11,8 @@ use super::opening::{aof_files, has_data_in_journal, may_exist, setting};
 use crate::config::Config;
 use crate::database::exchange::{FileHead, Writer};
 use crate::storage::journal::WalReader;
+use std::fs::File;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -141,6 +143,23 @@ impl StoredData {
         let of_dump = self.own_dump().and_then(StoredFile::lineage).and_then(|lineage| lineage.journal_end);
         let of_journal = || WalReader::open(&self.config.journal_dir()).and_then(|journal| journal.last_index()).ok();
         of_dump.is_some() && of_dump == of_journal()
+    }
+
+    /// Fails if this user may not read a file that a start would import. The text is complete.
+    pub(crate) fn check_readable(&self) -> Result<(), String> {
+        let source = self.choose().unwrap_or(DataSource::Nothing);
+        let dump = self.dump.iter().filter(|_| matches!(source, DataSource::Dump | DataSource::AofIfEqualToDump));
+        let aof = self.aof.first().filter(|_| matches!(source, DataSource::Aof | DataSource::AofIfEqualToDump));
+        let is_denied = |path: &Path| File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        match dump.chain(aof).find(|file| file.path.is_file() && is_denied(&file.path)) {
+            Some(file) => Err(format!("Cannot load the data of {}: Permission denied", file.path.display())),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether any holdfast has written the dump.
+    pub(crate) fn has_dump_of_holdfast(&self) -> bool {
+        self.dump.as_ref().is_some_and(|dump| dump.writer() != Writer::Redis)
     }
 
     /// The dump, if the server of this journal has written it.

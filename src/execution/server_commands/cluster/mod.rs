@@ -240,7 +240,13 @@ fn accept(_: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 /// Only administrators send these subcommands, so the error can name the port on which CLUSTER manages the members.
 fn refuse(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     let why = match cx.engine.atomics().is_cluster_enabled() {
-        true => "ERR holdfast has one shard with all slots, and does not support this command",
+        true if cx.engine.config().is_clustered() => {
+            "ERR holdfast has one shard with all slots, and does not support this command"
+        }
+        true => {
+            "ERR holdfast has one shard with all slots, and does not support this command. Servers share their locks \
+             only if they have the same `cluster-nodes`"
+        }
         false => DISABLED,
     };
     Err(match cx.engine.config().sentinel_port() {

@@ -64,7 +64,7 @@ fn single_server_has_all_slots() {
         A: ASKING
         A= +OK
         A: CLUSTER SETSLOT 1 STABLE
-        A= -ERR holdfast has one shard with all slots, and does not support this command
+        A~ -ERR holdfast has one shard with all slots, and does not support this command. Servers .* `cluster-nodes`
         A: INFO server
         A~ .*redis_mode:cluster.*
         A: HELLO 2
