@@ -66,7 +66,7 @@ final class Driver {
             case "cluster" -> LockClient.builder(RedisClusterClient.create("redis://" + addresses));
             default -> LockClient.builder(addresses);
         };
-        if (System.getenv("DRIVER_CA") != null && addresses.startsWith("rediss")) {
+        if (System.getenv("DRIVER_CA") != null && addresses.matches("(rediss|valkeys):.*")) {
             builder.ssl(SslOptions.builder().trustManager(new File(System.getenv("DRIVER_CA"))).build());
         }
         if (System.getenv("DRIVER_PASSWORD") != null) {

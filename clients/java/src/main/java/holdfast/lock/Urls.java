@@ -28,10 +28,10 @@ final class Urls {
             "(?is)(?:([a-z][a-z0-9+.-]*)://)?((?!(?<=^unix://)/)(?:(?!\\?\\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)");
     /** A login that may end in the value of an option. The password would then go to the wrong host. */
     private static final Pattern AMBIGUOUS_LOGIN = Pattern.compile("(@.*|^[^:]*:\\d+(/\\d*)?)\\?\\w+=");
-    /** Lettuce would ignore port 0, the second of two databases, and an option that it does not know. */
+    /** Lettuce would ignore port 0, an invalid or a second database, and an option that it does not know. */
     private static final Pattern UNDERSTOOD = Pattern.compile("(?i)(?!rediss?://[^/]*/\\d.*[?&](db|database)=)"
             + "(rediss?://[^/?#]+(?<!:0)(/\\d*)?|unix:///[^?#]+)"
-            + "([?&](db|database|timeout|clientName|libraryName|libraryVersion|verifyPeer)=[^&;#]*)*");
+            + "([?&]((db|database)=\\d+|(timeout|clientName|libraryName|libraryVersion|verifyPeer)=[^&;#]*))*");
 
     private Urls() {}
 
