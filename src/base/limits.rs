@@ -61,7 +61,7 @@ limits! {
         /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
         const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
         /// The places in all queues together. `QUEUE` gets an error for a further one, because a single connection can
-        /// ask for any number, and each takes about 500 bytes. Places that exist stay, also after a failover.
+        /// ask for any number, and each takes about 900 bytes. Places that exist stay, also after a failover.
         const QUEUE_PLACES_MAX: usize = 250_000;
         /// The value of a lock that is a string. A longer value counts as new data, and can be evicted.
         const TOKEN_BYTES_MAX: usize = SMALL_WRITE_BYTES / 4;

@@ -20,7 +20,7 @@ pub(super) const DATA: &[SettingSpec] = &[
              policies evict by idle time, and `volatile-*` only keys with a TTL.",
         ),
     row("cache-names", "", Kind::Patterns).replicated().effect(|s, v| s.cache_names = split_patterns(v.text())).about(
-        "Case-sensitive key patterns, separated by spaces, that [declare a \
+        "Case-sensitive key patterns that [declare a \
          cache](../operating/sizing.md#declare-a-cache). A matching key can be evicted whatever its type, even a \
          lock from `SET NX` that does not match `lock-names`.",
     ),

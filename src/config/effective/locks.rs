@@ -51,7 +51,7 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
     yes_no("latency-tracking", "yes").replicated().effect(|s, v| s.latency_tracking = v.bool()),
     row("latency-tracking-info-percentiles", "50 99 99.9", Kind::Percentiles).replicated().effect(set_percentiles),
     row("lock-names", "*lock*", Kind::Patterns).replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
-        "Case-insensitive key patterns, separated by spaces. A small matching key [counts as a \
+        "Case-insensitive key patterns, separated by spaces or commas. A small matching key [counts as a \
          lock](../operating/inspect-locks.md#which-keys-count-as-locks), and is never evicted. `*lock*` matches \
          `redlock`, but not `clock`, `block` or `unlock`. For collections and a plain `SET`, it matches only `lock` as \
          a whole word.",

@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     /// Uses the name of each member as soon as it leads there, until the process ends. Also asks at each name in
-    /// `cluster-nodes` that no member has: the list may have changed, and earlier versions have forgotten names.
+    /// `cluster-nodes` that no member has: the list may have changed, and a stored member may lack its name.
     pub(super) async fn return_to_names(self: Arc<Self>) {
         let mut unasked: Vec<_> =
             self.formation.listed.iter().filter(|listed| is_name(&listed.host)).cloned().collect();

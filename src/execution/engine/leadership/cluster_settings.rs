@@ -5,8 +5,8 @@
 //! was away. So the values of the cluster replace those of the files, even after a restart of all nodes.
 //!
 //! The cluster stores only the users that a command has changed, so the files still decide on the others, and a new
-//! password there takes effect. For `--restore-users` it stores a complete set instead, as versions before 0.10.0 did
-//! for each change. Such a set stays complete, because no node can tell which of its users a command has changed.
+//! password there takes effect. For `--restore-users` it stores a complete set instead. Such a set stays complete,
+//! because no node can tell which of its users a command has changed.
 //!
 //! A single server does none of this: its files decide.
 

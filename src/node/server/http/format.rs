@@ -10,7 +10,7 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// OpenMetrics, unless the client prefers `text/plain`. Earlier versions sent only OpenMetrics.
+    /// OpenMetrics, unless the client prefers `text/plain`.
     pub(super) fn accepted(accept: &str) -> Self {
         let plain = weight(accept, ["text/plain", "text/*", "*/*"]);
         let open = weight(accept, ["application/openmetrics-text", "application/*", "*/*"]);
