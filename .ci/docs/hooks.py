@@ -31,7 +31,6 @@ REDIRECTS = {
     "guides/shared.html": "guides/locks.html#read-write-locks",
     "reference/glossary.html": "index.html",
     "reference/holdfast-lock.html": "guides/shell.html",
-    "reference/lock-rules.html": "guides/locks.html",
     "internals/agent.html": "repository/src/agent_protocol/mod.rs.html",
     "internals/code.html": "repository/src/lib.rs.html",
     "internals/disk-reserve.html": "repository/src/storage/journal/wal/reserve/mod.rs.html",

@@ -20,6 +20,16 @@ const SEARCHES = {
     'restore': ['operating/backup'],
     'release a stuck lock': ['operating/inspect-locks'],
     'upgrade from 0.7.0': ['operating/upgrade'],
+    'NOAUTH': ['operating/troubleshooting'],
+    'WRONGPASS': ['operating/troubleshooting'],
+    'Connection refused': ['operating/troubleshooting'],
+    'RedisResponseTimeoutException': ['operating/troubleshooting', 'guides/redisson'],
+    'RedisTimeoutException': ['operating/troubleshooting', 'guides/redisson'],
+    'needs 90 MB': ['operating/troubleshooting', 'operating/sizing'],
+    'unused-': ['operating/troubleshooting'],
+    'Java 17': ['guides/languages', 'guides/redisson'],
+    'REDIS_ARGS': ['operating/install'],
+    'Compose replicas Sentinels': ['operating/install'],
 };
 const [SETUP, QUERY] = [0, 2];
 

@@ -8,7 +8,7 @@ const POSITION_BITS: u32 = 32;
 /// Cursors have at most 14 digits, so that they stay exact as numbers of JavaScript, and in Lua's `tostring`.
 const ORDERS: u64 = (10_u64.pow(14) >> POSITION_BITS) - 1;
 
-/// Identifies the order of one State. Never 0, so that a cursor without an order matches none.
+/// Identifies the order of one State. Never 0, so that a bare position is no valid cursor.
 #[derive(Clone, Copy)]
 pub(crate) struct ScanOrder(u64);
 
