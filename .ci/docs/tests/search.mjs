@@ -26,9 +26,9 @@ const SEARCHES = {
     'RedisResponseTimeoutException': ['operating/troubleshooting', 'guides/redisson'],
     'RedisTimeoutException': ['operating/troubleshooting', 'guides/redisson'],
     'needs 90 MB': ['operating/troubleshooting', 'operating/sizing'],
-    'unused-': ['operating/troubleshooting'],
+    'unused-XXXXXX': ['operating/troubleshooting'],
     'Java 17': ['guides/languages', 'guides/redisson'],
-    'REDIS_ARGS': ['operating/install'],
+    'REDIS_ARGS': ['operating/install', 'changelog'],
     'Compose replicas Sentinels': ['operating/install'],
 };
 const [SETUP, QUERY] = [0, 2];

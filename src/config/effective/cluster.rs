@@ -14,8 +14,8 @@ pub(super) const REPLICAS: &[SettingSpec] = &[
         .replicated()
         .effect(|s, v| s.min_replicas_to_write = v.int() as u32)
         .about(
-            "Reject writes while fewer other nodes have responded in the last second. You do not need this option, \
-             because every reply already waits for a quorum.",
+            "Reject writes while fewer other nodes have responded in the last second. Each reply waits for a quorum \
+             anyway.",
         ),
     int("min-replicas-max-lag", "10", 0, I32)
         .alias("min-slaves-max-lag")
@@ -26,18 +26,16 @@ pub(super) const REPLICAS: &[SettingSpec] = &[
 
 pub(super) const CLUSTER: &[SettingSpec] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
-        "The addresses of all nodes; the cluster bootstraps when all of them run. If the option is repeated in one \
-         file, the lists are combined. Changing it later does not [add or remove \
+        "The addresses of all nodes. Changing them later does not [add or remove \
          nodes](../operating/cluster.md#add-and-remove-nodes).",
     ),
     yes_no("cluster-bootstrap", "yes").immutable().effect(|s, v| s.cluster_bootstrap = v.bool()).about(
-        "With `no`, nodes that do not belong to a cluster wait for [`holdfast members \
-         bootstrap`](../operating/cluster.md#prevent-an-unwanted-bootstrap) instead of forming a new one.",
+        "With `no`, only [`holdfast members bootstrap`](../operating/cluster.md#prevent-an-unwanted-bootstrap) forms \
+         a new cluster.",
     ),
     yes_no("cluster-rejoin", "no").immutable().effect(|s, v| s.cluster_rejoin = v.bool()).about(
         "A node that starts empty [replaces the \
-         member](../operating/cluster.md#replace-a-node-that-has-lost-its-files) at its address, and a removed \
-         node sets its files aside.",
+         member](../operating/cluster.md#replace-a-node-that-has-lost-its-files) at its address.",
     ),
     int("cluster-port", "0", 0, 65535)
         .immutable()
@@ -85,10 +83,9 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
     text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()).about(
         "The shared secret with which nodes authenticate each other. It is required if clients need a password.",
     ),
-    yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
-        "The nodes encrypt their connections with `tls-cert-file`, which must be valid for clients and for \
-         servers. Without it, followers reject TLS clients. With `port 0`, a node needs a value for this option.",
-    ),
+    yes_no("tls-cluster", "no")
+        .effect(|s, v| s.cluster.tls = v.bool())
+        .about("The nodes [encrypt their connections](../operating/security.md#tls) with `tls-cert-file`."),
     int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
         .immutable()
         .effect(|s, v| s.election_timeout_ms = v.int())

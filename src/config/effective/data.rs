@@ -8,9 +8,8 @@ use crate::config::value::{Kind, Value};
 
 pub(super) const DATA: &[SettingSpec] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
-        "The [memory limit](../operating/sizing.md#memory) for data; 0: none. If it is not set, it follows the limit of \
-         a container. Above it, keys are evicted or writes fail with `OOM`, but clients can still take, renew and \
-         release locks.",
+        "The [memory limit](../operating/sizing.md#memory) for data; 0: none. If it is not set, it follows the limit \
+         of a container.",
     ),
     one_of(POLICY, NO_EVICTION, POLICIES)
         .replicated()
@@ -20,9 +19,8 @@ pub(super) const DATA: &[SettingSpec] = &[
              policies evict by idle time, and `volatile-*` only keys with a TTL.",
         ),
     row("cache-names", "", Kind::Patterns).replicated().effect(|s, v| s.cache_names = split_patterns(v.text())).about(
-        "Case-sensitive key patterns that [declare a \
-         cache](../operating/sizing.md#declare-a-cache). A matching key can be evicted whatever its type, even a \
-         lock from `SET NX` that does not match `lock-names`.",
+        "Case-sensitive key patterns that [declare a cache](../operating/sizing.md#declare-a-cache). A matching key \
+         can be evicted whatever it is.",
     ),
     yes_no("lock-memory-reserve", "yes").replicated().effect(|s, v| s.lock_memory_reserve = v.bool()).about(
         "New locks can use a [reserve](../operating/sizing.md#the-reserve-for-locks) while other data fill the \

@@ -11,21 +11,20 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         .effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000)
         .about(
             "A [session lock](../guides/locks.md#session-locks) is released this long after its client's machine has \
-             disappeared, or twice as long through a follower. Existing connections may keep the old value after a \
-             change.",
+             disappeared. Existing connections may keep the old value after a change.",
         ),
     row(watchdog::NAME, "", Kind::Watchdog)
         .replicated()
         .effect(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
         .about(
-            "Case-sensitive key patterns, each with a time, such as `orders:* 5m stock:* 30s`. A matching lock \
-             [outlives its lease](../operating/inspect-locks.md#let-the-server-extend-the-lease) by at most that time \
-             while its holder is connected. The first matching pattern applies.",
+            "Case-sensitive key patterns, each with a time. A matching lock [outlives its \
+             lease](../operating/inspect-locks.md#let-the-server-extend-the-lease) by at most that time while its \
+             holder is connected. The first matching pattern applies.",
         ),
-    yes_no("lock-queue-durable", "yes").replicated().effect(|s, v| s.lock_queue_durable = v.bool()).about(
-        "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
-         second.",
-    ),
+    yes_no("lock-queue-durable", "yes")
+        .replicated()
+        .effect(|s, v| s.lock_queue_durable = v.bool())
+        .about("Waiters [keep their place](../guides/locks.md#the-queue-after-a-crash) through a crash or a restart."),
     yes_no("lock-turns", "yes").replicated().effect(|s, v| s.lock_turns = v.bool()).about(
         "On a hot lock of Redisson, waiting callers [take turns](../guides/redisson.md#turns-on-a-hot-lock). With \
          `no`, they race, as on Redis.",
@@ -52,9 +51,7 @@ pub(super) const OBSERVATION: &[SettingSpec] = &[
     row("latency-tracking-info-percentiles", "50 99 99.9", Kind::Percentiles).replicated().effect(set_percentiles),
     row("lock-names", "*lock*", Kind::Patterns).replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
         "Case-insensitive key patterns, separated by spaces or commas. A small matching key [counts as a \
-         lock](../operating/inspect-locks.md#which-keys-count-as-locks), and is never evicted. `*lock*` matches \
-         `redlock`, but not `clock`, `block` or `unlock`. For collections and a plain `SET`, it matches only `lock` as \
-         a whole word.",
+         lock](recognition.md), and is never evicted.",
     ),
     row("lock-names-exclude", "", Kind::Patterns)
         .replicated()

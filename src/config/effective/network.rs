@@ -19,7 +19,7 @@ pub(super) const NETWORK: &[SettingSpec] = &[
     ),
     row("http-bind", "127.0.0.1 -::1", Kind::Bind)
         .effect(|s, v| s.http_bind = addresses(v))
-        .about("The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines."),
+        .about("The addresses for `http-port`, as in `bind`."),
     text("unixsocket", "").immutable().effect(|s, v| s.unixsocket = v.path_if_any()),
     row("unixsocketperm", "0", Kind::Octal { max: 0o777 }).immutable().effect(|s, v| s.unixsocketperm = v.int() as u32),
     yes_no("protected-mode", "yes")

@@ -30,9 +30,8 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
         .effect(|s, v| s.appenddirname = v.path())
         .about("The directory of the journal, inside `dir`."),
     one_of("appendfsync", "always", &["everysec", "always", "no"]).effect(set_appendfsync).about(
-        "With `always`, replies wait for fsync, as they always do in a cluster. With `everysec`, which the \
-         `redis.conf` of Redis has, or with `no`, **a machine crash can lose locks**. Replies then wait for fsync only \
-         after every 32 MB, after a compaction and during `WAITAOF`.",
+        "With `everysec` or `no`, **a machine crash can lose locks**, because replies wait for fsync only after every \
+         32 MB, after a compaction and during `WAITAOF`.",
     ),
     memory("auto-aof-rewrite-min-size", "67108864", 0, I64)
         .effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size())
@@ -47,8 +46,8 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
         .effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int())
         .about("The minimum number of seconds between two automatic compactions."),
     int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
-        "After a restart, each key lasts up to this many milliseconds longer. [Known \
-         locks](recognition.md#after-an-outage) do not need this.",
+        "After a restart, each key lasts up to this many milliseconds longer. Locks [get time to \
+         renew](recognition.md#after-an-outage) without it.",
     ),
     yes_no("import-skip-unsupported", "no").effect(|s, v| s.import_skip_unsupported = v.bool()).about(
         "An import from Redis or Valkey skips and logs keys of a type that holdfast lacks, instead of stopping.",

@@ -19,12 +19,11 @@ pub(super) const PROCESS: &[SettingSpec] = &[
         .effect(set_loglevel)
         .about("The minimum severity of log messages. `verbose` also logs every connection."),
     text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
-        "The log file, instead of standard output. After log rotation has renamed it, the server creates a new \
-         one.",
+        "The [log file](../operating/install.md#logging), instead of standard output.",
     ),
     row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()).about(
-        "The data directory. It must exist, and only one server can use it. With a config file, use absolute \
-         paths, because `CONFIG REWRITE` makes this one absolute.",
+        "The data directory. It must exist, and only one server can use it. `CONFIG REWRITE` makes this path \
+         absolute.",
     ),
     yes_no("set-proc-title", "yes").immutable().effect(|s, v| s.set_proc_title = v.bool()),
     checked("proc-title-template", "{title} {listen-addr} {server-mode}", title::check)
