@@ -257,3 +257,33 @@ fn alternate_password_works_until_its_file_is_emptied() {
     let (status, _, errors) = check(&["--requirepass", "old", "--requirepass-alternate", "new"]);
     assert!(status == Some(1) && errors.contains("needs `requirepass-file`"), "{errors}");
 }
+
+#[test]
+fn url_in_the_wrong_place_is_quoted_without_its_login() {
+    let server = Server::start(&[]);
+    let own = format!("127.0.0.1:{}", server.port);
+    for login in ["redis://hunter2", "rediss://app:hunter2,hunter3", "app:hunter2"] {
+        let url = format!("{login}@{own}");
+        let lines = [
+            "status URL",
+            "status --json=URL",
+            "lock --wait URL job -- true",
+            "agent --listen URL",
+            "URL",
+            "--port 1 --URL",
+            "--check-config --cluster-nodes URL",
+            "--check-config --replicaof URL",
+            "--check-config",
+        ];
+        // Without a scheme, the word can be a key.
+        let with_scheme = ["locks URL", "unlock URL", "members add URL", "members remove URL", "failover URL"];
+        for line in lines.into_iter().chain(with_scheme.into_iter().filter(|_| login.contains("://"))) {
+            let mut holdfast = command();
+            holdfast.args(line.split(' ').map(|word| word.replace("URL", &url))).env("HOLDFAST_URL", &own);
+            holdfast.env("HOLDFAST_CLUSTER_NODES", &url).stdout(Stdio::piped()).stderr(Stdio::piped());
+            let output = holdfast.output().expect("the binary runs");
+            let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+            assert!(!output.status.success() && !text.is_empty() && !text.contains("hunter"), "{line}: {text}");
+        }
+    }
+}

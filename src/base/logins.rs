@@ -4,7 +4,15 @@
 pub(crate) fn hide_logins(message: &str, typed: &str) -> String {
     // A password can contain a comma, so the whole text comes first.
     let logins = std::iter::once(typed).chain(typed.split(',')).filter_map(login_of);
-    logins.fold(message.to_owned(), |message, login| message.replace(login, "...@"))
+    let message = logins.fold(message.to_owned(), |message, login| message.replace(login, "...@"));
+
+    // An option that takes a list cuts such a password, and quotes the part before the comma.
+    match typed.split_once(',') {
+        Some((start, _)) if start.contains(':') && !start.contains('@') && login_of(typed).is_some() => {
+            message.replace(start, "...")
+        }
+        _ => message,
+    }
 }
 
 /// The login with its `@`. Without a scheme, it needs a colon. Before a number, `@` separates the ports of a node.
@@ -34,5 +42,6 @@ mod tests {
             assert_eq!(hide_logins(&format!("'{typed}' is wrong"), typed), format!("'{shown}' is wrong"));
         }
         assert_eq!(hide_logins("'redis://:two@b'", "redis://:one@a,redis://:two@b"), "'redis://...@b'");
+        assert_eq!(hide_logins("'redis://:one'", "redis://:one,two@a"), "'...'");
     }
 }

@@ -401,7 +401,7 @@ pub(crate) const RULES: &[Rule] = &[
         bad: &[&[("src/config/mod.rs", "use crate::base::glob;")]],
         good: &[&[(
             "src/config/mod.rs",
-            "use crate::{base::{event, glob, number}, protocol::reply};\nuse crate::protocol::resp::{a, b};",
+            "use crate::{base::{event, glob, logins, number}, protocol::reply};\nuse crate::protocol::resp::{a, b};",
         )]],
     },
     Rule {

@@ -4,6 +4,7 @@ mod cluster;
 mod command_lines;
 mod config_set;
 mod files;
+mod image;
 mod implied;
 mod lists;
 mod other_versions;

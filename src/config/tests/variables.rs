@@ -24,7 +24,7 @@ impl Drop for Folder {
     }
 }
 
-fn load(file: &str, variables: &[(&str, &str)], options: &[&str]) -> Result<Config, String> {
+pub(super) fn load(file: &str, variables: &[(&str, &str)], options: &[&str]) -> Result<Config, String> {
     let args: Vec<OsString> = ["-"].iter().chain(options).map(OsString::from).collect();
     let variables: Vec<_> = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
     Config::read(&args, &mut file.as_bytes(), &variables, |_| Vec::new()).map_err(|error| error.to_string())

@@ -43,7 +43,8 @@ impl Outcome {
             return self;
         }
 
-        let hide = |text: &str| hide_logins(&hide_logins(text, &arg), &printable(&arg));
+        let value = arg.strip_prefix("--").and_then(|option| option.split_once('=')).map_or(&*arg, |(_, value)| value);
+        let hide = |text: &str| hide_logins(&hide_logins(text, value), &printable(value));
         Self { code: self.code, output: hide(&self.output), errors: hide(&self.errors) }
     }
 
