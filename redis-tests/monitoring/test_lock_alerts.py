@@ -1,5 +1,7 @@
 """The alerts about locks fire in a real Prometheus, even for events from before its first scrape of the server."""
 
+import time
+
 from lib.processes import free_port
 from lib.prometheus import RULES, start_prometheus
 from lib.server import Server
@@ -13,7 +15,8 @@ def firing(prometheus):
 
 def test_first_events_of_a_server_raise_their_alerts(client):
     port = free_port()
-    with Server("--http-port", port) as server, server.connect() as holder, server.connect() as other:
+    server = Server("--http-port", port, "--lock-max-hold", "report:* 1ms")
+    with server, server.connect() as holder, server.connect() as other:
         assert holder.ask("LOCK", "import:7", "holder", "PX", 600_000)
         for nth in range(12):
             assert other.ask("LOCK", "import:7", f"caller-{nth}", "PX", 1000, "BLOCK", 5) is None
@@ -25,7 +28,11 @@ def test_first_events_of_a_server_raise_their_alerts(client):
         assert holder.ask("LOCK", "stock:1", "holder", "PX", 600_000) and other.ask("DEL", "stock:1")
         assert holder.ask("LOCK", "calm:1", "holder", "PX", 600_000) and holder.ask("UNLOCK", "calm:1", "holder")
 
+        assert holder.ask("LOCK", "report:1", "hung", "PX", 600_000)
+        time.sleep(0.05)
+        assert holder.ask("LOCK", "report:1", "hung", "PX", 600_000, "XX") is None
+
         with start_prometheus(client, [f"127.0.0.1:{port}"], RULES.read_text()) as prometheus:
             wait_for({("LockCallersGiveUp", "import:*"), ("LockOverlap", "cart:*"), ("LockLeasesExpired", None),
-                      ("LockReleasedByForce", "stock:*")}, firing, prometheus)
+                      ("LockReleasedByForce", "stock:*"), ("LockMaxHoldReached", None)}, firing, prometheus)
             assert "A lock of stock:* was taken from its holder" in prometheus.alert_texts("LockReleasedByForce")[0]

@@ -15,7 +15,7 @@ use super::{Config, watchdog};
 /// The text of each item of `value`; `None` unless the setting takes a list.
 fn items(kind: Kind, value: &Value) -> Option<Vec<Vec<u8>>> {
     match kind {
-        Kind::Watchdog => watchdog::rule_texts(value),
+        Kind::Watchdog | Kind::MaxHold => watchdog::rule_texts(value),
         Kind::Patterns | Kind::Names | Kind::Nodes | Kind::Bind => {
             Some(split_list(&[&kind.format(value)]).into_iter().map(Vec::from).collect())
         }
@@ -37,7 +37,7 @@ pub(super) fn check_items(kind: Kind, value: &Value) -> Result<(), Reason> {
     let Some(why) = items.iter().find_map(|item| foreign_syntax(kind, &String::from_utf8_lossy(name(item)))) else {
         return Ok(());
     };
-    let has_patterns = matches!(kind, Kind::Patterns | Kind::Watchdog);
+    let has_patterns = matches!(kind, Kind::Patterns | Kind::Watchdog | Kind::MaxHold);
     let escape = if has_patterns { ". If a key has this character, write `\\` before it" } else { "" };
     Err(format!("{why}{escape}").into())
 }

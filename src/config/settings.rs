@@ -228,6 +228,8 @@ pub(crate) struct Settings {
     pub(crate) cache_names: Vec<Vec<u8>>,
     /// `lock-watchdog`.
     pub(crate) lock_watchdog: Vec<WatchdogRule>,
+    /// `lock-max-hold`.
+    pub(crate) lock_max_hold: Vec<WatchdogRule>,
     /// `lock-names-exclude`.
     pub(crate) lock_names_exclude: Vec<u8>,
 }

@@ -75,6 +75,8 @@ pub(super) enum Kind {
     Percentiles,
     /// Key patterns, each with a time and optionally `connection`.
     Watchdog,
+    /// Key patterns, each with a time.
+    MaxHold,
 }
 
 const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
@@ -92,7 +94,7 @@ impl Kind {
 
     /// Whether a value may be several words that have no fixed form.
     pub(super) fn takes_any_words(&self) -> bool {
-        matches!(self, Kind::Patterns | Kind::Names | Kind::Watchdog)
+        matches!(self, Kind::Patterns | Kind::Names | Kind::Watchdog | Kind::MaxHold)
     }
 
     /// The words of a value in a line, where one quoted word can contain all of them.
@@ -127,6 +129,7 @@ impl Kind {
             Kind::OomScores => parse_oom_scores(words),
             Kind::Percentiles => parse_percentiles(words),
             Kind::Watchdog => super::watchdog::parse(words),
+            Kind::MaxHold => super::watchdog::parse_without_connection(words),
             _ => match words {
                 [word] => self.parse_one(word, current),
                 _ => Err("wrong number of arguments".into()),

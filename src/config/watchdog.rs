@@ -1,4 +1,5 @@
 //! The value of `lock-watchdog`: key patterns, each followed by a time and optionally by `connection`.
+//! `lock-max-hold` has the same rules without that word.
 
 use super::settings::WatchdogRule;
 use super::text::split_list;
@@ -29,6 +30,14 @@ pub(super) fn parse(words: &[&[u8]]) -> Result<Value, Reason> {
         }
     }
     Ok(Value::Words(expanded))
+}
+
+/// Like [`parse`], for `lock-max-hold`.
+pub(super) fn parse_without_connection(words: &[&[u8]]) -> Result<Value, Reason> {
+    const EXPECTED: &str = "expected `off`, or key patterns, each followed by a time from 1ms to 365d with the unit \
+                            ms, s, m, h or d, for example 'orders:* 10m reports:* 2h'";
+    let has_only_times = |value: &Value| rules(value).is_some_and(|rules| rules.iter().all(|(_, _, follows)| !follows));
+    Ok(parse(words).ok().filter(has_only_times).ok_or(EXPECTED)?)
 }
 
 /// The two or three words of each rule; `None` if there are others.

@@ -57,6 +57,7 @@
 //!    their holder is gone or a maximum has passed.
 //! 8. **After an outage**, a holder has time to renew (`leases/outage.rs`). A hold that its thread may have forgotten
 //!    gets no further lease from a reentry (`leases/forgotten/`).
+//! 9. **A maximum** that an operator has set ends the renewals of a hold (`leases/max_hold.rs`).
 //!
 //! # Invariants
 //!

@@ -21,6 +21,14 @@ pub(super) const LOCKS: &[SettingSpec] = &[
              lease](../operating/inspect-locks.md#let-the-server-extend-the-lease) by at most that time while its \
              holder is connected. The first matching pattern applies.",
         ),
+    row("lock-max-hold", "", Kind::MaxHold)
+        .replicated()
+        .needs_level(12)
+        .effect(|s, v| s.lock_max_hold = watchdog::rules(v).expect("the value was checked"))
+        .about(
+            "Patterns and times as in `lock-watchdog`. A matching lock that has been held for longer [gets no further \
+             lease](../operating/inspect-locks.md#limit-the-time-of-a-hold), even if its holder is only slow.",
+        ),
     yes_no("lock-queue-durable", "yes")
         .replicated()
         .effect(|s, v| s.lock_queue_durable = v.bool())

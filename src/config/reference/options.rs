@@ -103,6 +103,7 @@ fn values(kind: Kind) -> String {
         Kind::Bind => "addresses",
         Kind::Nodes => "`host[:port][@cluster-port],...`",
         Kind::Watchdog => "`pattern time [connection] ...`, or `off`",
+        Kind::MaxHold => "`pattern time ...`, or `off`",
         Kind::Save => "`seconds changes ...`",
         Kind::OutputLimits => "`class hard soft seconds ...`",
         _ => unreachable!("no setting of this kind has a description"),

@@ -145,7 +145,7 @@ fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command:
     if is_executing && deadline.is_too_late(cx.keys.now) {
         cx.keys.delete(key);
         cx.keys.log(&[b"DEL", key]);
-    } else {
+    } else if !cx.keys.is_overdue_renewal(key, old, deadline) {
         cx.keys.set_deadline(key, deadline);
         cx.keys.changed(key, SET);
         args::log_until(&mut cx.keys, &[b"PEXPIREAT", key], deadline);

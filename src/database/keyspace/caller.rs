@@ -3,6 +3,7 @@
 use crate::base::event::EventClasses;
 use crate::base::limits::SPARSE_HYPERLOGLOG_BYTES_MAX;
 use crate::data_types::value::stream::BlockLimits;
+use crate::lock::leases::watchdog::Rules;
 use crate::protocol::request::ClientId;
 
 /// Who reads or changes keys, and under which rules. It is valid for one piece of work and cannot change meanwhile, so
@@ -73,6 +74,8 @@ pub(crate) struct RecorderSettings {
     pub(crate) shares_tokens: bool,
     /// The setting `lock-end-forgotten`.
     pub(crate) ends_forgotten_holds: bool,
+    /// The setting `lock-max-hold`.
+    pub(crate) max_holds: Rules,
     /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
     pub(crate) sparse_hyperloglog_bytes_max: usize,
     /// The settings `stream-node-max-*`. Entries are applied with their defaults.
@@ -86,6 +89,7 @@ impl Default for RecorderSettings {
             has_source: false,
             shares_tokens: false,
             ends_forgotten_holds: false,
+            max_holds: Rules::default(),
             sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
             stream_blocks: BlockLimits::default(),
         }

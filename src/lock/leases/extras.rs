@@ -8,8 +8,8 @@ use crate::base::time::{Deadline, Millis};
 #[derive(Default)]
 pub(crate) struct HoldExtras {
     pub(crate) note: Option<HoldNote>,
-    /// The deadline that `LOCK .. FINAL` has set.
-    pub(crate) final_deadline: Option<Deadline>,
+    /// A deadline that is meant to be the last one, and why. It has no meaning once the hold has another one.
+    pub(crate) final_deadline: Option<(Deadline, EndReason)>,
     pub(crate) identities: Identities,
 }
 

@@ -18,4 +18,6 @@ pub(crate) enum EndReason {
     Planned,
     /// It expires, because its thread has [forgotten](super::forgotten) it.
     Forgotten,
+    /// It is revoked, or it expires, because it has reached its [maximum](super::max_hold).
+    MaxHold,
 }

@@ -27,7 +27,7 @@ const LEASE: u64 = ((1 << LEASE_BITS) - 1) << LEASE_SHIFT;
 const MANTISSA_BITS: u32 = 6;
 const LOCK: u64 = 1 << (LEASE_SHIFT + LEASE_BITS);
 const SINCE_SHIFT: u32 = LEASE_SHIFT + LEASE_BITS + 1;
-const STEP_MS: i64 = 16;
+pub(super) const STEP_MS: i64 = 16;
 const STEPS: i64 = 1 << (64 - SINCE_SHIFT);
 // So that divisions by them are shifts.
 const _: () = assert!(STEP_MS.count_ones() == 1 && STEPS.count_ones() == 1);

@@ -15,6 +15,7 @@
 //! | a step of the wall clock | only for a deadline that was given as Unix time | both | as `CLOCK` |
 //! | `native/revocation.rs` | LOCKREVOKE replaces the owner | stays | yes |
 //! | `forgotten/` | it refuses the next reentry | stays | yes, as `Hint::Refused` |
+//! | `max_hold.rs` | it revokes a hold, or ignores a renewal | stays | only the revocation |
 
 pub(crate) mod clients;
 pub(crate) mod extras;
@@ -22,6 +23,7 @@ pub(crate) mod forgotten;
 pub(crate) mod hold_end;
 pub(crate) mod identity;
 pub(crate) mod lease_info;
+pub(crate) mod max_hold;
 pub(crate) mod outage;
 pub(crate) mod overlap;
 pub(crate) mod watchdog;

@@ -71,6 +71,8 @@ pub(crate) struct Totals {
     pub(crate) expired: u64,
     /// Those of them that have ended because their thread had forgotten them.
     pub(crate) forgotten: u64,
+    /// The number of holds that `lock-max-hold` has ended.
+    pub(crate) overdue: u64,
     /// The durations of the holds that have ended.
     pub(crate) holds: Histogram,
     /// The durations of the waits after which a client got the lock.

@@ -25,6 +25,8 @@ pub(crate) enum Outcome {
     Forced,
     /// LOCKREVOKE has ended it.
     Revoked,
+    /// It was revoked, or has expired, because of `lock-max-hold`.
+    MaxHold,
 }
 
 impl Outcome {
@@ -37,7 +39,13 @@ impl Outcome {
             Self::SessionClosed => "session-closed",
             Self::Forced => "forced",
             Self::Revoked => "revoked",
+            Self::MaxHold => "max-hold",
         }
+    }
+
+    /// Whether a placeholder may have replaced the hold.
+    pub(crate) fn may_leave_placeholder(self) -> bool {
+        matches!(self, Self::Revoked | Self::MaxHold)
     }
 }
 
@@ -151,7 +159,7 @@ impl History {
     pub(crate) fn add(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
         let NewEntry { key, owner, hold, note, outcome } = entry;
         let ring = match outcome {
-            Outcome::Forced | Outcome::Revoked => &mut self.forced,
+            Outcome::Forced | Outcome::Revoked | Outcome::MaxHold => &mut self.forced,
             Outcome::Expired | Outcome::Forgotten | Outcome::SessionClosed => &mut self.abandoned,
             Outcome::Released if !entry.is_routine() => &mut self.long,
             Outcome::Released if note.is_some() => &mut self.contended,
@@ -165,7 +173,9 @@ impl History {
     pub(crate) fn set_blocked_until(&mut self, db: usize, key: &[u8], owner: &[u8], until: Millis) {
         let owner = placeholder(owner);
         let is_same = |it: PastHold<'_>| {
-            (it.data.outcome, it.hold.db, it.key) == (Outcome::Revoked, db, key) && placeholder(it.owner) == owner
+            it.data.outcome.may_leave_placeholder()
+                && (it.hold.db, it.key) == (db, key)
+                && placeholder(it.owner) == owner
         };
         if let Some(details) = self.forced.find_mut(is_same) {
             details.blocked_until = Some(until);

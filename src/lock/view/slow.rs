@@ -94,6 +94,16 @@ impl SlowEntry {
         );
     }
 
+    /// Logs that `lock-max-hold` has ended a hold. This line has no rate limit.
+    pub(crate) fn log_max_hold(&self, now: Millis) {
+        let Some((key, owner, client)) = self.quoted_names() else { return };
+        let seconds = self.ms(now) as f64 / 1000.0;
+        tracing::warn!(
+            "Lock {key} was ended by lock-max-hold after {seconds:.1} s, owner {owner}{client}. If that holder is only \
+             slow, it continues without the lock"
+        );
+    }
+
     fn log(&self, now: Millis) {
         let Some((key, owner, client)) = self.quoted_names() else { return };
         let seconds = self.ms(now) as f64 / 1000.0;

@@ -84,6 +84,18 @@ groups:
             Somebody other than its holder has deleted, released or revoked it. If the holder was still working, the
             lock may have had two holders. The server's log and `holdfast locks --history` name the user and the client.
 
+      - alert: LockMaxHoldReached
+        expr: >-
+          holdfast_lock_holds_overdue_total > 0 and holdfast_uptime_seconds < 600
+          or increase(holdfast_lock_holds_overdue_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'lock-max-hold has ended {{ humanize $value }} holds on {{ $labels.instance }}'
+          description: >-
+            Their holders hang, or are slow and now work without their lock. The server's log and
+            `holdfast locks --history` name the locks and their clients.
+
       - alert: LockLeasesExpired
         expr: >-
           holdfast_lock_leases_expired_total > 0 and holdfast_uptime_seconds < 300

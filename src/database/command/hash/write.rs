@@ -11,6 +11,7 @@ use crate::database::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
 use crate::lock::leases::forgotten::nested_count;
+use crate::lock::leases::max_hold;
 use crate::protocol::reply::Sink;
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
@@ -156,6 +157,9 @@ fn hincrby(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let by = args::int(cx.args[3])?;
     if let Some(error) = cx.keys.refuse_recount(cx.args[1], by) {
         return Err(CommandError::Owned(error));
+    }
+    if cx.keys.is_overdue_reentry(cx.args[1], by) {
+        return Err(CommandError::Text(max_hold::REENTRY));
     }
 
     expire_named_fields(cx);

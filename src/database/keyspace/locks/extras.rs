@@ -1,11 +1,12 @@
 //! The [extras](crate::lock::leases::extras) of unusual holds: their notes and identities.
 
 use crate::base::shrink::Shrink;
-use crate::base::time::Millis;
+use crate::base::time::{Deadline, Millis};
 use crate::database::keyspace::{DbHandle, State};
 use crate::lock::format::Hold;
 use crate::lock::format::hold_key::is_hold_key;
 use crate::lock::leases::extras::{HoldExtras, HoldNote};
+use crate::lock::leases::hold_end::EndReason;
 use crate::lock::leases::identity::Identities;
 use crate::lock::recognition::judge::is_lock_if_awaited;
 use ahash::AHashMap;
@@ -41,6 +42,12 @@ impl UnusualHolds {
 
     pub(super) fn note(&mut self, handle: u32) -> &mut HoldNote {
         self.entry(handle).note.get_or_insert_default()
+    }
+
+    /// If the hold ends with this `deadline`, it does so for this `reason`.
+    pub(super) fn note_final_deadline(&mut self, handle: u32, deadline: Deadline, reason: EndReason) {
+        self.note(handle);
+        self.entry(handle).final_deadline = Some((deadline, reason));
     }
 
     pub(super) fn find_note(&self, handle: u32) -> Option<HoldNote> {

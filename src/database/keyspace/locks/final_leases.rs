@@ -16,8 +16,7 @@ impl DbHandle<'_> {
         if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun())
             && let Some(deadline) = db.deadline(handle)
         {
-            db.locks.unusual.note(handle);
-            db.locks.unusual.entry(handle).final_deadline = Some(deadline);
+            db.locks.unusual.note_final_deadline(handle, deadline, EndReason::Planned);
         }
     }
 
@@ -35,8 +34,7 @@ impl DbHandle<'_> {
         let is_by_holder =
             matches!(by, Renewer::Holder) || matches!(by, Renewer::Anyone) && self.recorder.caller().is_scripted;
         if is_by_holder && db.deadline(handle).is_some_and(|old| deadline.at < old.at) {
-            db.locks.unusual.note(handle);
-            db.locks.unusual.entry(handle).final_deadline = Some(deadline);
+            db.locks.unusual.note_final_deadline(handle, deadline, EndReason::Planned);
         }
     }
 
@@ -47,11 +45,11 @@ impl DbHandle<'_> {
             db.locks.unusual.note(handle).end_reason = Some(EndReason::Forgotten);
         }
 
-        let planned = db.locks.unusual.get(handle).and_then(|extras| extras.final_deadline);
-        if planned.is_none() || planned != db.deadline(handle) {
+        let last = db.locks.unusual.get(handle).and_then(|extras| extras.final_deadline);
+        let Some((_, reason)) = last.filter(|(last, _)| Some(*last) == db.deadline(handle)) else {
             return HoldEnd::Expired;
-        }
-        db.locks.unusual.note(handle).end_reason.get_or_insert(EndReason::Planned);
-        HoldEnd::Released
+        };
+        db.locks.unusual.note(handle).end_reason.get_or_insert(reason);
+        if reason == EndReason::Planned { HoldEnd::Released } else { HoldEnd::Expired }
     }
 }

@@ -13,6 +13,7 @@ mod forgotten;
 mod invariants;
 mod leases;
 mod lifecycle;
+mod max_hold;
 mod names;
 mod origin;
 mod recording;

@@ -51,6 +51,7 @@ impl Local {
         dataset.recorder.observed_mut().settings_changed(&config.lock_names, config.lock_log_slower_than_ms);
         dataset.recorder.settings.shares_tokens = config.lock_shared_tokens;
         dataset.recorder.settings.ends_forgotten_holds = config.lock_end_forgotten;
+        dataset.recorder.settings.max_holds = Rules::new(&config.lock_max_hold);
         dataset.recorder.settings.sparse_hyperloglog_bytes_max = config.hll_sparse_max_bytes;
         dataset.recorder.settings.stream_blocks = block_limits(config);
         dataset.set_session_timeout(config.lock_session_timeout_ms);

@@ -85,6 +85,10 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
         // Otherwise clients whose machine has disappeared get the lock for a whole lease, one after the other.
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE);
     }
+    // With FINAL, the holder has finished.
+    if !cx.engine.local.config.lock_max_hold.is_empty() && !parse::is_final(&request, cx.args) {
+        revoke::revoke_overdue_holds(cx, &request)?;
+    }
     if cx.engine.take_or_renew_locks(cx.client.session.id, &request, form, out)? {
         if parse::is_final(&request, cx.args) {
             note_final_leases(cx, &request);

@@ -1,5 +1,5 @@
 //! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::native::revocation) that lasts for the rest of its
-//! lease.
+//! lease. LOCK does the same to a hold that has reached its [maximum](crate::lock::leases::max_hold).
 
 use super::parse::INVALID_OWNER;
 use super::{RELEASES, note_final_leases};
@@ -15,6 +15,7 @@ use crate::execution::engine::quota::LockChange;
 use crate::lock::format::Keys;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::is_valid_owner;
+use crate::lock::leases::hold_end::EndReason;
 use crate::lock::native::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
 use crate::lock::native::revocation::{NOT_REVOCABLE, is_held_by_others, is_revoked, placeholder};
 use crate::protocol::reply::Sink;
@@ -41,58 +42,96 @@ struct Hold {
     is_shared: bool,
 }
 
+impl Hold {
+    /// The key that has the lease of this hold of `owner` on the lock `key`.
+    fn item(self, key: &[u8], owner: &[u8]) -> Vec<u8> {
+        if self.is_shared { hold_key(key, owner).to_vec() } else { key.to_vec() }
+    }
+}
+
 fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let keys = &cx.args[1..2];
+    let key = cx.args[1];
     let owner = &match cx.args[2..] {
         [owner] if is_valid_owner(owner) => owner.to_vec(),
         [_] => return Err(INVALID_OWNER),
-        [owner, word, id] if is(word, "hold") => cx.engine.owner_of_shown_hold(cx.client.db, keys[0], owner, id)?,
+        [owner, word, id] if is(word, "hold") => cx.engine.owner_of_shown_hold(cx.client.db, key, owner, id)?,
         _ => return Err(CommandError::Syntax),
     };
-    let (mut database, placeholder) = (cx.engine.dataset.db_handle(cx.client.db), placeholder(owner));
-    let hold = find_hold(&mut database, keys[0], owner)?.filter(|_| !is_revoked(owner));
-    let earlier = find_hold(&mut database, keys[0], &placeholder)?;
-    // An owner that has shared the lock again gets one placeholder for both holds.
-    let Some(longest) = hold.into_iter().chain(earlier).max_by_key(|hold| hold.deadline.at) else {
-        out.nil();
-        return Ok(Flow::Next);
-    };
-    let left_ms = longest.deadline.at.since(database.now);
-    if hold.is_some() {
-        let Hold { deadline, is_shared } = longest;
-        if is_shared {
-            lock::check_hold_key(&database, keys[0], &placeholder)?;
-        }
-        let request = LockRequest {
-            db: cx.client.db,
-            keys,
-            owner: &placeholder,
-            mode: if is_shared { Mode::SHARED } else { Mode::Exclusive },
-            lease: Lease::Ms(left_ms),
-            acquire: Acquire::Granted,
-            refuses_deadlock: false,
-        };
-        cx.engine.check_lock_change(LockChange::Renew { adds_connection: false }, &request)?;
-        let Dataset { state, recorder, limits, now, .. } = &mut cx.engine.dataset;
-        let lease_of = |key: &[u8]| Some(state.stored(request.db, key)?.lease);
-        let leases = [
-            (keys[0], lease_of(keys[0])),
-            (&hold_key(keys[0], &placeholder)[..], lease_of(&hold_key(keys[0], owner)).filter(|_| is_shared)),
-        ];
-        let mut database = state.db_handle(recorder, request.db, *now);
-        // The queue is served after the command, so it never sees the lock between these two steps.
-        lock::release(&mut database, keys[0], owner, if is_shared { Releasable::SharedHold } else { Releasable::Lock });
-        let action = if earlier.is_some() { Action::Renew } else { Action::Take };
-        let terms = Terms { owner: &placeholder, is_shared, deadline, session: None, by: Renewer::Placeholder };
-        lock::store(&mut database, keys[0], action, &terms, limits);
-        // The view keeps showing the holder, which the operator may have to stop.
-        for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
-            state.inherit_hold(request.db, key, lease);
-        }
-        note_final_leases(cx, &request);
+    match revoke_hold(cx, key, owner, None)? {
+        Some(left_ms) => out.int(left_ms),
+        None => out.nil(),
     }
-    out.int(left_ms);
     Ok(Flow::Next)
+}
+
+/// Revokes the overdue holds that `request` would renew. It then finds them taken, as after LOCKREVOKE.
+#[inline(never)]
+pub(super) fn revoke_overdue_holds(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) -> Result<(), CommandError> {
+    for key in request.keys {
+        let mut database = cx.engine.dataset.db_handle(request.db);
+        // A session lock cannot be revoked, and LOCK has its own errors for the other keys.
+        let Ok(Some(hold)) = find_hold(&mut database, key, request.owner) else { continue };
+        if database.is_overdue(key, &hold.item(key, request.owner)) {
+            revoke_hold(cx, key, request.owner, Some(EndReason::MaxHold))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns for how long the placeholder keeps the lock taken; `None` if `owner` has neither a hold nor a placeholder.
+fn revoke_hold(
+    cx: &mut ServerContext<'_>,
+    key: &[u8],
+    owner: &[u8],
+    reason: Option<EndReason>,
+) -> Result<Option<i64>, CommandError> {
+    let (db, placeholder) = (cx.client.db, placeholder(owner));
+    let mut database = cx.engine.dataset.db_handle(db);
+    let hold = find_hold(&mut database, key, owner)?.filter(|_| !is_revoked(owner));
+    let earlier = find_hold(&mut database, key, &placeholder)?;
+
+    // An owner that has shared the lock again gets one placeholder for both holds.
+    let Some(longest) = hold.into_iter().chain(earlier).max_by_key(|hold| hold.deadline.at) else { return Ok(None) };
+    let (Hold { deadline, is_shared }, left_ms) = (longest, longest.deadline.at.since(database.now));
+    let Some(hold) = hold else { return Ok(Some(left_ms)) };
+
+    if is_shared {
+        lock::check_hold_key(&database, key, &placeholder)?;
+    }
+    let request = LockRequest {
+        db,
+        keys: &[key],
+        owner: &placeholder,
+        mode: if is_shared { Mode::SHARED } else { Mode::Exclusive },
+        lease: Lease::Ms(left_ms),
+        acquire: Acquire::Granted,
+        refuses_deadlock: false,
+    };
+    cx.engine.check_lock_change(LockChange::Renew { adds_connection: false }, &request)?;
+
+    let Dataset { state, recorder, limits, now, .. } = &mut cx.engine.dataset;
+    if reason.is_some() {
+        state.note_hold(db, &hold.item(key, owner), |note| note.end_reason = reason);
+    }
+    let lease_of = |key: &[u8]| Some(state.stored(db, key)?.lease);
+    let leases = [
+        (key, lease_of(key)),
+        (&hold_key(key, &placeholder)[..], lease_of(&hold_key(key, owner)).filter(|_| is_shared)),
+    ];
+
+    // The queue is served after the command, so it never sees the lock between these two steps.
+    let mut database = state.db_handle(recorder, db, *now);
+    lock::release(&mut database, key, owner, if is_shared { Releasable::SharedHold } else { Releasable::Lock });
+    let action = if earlier.is_some() { Action::Renew } else { Action::Take };
+    let terms = Terms { owner: &placeholder, is_shared, deadline, session: None, by: Renewer::Placeholder };
+    lock::store(&mut database, key, action, &terms, limits);
+
+    // The view keeps showing the holder, which the operator may have to stop.
+    for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
+        state.inherit_hold(db, key, lease);
+    }
+    note_final_leases(cx, &request);
+    Ok(Some(left_ms))
 }
 
 /// `None` if `owner` certainly does not hold the lock `key`. Deletes its hold if that has expired.

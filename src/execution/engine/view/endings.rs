@@ -83,19 +83,15 @@ impl ViewMut<'_> {
         if ending.owner.is_empty() && stored == Stored::Other {
             ending.owner = argument().unwrap_or_default();
         }
-        let mut outcome = match ending.end {
-            HoldEnd::Expired if note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten)) => {
-                Outcome::Forgotten
-            }
-            HoldEnd::Expired => Outcome::Expired,
-            HoldEnd::Released if note.is_some_and(|note| note.end_reason == Some(EndReason::SessionClosed)) => {
-                Outcome::SessionClosed
-            }
-            HoldEnd::Released => Outcome::Released,
+        let reason = note.and_then(|note| note.end_reason);
+        let mut outcome = match (ending.end, reason) {
+            (_, Some(EndReason::MaxHold)) => Outcome::MaxHold,
+            (HoldEnd::Expired, Some(EndReason::Forgotten)) => Outcome::Forgotten,
+            (HoldEnd::Expired, _) => Outcome::Expired,
+            (HoldEnd::Released, Some(EndReason::SessionClosed)) => Outcome::SessionClosed,
+            (HoldEnd::Released, _) => Outcome::Released,
         };
-        match call.filter(|_| {
-            outcome == Outcome::Released && !note.is_some_and(|note| note.end_reason == Some(EndReason::Planned))
-        }) {
+        match call.filter(|_| outcome == Outcome::Released && reason != Some(EndReason::Planned)) {
             None => hold.ended_by = 0,
             Some(call) if call.row.spec.name == "lockrevoke" => {
                 outcome = Outcome::Revoked;
@@ -136,7 +132,7 @@ impl ViewMut<'_> {
         let entry = NewEntry { key, owner, hold, note, outcome };
         let participants = (!entry.is_routine()).then(|| Box::new(self.read().participants(&hold)));
         self.observation.history.add(entry, participants);
-        if outcome == Outcome::Revoked
+        if outcome.may_leave_placeholder()
             && let Some(lease_end) = self.state.revocable_lease(hold.db, key, &placeholder(owner))
         {
             self.observation.history.set_blocked_until(hold.db, key, owner, lease_end.at);
@@ -151,8 +147,8 @@ impl ViewMut<'_> {
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
-        let is_forgotten = ending.details.note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten));
-        if !is_slow && !is_forgotten && (!has_expired || !has_lease || slow_ms == i64::MAX) {
+        let is_by_rule = matches!(outcome, Outcome::Forgotten | Outcome::MaxHold);
+        if !is_slow && !is_by_rule && (!has_expired || !has_lease || slow_ms == i64::MAX) {
             return;
         }
         let slow = SlowEntry {
@@ -167,10 +163,11 @@ impl ViewMut<'_> {
             end: Some((hold.ended, outcome.name())),
             client: self.read().find_label(hold.client),
         };
-        if is_forgotten {
-            slow.log_forgotten(hold.ended);
-        } else if has_expired && has_lease {
-            slow.log_expiry(hold.ended);
+        match outcome {
+            Outcome::Forgotten => slow.log_forgotten(hold.ended),
+            Outcome::MaxHold => slow.log_max_hold(hold.ended),
+            _ if has_expired && has_lease => slow.log_expiry(hold.ended),
+            _ => {}
         }
         if is_slow {
             self.own.slow.add_ended(slow, hold.ended);

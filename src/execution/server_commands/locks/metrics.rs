@@ -22,6 +22,8 @@ pub(crate) struct LockMetrics {
     pub(crate) expired: u64,
     /// Those of them that have ended because their thread had forgotten them.
     pub(crate) forgotten: u64,
+    /// The number of holds that `lock-max-hold` has ended.
+    pub(crate) overdue: u64,
     /// The durations of the waits after which a client got the lock.
     pub(crate) waits: Histogram,
     /// The durations of the holds that have ended.
@@ -50,6 +52,7 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
         refused: locks.refused,
         expired: locks.expired,
         forgotten: locks.forgotten,
+        overdue: locks.overdue,
         waits: locks.waits,
         holds: locks.holds,
         expiry_lag: engine.keyspace_stats().expiry_lag,

@@ -152,6 +152,9 @@ impl Events<'_> {
     /// Finds out whose hold has ended, and how it was stored.
     #[cold]
     fn describe_end(&mut self, item: HeldLock<'_>, end: HoldEnd, mut details: EndDetails) {
+        self.tables.totals.overdue +=
+            u64::from(details.note.is_some_and(|note| note.end_reason == Some(EndReason::MaxHold)));
+
         // A hold key stands for the hold of its reader on the shared lock.
         if is_hold_key(item.key) && !item.lease.is_lock() {
             let reader = SharedHolder::of(self.keys, self.db, item.key);

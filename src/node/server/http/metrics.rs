@@ -317,6 +317,7 @@ impl Collector for Metrics {
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
         let help = "Holds that expired because the server refused a reentry after an outage or a stall";
         out.write("lock_holds_forgotten", help, &ConstCounter::new(server.forgotten))?;
+        out.write("lock_holds_overdue", "Holds that lock-max-hold has ended", &ConstCounter::new(server.overdue))?;
         out.by_name(&self.figures)?;
         out.extensions(&self.figures.extensions)?;
         let help = "Probable deadlocks that are still unresolved; 0 on followers";

@@ -4,6 +4,7 @@ mod check;
 mod dead_waiters;
 mod deadlocks;
 mod forgotten;
+mod max_hold;
 mod model;
 mod modes_model;
 mod outages;
