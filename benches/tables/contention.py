@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from deployments import Deployment, Deployments, Plan
 from flash_sale import HOT, JVMS, WARM_UP_SECONDS, Round, Sale, Shop
 from lib import BINARY
-from lib.jvm import MEASURED_REDISSON
+from lib.jvm import REDISSON
 from markdown import compared, figure, ratio, table
 from setup import RedissonSetup, short_version
 
@@ -38,6 +38,7 @@ class Risk:
 
 
 OVERLOAD = "wait_ms=500 work_ms=50 pause_ms=500"
+IMPATIENT = "clients=4x5 wait_ms=300 work_ms=30"
 RISKS = {
     "reads of one second": Risk("kind=write work_ms=1000 pause_ms=500 one_writer_in=50", REDIS),
     "100 readers on each pool": Risk("kind=write clients=4x100 work_ms=10 one_writer_in=200", REDIS),
@@ -46,6 +47,8 @@ RISKS = {
              counts_last_client=True),
     "a JVM that joins an overload":
         Risk(f"clients=60 {OVERLOAD} + clients=60 {OVERLOAD} start_ms=2000", REDIS, counts_last_client=True),
+    "an overloaded fair lock": Risk(f"kind=fair {IMPATIENT}", REDIS),
+    "the same load on a plain lock": Risk(IMPATIENT, REDIS),
     "waits of 100 ms on 12 keys": Risk("clients=4x15 locks=12 wait_ms=100 work_ms=20", WITHOUT_TURNS, SHORT_SECONDS),
     "one name in two databases":
         Risk("clients=2x10 work_ms=10 + clients=2x10 work_ms=10 db=1", WITHOUT_TURNS, SHORT_SECONDS),
@@ -116,7 +119,7 @@ def measure_risk(bench: Bench, risk: Risk) -> list[str]:
 
 
 def measure_others(setup: RedissonSetup) -> str:
-    with Bench(setup, MEASURED_REDISSON) as bench:
+    with Bench(setup, REDISSON) as bench:
         risks = [[name, *measure_risk(bench, risk)] for name, risk in RISKS.items()]
         kinds = {kind: bench.compare(f"kind={kind}", REDIS, SHORT_SECONDS) for kind in KINDS}
 

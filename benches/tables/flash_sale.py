@@ -40,7 +40,7 @@ from statistics import mean, median
 
 from deployments import Deployment, Deployments, Plan
 from lib import BINARY, ROOT
-from lib.jvm import MEASURED_REDISSON, OLD_REDISSON, redisson_class_path
+from lib.jvm import OLD_REDISSON, REDISSON, redisson_class_path
 from lib.processes import dialogue
 from markdown import average, figure, ratio, table
 from network.lab import Lab
@@ -212,7 +212,7 @@ def measure(setup: Setup) -> str:
     for release, class_path in setup.redissons.items():
         with Deployments(JVMS) as servers, Shop(class_path, JVMS) as shop:
             started = {name: servers.start(plan) for name, plan in plans.items()}
-            defaults = {name: started[name] for name in (redis, "holdfast", "`make run`")}
+            defaults = {name: started[name] for name in plans if name != "holdfast in memory"}
             shop.warm_up(started[redis], HOT, setup.seconds(WARM_UP_SECONDS))
             of_hot = shop.alternate(started, HOT, setup.rounds(HOT_ROUNDS), setup.seconds(HOT_SECONDS))
             of_cold = shop.alternate(defaults, COLD, setup.rounds(COLD_ROUNDS), setup.seconds(COLD_SECONDS))
@@ -244,7 +244,7 @@ def main() -> None:
     parser.add_argument("servers", nargs="+", help="the ratios are to the first one")
     parser.add_argument("--load", action="append", help="may be repeated")
     parser.add_argument("--jvms", type=int, default=JVMS)
-    parser.add_argument("--redisson", default=MEASURED_REDISSON, help=f"its version, such as {OLD_REDISSON}")
+    parser.add_argument("--redisson", default=REDISSON, help=f"its version, such as {OLD_REDISSON}")
     parser.add_argument("--round-trip-ms", type=float, help="between all hosts, with 1 ms for each fsync; needs root")
     parser.add_argument("--seconds", type=float, default=HOT_SECONDS, help="of each round")
     parser.add_argument("--rounds", type=int, default=HOT_ROUNDS)

@@ -30,7 +30,7 @@ import ten_million
 import three_nodes
 import zones
 from lib import BINARY, ROOT
-from lib.jvm import MEASURED_REDISSON, OLD_REDISSON
+from lib.jvm import OLD_REDISSON, REDISSON
 from lib.processes import forks
 from setup import Setup, version
 
@@ -71,7 +71,7 @@ def describe_run(setup: Setup) -> str:
     others = [version(binary) for binary in [*setup.peers.values(), setup.etcd]]
     return textwrap.fill(
         f"All tables were measured on {time.strftime('%Y-%m-%d')}: {version(BINARY)} at commit `{commit}`{build}, "
-        f"beside {', '.join(others)}, with Redisson {MEASURED_REDISSON} and {OLD_REDISSON}. The machine has "
+        f"beside {', '.join(others)}, with Redisson {REDISSON} and {OLD_REDISSON}. The machine has "
         f"{os.cpu_count()} cores ({cpu[0] if cpu else platform.machine()}) and runs Linux "
         f"{'.'.join(platform.release().split('.')[:2])}.",
         120, break_on_hyphens=False) + "\n"

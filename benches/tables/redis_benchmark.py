@@ -27,10 +27,10 @@ redis.call('hincrby', KEYS[1], ARGV[1], 1) redis.call('pexpire', KEYS[1], ARGV[2
 LOCKS = {"`SET NX PX`": "SET lock:a:__rand_int__ me NX PX 600000",
          "script": f"EVALSHA {sha1(SCRIPT.encode()).hexdigest()} 1 lock:b:__rand_int__ me 600000"}
 # The options of redis-benchmark, and the number of requests on the disk of this machine.
-CLIENTS = {"one client": ("-c 1", 2_000), "50 clients": ("-c 50", 16_000),
-           "50 clients, 16 in a pipeline": ("-c 50 -P 16", 128_000)}
+CLIENTS = {"one client": ("-c 1", 6_000), "8 clients": ("-c 8", 24_000), "50 clients": ("-c 50", 60_000),
+           "50 clients, 16 in a pipeline": ("-c 50 -P 16", 400_000)}
 OWN_DISK, SLOW_DISK = "the disk of this machine", "a sync of 1 ms"
-# The share of these requests that a server gets on each disk, so that each run takes about a third of a second.
+# The share of these requests that a server gets on each disk, so that each run takes about a second.
 SHARES = {OWN_DISK: 1, SLOW_DISK: 1 / 4}
 HOLDFAST, LIMIT, ALWAYS, REDIS = "holdfast", "limit", "Redis with `appendfsync always`", "Redis"
 ROUNDS = 7

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from lib import BINARY, ROOT
-from lib.jvm import MEASURED_REDISSON, OLD_REDISSON, redisson_class_path
+from lib.jvm import OLD_REDISSON, REDISSON, redisson_class_path
 from network.clusters import Etcd
 
 SERVER_CORE, CLIENT_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
@@ -38,7 +38,7 @@ class RedissonSetup:
     def __init__(self, is_short: bool) -> None:
         self.is_short = is_short
         self.new_redis = from_conda("redis")
-        self.redissons = {release: redisson_class_path(release) for release in (MEASURED_REDISSON, OLD_REDISSON)}
+        self.redissons = {release: redisson_class_path(release) for release in (REDISSON, OLD_REDISSON)}
 
     def rounds(self, count: int) -> range:
         return range(1 if self.is_short else count)

@@ -6,8 +6,6 @@ from lib.downloads import Downloads
 
 # The newest and the oldest version that the suites test. redisson/pom.xml names them too.
 REDISSON, OLD_REDISSON = "4.9.0", "3.20.0"
-# The newer of the two versions with which the figures in the manual were measured.
-MEASURED_REDISSON = "4.8.0"
 # Runs JUnit classes for `Client.tap`.
 TAP = ROOT / "redis-tests/lib/Tap.java"
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
