@@ -60,7 +60,7 @@ REDIRECTS = {
     "operating/overlaps.html": "operating/inspect-locks.html#when-a-lock-had-two-holders",
     "operating/stuck-locks.html": "operating/inspect-locks.html",
     "reference/errors.html": "operating/troubleshooting.html#error-replies",
-    "reference/lock-tracking.html": "operating/inspect-locks.html#which-keys-count-as-locks",
+    "reference/lock-tracking.html": "reference/recognition.html",
     "reference/redis-files.html": "operating/migration.html#import-the-files-of-redis",
     "reference/streams.html": "reference/differences.html#streams",
     "operating/config.html": "operating/install.html#configuration",

@@ -18,8 +18,8 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         .effect(|s, v| s.lock_watchdog = watchdog::rules(v).expect("the value was checked"))
         .about(
             "Case-sensitive key patterns, each with a time. A matching lock [outlives its \
-             lease](../operating/inspect-locks.md#let-the-server-extend-the-lease) by at most that time while its \
-             holder is connected. The first matching pattern applies.",
+             lease](../operating/extend-leases.md) by at most that time while its holder is connected. The first \
+             matching pattern applies.",
         ),
     row("lock-max-hold", "", Kind::MaxHold)
         .replicated()
