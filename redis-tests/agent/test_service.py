@@ -40,7 +40,7 @@ def test_wrong_usage_is_explained(server, agent):
         (["--listen", "6379", *url], 64, "such as 127.0.0.1:6379"),
         ([*free, "--url", f"redis://:hidden@{server.address}"], 64, "has no user"),
         ([*free, "--url", free[1]], 64, "set --url to the addresses of the nodes"),
-        ([*free, *url, "--request-timeout", "11"], 64, "at most --connection-timeout"),
+        ([*free, *url, "--request-timeout", "0"], 64, "must be above 0"),
         (["--listen", agent.address, *url], 69, "cannot listen"),
     ]:
         ended = subprocess.run([BINARY, "agent", *arguments], capture_output=True, text=True, timeout=LIMIT_S,

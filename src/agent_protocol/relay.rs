@@ -14,11 +14,14 @@
 //!
 //! In a planned failover, the link ends with the frame `Moved`. The next link then continues its session.
 //!
-//! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
-//! `relay/full_server.rs` lets an operator in at `maxclients`.
+//! This file has the events of the client and the link. In `relay/`, `answers.rs` reads what the server sends,
+//! `giving_up.rs` has the timeouts, `late_leases.rs` protects Redisson from late replies, and `full_server.rs` lets an
+//! operator in at `maxclients`.
 
 mod answers;
 mod full_server;
+mod giving_up;
+mod late_leases;
 mod library;
 mod requests;
 mod saved_state;
@@ -26,49 +29,25 @@ mod stamps;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use giving_up::Timeouts;
 pub(crate) use library::SeenLibraries;
 
 use super::Buffer;
 use super::control::{Attach, ConnectionId, Control, LinkOptions};
 use super::frame::{CloseReason, LeaderInfo, Member, Moved, ReplyFlags, Stamp};
-use super::newcomer::MAXCLIENTS_REACHED;
-use crate::base::limits::{
-    AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX,
-};
+use crate::base::limits::{AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX};
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::Millis;
 use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use full_server::Admission;
+use late_leases::WithheldGrant;
 use parking_lot::Mutex;
 use requests::Requests;
 use saved_state::SavedState;
 use stamps::Stamps;
 use std::sync::Arc;
-
-/// The errors for requests that have certainly not run. Each includes its line end.
-#[derive(Clone, Copy)]
-struct Errors {
-    write: &'static [u8],
-    other: &'static [u8],
-}
-
-/// Clients recognize READONLY, and connect again. Like Redis, the agent sends it only for writes: if CONFIG GET or INFO
-/// gets it, StackExchange.Redis takes the server for a replica, and stops writing.
-const NO_LEADER: Errors = Errors {
-    write: b"-READONLY You can't write against a read only replica. (no leader in time: the request has not run)\r\n",
-    other: b"-LOADING The agent waits for a server (no leader in time: the request has not run)\r\n",
-};
-
-/// How long a connection waits for a leader.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Timeouts {
-    /// After this time, a request that has not run gets an error. Its client may be about to give it up.
-    pub(crate) request_ms: i64,
-    /// After this time, the connection closes.
-    pub(crate) connection_ms: i64,
-}
 
 /// What the caller must do with the link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +91,8 @@ pub(crate) struct ClientRelay {
     admission: Admission,
     requests: Requests,
     saved: SavedState,
+    /// Boxed, because it is rare.
+    withheld: Option<Box<WithheldGrant>>,
     /// So many requests have their replies.
     answered: u64,
     /// So many requests were written to any link, and so may have run.
@@ -169,6 +150,7 @@ impl ClientRelay {
             admission: Admission::Ordinary,
             requests: Requests::default(),
             saved,
+            withheld: None,
             answered: 0,
             sent: 0,
             stamps: Stamps::default(),
@@ -285,22 +267,10 @@ impl ClientRelay {
         self.detached_at = now;
     }
 
-    /// Must be called at [`ClientRelay::deadline`].
-    pub(crate) fn check_time(&mut self, now: Millis) {
-        if self.deadline().is_none_or(|deadline| deadline > now) {
-            return;
-        }
-
-        match self.admission {
-            Admission::Ordinary => self.give_up_without_leader(),
-            Admission::Undecided { .. } | Admission::Operator => self.refuse(MAXCLIENTS_REACHED),
-        }
-    }
-
     /// Closes the connection after this error, which includes its line end.
     pub(crate) fn refuse(&mut self, error: &[u8]) {
         // The client would take it for the reply to a request that may have run.
-        if self.sent == self.answered {
+        if self.sent == self.answered && self.withheld.is_none() {
             self.to_client.push(error);
         }
         self.phase = Phase::Closed(CloseReason::Server);
@@ -316,18 +286,6 @@ impl ClientRelay {
     /// The server of the last link that has served.
     pub(crate) fn leader(&self) -> Option<LeaderInfo> {
         self.leader
-    }
-
-    /// When the connection stops waiting for a leader; `None` if it has one.
-    pub(crate) fn deadline(&self) -> Option<Millis> {
-        let closes_at = match self.admission {
-            Admission::Undecided { deadline } => deadline,
-            _ => Millis(self.detached_at.0 + self.timeouts.connection_ms),
-        };
-
-        // A request may get an error only if it has certainly not run.
-        let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
-        self.awaits_leader().then(|| refuses_at.map_or(closes_at, |at| at.min(closes_at)))
     }
 
     /// Since when the relay waits for a reply that a healthy server sends at once.
@@ -377,10 +335,6 @@ impl ClientRelay {
         self.moved.as_ref()?.handover
     }
 
-    fn awaits_leader(&self) -> bool {
-        matches!(self.phase, Phase::Detached | Phase::Attaching)
-    }
-
     fn is_in_transaction(&self) -> bool {
         self.saved.flags.contains(ReplyFlags::IN_TRANSACTION)
     }
@@ -388,12 +342,6 @@ impl ClientRelay {
     fn is_input_full(&self) -> bool {
         let must_log_in = self.saved.flags.contains(ReplyFlags::MUST_LOG_IN);
         self.requests.unparsed.len() >= if must_log_in { LOGIN_INPUT_BYTES_MAX } else { AGENT_INPUT_BYTES_MAX }
-    }
-
-    /// From then on, the oldest request must not begin on a new link.
-    fn request_deadline(&self) -> Option<Millis> {
-        let ms = if self.has_client_left() { AGENT_HALF_CLOSED_MS } else { self.timeouts.request_ms };
-        self.waiting_since().map(|since| Millis(since.0 + ms))
     }
 }
 
@@ -414,7 +362,9 @@ impl ClientRelay {
 
     /// Does what has become possible after an event.
     fn advance(&mut self, now: Millis) {
-        self.requests.parse(now);
+        if self.withheld.is_none() {
+            self.requests.parse(now);
+        }
         self.decide_admission();
 
         match (self.phase, self.ending) {
@@ -502,24 +452,5 @@ impl ClientRelay {
             self.link.sent = last;
             self.sent = last;
         }
-    }
-
-    fn give_up_without_leader(&mut self) {
-        match self.requests.library.errors_without_leader() {
-            Some(errors) => self.give_up(errors, CloseReason::NoLeader),
-            None => self.phase = Phase::Closed(CloseReason::NoLeader),
-        }
-    }
-
-    /// Closes the connection. Requests that have certainly not run get an error.
-    fn give_up(&mut self, errors: Errors, reason: CloseReason) {
-        // Replies come in order, so none can follow a request with an unknown outcome.
-        let has_none_run = self.sent == self.answered;
-        let expects_replies = !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS);
-        if has_none_run && expects_replies {
-            let error = |argv: Argv<'_>| if (self.may_write)(argv) { errors.write } else { errors.other };
-            self.requests.for_each(|argv| self.to_client.push(error(argv)));
-        }
-        self.phase = Phase::Closed(reason);
     }
 }

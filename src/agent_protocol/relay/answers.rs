@@ -1,6 +1,7 @@
 //! What a [`ClientRelay`] does with the bytes from its link.
 
-use super::{ClientRelay, Errors, Phase};
+use super::giving_up::Errors;
+use super::{ClientRelay, Phase};
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, LeaderInfo, Moved, Received, Refusal, ReplyFlags,
@@ -54,7 +55,10 @@ impl ClientRelay {
             {
                 return None;
             }
-            Received::Frame(header, note) => self.read_frame(header, note, now).map(|()| HEADER_BYTES + note.len()),
+            Received::Frame(header, note) => {
+                let output = input.get(HEADER_BYTES + note.len()..header.frame_bytes()).unwrap_or_default();
+                self.read_frame(header, note, output, now).map(|()| header.frame_bytes() - self.link.passing_bytes)
+            }
             Received::Error(error) if self.phase == Phase::Attaching => {
                 self.read_refusal(error, now);
                 Some(error.len())
@@ -68,8 +72,8 @@ impl ClientRelay {
         used
     }
 
-    /// `None` if the frame is invalid.
-    fn read_frame(&mut self, header: Header, note: &[u8], now: Millis) -> Option<()> {
+    /// `None` if the frame is invalid. `output` is empty if it has not arrived as a whole.
+    fn read_frame(&mut self, header: Header, note: &[u8], output: &[u8], now: Millis) -> Option<()> {
         self.link.passing_bytes = header.output_bytes;
         let is_attaching = self.phase == Phase::Attaching;
 
@@ -82,16 +86,7 @@ impl ClientRelay {
 
         match header.kind {
             Kind::Reply | Kind::Blocked if !expects_reply => return None,
-            Kind::Reply => {
-                self.saved.update(self.requests.take_oldest()?, header.flags, note);
-                self.answered += 1;
-                self.answered_at = now;
-                self.blocked_at = None;
-                self.is_second_leader = false;
-
-                self.report.replies += 1;
-                self.report.replies_from_receipts += u64::from(is_attaching);
-            }
+            Kind::Reply => self.read_reply(header.flags, note, output, now)?,
             Kind::Blocked => {
                 self.blocked_at.get_or_insert(now);
                 self.is_second_leader = false;
@@ -120,15 +115,34 @@ impl ClientRelay {
             Kind::Close if header.flags.contains(ReplyFlags::REFUSES) => {
                 // The server guarantees that the unanswered requests have not run.
                 self.sent = self.answered;
-                self.give_up(Errors { write: AGENT_STOPS, other: AGENT_STOPS }, CloseReason::Stop);
+                self.give_up(Some(Errors::all(AGENT_STOPS)), CloseReason::Stop, now);
             }
-            Kind::Close => self.phase = Phase::Closed(borsh::from_slice(note).ok()?),
+            Kind::Close => self.close(borsh::from_slice(note).ok()?, now),
         }
 
         // A drain would take this request for the start of a pipeline.
         if header.flags.contains(ReplyFlags::SHARES_STAMPS) && self.phase == Phase::Serving && !self.is_drained {
             Control::Quiet.write(self.to_link.end());
         }
+        Some(())
+    }
+
+    fn read_reply(&mut self, flags: ReplyFlags, note: &[u8], output: &[u8], now: Millis) -> Option<()> {
+        let (request, is_receipt) = (self.requests.take_oldest()?, self.phase == Phase::Attaching);
+        self.answered += 1;
+        self.is_second_leader = false;
+        self.report.replies += u64::from(!request.is_own);
+        self.report.replies_from_receipts += u64::from(is_receipt && !request.is_own);
+
+        // A receipt gives the next request no more time, because Redisson sends further ones after it has given up.
+        if self.blocked_at.take().is_some() || !is_receipt {
+            self.answered_at = now;
+        }
+
+        if self.intercept(&request, output, now) {
+            self.link.passing_bytes = 0;
+        }
+        self.saved.update(request.bytes, flags, note);
         Some(())
     }
 
@@ -163,21 +177,20 @@ impl ClientRelay {
 
         // A reply from a receipt may also have made the state impossible to restore.
         if self.was_fixed || self.saved.flags.contains(ReplyFlags::FIXED) {
-            self.phase = Phase::Closed(CloseReason::State);
-            return;
+            self.sent = self.answered;
+            return self.close(CloseReason::State, now);
         }
 
         // The client may have given up on its oldest request, and sent it again on another connection.
         if self.request_deadline().is_some_and(|deadline| deadline <= now) {
             self.sent = self.answered;
-            return self.give_up_without_leader();
+            return self.give_up_without_leader(now);
         }
 
         // The request may be what crashes one leader after the other, so it reaches at most two.
         if is_other_leader && !is_planned && repeated > 0 {
             if self.is_second_leader {
-                self.phase = Phase::Closed(CloseReason::Unrepeatable);
-                return;
+                return self.close(CloseReason::Unrepeatable, now);
             }
             self.is_second_leader = true;
         }

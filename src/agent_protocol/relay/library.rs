@@ -1,10 +1,10 @@
-//! Which reply tells a client safely that its request has not run.
+//! Whether a client may be Redisson, and which reply tells it safely that its request has not run.
 //!
 //! Most libraries reconnect after `READONLY`. Redisson mishandles errors in a batch: it resends the batch, does not
 //! forget the error, and so runs the batch at each further attempt. `redis-tests/agent/test_outage.py` checks the
 //! choice from this table:
 //!
-//! | reply | Redisson 3.20 | Redisson 3.52 and 4.8 |
+//! | reply | Redisson 3.20 | Redisson 3.52 and 4.9 |
 //! |---|---|---|
 //! | `READONLY` | The watchdog stops. | Batches run several times. |
 //! | `LOADING` | Batches and lock scripts run several times. | Each request runs once. |
@@ -13,7 +13,7 @@
 //! Redisson names neither itself nor its version, and most connections of its pool have sent nothing. So its lock
 //! scripts on any connection decide for all clients that name no library. The newer versions try EVALSHA before EVAL.
 
-use super::{Errors, NO_LEADER};
+use super::giving_up::{Errors, NO_LEADER};
 use crate::lock::format::redisson::is_redisson_owner;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -58,7 +58,7 @@ enum Evidence {
     Nothing,
     /// It has sent a lock script of Redisson, which is counted in [`SeenLibraries`].
     LockScript,
-    /// It has named another library with CLIENT SETINFO.
+    /// It has named another library with CLIENT SETINFO, or has sent a command of our libraries, which have no name.
     OtherLibrary,
 }
 
@@ -77,6 +77,8 @@ impl Library {
             if next_is("SETINFO") && next_is("LIB-NAME") && !next_is("Redisson") {
                 self.evidence = Evidence::OtherLibrary;
             }
+        } else if matches!(name, b"LOCK" | b"UNLOCK" | b"MLOCK" | b"MUNLOCK") {
+            self.evidence = Evidence::OtherLibrary;
         } else if self.evidence == Evidence::Nothing
             && matches!(name, b"EVAL" | b"EVALSHA")
             && let Some(instance) = args.find(|arg| is_redisson_owner(arg)).and_then(<[u8]>::first_chunk)
@@ -86,22 +88,23 @@ impl Library {
         }
     }
 
-    /// The errors for requests that have not run because there is no leader. `None` if no error is safe, so that the
-    /// connection must close without a reply.
-    pub(super) fn errors_without_leader(&self) -> Option<Errors> {
-        if self.evidence == Evidence::OtherLibrary {
-            return Some(NO_LEADER);
-        }
-
-        // This client may be any instance that the agent has seen, so the reply must be safe for the oldest.
+    pub(super) fn may_be_redisson(&self) -> bool {
         let seen = self.seen.lock();
-        if seen.has_older {
-            None
-        } else if seen.newer.is_empty() {
-            Some(NO_LEADER)
+        self.evidence != Evidence::OtherLibrary && (seen.has_older || !seen.newer.is_empty())
+    }
+
+    /// This client may be any instance that the agent has seen, so all of them must be newer.
+    pub(super) fn is_newer_redisson(&self) -> bool {
+        self.may_be_redisson() && !self.seen.lock().has_older
+    }
+
+    /// The errors for requests that have not run because there is no leader. `None` if the client might repeat the
+    /// request several times after any of them.
+    pub(super) fn errors_without_leader(&self) -> Option<Errors> {
+        if self.may_be_redisson() {
+            self.is_newer_redisson().then_some(Errors::all(NO_LEADER.other))
         } else {
-            let loading = NO_LEADER.other;
-            Some(Errors { write: loading, other: loading })
+            Some(NO_LEADER)
         }
     }
 }

@@ -7,15 +7,32 @@ use crate::base::time::Millis;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
 use std::collections::VecDeque;
+use std::collections::vec_deque::Iter;
 
 /// Replaces a request `AGENT ..` of a client. The server refuses it as an unknown command, in its order.
 const UNKNOWN_COMMAND: &[u8] = b"*1\r\n$5\r\nagent\r\n";
 /// An idle connection keeps space for so many requests.
 const IDLE_REQUESTS: usize = 8;
 
-struct Request {
-    bytes: Box<[u8]>,
-    arrived: Millis,
+pub(super) struct Request {
+    pub(super) bytes: Box<[u8]>,
+    pub(super) arrived: Millis,
+    /// The relay has added it, so the client expects no reply.
+    pub(super) is_own: bool,
+}
+
+impl Request {
+    /// Calls `visit` with the arguments. They are empty if the request cannot be parsed.
+    pub(super) fn read<T>(&self, visit: impl FnOnce(Argv<'_>) -> T) -> T {
+        let mut parser = Parser::new();
+        let argv: Vec<_> = match parser.parse(&self.bytes, &Limits::default()) {
+            Ok(Parsed::Request { .. }) => {
+                parser.args().iter().map(|at| &parser.source(&self.bytes)[at.clone()]).collect()
+            }
+            _ => Vec::new(),
+        };
+        visit(&argv)
+    }
 }
 
 #[derive(Default)]
@@ -58,18 +75,15 @@ impl Requests {
         self.after(0).chain([&*self.unparsed]).collect::<Vec<_>>().concat()
     }
 
-    /// Calls `visit` with the arguments of each open request, oldest first. They are empty if it cannot be parsed.
-    pub(super) fn for_each(&self, mut visit: impl FnMut(Argv<'_>)) {
-        for request in self.after(0) {
-            let mut parser = Parser::new();
-            let argv: Vec<_> = match parser.parse(request, &Limits::default()) {
-                Ok(Parsed::Request { .. }) => {
-                    parser.args().iter().map(|at| &parser.source(request)[at.clone()]).collect()
-                }
-                _ => Vec::new(),
-            };
-            visit(&argv);
-        }
+    /// The open requests, oldest first.
+    pub(super) fn iter(&self) -> Iter<'_, Request> {
+        self.open.iter()
+    }
+
+    /// Opens a request of the relay itself. It has a number and a receipt like any other.
+    pub(super) fn push_own(&mut self, bytes: Vec<u8>, now: Millis) {
+        self.open_bytes += bytes.len();
+        self.open.push_back(Request { bytes: bytes.into(), arrived: now, is_own: true });
     }
 
     /// Opens the complete requests in `unparsed`, up to the limits. It counts them with the parser of the server.
@@ -87,7 +101,7 @@ impl Requests {
                     // The server gives `AGENT ..` no number, so the two counts would differ if a client could send it.
                     let bytes = if name == control::NAME { UNKNOWN_COMMAND } else { &self.unparsed[..consumed] };
                     self.open_bytes += bytes.len();
-                    self.open.push_back(Request { bytes: bytes.into(), arrived: now });
+                    self.open.push_back(Request { bytes: bytes.into(), arrived: now, is_own: false });
                     self.unparsed.advance(consumed);
                 }
                 Err(error) => self.error = Some(error),
@@ -95,13 +109,13 @@ impl Requests {
         }
     }
 
-    pub(super) fn take_oldest(&mut self) -> Option<Box<[u8]>> {
-        let Request { bytes, .. } = self.open.pop_front()?;
-        self.open_bytes -= bytes.len();
+    pub(super) fn take_oldest(&mut self) -> Option<Request> {
+        let request = self.open.pop_front()?;
+        self.open_bytes -= request.bytes.len();
         if self.open.is_empty() {
             self.open.shrink_to(IDLE_REQUESTS);
         }
-        Some(bytes)
+        Some(request)
     }
 
     pub(super) fn replace_oldest(&mut self, bytes: &[u8]) {

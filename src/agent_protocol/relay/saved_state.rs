@@ -41,6 +41,12 @@ impl SavedState {
         self.flags.contains(ReplyFlags::FIXED) || WORDS.iter().any(|word| memmem::find(&self.state, word).is_some())
     }
 
+    /// Whether the client has a session lock, a cache or a subscription, of whose loss only a close can tell it.
+    pub(super) fn relies_on_close(&self) -> bool {
+        const WORDS: [&[u8]; 2] = [b"\nTRACKING\r", b"\nHOLD\r"];
+        self.flags.contains(ReplyFlags::FIXED) || WORDS.iter().any(|word| memmem::find(&self.state, word).is_some())
+    }
+
     /// Appends all that restores the connection. See [`Resume::waited_ms`].
     pub(super) fn write(&self, waited_ms: u32, out: &mut Buffer) {
         out.push(&self.login);

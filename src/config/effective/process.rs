@@ -18,9 +18,10 @@ pub(super) const PROCESS: &[SettingSpec] = &[
     one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning", "nothing"])
         .effect(set_loglevel)
         .about("The minimum severity of log messages. `verbose` also logs every connection."),
-    text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
-        "The [log file](../operating/install.md#logging), instead of standard output.",
-    ),
+    text("logfile", "")
+        .immutable()
+        .effect(|s, v| s.logfile = v.path_if_any())
+        .about("The [log file](../operating/install.md#logging), instead of standard output."),
     row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()).about(
         "The data directory. It must exist, and only one server can use it. `CONFIG REWRITE` makes this path \
          absolute.",

@@ -135,7 +135,11 @@ pub(crate) struct AgentClient {
 
 impl AgentClient {
     pub(crate) fn new(id: u128) -> Self {
-        let (timeouts, now) = (Timeouts { request_ms: 2500, connection_ms: 10_000 }, Millis(0));
+        Self::with_request_timeout(id, 2500)
+    }
+
+    pub(crate) fn with_request_timeout(id: u128, request_ms: i64) -> Self {
+        let (timeouts, now) = (Timeouts { request_ms, connection_ms: 10_000 }, Millis(0));
         Self { relay: ClientRelay::new(ConnectionId(id.to_le_bytes()), timeouts, may_write, now), link: None, now }
     }
 

@@ -33,7 +33,7 @@ use tokio::time::{Sleep, sleep, timeout};
 /// The pause after an attempt that has not led to a working link.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a client may take to close its side. A close with unread input could destroy its last reply.
-const LINGER: Duration = Duration::from_millis(100);
+pub(super) const LINGER: Duration = Duration::from_millis(100);
 
 const NEEDS_PASSWORD: &[u8] =
     b"-DENIED This agent serves other machines only if the servers need a password, and they need none\r\n";
@@ -141,6 +141,7 @@ impl Connection {
             Stage::Serving => {}
             Stage::Draining => self.agent.drained.lock().extend(self.relay.drain(now).then_some(self.relay.id.0)),
             Stage::Closing => self.relay.end(CloseReason::Stop, now),
+            Stage::Exiting => self.relay.give_up_without_leader(now),
         }
         let Some(route) = &self.route else { return };
         self.is_abandoned = view.abandoned.iter().any(|(node, _)| *node == route.node);

@@ -42,6 +42,8 @@ pub(super) enum Stage {
     Draining,
     /// Each connection closes after its replies.
     Closing,
+    /// The replies have not come in time, so the clients get errors.
+    Exiting,
 }
 
 struct Node {

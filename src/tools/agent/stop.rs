@@ -2,6 +2,7 @@
 //! stops.
 
 use super::Agent;
+use super::connection::LINGER;
 use super::nodes::Stage;
 use super::route::Route;
 use crate::agent_protocol::control::{ConnectionId, Control};
@@ -62,6 +63,8 @@ pub(super) async fn close_clients(agent: &Agent) {
         () = view.closed() => {}
         _ = timeout(agent.options.connection_timeout, close) => {
             tracing::warn!("{} connections have not finished in time", agent.metrics.connections.get());
+            view.send_modify(|view| view.stage = Stage::Exiting);
+            let _ = timeout(2 * LINGER, view.closed()).await;
         }
     }
 }

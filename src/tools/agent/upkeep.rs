@@ -52,7 +52,8 @@ async fn check_links(agent: Arc<Agent>) {
         // Meanwhile the probes notice a node that has failed.
         sleep(CHECK_PAUSE).await;
         let Some(route) = agent.nodes.best() else { continue };
-        let tried = timeout(agent.options.request_timeout, probe::try_new_connection(&agent, &route)).await;
+        let limit = agent.options.request_timeout.min(agent.options.connection_timeout);
+        let tried = timeout(limit, probe::try_new_connection(&agent, &route)).await;
         let error = tried.unwrap_or_else(|ended| Err(ended.into())).err();
         let is_best = agent.nodes.best().as_ref() == Some(&route);
         let problem = error.filter(|_| is_best).map(|it| format!("{}: {}", route.socket, Side::Client.explain(&it)));

@@ -39,11 +39,12 @@ pub(super) struct AgentArguments {
     /// require a password
     #[arg(long, env = "HOLDFAST_AGENT_ALLOW_REMOTE_CLIENTS", value_parser = BoolishValueParser::new())]
     allow_remote_clients: bool,
-    /// How long a request waits for a leader. Keep it below the client's own timeout
+    /// How long a request waits for a leader. Keep it just below the client's own timeout
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_REQUEST_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "2.5")]
     request_timeout: Duration,
-    /// How long a connection stays open without a leader. It should not exceed lock-session-timeout
+    /// How long a connection stays open without a leader. It should not exceed lock-session-timeout. The connections
+    /// of Redisson stay open for longer
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "10")]
     connection_timeout: Duration,
@@ -83,8 +84,8 @@ pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
              or add --allow-remote-clients and set a password on the servers"
         )));
     }
-    if request_timeout.is_zero() || request_timeout > connection_timeout {
-        return Err(Exit::Usage.because("--request-timeout must be above 0, and at most --connection-timeout"));
+    if request_timeout.is_zero() || connection_timeout.is_zero() {
+        return Err(Exit::Usage.because("--request-timeout and --connection-timeout must be above 0"));
     }
     let nodes: Vec<_> = addresses.into_iter().map(|address| address.socket).collect();
     if let Some(own) = nodes.iter().find(|node| listen.iter().any(|own| own.to_string() == node.to_string())) {

@@ -2,6 +2,7 @@
 //! leader.
 
 mod planned;
+mod redisson;
 
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
@@ -347,6 +348,22 @@ fn old_receipts_are_forgotten_and_an_idle_connection_stays_ahead_of_them() {
     assert_eq!(setup.lose("GET k").replies(), r#""1""#);
     setup.lose("INCR k").pass(2 * RECEIPT_KEPT_MS).assert_closes(CloseReason::NoReceipt);
     setup.stage.assert_replays();
+}
+
+#[test]
+fn a_stall_of_the_server_forgets_no_receipt() {
+    let mut setup = Setup::new(&[]);
+    setup.lose("INCR k").pass(1000).stage.advance(2 * RECEIPT_KEPT_MS);
+    assert_eq!(setup.pass(1000).replies(), ":1");
+}
+
+#[test]
+fn a_receipt_gives_the_next_request_no_more_time() {
+    let mut setup = Setup::new(&[]);
+    setup.lose("INCR k").client.send("INCR k");
+    setup.client.now.0 += 3000;
+    assert!(setup.replies().starts_with(":1; -READONLY"));
+    setup.stage.play("A: GET k\nA= \"1\"");
 }
 
 #[test]

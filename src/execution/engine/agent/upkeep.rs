@@ -26,7 +26,8 @@ impl Engine {
         if is_due {
             links.counts.push_back((now, receipts.count()));
         }
-        let old_count = links.counts.partition_point(|(at, _)| now.since(*at) >= RECEIPT_KEPT_MS);
+        // A stall counts as one interval, because no agent could fetch its receipts meanwhile.
+        let old_count = links.counts.len().saturating_sub((RECEIPT_KEPT_MS / STAMP_INTERVAL_MS) as usize);
         let horizon = links.counts.drain(..old_count).next_back().map_or(0, |(_, count)| count);
         if (is_due || has_new_members || links.is_stamp_due) && self.prepare_receipts().is_ok() {
             self.send_stamps();

@@ -1,0 +1,123 @@
+//! When a [`ClientRelay`] stops waiting for a leader, and what its client gets for the open requests.
+//!
+//! Most libraries notice a close, and then repeat their request or fail. Redisson does not: it waits for its whole
+//! timeout, and its watchdog sends no further renewal meanwhile. So the agent keeps its connections open through an
+//! outage of any length, unless a request is overdue. If one must close, each request gets an error.
+//!
+//! An error for a request that may have run can leave a forgotten hold. The link then ends without `AGENT BYE`, which
+//! the leader counts as a break.
+
+use super::full_server::Admission;
+use super::{ClientRelay, Phase};
+use crate::agent_protocol::frame::{CloseReason, ReplyFlags};
+use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
+use crate::base::limits::AGENT_HALF_CLOSED_MS;
+use crate::base::time::Millis;
+
+/// The errors for requests that have certainly not run. Each includes its line end.
+#[derive(Clone, Copy)]
+pub(super) struct Errors {
+    pub(super) write: &'static [u8],
+    pub(super) other: &'static [u8],
+}
+
+impl Errors {
+    pub(super) const fn all(error: &'static [u8]) -> Self {
+        Self { write: error, other: error }
+    }
+}
+
+/// Clients recognize READONLY, and connect again. Like Redis, the agent sends it only for writes: if CONFIG GET or INFO
+/// gets it, StackExchange.Redis takes the server for a replica, and stops writing.
+pub(super) const NO_LEADER: Errors = Errors {
+    write: b"-READONLY You can't write against a read only replica. (no leader in time: the request has not run)\r\n",
+    other: b"-LOADING The agent waits for a server (no leader in time: the request has not run)\r\n",
+};
+const CLOSES: Errors =
+    Errors::all(b"-LOADING The agent closes the connection, and has not executed the request. Send it again\r\n");
+pub(super) const UNKNOWN_OUTCOME: &[u8] = b"-ERR The agent closes the connection. The request may have run\r\n";
+
+/// Redisson's own timeout should be at most this much above [`Timeouts::request_ms`]. So close to it, Redisson gets no
+/// error, because it repeats a renewal after a timeout, while before version 3.44 an error stops its watchdog.
+const OWN_TIMEOUT_MS: i64 = 5000;
+
+/// How long a connection waits for a leader.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timeouts {
+    /// After this time, a request that has not run gets an error. Its client may be about to give it up.
+    pub(crate) request_ms: i64,
+    /// After this time, the connection closes. For Redisson, it begins when a request is overdue.
+    pub(crate) connection_ms: i64,
+}
+
+impl ClientRelay {
+    /// When the connection stops waiting for a leader; `None` if it has one, or waits without a limit.
+    pub(crate) fn deadline(&self) -> Option<Millis> {
+        if !matches!(self.phase, Phase::Detached | Phase::Attaching) {
+            return None;
+        }
+
+        let after_timeout = |since: Millis| Millis(since.0 + self.timeouts.connection_ms);
+        let closes_at = match self.admission {
+            Admission::Undecided { deadline } => Some(deadline),
+            _ if self.requests.library.may_be_redisson() && !self.saved.relies_on_close() => {
+                self.request_deadline().map(|deadline| after_timeout(deadline.max(self.detached_at)))
+            }
+            _ => Some(after_timeout(self.detached_at)),
+        };
+
+        // A request is refused only if it has certainly not run.
+        let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
+        closes_at.into_iter().chain(refuses_at).min()
+    }
+
+    /// Must be called at [`ClientRelay::deadline`], and several times a second while a reply is late.
+    pub(crate) fn check_time(&mut self, now: Millis) {
+        self.extend_awaited_lease(now);
+        if self.deadline().is_none_or(|deadline| deadline > now) {
+            return;
+        }
+
+        match self.admission {
+            Admission::Ordinary => self.give_up_without_leader(now),
+            Admission::Undecided { .. } | Admission::Operator => self.refuse(MAXCLIENTS_REACHED),
+        }
+    }
+
+    /// No leader has answered in time, or the agent is about to exit.
+    pub(crate) fn give_up_without_leader(&mut self, now: Millis) {
+        self.give_up(self.requests.library.errors_without_leader(), CloseReason::NoLeader, now);
+    }
+
+    /// From then on, the oldest request must not begin on a new link.
+    pub(super) fn request_deadline(&self) -> Option<Millis> {
+        let ms = if self.has_client_left() { AGENT_HALF_CLOSED_MS } else { self.timeouts.request_ms };
+        self.waiting_since().map(|since| Millis(since.0 + ms))
+    }
+
+    /// Closes a connection that cannot continue although there is a leader. Only Redisson gets errors.
+    pub(super) fn close(&mut self, reason: CloseReason, now: Millis) {
+        self.give_up(self.requests.library.is_newer_redisson().then_some(CLOSES), reason, now);
+    }
+
+    /// Closes the connection. `not_run` are the errors that are safe for its client.
+    pub(super) fn give_up(&mut self, not_run: Option<Errors>, reason: CloseReason, now: Millis) {
+        self.phase = Phase::Closed(reason);
+        if self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS) || self.link.passing_bytes > 0 {
+            return;
+        }
+
+        // Replies come in order, so no refusal can follow a request with an unknown outcome.
+        let requests = self.requests.iter().filter(|request| !request.is_own);
+        if self.withheld.take().is_some() {
+            self.to_client.push(UNKNOWN_OUTCOME);
+        } else if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
+            let may_write = self.may_write;
+            requests.for_each(|it| self.to_client.push(if it.read(may_write) { errors.write } else { errors.other }));
+        } else if self.requests.library.may_be_redisson() && self.blocked_at.is_none() {
+            // Redisson repeats only a blocked request when it reconnects.
+            let would_wait = |arrived| (now.since(arrived) - self.timeouts.request_ms).abs() > OWN_TIMEOUT_MS;
+            requests.take_while(|it| would_wait(it.arrived)).for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
+        }
+    }
+}
