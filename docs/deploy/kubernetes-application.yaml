@@ -32,10 +32,8 @@ spec:
             # Three names suffice for a larger cluster too, because the agent learns the others.
             - name: HOLDFAST_URL
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
-            # The application's client needs a longer timeout, and session locks need `lock-session-timeout 15` on
-            # the nodes. See docs/guides/redisson.md.
-            - { name: HOLDFAST_AGENT_REQUEST_TIMEOUT, value: "15" }
-            - { name: HOLDFAST_AGENT_CONNECTION_TIMEOUT, value: "15" }
+            # For Redisson, see docs/guides/redisson.md. Other clients then need a timeout above ten seconds.
+            - { name: HOLDFAST_AGENT_REQUEST_TIMEOUT, value: "115" }
           ports:
             - { name: agent-http, containerPort: 9121 }
           # Not /readyz: without a leader, a restart of the agent would only close all connections.

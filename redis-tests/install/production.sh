@@ -71,7 +71,7 @@ follow() {
 
 # prometheus PATH PATTERN: how often the answer has the pattern.
 prometheus() { on $admin "curl --silent --fail localhost:9090/api/v1/$1" | grep -o "$2" | wc -l; }
-scrapes_all_nodes() { expect "targets that are up" 3 "$(prometheus targets '"health":"up"')"; }
+scrapes_all_hosts() { expect "targets that are up" 4 "$(prometheus targets '"health":"up"')"; }
 
 # exit_code HOST SCRIPT
 exit_code() { on "$1" "{ $2; } >/dev/null 2>&1 || echo \$?"; }
@@ -103,11 +103,12 @@ grep -qx 'it works' transcript
 grep -qx 'exit code 75' transcript
 expect "restarts of the leader" 1 "$(on 1 'sudo systemctl show --value --property NRestarts holdfast')"
 on $admin 'sudo grep -rq --include day-?.rdb ^REDIS /var/backups/holdfast'
-eventually scrapes_all_nodes
+eventually scrapes_all_hosts
 [ "$(prometheus rules '"name":"HoldfastNoLeader"')" = 1 ]
 
 orders='--url redis://orders@127.0.0.1 --password-file orders'
-expect "a key of another application" 77 "$(exit_code $application "holdfast lock $orders -n stock:7 -- true")"
+oncall='--url rediss://oncall@10.0.0.1 --password-file users/oncall'
+expect "a lock for the engineer on call" 77 "$(exit_code $admin ". ./admin.env; holdfast lock $oncall -n a -- true")"
 expect "a backup by the application" 77 "$(exit_code $application "holdfast backup $orders copy.rdb")"
 expect "no password" 77 "$(exit_code $application 'holdfast lock -n orders:42 -- true')"
 expect "no TLS" 69 "$(exit_code $admin '. ./admin.env; holdfast status --url redis://10.0.0.1')"

@@ -8,14 +8,18 @@ from lib.jvm import OLD_REDISSON
 
 PAGE = (ROOT / "docs/guides/redisson.md").read_text()
 SECTION = re.search(r"(?ms)^## Settings for production\n.*?^##+ ", PAGE)[0]
-CONFIG_FILE, AGENT_COMMAND, JAVA, APPLICATION_YML = re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", SECTION)
+CONFIG_FILE, AGENT_COMMAND, JAVA = re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", SECTION)
 AGENT_TIMEOUTS = re.fullmatch(r"holdfast agent --url rediss://\S+ --cacert ca.crt (.*)\n", AGENT_COMMAND)[1].split()
+APPLICATION_YML = re.search(r"(?ms)^```yaml.*?\n(.*?)^```$", (ROOT / "docs/reference/redisson.md").read_text())[1]
 # The first example of the page, which sets only the address.
 DEFAULT_JAVA = re.search(r"(?m)^Config config.*\n.*\n", PAGE)[0]
 ADDRESS, PASSWORD = "127.0.0.1:6379", "secret-7"
 
 
 def for_version(settings, version):
+    """What the page says about older versions."""
+    if version.startswith("3."):
+        settings = settings.replace("config.setUsername", "config.useSingleServer().setUsername")
     return re.sub(r"\.setSubscriptionTimeout.*", "", settings) if version == OLD_REDISSON else settings
 
 

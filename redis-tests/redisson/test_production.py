@@ -16,7 +16,16 @@ from lib.processes import dialogue
 from lib.secure import SecureCluster
 from lib.server import Server
 from lib.waiting import wait_until
-from redisson.guide import ADDRESS, AGENT_TIMEOUTS, APPLICATION_YML, JAVA, PASSWORD, for_version, server_options
+from redisson.guide import (
+    ADDRESS,
+    AGENT_TIMEOUTS,
+    APPLICATION_YML,
+    CONFIG_FILE,
+    JAVA,
+    PASSWORD,
+    for_version,
+    server_options,
+)
 
 PROGRAM = Path(__file__).with_name("Production.java")
 OUTAGE_S = 10
@@ -43,8 +52,9 @@ def wait_for_orders(tell):
 
 @pytest.mark.gate
 def test_application_yml_has_the_settings_of_the_java_code():
-    settings = yaml.safe_load(yaml.safe_load(APPLICATION_YML)["spring.redis.redisson.config"])["singleServerConfig"]
-    setters = {name[0].lower() + name[1:]: value for name, value in re.findall(r"\.set(\w+)\((.*)\)", JAVA)}
+    settings = yaml.safe_load(yaml.safe_load(APPLICATION_YML)["spring.redis.redisson.config"])
+    settings |= settings.pop("singleServerConfig")
+    setters = {name[0].lower() + name[1:]: value for name, value in re.findall(r"\.set(\w+)\(([^)]*)", JAVA)}
     assert settings.keys() == setters.keys()
     assert all(settings[name] == int(value) for name, value in setters.items() if value[0].isdigit())
 
@@ -57,6 +67,12 @@ def test_deployments_have_the_timeouts_of_the_agent(file):
     assert [word for name, seconds in found for word in (f"--{name.lower()}-timeout", seconds)] == AGENT_TIMEOUTS
 
 
+@pytest.mark.gate
+def test_production_guide_has_the_config_file():
+    page = (ROOT / "docs/operating/production.md").read_text().replace("$(digest orders)", "DIGEST")
+    assert set(CONFIG_FILE.splitlines()) <= set(page.splitlines())
+
+
 def test_ten_seconds_without_a_quorum_leave_no_lock_held(tmp_path):
     """The leader accepts requests while its followers hang, and commits them afterwards. An application with the
     default timeouts shows that this outage is dangerous."""
@@ -66,7 +82,7 @@ def test_ten_seconds_without_a_quorum_leave_no_lock_held(tmp_path):
         agent, default_agent = (stack.enter_context(agent_of(cluster, has_timeouts)) for has_timeouts in (True, False))
         advised = {name: stack.enter_context(application(tmp_path, name, version, agent))
                    for name, version in {"old": OLD_REDISSON, "new": REDISSON}.items()}
-        impatient = re.sub(r"\.set(Timeout|Subscription|Retry).*\)", "", JAVA)
+        impatient = re.sub(r"\.set(Timeout|Subscription|Retry|Ping)\w*\(\w+\)", "", JAVA)
         default = stack.enter_context(application(tmp_path, "default", REDISSON, default_agent, impatient))
         for tell in *advised.values(), default:
             assert tell("start") == "ok"

@@ -60,10 +60,10 @@ def test_defaults(tmp_path, nodes, has_agents, version):
 @VERSIONS
 def test_recipe(tmp_path, nodes, has_agents, version):
     with Shop(tmp_path, nodes=nodes, has_agents=has_agents, has_recipe=True, version=version) as shop:
-        for fault in *SERVER_FAULTS[nodes], Shop.pause_jvm, Shop.kill_jvm:
+        for fault in *SERVER_FAULTS[nodes], Shop.kill_jvm:
             survive(shop, fault)
             if has_agents:
-                assert_no_errors(shop.instances, LOST_READ_LOCK if fault == Shop.pause_jvm else ())
+                assert_no_errors(shop.instances)
 
         if has_agents:
             survive(shop, Shop.kill_agent)
@@ -79,7 +79,15 @@ def test_recipe_hides_restarts_of_a_server(tmp_path):
     assert not shop.releases
 
 
-def test_pause_loses_an_update_without_the_recipe(tmp_path):
+@VERSIONS
+def test_lock_watchdog_hides_a_pause_of_the_jvm(tmp_path, version):
+    with Shop(tmp_path, nodes=1, has_agents=True, has_recipe=True, version=version) as shop:
+        shop.ask("CONFIG", "SET", "lock-watchdog", "orders:* 1m")
+        survive(shop, Shop.pause_jvm)
+        assert_no_errors(shop.instances, LOST_READ_LOCK)
+
+
+def test_pause_loses_an_update_without_lock_watchdog(tmp_path):
     """Shows that the ledgers find a second holder."""
     with Shop(tmp_path, nodes=1, has_agents=False, has_recipe=False) as shop:
         shop.pause_jvm()
