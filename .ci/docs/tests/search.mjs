@@ -9,7 +9,7 @@ const SEARCHES = {
     'failover': ['guides/agent'],
     'high availability': ['start', 'operating/cluster'],
     'reconnect': ['guides/agent'],
-    'watchdog': ['guides/redisson', 'guides/libraries'],
+    'watchdog': ['guides/redisson', 'guides/libraries', 'operating/extend-leases'],
     'Redlock': ['concepts/choosing', 'guides/redis-clients'],
     'MySQL': ['guides/fencing', 'guides/spring'],
     'Helm': ['operating/kubernetes'],
