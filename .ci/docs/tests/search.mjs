@@ -27,6 +27,7 @@ const SEARCHES = {
     'RedisTimeoutException': ['operating/troubleshooting', 'guides/redisson'],
     'needs 90 MB': ['operating/troubleshooting', 'operating/sizing'],
     'unused-XXXXXX': ['operating/troubleshooting'],
+    'lockWatchdogTimeout': ['guides/redisson'],
     'Java 17': ['guides/languages', 'guides/redisson'],
     'REDIS_ARGS': ['operating/install', 'changelog'],
     'Compose replicas Sentinels': ['operating/install'],
