@@ -17,6 +17,7 @@ from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
 RECORD = "holdfast:migrate"
+CLIENT_ID = "0b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a"
 BLOCKED = ["PSYNC", "SYNC", "REPLCONF", "REPLICAOF", "SLAVEOF", "SHUTDOWN", "CONFIG", "DEBUG", "MIGRATE", "SAVE"]
 # With this limit, no switch fails only because the machine is busy.
 PATIENT = ("--max-pause", 20)
@@ -55,17 +56,18 @@ class Redis(Endpoint):
 
 
 class Proxy(Endpoint):
-    """`target` are the options that name holdfast."""
+    """`target` are the options that name holdfast, and `source` is the URL of Redis, also on the way `back`."""
 
-    def __init__(self, redis, target, *options, source=None):
+    def __init__(self, redis, target, *options, source=None, back=False):
         super().__init__(*options, certificates=redis.certificates)
         self.source, self.target, self.http_port = source or redis.url, target, free_port()
+        self.option = "--to" if back else "--from"
         if self.certificates:
             _, cert, _, key, _, ca, *_ = self.certificates.options
-            self.options += ["--listen-cert", cert, "--listen-key", key, "--from-cacert", ca]
+            self.options += ["--listen-cert", cert, "--listen-key", key, f"{self.option}-cacert", ca]
 
     def arguments(self):
-        return ["migrate", "proxy", "--listen", self.address, "--from", self.source, "--http-port", self.http_port,
+        return ["migrate", "proxy", "--listen", self.address, self.option, self.source, "--http-port", self.http_port,
                 *self.target]
 
     def answers(self):
@@ -79,8 +81,13 @@ class Proxy(Endpoint):
 class Move:
     """A Redis, a holdfast, and a proxy between them."""
 
-    def __init__(self, redis, holdfast, target):
-        self.redis, self.holdfast, self.target, self.proxy = redis, holdfast, target, Proxy(redis, target)
+    def __init__(self, redis, holdfast, target, back=False):
+        self.redis, self.holdfast, self.target, self.back = redis, holdfast, target, back
+        self.proxy = Proxy(redis, target, back=back)
+
+    def reverse(self):
+        """The move in the other direction. Its proxy has not started."""
+        return Move(self.redis, self.holdfast, self.target, not self.back)
 
     def start(self, *words, stdin=subprocess.DEVNULL):
         return subprocess.Popen(bound(BINARY, "migrate", *words, *self.target), stdin=stdin,
@@ -134,22 +141,37 @@ def finish(process, code=0):
 
 
 @contextlib.contextmanager
-def single(redis_options=(), options=("--appendonly", "yes")):
+def single(redis_options=(), options=("--appendonly", "yes"), back=False):
     """To a single server, without TLS."""
     with Redis(*redis_options) as redis, Server(*options) as holdfast:
-        move = Move(redis, holdfast, ["--url", holdfast.address])
+        move = Move(redis, holdfast, ["--url", holdfast.address], back)
         with move.proxy:
             yield move
 
 
 @contextlib.contextmanager
-def managed():
-    """From a managed service to three nodes, with TLS on all three sides of the proxy."""
-    with SecureCluster() as cluster, Redis(certificates=cluster.certificates) as redis:
-        urls = f"rediss://:{PASSWORD}@" + ",".join(node.address for node in cluster.nodes)
-        move = Move(redis, cluster, ["--url", urls, "--cacert", cluster.certificates.ca])
+def managed(*redis_options, back=False):
+    """Between a managed service and three nodes, with TLS on all three sides of the proxy."""
+    with SecureCluster() as cluster, Redis(*redis_options, certificates=cluster.certificates) as redis:
+        move = Move(redis, cluster, cluster_options(cluster), back)
         with move.proxy:
             yield move
+
+
+def cluster_options(cluster):
+    urls = f"rediss://:{PASSWORD}@" + ",".join(node.address for node in cluster.nodes)
+    return ["--url", urls, "--cacert", cluster.certificates.ca]
+
+
+def take(connection, key, thread=1, lease_ms=600_000):
+    """Takes a lock in the format of Redisson. Returns whether it was free."""
+    script = """if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
+        redis.call('HINCRBY', KEYS[1], ARGV[2], 1) redis.call('PEXPIRE', KEYS[1], ARGV[1]) return 1"""
+    return connection.ask("EVAL", script, 1, key, lease_ms, f"{CLIENT_ID}:{thread}") == 1
+
+
+def keys_of(server):
+    return sorted(key.decode() for key in server.ask("KEYS", "*") if not key.startswith(RECORD.encode()))
 
 
 def fill(server, count):
@@ -162,9 +184,12 @@ def fill(server, count):
 
 
 def refuse(move, text, *options):
-    """The switch must fail with this text, and leave the clients on Redis."""
-    assert text in move.switch(*options, code=1)
-    assert move.proxy.ask("INCR", "still-on-redis") == int(move.redis.ask("GET", "still-on-redis"))
+    """The switch must fail with this text, and leave the clients where they were. Returns the output."""
+    output = move.switch(*options, code=1)
+    assert text in output
+    source = move.holdfast if move.back else move.redis
+    assert move.proxy.ask("INCR", "still-there") == int(source.ask("GET", "still-there"))
+    return output
 
 
 @contextlib.contextmanager

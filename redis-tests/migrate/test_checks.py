@@ -58,8 +58,8 @@ def test_holdfast_knows_the_copied_locks():
 def test_match_and_skip_choose_the_keys(move):
     for key in ("lock:1", "lock:old:1", "job:1", "cache:1"):
         move.proxy.ask("SET", key, "a", *(["NX"] if key == "job:1" else []))
-    plan = move.switch("--dry-run", "--match", "lock:*")
-    assert "may be locks, and will not move: job:*" in plan and "will not move: cache:*" in plan
+    plan = move.switch("--dry-run", "--match", "lock:*", code=1)
+    assert "are held, and would stay behind: job:*" in plan and "will not move: cache:*" in plan
     move.switch("--match", "lock:*", "--match", "job:*", "--skip", "*:old:*")
     assert sorted(move.proxy.ask("KEYS", "*:1")) == [b"job:1", b"lock:1"]
 
@@ -114,7 +114,6 @@ def test_source_needs_only_ordinary_commands():
 
 @pytest.mark.parametrize(("redis_options", "options", "text"), [
     ((), (), "holdfast has no journal"),
-    (("--notify-keyspace-events", "Ex"), JOURNAL, "notify-keyspace-events xE"),
     (("--replicaof", "127.0.0.1", 1), JOURNAL, "is a replica"),
 ])
 def test_unsuitable_server_is_refused(redis_options, options, text):

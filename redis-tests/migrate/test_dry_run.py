@@ -71,6 +71,29 @@ def test_events_follow_from_the_subscribers_if_redis_hides_its_setting():
         assert "warning: a client has subscribed" in dry_run("KExh", 0) and "warning" not in dry_run("KEA", 0)
 
 
+def test_only_events_with_a_subscriber_are_demanded():
+    with single(("--notify-keyspace-events", "Egx")) as move, move.proxy.connect() as subscriber:
+        assert "set `notify-keyspace-events gxE`" in move.switch("--dry-run")
+        assert "keyspace" not in move.switch("--dry-run", "--locks-only")
+        subscriber.ask("PSUBSCRIBE", "__keyspace@0__:*")
+        subscriber.ask("SUBSCRIBE", "__keyevent@0__:expired")
+        assert move.switch("--dry-run", "--locks-only", code=1).count("with at least `xE`") == 1
+        move.holdfast.ask("CONFIG", "SET", "notify-keyspace-events", "Ex")
+        move.switch("--locks-only")
+
+
+def test_all_problems_are_reported_at_once():
+    with (single(options=()) as move, add_user(move, "~* &* +@all", "~* &* +@all -incr -sadd") as client,
+          repeating(move.redis.connect(), "SET", "report:1", 1), repeating(move.redis.connect(), "SET", "mail:1", 1)):
+        move.holdfast.ask("SET", "mine", 1)
+        move.redis.ask("SET", "cache:lock:1", "a", "PX", 600_000)
+        client.ask_all([("INCR", "n"), ("SADD", "set", "a")])
+        output = move.switch("--dry-run", "--watch", 2, "--skip", "cache:*", code=1)
+    for text in ("keys to move: 4 ", "no journal", "must be empty", "(SET report:*)", "(SET mail:*)", "refuse INCR",
+                 "refuse SADD", "would stay behind: cache:lock:*"):
+        assert text in output
+
+
 def test_holdfast_must_have_the_databases_and_the_connections():
     with single(("--databases", 32), (*JOURNAL, "--maxclients", 30)) as move, move.redis.connect() as direct:
         direct.ask_all([("SELECT", 20), ("SET", "far", 1)])
@@ -91,7 +114,8 @@ def test_each_lock_that_stays_behind_is_listed(move):
         move.proxy.ask("SET", key, "a", "NX", "PX", 600_000)
     move.redis.ask("SET", "cache:1", "a", "PX", 600_000)
 
-    [line] = [line for line in move.switch("--dry-run", "--match", "shop:v2:*").splitlines() if "may be locks" in line]
+    output = move.switch("--dry-run", "--match", "shop:v2:*", code=1)
+    [line] = [line for line in output.splitlines() if "would stay behind" in line]
     assert all(f"{name}:*" in line for name in names) and "shop:*:order:* (shop:v1:order:7)" in line
     assert "cache" not in line
 

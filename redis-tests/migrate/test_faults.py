@@ -4,15 +4,17 @@ import contextlib
 import signal
 import socket
 import socketserver
+import subprocess
 import threading
 import time
 
 import pytest
-from lib.processes import free_port
+from lib import BINARY
+from lib.processes import bound, free_port
 from lib.server import Server
 from lib.waiting import wait_for, wait_until
 from migrate.load import Client, Load
-from migrate.moving import RECORD, Move, Proxy, Redis, fill, finish, managed, repeating
+from migrate.moving import RECORD, Move, Proxy, Redis, fill, finish, keys_of, managed, repeating
 
 FREEZE_S = 3
 
@@ -30,13 +32,13 @@ def start_until(move, load, phase):
         def stay_busy():
             client = Client(load)
             while b"Pausing" not in move.proxy.log_file.read_bytes() and load.is_running:
-                client.ask("WAIT", 1, 1000)
+                client.ask("WAIT", 9, 1000)
 
         threading.Thread(target=stay_busy, daemon=True).start()
         move.proxy.wait_for_log("Pausing")
     elif phase == "copy":
-        with move.holdfast.leader().connect(20) as leader:
-            wait_until("keys arrive", lambda: leader.ask("DBSIZE") > 1, pause_s=0.001)
+        with (move.redis if move.back else move.holdfast.leader()).connect(20) as target:
+            wait_until("keys arrive", lambda: target.ask("DBSIZE") > 1, pause_s=0.001)
     else:
         move.proxy.wait_for_log({"commit": "Committing", "after": "Switched"}[phase])
     return switch
@@ -73,6 +75,46 @@ def test_fault(victim, fault, phase):
         load.verify(has_proxy_crashed)
         assert uses_holdfast(move) and move.proxy.ask("HGET", "user:99", "visits") == b"99"
         assert victim != "command" or not load.errors
+
+
+@pytest.mark.parametrize("phase", ["check", "drain", "copy", "commit", "after"])
+@pytest.mark.parametrize("victim", ["proxy", "command", "leader", "redis"])
+def test_kill_on_the_way_back(victim, phase):
+    with managed("--appendonly", "yes", "--appendfsync", "always", back=True) as move, Load(move.proxy) as load:
+        leader = move.holdfast.leader()
+        fill(leader, 15_000 if phase == "copy" else 100)
+        move.redis.ask("EVAL", "redis.call('SELECT', 1) redis.call('SET', 'cache:1', 'page')", 0)
+        switch = start_until(move, load, phase)
+        process = {"proxy": move.proxy, "leader": leader, "redis": move.redis}.get(victim)
+        (process or switch).kill()
+        if victim in ("proxy", "redis"):
+            process.start()
+
+        output = finish(switch, None)
+        has_lost_connections = victim in ("proxy", "redis")
+        load.verify(has_lost_connections)
+        if victim != "command":
+            assert uses_holdfast(move) == (switch.returncode != 0), output
+        print("moved at once:", not uses_holdfast(move), "errors:", load.errors)
+
+        # Without --delete-stale, this shows that a failed copy has left nothing on Redis.
+        wait_until("a switch succeeds", lambda: finish(again := move.start_switch(), None) and again.returncode == 0)
+        load.verify(has_lost_connections)
+        assert not uses_holdfast(move) and move.proxy.ask("HGET", "user:99", "visits") == b"99"
+        assert move.redis.ask("EVAL", "redis.call('SELECT', 1) return redis.call('GET', 'cache:1')", 0) == b"page"
+        assert victim != "command" or not load.errors
+
+
+def test_planned_failover_during_the_copy_cancels_the_way_back():
+    with managed(back=True) as move, Load(move.proxy) as load:
+        fill(move.holdfast.leader(), 50_000)
+        switch = start_until(move, load, "copy")
+        move.redis.stop()
+        finish(subprocess.Popen(bound(BINARY, "failover", "--yes", *move.target), stdout=subprocess.PIPE, text=True))
+        move.redis.resume()
+        assert "the clients continue on holdfast" in finish(switch, 1)
+        load.verify()
+        wait_for([], keys_of, move.redis)
 
 
 def test_second_proxy_stops_the_switch_and_the_first_restarts_without_redis():
@@ -158,22 +200,24 @@ class CommitTrap(socketserver.ThreadingTCPServer):
 
 
 @pytest.mark.parametrize("delivers", [True, False], ids=["reply is lost", "request is late"])
-def test_commit_in_doubt_holds_the_clients(delivers):
+@pytest.mark.parametrize("back", [False, True], ids=["to holdfast", "to Redis"])
+def test_commit_in_doubt_holds_the_clients(delivers, back):
     with Redis() as redis, Server("--appendonly", "yes") as holdfast, CommitTrap(holdfast.port, delivers) as trap:
-        move = Move(redis, holdfast, ["--url", holdfast.address])
+        move, source = Move(redis, holdfast, ["--url", holdfast.address], back), holdfast if back else redis
         move.proxy.target = ["--url", f"127.0.0.1:{trap.server_address[1]}"]
         with move.proxy, Load(move.proxy) as load:
             switch = move.start_switch("--max-pause", 3)
             wait_until("the commit is on its way", lambda: trap.has_sprung)
-            visits = redis.ask("GET", "visits")
+            visits = source.ask("GET", "visits")
             move.proxy.wait_for_log("Holding the clients until holdfast answers")
-            assert redis.ask("GET", "visits") == visits
+            assert source.ask("GET", "visits") == visits
             trap.is_open.set()
 
             finish(switch, 0 if delivers else 1)
             time.sleep(4)
             load.verify()
-            assert uses_holdfast(move) == delivers == holdfast.ask("HEXISTS", RECORD, "committed")
+            assert (uses_holdfast(move) != back) == delivers
+            assert holdfast.ask("HEXISTS", RECORD, "returned" if back else "committed") == delivers
         trap.shutdown()
 
 

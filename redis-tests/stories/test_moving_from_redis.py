@@ -2,8 +2,8 @@
 1,000 locks, and another one tries to take them. The leader is killed on the way. Later the team moves back. No lock is
 lost, and none has two holders.
 
-The steps are those of docs/operating/migration.md. The clients are Holders.java. They keep one address, that of a
-proxy.
+The steps to holdfast are those of docs/operating/migration.md, and Redis replicates on the way back. The clients are
+Holders.java. They keep one address, that of a proxy.
 """
 
 import signal

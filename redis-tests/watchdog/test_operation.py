@@ -95,8 +95,7 @@ def test_rules_on_several_lines_and_with_commas_all_apply(tmp_path):
         assert server.ask("CONFIG", "GET", "lock-watchdog")[1] == b"orders:* 5m cart:* 30s stock:* 30s"
 
 
-def test_way_back_to_redis_finds_extended_locks():
-    """Follows docs/operating/migration.md."""
+def test_list_names_the_extended_locks_that_a_replica_lacks():
     def try_to_move(marker):
         pause = ["CLIENT", "PAUSE", 600_000, "WRITE"]
         with server.connect() as operator:

@@ -8,6 +8,7 @@ pub(super) mod names;
 pub(crate) mod naming;
 pub(crate) mod origin;
 pub(crate) mod quoting;
+pub(crate) mod remote;
 pub(in crate::lock) mod spelling;
 pub(crate) mod usage;
 pub(crate) mod values;

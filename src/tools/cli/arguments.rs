@@ -33,7 +33,7 @@ pub(super) enum Subcommand {
     /// Find unsafe locks in the traffic of a Redis, Valkey or holdfast server, without changing anything
     #[command(after_help = super::audit::HELP)]
     Audit(super::audit::AuditArguments),
-    /// Move a running application from Redis to holdfast, with its keys, locks and connections
+    /// Move a running application from Redis to holdfast or back, with its keys, locks and connections
     #[command(after_help = super::migrate::HELP)]
     Migrate(super::migrate::MigrateArguments),
     /// Print a shell completion script

@@ -1,13 +1,14 @@
-//! Copies the keys, scripts and functions from Redis to holdfast.
+//! Copies the keys, scripts and functions from the source to the target.
 //!
-//! Each batch checks that holdfast has had no other write since the one before it.
+//! Each batch checks that its attempt is still the current one. On holdfast, it also checks that there was no other
+//! write since the batch before it, and on Redis, which has other clients, that none of its keys exists.
 
 use super::error::{Error, Result, Server};
 use super::leases::{LEASE_MS_MAX, Leases};
 use super::proxy::Proxy;
 use super::record::{Operation, Record};
-use super::scan::{BATCH_KEYS, Found, Scan};
-use super::selection::Selection;
+use super::scan::{BATCH_KEYS, Found, KEY, Scan};
+use super::scope::Scope;
 use super::tally::Tally;
 use super::wire::Wire;
 use crate::base::secrets::hash_secrets;
@@ -17,9 +18,9 @@ use crate::tools::cli::frames::{self, push_request};
 use redis_protocol::resp2::types::OwnedFrame;
 use std::time::Duration;
 
-/// A batch for holdfast ends at this size.
+/// A batch for the target ends at this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// So many batches may be on their way to holdfast, so that they do not wait for the disk one by one.
+/// So many batches may be on their way to the target, so that they do not wait for the disk one by one.
 const OPEN_BATCHES_MAX: usize = 8;
 /// A longer string is no lock.
 const LOCK_PAYLOAD_BYTES_MAX: usize = 256;
@@ -50,41 +51,42 @@ fn readable(payload: Vec<u8>, what: impl FnOnce() -> String) -> Result<Vec<u8>> 
 
 /// One pass over the keys that move.
 pub(super) struct KeyCopy<'a> {
-    pub(super) proxy: &'a Proxy,
-    pub(super) selection: &'a Selection,
+    pub(super) scope: &'a Scope,
     pub(super) leases: &'a Leases,
-    /// Each TTL on holdfast is so much longer than its client has set it.
+    /// Each TTL on the target is so much longer than its client has set it.
     pub(super) pause: Duration,
     /// The attempt that each batch must belong to. `None` after its commit, to copy only the keys with a TTL again.
     pub(super) attempt: Option<&'a str>,
 }
 
 impl KeyCopy<'_> {
-    /// Returns the number of keys. A TTL starts again on holdfast, so the time of the transfer only lengthens it.
-    pub(super) async fn run(&self, redis: &mut Wire, holdfast: &mut Wire, tally: &mut Tally) -> Result<u64> {
+    /// Returns the number of keys. A TTL starts again on the target, so the time of the transfer only lengthens it.
+    pub(super) async fn run(&self, source: &mut Wire, target: &mut Wire, tally: &mut Tally) -> Result<u64> {
+        let direction = self.scope.proxy.route.direction;
+        target.select(0).await?;
         let mut open_batches = 0;
         let mut count = 0;
         let store = async |db, mut keys: Vec<DumpedKey>| {
             keys.retain(|key| self.attempt.is_some() || key.ttl_ms != 0);
             count += keys.len() as u64;
-            holdfast.send(&self.batch(db, &keys)).await?;
+            target.send(&self.batch(db, &keys)).await?;
             if open_batches < OPEN_BATCHES_MAX {
                 open_batches += 1;
                 return Ok(());
             }
-            Record::of(&holdfast.read_success("a batch of keys").await?).map(drop)
+            Record::of(&target.read_success("a batch of keys").await?, direction).map(drop)
         };
-        let is_selected = |_, key: &[u8]| self.selection.contains(key);
-        read_keys(self.proxy, redis, (self.selection.scan_pattern(), is_selected), tally, store).await?;
+        let is_selected = |_, key: &[u8]| self.scope.contains(key);
+        read_keys(&self.scope.proxy, source, (&self.scope.scan_pattern(), is_selected), tally, store).await?;
 
         for _ in 0..open_batches {
-            Record::of(&holdfast.read_success("a batch of keys").await?)?;
+            Record::of(&target.read_success("a batch of keys").await?, direction)?;
         }
         Ok(count)
     }
 
     fn batch(&self, db: u32, keys: &[DumpedKey]) -> Vec<u8> {
-        let traffic = self.proxy.traffic.borrow();
+        let traffic = self.scope.proxy.traffic.borrow();
         let details = Vec::from_iter(keys.iter().map(|key| {
             let ttl_ms = match key.ttl_ms {
                 1..LEASE_MS_MAX => key.ttl_ms + self.leases.lacking(db, &key.name, self.pause).as_millis() as i64,
@@ -93,7 +95,8 @@ impl KeyCopy<'_> {
             (ttl_ms.to_string(), lock_owner(key).filter(|_| traffic.may_be_lock(&key.name)))
         }));
 
-        let words = self.attempt.map_or(Operation::Renew { db }, |attempt| Operation::Store { attempt, db }).words();
+        let operation = self.attempt.map_or(Operation::Renew { db }, |attempt| Operation::Store { attempt, db });
+        let words = operation.words(self.scope.proxy.route.direction);
         let mut argv = Vec::from_iter(words.iter().map(Vec::as_slice));
         for (key, (ttl_ms, owner)) in keys.iter().zip(&details) {
             // holdfast knows a string as a lock by its SET NX, so its reports and watchdog would miss a restored one.
@@ -117,72 +120,78 @@ fn lock_owner(key: &DumpedKey) -> Option<Vec<u8>> {
 /// Passes the keys that match the pattern and the filter to `take` in batches, each with its database.
 pub(super) async fn read_keys(
     proxy: &Proxy,
-    redis: &mut Wire,
+    source: &mut Wire,
     (pattern, is_selected): (&[u8], impl FnMut(u32, &[u8]) -> bool),
     tally: &mut Tally,
     mut take: impl AsyncFnMut(u32, Vec<DumpedKey>) -> Result<()>,
 ) -> Result<()> {
-    let (mut db, mut batch, mut bytes) = (0, Vec::new(), 0);
+    let (server, mut db, mut batch, mut bytes) = (source.server, 0, Vec::new(), 0);
     let add = async |found: Found| {
         if !batch.is_empty() && (found.db != db || bytes >= BATCH_BYTES || batch.len() >= BATCH_KEYS) {
             take(db, std::mem::take(&mut batch)).await?;
             bytes = 0;
         }
         db = found.db;
-        if let Some(key) = dumped_key(found)? {
+        if let Some(key) = dumped_key(server, found)? {
             bytes += key.name.len() + key.payload.len();
             batch.push(key);
         }
         Ok(())
     };
-    Scan { pattern, is_selected, commands: &[&[b"DUMP"], &[b"PTTL"]] }.run(proxy, redis, tally, add).await?;
+    let scan = Scan { pattern, kind: None, is_selected, commands: &[&[b"DUMP", KEY], &[b"PTTL", KEY]] };
+    scan.run(proxy, source, tally, add).await?;
 
     if batch.is_empty() { Ok(()) } else { take(db, batch).await }
 }
 
 /// `None` if the key has expired.
-fn dumped_key(Found { name, mut replies, .. }: Found) -> Result<Option<DumpedKey>> {
+fn dumped_key(server: Server, Found { name, mut replies, .. }: Found) -> Result<Option<DumpedKey>> {
     let (payload, ttl_ms) = match &mut replies[..] {
         [OwnedFrame::Error(reply), _] | [_, OwnedFrame::Error(reply)] => {
             let command = format!("DUMP or PTTL for the key '{}'", shown(&hash_secrets(&name)));
-            return Err(Error::Refused { server: Server::Redis, command, reply: printable(reply) });
+            return Err(Error::Refused { server, command, reply: printable(reply) });
         }
         [OwnedFrame::Null, _] | [_, OwnedFrame::Integer(-2)] => return Ok(None),
         [OwnedFrame::BulkString(payload), OwnedFrame::Integer(-1)] => (payload, 0),
         // In its last millisecond, a key has the TTL 0.
         [OwnedFrame::BulkString(payload), OwnedFrame::Integer(ttl_ms @ 0..)] => (payload, (*ttl_ms).max(1)),
-        _ => return Err(Error::InvalidReply("DUMP or PTTL")),
+        _ => return Err(Error::InvalidReply(server, "DUMP or PTTL")),
     };
     DumpedKey::new(name, std::mem::take(payload), ttl_ms).map(Some)
 }
 
-/// The payload of FUNCTION DUMP. `None` if Redis has no functions, or does not tell and no client has called one.
-pub(super) async fn read_functions(proxy: &Proxy, redis: &mut Wire) -> Result<Option<Vec<u8>>> {
-    match redis.call(&[b"FUNCTION", b"DUMP"]).await? {
+/// The payload of FUNCTION DUMP. `None` if the source has no functions. Unless a client has called one, also if the
+/// source does not tell, or only locks move.
+pub(super) async fn read_functions(scope: &Scope, source: &mut Wire) -> Result<Option<Vec<u8>>> {
+    let are_called = scope.proxy.traffic.borrow().calls_functions;
+    if scope.is_locks_only() && !are_called {
+        return Ok(None);
+    }
+    match source.call(&[b"FUNCTION", b"DUMP"]).await? {
         OwnedFrame::BulkString(payload) => {
             let payload = readable(payload, || "the reply to FUNCTION DUMP".to_owned())?;
             Ok(rdb::unseal(&payload).is_none_or(|it| !it.is_empty()).then_some(payload))
         }
-        _ if proxy.traffic.borrow().calls_functions => Err(Error::FunctionsHidden),
+        _ if are_called => Err(Error::FunctionsHidden(source.server)),
         _ => Ok(None),
     }
 }
 
 /// Loads the functions, and the scripts that the proxy has seen. They stay after a cancelled switch, and do no harm.
-pub(super) async fn copy_code(proxy: &Proxy, redis: &mut Wire, holdfast: &mut Wire) -> Result<()> {
-    if let Some(functions) = read_functions(proxy, redis).await? {
-        holdfast.require(&[b"FUNCTION", b"RESTORE", &functions, b"REPLACE"]).await?;
+pub(super) async fn copy_code(scope: &Scope, source: &mut Wire, target: &mut Wire) -> Result<()> {
+    if let Some(functions) = read_functions(scope, source).await? {
+        target.require(&[b"FUNCTION", b"RESTORE", &functions, b"REPLACE"]).await?;
     }
 
     let mut requests = Vec::new();
     let mut are_valid = Vec::new();
-    for script in proxy.traffic.borrow().scripts.values() {
+    for script in scope.proxy.traffic.borrow().scripts.values() {
         push_request(&mut requests, &[b"SCRIPT", b"LOAD", &script.code]);
         are_valid.push(script.is_valid);
     }
-    holdfast.send(&requests).await?;
+    target.send(&requests).await?;
     for is_valid in are_valid {
-        match holdfast.read_success("SCRIPT LOAD").await {
+        match target.read_success("SCRIPT LOAD").await {
             Err(Error::Refused { .. }) if !is_valid => {}
             reply => drop(reply?),
         }

@@ -1,10 +1,12 @@
 //! [`Error`]: why a switch is refused or cancelled, or why the proxy cannot serve. Each text is a part of a sentence
 //! for the operator, with the cause and, where one exists, the remedy.
 
+use super::direction::Direction;
+use super::staying::Examples;
 use super::tally::Tally;
 use super::wire::shown_time;
+use super::writes::Write;
 use crate::base::secrets::hash_secrets;
-use crate::lock::recognition::naming::{name_of, shorten_key};
 use crate::tools::cli::connection::Failure;
 use crate::tools::cli::entry::shown;
 use std::fmt;
@@ -18,6 +20,12 @@ pub(super) enum Server {
     Holdfast,
     /// For a step that needs both.
     Either,
+}
+
+impl Server {
+    fn other(self) -> Self {
+        if self == Self::Redis { Self::Holdfast } else { Self::Redis }
+    }
 }
 
 impl fmt::Display for Server {
@@ -41,7 +49,9 @@ pub(super) enum Error {
     Timeout(Server, Duration),
     #[error("{0} is not available ({1})")]
     Unavailable(Server, String),
-    #[error("Redis refuses the login of the proxy with {0}. Check --from and --from-password-file")]
+    #[error(
+        "Redis refuses the login of the proxy with {0}. Check its URL, and --from-password-file or --to-password-file"
+    )]
     RedisLogin(String),
     #[error("holdfast refuses the login of the proxy with {0}. Check --url and --password-file")]
     HoldfastLogin(String),
@@ -52,22 +62,26 @@ pub(super) enum Error {
     NoPassword(Server),
     #[error("{server} refuses {command}: {reply}")]
     Refused { server: Server, command: String, reply: String },
-    #[error("the reply of Redis to {0} is invalid")]
-    InvalidReply(&'static str),
+    #[error("the reply of {0} to {1} is invalid")]
+    InvalidReply(Server, &'static str),
 
     // The record.
     #[error("the field `{0}` of holdfast:migrate is from another version of holdfast")]
     OtherVersion(&'static str),
-    #[error(
-        "holdfast has already taken over from the Redis at {0}. To continue that migration, give --from the same \
-         address. Another Redis needs an empty holdfast"
-    )]
-    OtherSource(String),
+    #[error("{}", other_redis(*.0, .1))]
+    OtherRedis(Direction, String),
     #[error(
         "the clients of the Redis at {0} have already moved to another holdfast, or this one has lost its data. If \
          Redis has the current data, send it `DEL holdfast:migrate`"
     )]
-    OtherTarget(String),
+    OtherHoldfast(String),
+    #[error(
+        "the clients of another holdfast have already moved to this Redis, or this holdfast has lost its data. If \
+         holdfast has the current data, send Redis `DEL holdfast:migrate`"
+    )]
+    OtherReturn,
+    #[error("another proxy has moved the clients to {0} again, so this one must not serve them any more")]
+    Reversed(Server),
     #[error("the switch was interrupted, or another proxy or switch has started")]
     Interrupted,
     #[error("the operator has not confirmed the switch within {}", shown_time(*.0))]
@@ -80,21 +94,28 @@ pub(super) enum Error {
     NotHoldfast,
     #[error("holdfast has no journal, so a restart would lose all that has moved. Set `appendonly yes`")]
     NoJournal,
-    #[error("holdfast must be empty, but it has keys ({0})")]
+    #[error("holdfast must be empty, but it has keys ({0}). If they are left from an earlier move, send it FLUSHALL")]
     NotEmpty(String),
-    #[error("holdfast has no database {0}. Raise its setting `databases`")]
-    NoDatabase(String),
+    #[error("{0} has no database {1}. Raise its setting `databases`")]
+    NoDatabase(Server, String),
     #[error(
-        "the keys need about {:.1} MB, but holdfast has only {:.1} MB free. Raise its `maxmemory`, or use --skip",
+        "the keys need about {:.1} MB, but {target} has only {:.1} MB free. Raise its `maxmemory`, or use --skip",
         *.needed as f64 / 1e6, *.free as f64 / 1e6
     )]
-    NoMemory { needed: u64, free: u64 },
-    #[error("holdfast has no room for the keys: {0}. Raise its `maxmemory`, free its disk, or use --skip")]
-    Full(String),
-    #[error("the proxy has {needed} connections, but holdfast accepts only {free} more. Raise its `maxclients`")]
-    NoConnections { needed: u64, free: u64 },
-    #[error("the Redis at --from is a replica. Give the proxy the address of the primary")]
+    NoMemory { target: Server, needed: u64, free: u64 },
+    #[error("{0} has no room for the keys: {1}. Raise its `maxmemory`, free its disk, or use --skip")]
+    Full(Server, String),
+    #[error("the proxy has {needed} connections, but {target} accepts only {free} more. Raise its `maxclients`")]
+    NoConnections { target: Server, needed: u64, free: u64 },
+    #[error("Redis is a replica. Give the proxy the address of the primary")]
     Replica,
+    #[error("Redis is part of a cluster, to which the switch cannot copy. Move back to a single Redis")]
+    ClusterAsTarget,
+    #[error(
+        "{0}, so a full Redis may delete a held lock. Set `maxmemory-policy noeviction`, or accept that with \
+         --allow-eviction"
+    )]
+    Evicts(String),
     #[error(
         "Redis is one of {0} shards of a cluster, so it lacks the locks of the others. Move all slots to one primary \
          first"
@@ -103,42 +124,46 @@ pub(super) enum Error {
     #[error("Redis is part of a cluster, and may have several shards. Allow the proxy's user CLUSTER INFO")]
     UnknownShards,
     #[error(
-        "the clock of holdfast is {0} ms ahead of that of Redis, so locks that compare TIME would end early. \
-         Synchronize the clocks"
+        "the clock of {} is {} ms ahead of that of {}, so locks that compare TIME would end early. Synchronize the \
+         clocks",
+        .0, .1, .0.other()
     )]
-    ClockAhead(i64),
-    #[error("Redis sends keyspace events that holdfast does not. Set `notify-keyspace-events {0}`")]
-    EventsDiffer(String),
+    ClockAhead(Server, i64),
 
     // The clients.
     #[error(
-        "a client has subscribed to '{channel}', but holdfast would not send these events. Set its \
-         `notify-keyspace-events` as on Redis, with at least `{letters}`"
+        "a client has subscribed to '{channel}', but {target} would not send these events. Set its \
+         `notify-keyspace-events` as on {}, with at least `{letters}`",
+        .target.other()
     )]
-    EventsMissing { channel: String, letters: String },
-    #[error("Redis needs a login, but holdfast does not, so anyone could use it through the proxy. Set `requirepass`")]
-    HoldfastIsOpen,
-    #[error("clients use Redis without a login, but holdfast needs one. Give both servers the same users")]
-    ClientsLackLogin,
-    #[error("holdfast refuses the login of clients as the user '{user}': {reply}. Create that user with ACL SETUSER")]
-    ClientLogin { user: String, reply: String },
+    EventsMissing { target: Server, channel: String, letters: String },
     #[error(
-        "holdfast would refuse {command} of the user '{user}': {reply}. Allow it with ACL SETUSER, or restart the \
+        "{} needs a login, but {} does not, so anyone could use it through the proxy. Set `requirepass`",
+        .0.other(), .0
+    )]
+    TargetIsOpen(Server),
+    #[error("clients use {} without a login, but {} needs one. Give both servers the same users", .0.other(), .0)]
+    ClientsLackLogin(Server),
+    #[error("{target} refuses the login of clients as the user '{user}': {reply}. Create that user with ACL SETUSER")]
+    ClientLogin { target: Server, user: String, reply: String },
+    #[error(
+        "{target} would refuse {command} of the user '{user}': {reply}. Allow it with ACL SETUSER, or restart the \
          proxy if no client sends it any more"
     )]
-    RequestDenied { user: String, command: String, reply: String },
+    RequestDenied { target: Server, user: String, command: String, reply: String },
     #[error(
-        "the user '{user}' runs scripts, and has `{rule}` on Redis but not on holdfast. Send holdfast \
-         `ACL SETUSER {user} {rule}`"
+        "the user '{user}' runs scripts, and has `{rule}` on {} but not on {target}. Send {target} \
+         `ACL SETUSER {user} {rule}`",
+        .target.other()
     )]
-    FewerPermissions { user: String, rule: String },
+    FewerPermissions { target: Server, user: String, rule: String },
     #[error(
-        "clients use commands that holdfast lacks: {0}. Change these clients, and then restart the proxy, which \
-         remembers the commands"
+        "clients use commands that {0} lacks: {1}. Change these clients, and then restart the proxy, which remembers \
+         the commands"
     )]
-    MissingCommands(String),
-    #[error("clients call functions, but Redis refuses FUNCTION DUMP. Allow it for the proxy's user")]
-    FunctionsHidden,
+    MissingCommands(Server, String),
+    #[error("clients call functions, but {0} refuses FUNCTION DUMP. Allow it for the proxy's user")]
+    FunctionsHidden(Server),
     #[error("the server refuses {command}: {reply}")]
     StepRefused { command: &'static str, reply: String },
     #[error("the client {0} cannot move: {1}")]
@@ -152,18 +177,55 @@ pub(super) enum Error {
     Unwatched(NoMonitor),
     #[error("MONITOR has ended: {0}")]
     MonitorEnded(Box<Error>),
-    #[error("the client {client} uses Redis without the proxy ({write}). Point it at the proxy{}", .write.remedy())]
-    ForeignWrite { client: String, write: Write },
+    #[error("the client {client} uses {server} without the proxy ({write}). Point it at the proxy{}", .write.remedy())]
+    ForeignWrite { server: Server, client: String, write: Write },
+
+    // The keys.
+    #[error(
+        "these locks are held, and would stay behind: {}. Move them with --match. If only clients without the proxy \
+         use one, or it is no lock, add --leave-lock with its name",
+        .0.list().unwrap_or_default()
+    )]
+    LeftLocks(Examples),
+    #[error(
+        "Redis still has {} keys from before the move to holdfast, which would count again: {}. Add --delete-stale to \
+         delete them, and --skip with the name of each key that Redis must keep",
+        .0, .1.list().unwrap_or_default()
+    )]
+    StaleKeys(usize, Examples),
+    #[error(
+        "these fencing counters are higher on Redis than on holdfast, so a client uses their locks there: {}. Add \
+         --leave-lock with the name of each lock",
+        .0.list().unwrap_or_default()
+    )]
+    NewerCounters(Examples),
+    #[error(
+        "these locks are past their lease, and only `lock-watchdog` keeps them, which Redis lacks: {}. Try again when \
+         their work has ended",
+        .0.list().unwrap_or_default()
+    )]
+    KeptByWatchdog(Examples),
+    #[error(
+        "these locks are held with LOCK, which Redis lacks: {}. Change their clients",
+        .0.list().unwrap_or_default()
+    )]
+    NativeLocks(Examples),
+    #[error("the search among the keys of {} has not ended within {}. Delete some of them", .0, shown_time(*.1))]
+    SlowSearch(Server, Duration),
 
     // The copy and the pause.
-    #[error("holdfast cannot store the key '{key}': {why}. Delete it, or use --skip")]
-    CannotStore { key: String, why: String },
+    #[error("{target} cannot store the key '{key}': {why}. Delete it, or use --skip")]
+    CannotStore { target: Server, key: String, why: String },
+    #[error("Redis cannot restore the keys of holdfast: {0}. It needs version 7.0, and permission for RESTORE")]
+    CannotRestore(String),
+    #[error("since the checks, another client has created a key on Redis that is to move. Try again")]
+    KeyAppeared,
     #[error(
         "during the copy, another client has written to holdfast, or holdfast has evicted keys or changed its leader"
     )]
     TargetChanged,
-    #[error("Redis has too much data for a pause of {}: {}", shown_time(*.0), .1.advice())]
-    TooMuchData(Duration, Tally),
+    #[error("{} has too much data for a pause of {}: {}", .0, shown_time(*.1), .2.advice())]
+    TooMuchData(Server, Duration, Tally),
     #[error("these keys are too large for a pause of {}: {}. Use --skip, or raise --max-pause", shown_time(*.0), .1)]
     HugeKeys(Duration, String),
     #[error(
@@ -172,41 +234,74 @@ pub(super) enum Error {
     )]
     SlowCopy(Duration, Tally),
     #[error(
-        "after {}, Redis had not yet finished a request of the client {}. Try again, or raise --max-pause",
+        "after {}, the server had not yet finished a request of the client {}. Try again, or raise --max-pause",
         shown_time(*.0), .1
     )]
     SlowRequest(Duration, String),
-    #[error("after {}, the client {} was not yet on holdfast. Try again, or raise --max-pause", shown_time(*.0), .1)]
+    #[error("after {}, the client {} had not yet moved. Try again, or raise --max-pause", shown_time(*.0), .1)]
     SlowMove(Duration, String),
     #[error("the client {0} does not read its replies. Try again when it does, or stop it")]
     SlowReader(String),
-    #[error("Redis has failed over since the checks. Try again")]
-    FailedOver,
+    #[error("{0} has failed over since the checks. Try again")]
+    FailedOver(Server),
     #[error("holdfast has not confirmed the commit in time")]
     LateCommit,
     #[error("{}. The clients were paused for {}", .0, shown_time(*.1))]
     Cancelled(Box<Error>, Duration),
 }
 
+fn other_redis(direction: Direction, address: &str) -> String {
+    match direction {
+        Direction::ToHoldfast => format!(
+            "holdfast has already taken over from the Redis at {address}. To continue that migration, give --from the \
+             same address. Another Redis needs an empty holdfast"
+        ),
+        Direction::ToRedis => {
+            format!("the clients of holdfast have already moved to the Redis at {address}. Give --to the same address")
+        }
+    }
+}
+
 impl Error {
+    /// Whether further checks would fail for the same reason.
+    pub(super) fn ends_checks(&self) -> bool {
+        matches!(
+            self,
+            Self::RedisUnreachable { .. }
+                | Self::Connection(..)
+                | Self::Timeout(..)
+                | Self::Unavailable(..)
+                | Self::InvalidReply(..)
+                | Self::Interrupted
+                | Self::NotHoldfast
+                | Self::MonitorEnded(_)
+                | Self::SlowSearch(..)
+        )
+    }
+
     /// The text without the parts of keys that may be secrets.
     pub(super) fn for_log(&self) -> String {
+        let hide = |text: &String| shown(&hash_secrets(text.as_bytes()));
         match self {
-            Self::ForeignWrite { client, write } => {
-                format!("the client {client} uses Redis without the proxy ({write})")
+            Self::ForeignWrite { server, client, write } => {
+                format!("the client {client} uses {server} without the proxy ({write})")
             }
             Self::Cancelled(cause, pause) => format!("{} (after a pause of {})", cause.for_log(), shown_time(*pause)),
-            Self::CannotStore { key, why } => {
-                Self::CannotStore { key: shown(&hash_secrets(key.as_bytes())), why: why.clone() }.to_string()
+            Self::CannotStore { target, key, why } => {
+                Self::CannotStore { target: *target, key: hide(key), why: why.clone() }.to_string()
             }
-            Self::EventsMissing { channel, letters } => {
-                let channel = shown(&hash_secrets(channel.as_bytes()));
-                Self::EventsMissing { channel, letters: letters.clone() }.to_string()
+            Self::EventsMissing { target, channel, letters } => {
+                Self::EventsMissing { target: *target, channel: hide(channel), letters: letters.clone() }.to_string()
             }
             // The reply names the key or channel.
-            Self::RequestDenied { user, command, .. } => {
-                format!("holdfast would refuse {command} of the user '{user}'")
+            Self::RequestDenied { target, user, command, .. } => {
+                format!("{target} would refuse {command} of the user '{user}'")
             }
+            Self::LeftLocks(_) => "a held lock would stay behind".to_owned(),
+            Self::StaleKeys(count, _) => format!("Redis has {count} stale keys"),
+            Self::NewerCounters(_) => "a fencing counter is higher on Redis".to_owned(),
+            Self::KeptByWatchdog(_) => "only lock-watchdog keeps a lock".to_owned(),
+            Self::NativeLocks(_) => "a lock is held with LOCK".to_owned(),
             _ => self.to_string(),
         }
     }
@@ -214,30 +309,8 @@ impl Error {
 
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 pub(super) enum NoMonitor {
-    #[error("Redis refuses MONITOR")]
-    Refused,
-    #[error("Redis accepts MONITOR, but shows no requests")]
-    Silent,
-}
-
-/// A request that may change a key that moves. As text, it shortens the key, which may contain a secret.
-#[derive(Debug, Clone)]
-pub(super) struct Write {
-    pub(super) command: &'static str,
-    /// Those that move. Empty for a command such as FLUSHALL.
-    pub(super) keys: Vec<Vec<u8>>,
-}
-
-impl Write {
-    fn remedy(&self) -> String {
-        let Some(key) = self.keys.first() else { return String::new() };
-        format!(", or use --skip '{}' if the application does not need this key", shown(&name_of(key)))
-    }
-}
-
-impl fmt::Display for Write {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.command.to_uppercase().replace('|', " "))?;
-        self.keys.first().map_or(Ok(()), |key| write!(out, " {}", shown(&shorten_key(key))))
-    }
+    #[error("{0} refuses MONITOR")]
+    Refused(Server),
+    #[error("{0} accepts MONITOR, but shows no requests")]
+    Silent(Server),
 }

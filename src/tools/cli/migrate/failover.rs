@@ -37,6 +37,9 @@ pub(super) async fn follow_primary(proxy: &Proxy) -> Infallible {
                 let has_moved = previous != peer;
                 if std::mem::take(&mut was_replica) || has_moved {
                     proxy.has_failed_over.set(previous.is_some());
+                    if previous.is_some() {
+                        proxy.failovers.notify_waiters();
+                    }
                     close_clients(proxy, peer.filter(|_| has_moved));
                 }
 
@@ -51,7 +54,7 @@ pub(super) async fn follow_primary(proxy: &Proxy) -> Infallible {
 }
 
 async fn open_probe(proxy: &Proxy) -> Result<Wire> {
-    let probe = proxy.route.log_in_to_redis().await?;
+    let probe = proxy.route.log_in(Server::Redis).await?;
     proxy.traffic.borrow_mut().note_connection(probe.ends);
     Ok(probe)
 }
@@ -59,7 +62,7 @@ async fn open_probe(proxy: &Proxy) -> Result<Wire> {
 /// Whether the host name now leads to another Redis. Another address alone proves nothing, because a load balancer can
 /// have several.
 async fn has_lost_name(proxy: &Proxy, probe: &mut Wire) -> Result<bool> {
-    let (Socket::Tcp { host, port, .. }, Some(ends)) = (&proxy.route.source.socket, probe.ends) else {
+    let (Socket::Tcp { host, port, .. }, Some(ends)) = (&proxy.route.redis.socket, probe.ends) else {
         return Ok(false);
     };
     let Ok(Ok(mut addresses)) = timeout(PROBE_TIMEOUT, lookup_host((host.as_str(), *port))).await else {
@@ -77,7 +80,7 @@ async fn run_id(redis: &mut Wire) -> Result<Option<String>> {
     Ok(info_field(&text(&redis.call(&[b"INFO", b"server"]).await?), "run_id").map(str::to_owned))
 }
 
-/// Closes the clients that are connected to Redis, except those that use the address `spared`.
+/// Closes the clients that are connected to Redis as the source, except those that use the address `spared`.
 fn close_clients(proxy: &Proxy, spared: Option<SocketAddr>) {
     let mut stale = proxy.gate.places();
     stale.retain(|place| place.upstream.get().is_some_and(|ends| Some(ends.peer) != spared));

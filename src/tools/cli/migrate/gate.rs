@@ -9,22 +9,23 @@ use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
 
-/// The phases in their order. Until the commit, no connection to Redis changes, so a cancel only returns to `Redis`.
+/// The phases in their order. Until the commit, no connection to the source changes, so a cancel only returns to
+/// `Source`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Requests go to Redis.
-    Redis,
+    /// Requests go to the source.
+    Source,
     /// Only clients with an open WATCH or MULTI continue.
     FinishTransactions,
     /// No request leaves. A relay is ready when it has all replies, except that of a blocked command.
     Hold,
-    /// Each relay builds its connection on holdfast, and a subscriber reads its last messages.
+    /// Each relay builds its connection on the target, and a subscriber reads its last messages.
     Prepare,
-    /// The switch is committed. Blocked commands go to holdfast first, so that `XREAD .. $` misses no entry.
+    /// The switch is committed. Blocked commands go to the target first, so that `XREAD .. $` misses no entry.
     Move,
-    /// Requests go to holdfast. This phase never ends.
-    Holdfast,
-    /// The proxy stops before the switch. Blocked commands end on Redis.
+    /// Requests go to the target. This phase never ends.
+    Target,
+    /// The proxy stops before the switch. Blocked commands end on the source.
     Stop,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Place {
     /// The address of the client.
     pub(super) client: String,
     pub(super) session: RefCell<Session>,
-    /// The addresses of the connection to Redis.
+    /// The addresses of the connection to the source.
     pub(super) upstream: Cell<Option<Ends>>,
     /// Whether the relay has done all that the phase asks.
     pub(super) is_ready: Cell<bool>,
@@ -72,12 +73,12 @@ impl Gate {
     }
 
     pub(super) fn is_committed(&self) -> bool {
-        matches!(self.phase(), Phase::Move | Phase::Holdfast)
+        matches!(self.phase(), Phase::Move | Phase::Target)
     }
 
-    /// Invariant: no phase leads back to Redis after the commit.
+    /// Invariant: no phase leads back to the source after the commit.
     pub(super) fn enter(&self, phase: Phase) {
-        assert!(!self.is_committed() || phase == Phase::Holdfast, "{phase:?} after the commit");
+        assert!(!self.is_committed() || phase == Phase::Target, "{phase:?} after the commit");
         self.phase.set(phase);
         self.failure.take();
         for place in self.places.borrow().values() {
@@ -123,7 +124,7 @@ impl Gate {
         place
     }
 
-    /// The relay must never send to Redis again.
+    /// The relay must never send to the source again.
     pub(super) fn remove(&self, place: &Rc<Place>) {
         self.count_unread(place, 0);
         self.places.borrow_mut().remove(&Rc::as_ptr(place));

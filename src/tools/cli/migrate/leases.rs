@@ -6,18 +6,17 @@
 //!
 //! | lease | gets | where |
 //! |---|---|---|
-//! | could end within two pauses | `--max-pause` | on Redis, at the start of the pause |
-//! | any other, in the copy | `--max-pause` | on holdfast |
-//! | any other, after a cancel | the real pause | on Redis |
+//! | could end within two pauses | `--max-pause` | on the source, at the start of the pause |
+//! | any other, in the copy | `--max-pause` | on the target |
+//! | any other, after a cancel | the real pause | on the source |
 //!
-//! So no copied key expires before its subscribers are on holdfast. An extension on Redis is a write, so it causes an
-//! `expire` event and ends a WATCH.
+//! So no copied key expires before its subscribers are on the target. An extension on the source is a write, so it
+//! causes an `expire` event and ends a WATCH.
 
 use super::error::Result;
-use super::proxy::Proxy;
 use super::record::random_id;
-use super::scan::{BATCH_KEYS, Scan};
-use super::selection::Selection;
+use super::scan::{BATCH_KEYS, KEY, Scan, ask_each};
+use super::scope::Scope;
 use super::tally::Tally;
 use super::wire::Wire;
 use crate::tools::cli::frames::{self, push_request};
@@ -54,10 +53,10 @@ pub(super) struct Leases(BTreeMap<u32, AHashMap<Vec<u8>, Lease>>);
 
 impl Leases {
     /// Reads the TTL of each key that moves.
-    pub(super) async fn scan(&mut self, proxy: &Proxy, redis: &mut Wire, selection: &Selection) -> Result<()> {
-        let is_selected = |_, key: &[u8]| selection.contains(key);
-        let scan = Scan { pattern: selection.scan_pattern(), is_selected, commands: &[&[b"PTTL"]] };
-        scan.run(proxy, redis, &mut Tally::default(), async |key| {
+    pub(super) async fn scan(&mut self, scope: &Scope, source: &mut Wire) -> Result<()> {
+        let is_selected = |_, key: &[u8]| scope.contains(key);
+        let scan = Scan { pattern: &scope.scan_pattern(), kind: None, is_selected, commands: &[&[b"PTTL", KEY]] };
+        scan.run(&scope.proxy, source, &mut Tally::default(), async |key| {
             self.note((key.db, key.name), &key.replies[0], key.asked_at, Duration::ZERO);
             Ok(())
         })
@@ -65,24 +64,15 @@ impl Leases {
     }
 
     /// Reads the TTL of keys that clients have written.
-    pub(super) async fn update(&mut self, redis: &mut Wire, mut keys: Vec<DbKey>) -> Result<()> {
-        keys.sort_unstable_by_key(|(db, _)| *db);
-        for batch in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(BATCH_KEYS)) {
-            let mut requests = Vec::new();
-            batch.iter().for_each(|(_, name)| push_request(&mut requests, &[b"PTTL", name]));
-            redis.select(batch[0].0).await?;
-
-            let asked_at = now();
-            redis.send(&requests).await?;
-            for key in batch {
-                self.note(key.clone(), &redis.read().await?, asked_at, Duration::ZERO);
-            }
-        }
-        Ok(())
+    pub(super) async fn update(&mut self, source: &mut Wire, keys: Vec<DbKey>) -> Result<()> {
+        ask_each(source, keys, &[&[b"PTTL", KEY]], |key| {
+            self.note((key.db, key.name), &key.replies[0], key.asked_at, Duration::ZERO);
+        })
+        .await
     }
 
     /// Extends the leases that may end before `horizon`, until each has got `total`. The shortest come first.
-    pub(super) async fn extend(&mut self, redis: &mut Wire, horizon: Uptime, total: Duration) -> Result<()> {
+    pub(super) async fn extend(&mut self, source: &mut Wire, horizon: Uptime, total: Duration) -> Result<()> {
         let mut due = Vec::new();
         for (db, leases) in &self.0 {
             let short = leases.iter().filter(|(_, lease)| lease.end.start < horizon && lease.added < total);
@@ -97,12 +87,12 @@ impl Leases {
                 for (_, (_, name), by) in keys {
                     push_request(&mut requests, &[b"EVAL", EXTEND, b"1", name, by.as_millis().to_string().as_bytes()]);
                 }
-                redis.select(keys[0].1.0).await?;
+                source.select(keys[0].1.0).await?;
 
                 let asked_at = now();
-                redis.send(&requests).await?;
+                source.send(&requests).await?;
                 for (_, key, by) in keys {
-                    self.note(key.clone(), &redis.read_success(EXTEND_NAME).await?, asked_at, *by);
+                    self.note(key.clone(), &source.read_success(EXTEND_NAME).await?, asked_at, *by);
                 }
             }
         }
@@ -115,7 +105,7 @@ impl Leases {
         total.saturating_sub(lease.map_or(Duration::ZERO, |lease| lease.added))
     }
 
-    /// Redis has reported a TTL, and has then extended it `by` so much.
+    /// The source has reported a TTL, and has then extended it `by` so much.
     fn note(&mut self, (db, name): DbKey, ttl: &OwnedFrame, asked_at: Uptime, by: Duration) {
         let leases = self.0.entry(db).or_default();
         let known = leases.remove(&name);
@@ -131,11 +121,12 @@ impl Leases {
     }
 }
 
-/// Fails if Redis would not let the proxy extend `key`. It tries a similar key that does not exist, so nothing changes.
-pub(super) async fn rehearse(redis: &mut Wire, key: &[u8]) -> Result<()> {
+/// Fails if the source would not let the proxy extend `key`. It tries a similar key that does not exist, so nothing
+/// changes.
+pub(super) async fn rehearse(source: &mut Wire, key: &[u8]) -> Result<()> {
     let missing = [key, random_id().as_bytes()].concat();
-    redis.send(&frames::request(&[b"EVAL", EXTEND, b"1", &missing, b"0"])).await?;
-    redis.read_success(EXTEND_NAME).await.map(drop)
+    source.send(&frames::request(&[b"EVAL", EXTEND, b"1", &missing, b"0"])).await?;
+    source.read_success(EXTEND_NAME).await.map(drop)
 }
 
 #[cfg(test)]

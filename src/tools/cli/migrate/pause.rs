@@ -1,13 +1,14 @@
 //! [`Pause`]: holds the clients, copies the keys, and commits.
 //!
-//! Until the proxy has sent the commit, any failure lets the clients continue on Redis. Afterwards it holds them until
-//! holdfast has said whether the commit has happened, and has made sure that it cannot happen later.
+//! Until the proxy has sent the commit, any failure lets the clients continue on the source. Afterwards it holds them
+//! until holdfast has said whether the commit has happened, and has made sure that it cannot happen later.
 
 use super::attempt::Attempt;
 use super::check::is_replica;
 use super::copy::{self, KeyCopy};
+use super::direction::Direction;
 use super::error::{Error, Result, Server};
-use super::gate::Phase;
+use super::gate::{Phase, Place};
 use super::leases::Leases;
 use super::proxy::POLL_PAUSE;
 use super::record::{Marker, Operation, Report};
@@ -16,13 +17,14 @@ use super::wire::{shown_time, within};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
 use crate::tools::cli::system::{Uptime, now, sleep_until};
 use std::convert::Infallible;
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::select;
 use tokio::time::{sleep, timeout};
 
-/// How long an open WATCH or MULTI may continue. A later EXEC runs on holdfast, or fails there if it follows WATCH.
+/// How long an open WATCH or MULTI may continue. A later EXEC runs on the target, or fails there if it follows WATCH.
 const TRANSACTION_TIME: Duration = Duration::from_millis(100);
-/// While requests still run on Redis, the proxy looks for new leases at this interval.
+/// While requests still run on the source, the proxy looks for new leases at this interval.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 /// The end of `--max-pause` is kept for the commit, and for moving the blocked commands.
 const COMMIT_TIME: Duration = Duration::from_millis(200);
@@ -41,7 +43,7 @@ pub(super) struct Pause<'a> {
 }
 
 impl<'a> Pause<'a> {
-    /// An error means that the clients continue on Redis.
+    /// An error means that the clients continue on the source.
     pub(super) async fn run(attempt: Attempt<'a>, leases: Leases, marker: &Marker) -> Result<Report> {
         let (proxy, max_pause, start) = (attempt.proxy, attempt.request.max_pause(), now());
         let commit_time = COMMIT_TIME.min(max_pause / 10);
@@ -58,11 +60,15 @@ impl<'a> Pause<'a> {
         proxy.gate.enter(Phase::Move);
         // A relay that is late continues by itself.
         let _ = timeout(deadline.saturating_sub(now()) + commit_time, proxy.gate.settle()).await;
-        proxy.gate.enter(Phase::Holdfast);
+        proxy.gate.enter(Phase::Target);
 
         let length = now() - start;
-        tracing::info!("Switched to holdfast: {keys} keys, {connections} connections, {}", shown_time(length));
-        proxy.lock_holder.replace(Some(pause.attempt.holdfast));
+        tracing::info!(
+            "Switched to {}: {keys} keys, {connections} connections, {}",
+            proxy.route.target(),
+            shown_time(length)
+        );
+        proxy.lock_holder.replace(Some(pause.attempt.target));
         Ok(Report::Switched { keys, connections, pause_ms: length.as_millis() as u64 })
     }
 
@@ -77,7 +83,8 @@ impl<'a> Pause<'a> {
         let keys = copied.filter(|_| now() < self.deadline).ok_or_else(|| self.explain_timeout())??;
 
         tracing::info!("Committing");
-        let commit = Operation::Commit { attempt: self.attempt.id, marker }.run(&mut self.attempt.holdfast);
+        let Attempt { id, request, holdfast, .. } = &mut self.attempt;
+        let commit = Operation::Commit { attempt: id, marker }.run(holdfast, request.direction);
         let why = match timeout(self.deadline.saturating_sub(now()) + COMMIT_TIME / 2, commit).await {
             Ok(Ok(record)) if record.is_committed() => return Ok(keys),
             Ok(Err(why)) => why,
@@ -88,32 +95,39 @@ impl<'a> Pause<'a> {
 
     async fn hold_and_copy(&mut self) -> Result<u64> {
         self.hold().await?;
-        let Attempt { proxy, id, request, redis, holdfast, watch } = &mut self.attempt;
+        self.attempt.check_staying().await?;
+        let Attempt { proxy, id, request, scope, source, target, holdfast, watch, .. } = &mut self.attempt;
+        let direction = request.direction;
 
-        // After this round trip, Redis has sent each blocked client the element that it has removed for it.
-        redis.call(&[b"PING"]).await?;
+        // After this round trip, the source has sent each blocked client the element that it has removed for it.
+        source.call(&[b"PING"]).await?;
         tracing::info!("Copying the keys");
-        copy::copy_code(proxy, redis, holdfast).await?;
-        Operation::Begin { attempt: id, id: &proxy.id }.run(holdfast).await?;
-        let selection = &request.selection;
-        let copy = KeyCopy { proxy, selection, leases: &self.leases, pause: self.max_pause, attempt: Some(id) };
-        let keys = copy.run(redis, holdfast, &mut self.tally).await?;
+        copy::copy_code(scope, source, target).await?;
+        Operation::Begin { attempt: id, id: &proxy.id }.run(holdfast, direction).await?;
+        let copy = KeyCopy { scope, leases: &self.leases, pause: self.max_pause, attempt: Some(id) };
+        let keys = copy.run(source, target, &mut self.tally).await?;
 
-        // After a failover since the checks, the clients have written to another server than the one that was copied.
+        // After a failover since the checks, the clients use another Redis than the copy does.
+        let redis = if direction == Direction::ToRedis { &mut *target } else { &mut *source };
         if is_replica(redis).await? || proxy.has_failed_over.get() {
-            return Err(Error::FailedOver);
+            return Err(Error::FailedOver(Server::Redis));
         }
 
         // Not earlier, because subscribers would get the keyspace events of the copy.
         proxy.gate.enter(Phase::Prepare);
         proxy.gate.settle().await?;
+        // On holdfast, the commit does the same.
+        if direction == Direction::ToRedis {
+            Operation::Seal { attempt: id }.run(target, direction).await?;
+        }
         if let Some(watch) = watch {
-            watch.catch_up(redis).await?;
+            watch.catch_up(source).await?;
+            watch.verdict()?;
         }
         Ok(keys)
     }
 
-    /// Returns when no request runs on Redis any more, and no lease can end there in the pause.
+    /// Returns when no request runs on the source any more, and no lease can end there in the pause.
     async fn hold(&mut self) -> Result<()> {
         let gate = &self.attempt.proxy.gate;
         let transactions_end = self.start + TRANSACTION_TIME.min(self.max_pause / 10);
@@ -129,10 +143,10 @@ impl<'a> Pause<'a> {
             }
 
             // Only MONITOR shows the keys that a script has written. Without it, the proxy must read all keys again.
-            let Attempt { proxy, request, redis, watch, .. } = &mut self.attempt;
+            let Attempt { scope, source, watch, .. } = &mut self.attempt;
             match watch {
-                Some(watch) => watch.catch_up(redis).await?,
-                None => self.leases.scan(proxy, redis, &request.selection).await?,
+                Some(watch) => watch.catch_up(source).await.and_then(|()| watch.verdict())?,
+                None => self.leases.scan(scope, source).await?,
             }
             if is_settled {
                 return self.extend_short(self.max_pause).await;
@@ -146,10 +160,10 @@ impl<'a> Pause<'a> {
 
     /// Extends the leases that end before `horizon` to `total`: first the known ones, and then the newest.
     async fn extend(&mut self, horizon: Uptime, total: Duration) -> Result<()> {
-        self.leases.extend(&mut self.attempt.redis, horizon, total).await?;
+        self.leases.extend(&mut self.attempt.source, horizon, total).await?;
         let written = self.attempt.take_written_keys();
-        self.leases.update(&mut self.attempt.redis, written).await?;
-        self.leases.extend(&mut self.attempt.redis, horizon, total).await
+        self.leases.update(&mut self.attempt.source, written).await?;
+        self.leases.extend(&mut self.attempt.source, horizon, total).await
     }
 
     fn explain_timeout(&self) -> Error {
@@ -161,25 +175,26 @@ impl<'a> Pause<'a> {
         }
     }
 
-    /// Lets the clients continue on Redis, and adds the pause to the leases that have not yet got it.
+    /// Lets the clients continue on the source, and adds the pause to the leases that have not yet got it.
     async fn cancel(mut self, why: Error) -> Error {
         let written = self.attempt.take_written_keys();
         let length = now() - self.start;
-        self.attempt.proxy.gate.enter(Phase::Redis);
+        self.attempt.proxy.gate.enter(Phase::Source);
 
+        let route = &self.attempt.proxy.route;
         let extend = async {
             // The attempt's connection may have been interrupted in the middle of a reply.
-            let mut redis = self.attempt.proxy.route.log_in_to_redis().await?;
-            self.leases.update(&mut redis, written).await?;
-            self.leases.extend(&mut redis, Uptime::MAX, length).await
+            let mut source = route.log_in(route.source()).await?;
+            self.leases.update(&mut source, written).await?;
+            self.leases.extend(&mut source, Uptime::MAX, length).await
         };
-        if let Err(failure) = within(2 * CLI_SERVER_TIMEOUT, Server::Redis, extend).await {
+        if let Err(failure) = within(2 * CLI_SERVER_TIMEOUT, route.source(), extend).await {
             tracing::warn!("Cannot add the pause to the long leases: {failure}");
         }
         Error::Cancelled(Box::new(why), length)
     }
 
-    /// Waits until holdfast says whether the commit has happened. Meanwhile no lease ends on Redis.
+    /// Waits until holdfast says whether the commit has happened. Meanwhile no lease ends on the source.
     async fn resolve_doubt(&mut self) -> bool {
         let Attempt { proxy, id, .. } = self.attempt;
         // The prepared connections may not survive the wait, and would get the events of keys that expire too early.
@@ -201,41 +216,50 @@ impl<'a> Pause<'a> {
         if now() > self.deadline
             && let Err(why) = within(CLI_SERVER_TIMEOUT + self.max_pause, Server::Either, self.copy_leases()).await
         {
-            tracing::warn!("Leases may have ended on holdfast while it did not answer: {why}");
+            tracing::warn!("Leases may have ended while holdfast did not answer: {why}");
         }
         tokio::task::yield_now().await;
         proxy.gate.enter(Phase::Prepare);
         // A client that cannot move is closed, because there is no way back.
         let _ = timeout(self.max_pause, async { while proxy.gate.settle().await.is_err() {} }).await;
+
+        // These connections have begun to watch the record after the commit has changed it.
+        let seal =
+            async { proxy.route.run(Operation::Seal { attempt: id }, &mut proxy.route.log_in_to_copy().await?).await };
+        let is_watching = |place: &Rc<Place>| place.session.borrow().is_in_transaction();
+        if proxy.gate.places().iter().any(is_watching) && seal.await.is_err() {
+            proxy.gate.places().into_iter().filter(is_watching).for_each(|place| place.close());
+        }
         true
     }
 
-    /// Keeps the short leases on Redis one pause ahead of the time for which their holders have waited.
+    /// Keeps the short leases on the source one pause ahead of the time for which their holders have waited.
     async fn keep_leases(&mut self) -> Infallible {
+        let route = &self.attempt.proxy.route;
         loop {
             let total = now() - self.start + self.max_pause;
-            if within(CLI_SERVER_TIMEOUT, Server::Redis, self.extend_short(total)).await.is_ok() {
+            if within(CLI_SERVER_TIMEOUT, route.source(), self.extend_short(total)).await.is_ok() {
                 sleep(self.max_pause / 2).await;
                 continue;
             }
-            self.attempt.redis = loop {
+            self.attempt.source = loop {
                 sleep(POLL_PAUSE).await;
-                if let Ok(redis) = self.attempt.proxy.route.log_in_to_redis().await {
-                    break redis;
+                if let Ok(source) = route.log_in(route.source()).await {
+                    break source;
                 }
             };
         }
     }
 
-    /// The copy had only one pause added, so its leases may have ended since. Redis still has them.
+    /// The copy had only one pause added, so its leases may have ended since. The source still has them.
     async fn copy_leases(&mut self) -> Result<()> {
-        let Attempt { proxy, request, .. } = self.attempt;
-        self.attempt.redis = proxy.route.log_in_to_redis().await?;
-        self.attempt.holdfast = proxy.route.log_in_to_copy().await?;
+        let proxy = self.attempt.proxy;
+        self.attempt.source = proxy.route.log_in(proxy.route.source()).await?;
+        self.attempt.target = proxy.route.log_in_to_copy().await?;
 
         let pause = now() - self.start + self.max_pause;
         self.extend_short(pause).await?;
-        let copy = KeyCopy { proxy, selection: &request.selection, leases: &self.leases, pause, attempt: None };
-        copy.run(&mut self.attempt.redis, &mut self.attempt.holdfast, &mut self.tally).await.map(drop)
+        let copy = KeyCopy { scope: &self.attempt.scope, leases: &self.leases, pause, attempt: None };
+        copy.run(&mut self.attempt.source, &mut self.attempt.target, &mut self.tally).await.map(drop)
     }
 }

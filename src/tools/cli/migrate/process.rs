@@ -1,5 +1,7 @@
 //! The process `holdfast migrate proxy`: its options, its ports, its start and its stop.
 
+use super::direction::Direction;
+use super::error::Server;
 use super::gate::{Gate, Phase};
 use super::proxy::Proxy;
 use super::record::{Operation, random_id};
@@ -30,13 +32,14 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::select;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 /// The defaults of `holdfast agent`.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a stopping proxy waits for the replies of Redis.
+/// How long a stopping proxy waits for the replies of the source.
 const STOP_TIME: Duration = Duration::from_secs(2);
 /// The time in which the last replies reach the clients.
 const FLUSH_TIME: Duration = Duration::from_millis(50);
@@ -62,18 +65,22 @@ pub(super) struct ProxyArguments {
     listen_cacert: Option<PathBuf>,
     #[arg(help = "The Redis that the application uses now: redis://[USER@]HOST[:PORT], or rediss://... for TLS")]
     #[arg(long, value_name = "URL", env = "HOLDFAST_MIGRATE_FROM", hide_env_values = true)]
-    from: String,
+    #[arg(required_unless_present = "to")]
+    from: Option<String>,
+    /// To move back from holdfast: the Redis that the application is to use, in place of --from
+    #[arg(long, value_name = "URL", env = "HOLDFAST_MIGRATE_TO", hide_env_values = true, conflicts_with = "from")]
+    to: Option<String>,
     /// Read the proxy's own password for Redis from this file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "to-password-file", value_name = "FILE")]
     from_password_file: Option<PathBuf>,
     /// The CA file for verifying Redis, or the certificate of Redis itself [default: the system's CA certificates]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "to-cacert", value_name = "FILE")]
     from_cacert: Option<PathBuf>,
     /// The client certificate for Redis. All clients share it
-    #[arg(long, value_name = "FILE", requires = "from_key")]
+    #[arg(long, visible_alias = "to-cert", value_name = "FILE", requires = "from_key")]
     from_cert: Option<PathBuf>,
-    /// The private key of --from-cert
-    #[arg(long, value_name = "FILE", requires = "from_cert")]
+    /// The private key of that certificate
+    #[arg(long, visible_alias = "to-key", value_name = "FILE", requires = "from_cert")]
     from_key: Option<PathBuf>,
     /// Serve /healthz and /readyz on this port
     #[arg(long, value_name = "PORT")]
@@ -84,27 +91,35 @@ pub(super) struct ProxyArguments {
 }
 
 impl ProxyArguments {
-    fn source(&self) -> Result<(Address, Option<Connector>), Outcome> {
-        let mut source = Address::parse(&self.from).map_err(|why| usage(format_args!("invalid --from: {why}")))?;
-        if source.db != 0 {
-            return Err(usage("--from must not name a database, because the proxy serves all of them"));
+    fn direction(&self) -> Direction {
+        if self.to.is_some() { Direction::ToRedis } else { Direction::ToHoldfast }
+    }
+
+    fn redis(&self) -> Result<(Address, Option<Connector>), Outcome> {
+        let (option, url) = self.to.as_deref().map_or(("--from", self.from.as_deref()), |url| ("--to", Some(url)));
+        let parsed = Address::parse(url.unwrap_or_default());
+        let mut redis = parsed.map_err(|why| usage(format_args!("invalid {option}: {why}")))?;
+        if redis.db != 0 {
+            return Err(usage(format_args!("{option} must not name a database, because the proxy serves all of them")));
         }
-        if source.to_string() == self.listen.to_string() {
-            return Err(usage("--from is the address of the proxy: set it to the address of Redis"));
+        if redis.to_string() == self.listen.to_string() {
+            return Err(usage(format_args!("{option} is the address of the proxy: set it to the address of Redis")));
         }
         let read = |path: &PathBuf| {
             read_secret(path)
                 .map_err(|why| usage(format_args!("cannot read a password from {}: {why}", path.display())))
         };
-        let password = self.from_password_file.as_ref().filter(|_| source.password.is_none()).map(read).transpose()?;
-        source.complete_login(password.as_deref());
+        let password = self.from_password_file.as_ref().filter(|_| redis.password.is_none()).map(read).transpose()?;
+        redis.complete_login(password.as_deref());
 
-        if (self.from_cacert.is_some() || self.from_cert.is_some()) && !source.uses_tls() {
-            return Err(usage("with --from-cacert or --from-cert, --from must begin with rediss://"));
+        if (self.from_cacert.is_some() || self.from_cert.is_some()) && !redis.uses_tls() {
+            return Err(usage(format_args!(
+                "with {option}-cacert or {option}-cert, {option} must begin with rediss://"
+            )));
         }
         let own = self.from_cert.as_deref().zip(self.from_key.as_deref());
-        let tls = source.uses_tls().then(|| Connector::trusting(Trust::NameOrPinned, self.from_cacert.as_deref(), own));
-        Ok((source, tls.transpose().map_err(usage)?))
+        let tls = redis.uses_tls().then(|| Connector::trusting(Trust::NameOrPinned, self.from_cacert.as_deref(), own));
+        Ok((redis, tls.transpose().map_err(usage)?))
     }
 
     fn listen_tls(&self) -> Result<Option<Arc<ServerConfig>>, Outcome> {
@@ -142,7 +157,8 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
         tokio::spawn(agent::serve_health(listener, Arc::clone(&is_ready)));
     }
     let version = env!("CARGO_PKG_VERSION");
-    tracing::info!("holdfast migrate proxy {version}: {} relays to {}", proxy.name, proxy.route.source);
+    let source = proxy.route.describe(proxy.route.source());
+    tracing::info!("holdfast migrate proxy {version}: {} relays to {source}", proxy.name);
 
     let when_ready = || {
         is_ready.store(true, Ordering::Relaxed);
@@ -152,7 +168,7 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
         stopped = stop_signal() => stopped.map_err(|error| Exit::CannotStart.because(error)),
         conflict = steering::run(&proxy, when_ready) => Err(usage(conflict)),
         sockets = proxy.route.agent.separate_servers() => {
-            let [one, other] = sockets.map(|socket| Address { socket, ..proxy.route.target.clone() });
+            let [one, other] = sockets.map(|socket| Address { socket, ..proxy.route.holdfast[0].clone() });
             Err(usage(describe_separate(&one, &other)))
         }
     };
@@ -165,16 +181,16 @@ pub(super) async fn run(arguments: ProxyArguments, servers: Servers) -> Result<O
 }
 
 fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome> {
-    let (source, source_tls) = arguments.source()?;
-    let (targets, target_tls) = Client::new(&servers)?.into_parts();
-    let own = [arguments.listen.to_string(), source.to_string()];
-    if let Some(target) = targets.iter().find(|target| own.contains(&target.to_string())) {
-        return Err(usage(format_args!("{target} is the proxy or Redis: set --url to holdfast")));
+    let (redis, redis_tls) = arguments.redis()?;
+    let (holdfast, holdfast_tls) = Client::new(&servers)?.into_parts();
+    let own = [arguments.listen.to_string(), redis.to_string()];
+    if let Some(node) = holdfast.iter().find(|node| own.contains(&node.to_string())) {
+        return Err(usage(format_args!("{node} is the proxy or Redis: set --url to holdfast")));
     }
 
     let options = agent::Options {
         listen: vec![arguments.listen.clone()],
-        nodes: targets.iter().map(|target| target.socket.clone()).collect(),
+        nodes: holdfast.iter().map(|node| node.socket.clone()).collect(),
         tls: Tls { ca_cert_file: servers.cacert, cert_file: servers.cert, key_file: servers.key, ..Tls::default() },
         restores_subscriptions: false,
         wait_for_clients: Duration::ZERO,
@@ -182,16 +198,17 @@ fn start(arguments: &ProxyArguments, servers: Servers) -> Result<Proxy, Outcome>
         connection_timeout: CONNECTION_TIMEOUT,
         http: None,
     };
-    let agent = EmbeddedAgent::start(options, target_tls).map_err(|why| Exit::Unavailable.because(why))?;
+    let agent = EmbeddedAgent::start(options, holdfast_tls).map_err(|why| Exit::Unavailable.because(why))?;
     Ok(Proxy {
         id: random_id(),
         name: format!("{}/{}", host_name(), arguments.listen),
-        route: Route { source, source_tls, target: targets[0].clone(), agent },
+        route: Route { direction: arguments.direction(), redis, redis_tls, holdfast, agent },
         is_protected: arguments.protected_mode && arguments.listen_cacert.is_none(),
         gate: Gate::new(),
         traffic: RefCell::default(),
         failover_probe: Cell::new(None),
         has_failed_over: Cell::new(false),
+        failovers: Notify::new(),
         lock_holder: RefCell::default(),
     })
 }
@@ -207,7 +224,7 @@ async fn stop_signal() -> io::Result<()> {
 /// Lets open requests finish, and removes the registration. An attempt that was running never continues.
 async fn stop(proxy: &Proxy) {
     if proxy.gate.is_committed() {
-        proxy.gate.enter(Phase::Holdfast);
+        proxy.gate.enter(Phase::Target);
     } else {
         for phase in [Phase::Hold, Phase::Stop] {
             proxy.gate.enter(phase);
@@ -220,7 +237,7 @@ async fn stop(proxy: &Proxy) {
     if !matches!(timeout(STOP_TIME, leave).await, Ok(Ok(_))) && !proxy.gate.is_committed() {
         tracing::warn!("holdfast has not answered, so it may still list this proxy as {}", proxy.name);
     }
-    if proxy.gate.is_committed() {
+    if proxy.gate.is_committed() && proxy.route.target() == Server::Holdfast {
         proxy.route.agent.stop().await;
     }
     sleep(FLUSH_TIME).await;

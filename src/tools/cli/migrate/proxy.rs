@@ -6,6 +6,7 @@ use super::traffic::Traffic;
 use super::wire::{Ends, Wire};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The time between two looks at the record.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(100);
@@ -25,6 +26,8 @@ pub(super) struct Proxy {
     pub(super) failover_probe: Cell<Option<Ends>>,
     /// Whether it has seen one since the start of the last attempt.
     pub(super) has_failed_over: Cell<bool>,
+    /// Tells the clients that have moved to Redis of its failover.
+    pub(super) failovers: Notify,
     /// The connection that has stored the copy. It stays open, because for the watchdog it has taken the copied locks.
     pub(super) lock_holder: RefCell<Option<Wire>>,
 }

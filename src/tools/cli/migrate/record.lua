@@ -1,27 +1,40 @@
 -- The operations on the record of a migration. record.rs describes its fields. Each operation is safe to repeat.
+-- The arguments are the operation, the field of the marker, and those of the operation.
 local RECORD, COPIED = 'holdfast:migrate', 'holdfast:migrate:copied'
+local MARKER = ARGV[2]
+local IS_BACK = MARKER == 'returned'
+local OPPOSITE = IS_BACK and 'committed' or 'returned'
+local PROXY = {committed = 'proxy:', returned = 'back-proxy:'}
 local function get(field) return redis.call('HGET', RECORD, field) end
 local function set(...) redis.call('HSET', RECORD, ...) end
 local function unset(...) redis.call('HDEL', RECORD, ...) end
+local function select_db(db) if db ~= '0' then redis.call('SELECT', db) end end
+local function leave_db(db) if db ~= '0' then redis.call('SELECT', 0) end end
 
--- The name of each registered proxy, by its field.
-local function proxies()
+-- The name of each registered proxy, by its field. Unless `all` is set, only of those whose switch has not happened.
+local function proxies(all)
   local found = {}
   for _, field in ipairs(redis.call('HKEYS', RECORD)) do
-    if field:sub(1, 6) == 'proxy:' then found[field] = get(field) end
+    for marker, prefix in pairs(PROXY) do
+      if field:sub(1, #prefix) == prefix and (all or not get(marker)) then found[field] = get(field) end
+    end
   end
   return found
 end
 
--- Grows with each write and each eviction, but not when a key expires.
-local function changes()
+-- As the target, holdfast must have no other write and no eviction during the copy. As the source, it must keep its
+-- leader, because another one does not continue a SCAN.
+local function changes(own_writes)
+  if IS_BACK then
+    local info = redis.call('INFO', 'server', 'replication')
+    return info:match('run_id:(%w+)') .. (info:match('cluster_term:(%d+)') or '')
+  end
   local info = redis.call('INFO', 'persistence', 'stats')
-  local writes = info:match('total_changes:(%d+)')
-  return writes + info:match('evicted_keys:(%d+)')
+  return string.format('%.0f', info:match('total_changes:(%d+)') + info:match('evicted_keys:(%d+)') + own_writes)
 end
 
 -- Must be the last write of an operation. It is one change itself.
-local function remember_changes() set('changes', changes() + 1) end
+local function remember_changes() set('changes', changes(1)) end
 
 local function check_attempt(attempt)
   if get('attempt') ~= attempt then return 'interrupted' end
@@ -29,7 +42,7 @@ end
 
 local function check_copy(attempt)
   if check_attempt(attempt) then return check_attempt(attempt) end
-  if tonumber(get('changes')) ~= changes() then return 'changed' end
+  if get('changes') ~= changes(0) then return IS_BACK and 'failed-over' or 'changed' end
 end
 
 -- Stores the key whose command, name, TTL and data begin at this argument.
@@ -47,20 +60,40 @@ local function put(at)
   return 'cannot-store\n' .. reply.err .. '\n' .. key
 end
 
+-- Deletes one batch of the copy. The keys of other clients stay.
+local function delete_batch()
+  local batch = redis.call('LPOP', COPIED)
+  if not batch then return unset('copying', 'changes') end
+
+  local db, keys = cmsgpack.unpack(batch)
+  select_db(db)
+  for _, key in ipairs(keys) do redis.call('UNLINK', key) end
+  leave_db(db)
+end
+
+local function set_marker(marker)
+  set(MARKER, marker)
+  unset(OPPOSITE, 'attempt', 'copying', 'changes', 'sealed')
+  for field in pairs(proxies(true)) do unset(field) end
+  redis.call('UNLINK', COPIED)
+end
+
 -- Each returns nothing, or its refusal: a code that record.rs knows, and a line for each detail.
 local operations = {}
 
--- The proxy may relay to Redis from now on, so a copy that has begun is worthless.
+-- These run on holdfast.
+
+-- The proxy may relay to the source from now on, so a copy that has begun is worthless.
 function operations.join(id, name, replaces)
-  if get('committed') then return end
+  if get(MARKER) then return end
   for field, other in pairs(proxies()) do
     if replaces == 'yes' and other == name then unset(field) end
   end
   unset('attempt')
-  set('proxy:' .. id, name)
+  set(PROXY[MARKER] .. id, name)
 end
 
-function operations.leave(id) unset('proxy:' .. id) end
+function operations.leave(id) unset(PROXY[MARKER] .. id) end
 
 function operations.forget(name)
   for field, other in pairs(proxies()) do
@@ -69,7 +102,7 @@ function operations.forget(name)
 end
 
 function operations.request(attempt, request)
-  if not get('committed') then set('attempt', attempt, 'request', request) end
+  if not get(MARKER) then set('attempt', attempt, 'request', request) end
 end
 
 function operations.confirm(attempt)
@@ -86,8 +119,9 @@ end
 function operations.inspect(attempt, id)
   if check_attempt(attempt) then return check_attempt(attempt) end
   for field, name in pairs(proxies()) do
-    if field ~= 'proxy:' .. id then return 'second-proxy\n' .. name end
+    if field ~= PROXY[MARKER] .. id then return 'second-proxy\n' .. name end
   end
+  if IS_BACK then return end
 
   local keys = -1
   for count in redis.call('INFO', 'keyspace'):gmatch(':keys=(%d+)') do keys = keys + count end
@@ -101,69 +135,96 @@ function operations.begin(attempt, id)
   remember_changes()
 end
 
+function operations.commit(attempt, marker)
+  if get(MARKER) then return end
+  return check_copy(attempt) or set_marker(marker)
+end
+
+function operations.mark(marker)
+  if not get(OPPOSITE) then set_marker(marker) end
+end
+
+function operations.clean()
+  if get('copying') and get('copying') ~= get('attempt') then delete_batch() end
+end
+
+-- These run on the target.
+
 -- The other arguments are the command, the key, the TTL and the data of each key.
 function operations.store(attempt, db)
-  local refusal = check_copy(attempt)
+  local refusal = (IS_BACK and check_attempt or check_copy)(attempt)
   if refusal then return refusal end
 
-  -- The list comes first, so that it has each key that may exist.
+  -- The list comes first, so that it has each key that may exist. It must have no key of another client.
   local keys = {}
-  for at = 4, #ARGV, 4 do keys[#keys + 1] = ARGV[at + 1] end
-  if db ~= '0' and redis.pcall('SELECT', db).err then return 'no-database\n' .. db end
-  if db ~= '0' then redis.call('SELECT', 0) end
-  redis.call('RPUSH', COPIED, cmsgpack.pack(db, keys))
-
-  if db ~= '0' then redis.call('SELECT', db) end
-  for at = 4, #ARGV, 4 do
-    refusal = put(at)
-    if refusal then break end
+  for at = 5, #ARGV, 4 do keys[#keys + 1] = ARGV[at + 1] end
+  if db ~= '0' and redis.pcall('SELECT', db).err then refusal = 'no-database\n' .. db end
+  for _, key in ipairs(IS_BACK and not refusal and keys or {}) do
+    if redis.call('EXISTS', key) == 1 then refusal = 'changed' end
   end
-  if db ~= '0' then redis.call('SELECT', 0) end
+  leave_db(db)
+
+  if not refusal then
+    redis.call('RPUSH', COPIED, cmsgpack.pack(db, keys))
+    select_db(db)
+    for at = 5, #ARGV, 4 do refusal = refusal or put(at) end
+    leave_db(db)
+  end
 
   -- Batches that are already on their way must not continue a copy that lacks a key.
-  if refusal then unset('attempt') else remember_changes() end
+  if refusal then unset('attempt') elseif not IS_BACK then remember_changes() end
   return refusal
 end
 
 -- The clients still wait, so a key that is missing has expired, and was not deleted.
 function operations.renew(db)
   local refusal
-  if db ~= '0' then redis.call('SELECT', db) end
-  for at = 3, #ARGV, 4 do
+  select_db(db)
+  for at = 4, #ARGV, 4 do
     if redis.call('EXISTS', ARGV[at + 1]) == 1 then
       redis.call('PEXPIRE', ARGV[at + 1], ARGV[at + 2], 'GT')
     else
       refusal = put(at) or refusal
     end
   end
-  if db ~= '0' then redis.call('SELECT', 0) end
+  leave_db(db)
   return refusal
 end
 
-function operations.commit(attempt, marker)
-  if get('committed') then return end
-  local refusal = check_copy(attempt)
-  if refusal then return refusal end
-  set('committed', marker)
-  unset('attempt', 'copying', 'changes')
+-- Changes the record, which ends each WATCH that has moved.
+function operations.seal(attempt)
+  set('sealed', attempt)
+  if not get(MARKER) then return check_attempt(attempt) end
+end
+
+-- These run on Redis, if that is the target. Its record only keeps the requests of an earlier attempt out.
+
+function operations.open(attempt)
+  if get(MARKER) then return 'returned' end
   redis.call('UNLINK', COPIED)
+  set('attempt', attempt, 'copying', attempt)
 end
 
-function operations.mark(marker)
-  unset('attempt', 'copying')
-  set('committed', marker)
+-- The other arguments are the keys.
+function operations.delete(attempt, db)
+  if check_attempt(attempt) then return check_attempt(attempt) end
+  select_db(db)
+  for at = 5, #ARGV do redis.call('UNLINK', ARGV[at]) end
+  leave_db(db)
 end
 
--- Deletes one batch of a copy that can no longer commit. The keys of other clients stay.
-function operations.clean()
-  if get('committed') or not get('copying') or get('copying') == get('attempt') then return end
-  local batch = redis.call('LPOP', COPIED)
-  if not batch then return unset('copying', 'changes') end
-
-  local db, keys = cmsgpack.unpack(batch)
-  if db ~= '0' then redis.call('SELECT', db) end
-  for _, key in ipairs(keys) do redis.call('UNLINK', key) end
-  if db ~= '0' then redis.call('SELECT', 0) end
+function operations.discard(attempt)
+  if get('copying') ~= attempt then return end
+  unset('attempt')
+  delete_batch()
 end
 
-return operations[ARGV[1]](ARGV[2], ARGV[3], ARGV[4]) or redis.call('HGETALL', RECORD)
+function operations.settle(marker) set_marker(marker) end
+
+-- A deadline in the past lets Redis check the payload, and store nothing.
+function operations.rehearse(payload)
+  local reply = redis.pcall('RESTORE', COPIED .. ':probe', 1, payload, 'ABSTTL')
+  if reply.err then return 'cannot-store\n' .. reply.err end
+end
+
+return operations[ARGV[1]](ARGV[3], ARGV[4], ARGV[5]) or redis.call('HGETALL', RECORD)

@@ -3,14 +3,19 @@
 //!
 //! | field | value |
 //! |---|---|
-//! | `proxy:ID` | The name of a proxy that may relay to Redis. A lease would not stop a frozen process. |
+//! | `proxy:ID`, `back-proxy:ID` | A proxy that may relay to its source. A lease would not stop a frozen process. |
 //! | `attempt` | The random id of the only attempt that may copy and commit. Whoever removes it cancels that attempt. |
 //! | `request`, `confirmed` | The command's [`Request`], and the id of the attempt that the operator has confirmed. |
 //! | `report` | The proxy's newest [`Report`]. |
-//! | `copying`, `changes` | The attempt whose keys [`COPIED_KEY`] lists, and the server's count of writes after them. |
-//! | `committed` | The [`Marker`]. Redis gets this field too, because FLUSHALL on holdfast removes it. |
+//! | `copying` | The attempt whose keys [`COPIED_KEY`] on the target lists. |
+//! | `changes` | What holdfast must still show at the commit: its count of writes, or on the way back its leader. |
+//! | `committed`, `returned` | The [`Marker`] of a move to holdfast or to Redis. Each commit removes the other one. |
+//!
+//! Redis has such a hash too. It gets the marker, because FLUSHALL on holdfast removes that, and because holdfast may
+//! be gone after a move back. As the target, Redis also has `attempt` and `copying`, but only holdfast commits.
 
-use super::error::{Error, Result};
+use super::direction::Direction;
+use super::error::{Error, Result, Server};
 use super::selection::Selection;
 use super::wire::{Wire, strings};
 use crate::base::limits::CLI_LIST_TIMEOUT;
@@ -25,16 +30,21 @@ use std::time::Duration;
 
 pub(super) const RECORD_KEY: &[u8] = b"holdfast:migrate";
 pub(super) const COPIED_KEY: &[u8] = b"holdfast:migrate:copied";
+/// The longest search among keys that do not move.
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 const SCRIPT: &[u8] = include_bytes!("record.lua");
 
 /// The options of `holdfast migrate switch`.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub(super) struct Request {
+    pub(super) direction: Direction,
     pub(super) selection: Selection,
     pub(super) max_pause_ms: u64,
     pub(super) watch_ms: u64,
     pub(super) is_dry_run: bool,
     pub(super) is_unchecked: bool,
+    pub(super) deletes_stale: bool,
+    pub(super) allows_eviction: bool,
 }
 
 impl Request {
@@ -54,7 +64,9 @@ impl Request {
 
     /// The longest time for all checks.
     pub(super) fn check_timeout(&self) -> Duration {
-        self.list_timeout() + self.survey_timeout() + Duration::from_millis(self.watch_ms) + CLI_LIST_TIMEOUT
+        let searches = u32::from(self.selection.is_partial()) + u32::from(self.direction == Direction::ToRedis);
+        let fixed = searches * SEARCH_TIMEOUT + CLI_LIST_TIMEOUT;
+        self.list_timeout() + self.survey_timeout() + Duration::from_millis(self.watch_ms) + fixed
     }
 }
 
@@ -69,60 +81,90 @@ pub(super) enum Report {
         connections: u64,
         pause_ms: u64,
     },
-    /// The clients continue on Redis, for this reason.
-    Failed(String),
+    /// The clients continue on the source, for these reasons. The plan is empty unless the checks have failed.
+    Failed {
+        plan: Vec<String>,
+        reasons: Vec<String>,
+    },
 }
 
-/// Says that the clients of a Redis have moved to holdfast.
+/// Says that the clients have moved. Later releases read it, so new fields come last, and have zeros as their default.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub(super) struct Marker {
     /// The address of Redis.
-    pub(super) source: String,
-    /// The ids of holdfast, from `HELLO 2 WITHIDS`.
-    pub(super) target_ids: Vec<String>,
+    pub(super) redis: String,
+    /// From `HELLO 2 WITHIDS`.
+    pub(super) holdfast_ids: Vec<String>,
     pub(super) selection: Selection,
+    /// The addresses of holdfast.
+    pub(super) holdfast: String,
 }
 
-pub(super) struct Record(BTreeMap<Vec<u8>, Vec<u8>>);
+/// The record as a move in one direction sees it.
+pub(super) struct Record {
+    fields: BTreeMap<Vec<u8>, Vec<u8>>,
+    direction: Direction,
+}
 
 impl Record {
     /// From the reply of an operation, which is a string if the operation was refused.
-    pub(super) fn of(reply: &OwnedFrame) -> Result<Self> {
+    pub(super) fn of(reply: &OwnedFrame, direction: Direction) -> Result<Self> {
         if let OwnedFrame::BulkString(refusal) = reply {
             let mut lines = refusal.splitn(3, |byte| *byte == b'\n').map(shown);
             let [code, detail, key] = std::array::from_fn(|_| lines.next().unwrap_or_default());
+            let target = direction.target();
             return Err(match &code[..] {
+                "changed" if target == Server::Redis => Error::KeyAppeared,
                 "changed" => Error::TargetChanged,
+                "failed-over" => Error::FailedOver(Server::Holdfast),
+                "returned" => Error::OtherReturn,
                 "second-proxy" => Error::SecondProxy(detail),
                 "not-empty" => Error::NotEmpty(detail),
-                "no-database" => Error::NoDatabase(detail),
-                "full" => Error::Full(detail),
-                "cannot-store" => Error::CannotStore { key, why: detail },
+                "no-database" => Error::NoDatabase(target, detail),
+                "full" => Error::Full(target, detail),
+                "cannot-store" => Error::CannotStore { target, key, why: detail },
                 _ => Error::Interrupted,
             });
         }
-        Ok(Self(strings(reply).as_chunks().0.iter().map(|[name, value]| (name.to_vec(), value.to_vec())).collect()))
+        let fields = strings(reply).as_chunks().0.iter().map(|[name, value]| (name.to_vec(), value.to_vec())).collect();
+        Ok(Self { fields, direction })
     }
 
-    pub(super) async fn read(wire: &mut Wire) -> Result<Self> {
-        Self::of(&wire.require(&[b"HGETALL", RECORD_KEY]).await?)
+    pub(super) async fn read(wire: &mut Wire, direction: Direction) -> Result<Self> {
+        wire.select(0).await?;
+        Self::of(&wire.require(&[b"HGETALL", RECORD_KEY]).await?, direction)
+    }
+
+    /// The record on Redis. It is empty if the proxy may not read it, and so cannot have written it either.
+    pub(super) async fn read_on_redis(redis: &mut Wire, direction: Direction) -> Result<Self> {
+        match Self::read(redis, direction).await {
+            Err(Error::Refused { reply, .. }) if reply.starts_with("NOPERM") || reply.starts_with("MOVED") => {
+                Ok(Self { fields: BTreeMap::new(), direction })
+            }
+            record => record,
+        }
     }
 
     fn text(&self, field: &str) -> Option<&str> {
-        str::from_utf8(self.0.get(field.as_bytes())?).ok()
+        str::from_utf8(self.fields.get(field.as_bytes())?).ok()
     }
 
     fn decode<T: BorshDeserialize>(&self, field: &'static str) -> Result<Option<T>> {
-        let decoded = self.0.get(field.as_bytes()).map(|bytes| borsh::from_slice(bytes)).transpose();
+        let decoded = self.fields.get(field.as_bytes()).map(|bytes| borsh::from_slice(bytes)).transpose();
         decoded.map_err(|_| Error::OtherVersion(field))
     }
 
     pub(super) fn has_proxy(&self, id: &str) -> bool {
-        self.text(&format!("proxy:{id}")).is_some()
+        self.text(&format!("{}{id}", self.direction.proxy_prefix())).is_some()
     }
 
-    pub(super) fn proxy_names(&self) -> Vec<String> {
-        self.0.iter().filter(|(field, _)| field.starts_with(b"proxy:")).map(|(_, name)| shown(name)).collect()
+    /// The direction and the name of each proxy whose switch has not happened.
+    pub(super) fn proxies(&self) -> Vec<(Direction, String)> {
+        let of_direction = |direction: Direction| {
+            let fields = self.fields.iter().filter(move |(it, _)| it.starts_with(direction.proxy_prefix().as_bytes()));
+            fields.map(move |(_, name)| (direction, shown(name)))
+        };
+        Direction::BOTH.into_iter().filter(|direction| !self.has_marker(*direction)).flat_map(of_direction).collect()
     }
 
     pub(super) fn attempt(&self) -> Option<&str> {
@@ -133,17 +175,29 @@ impl Record {
         self.text("confirmed") == Some(attempt)
     }
 
-    /// Whether holdfast has keys of an attempt that has failed.
-    pub(super) fn has_abandoned_copy(&self) -> bool {
-        self.text("copying").is_some_and(|copying| self.attempt() != Some(copying)) && !self.is_committed()
+    /// The attempt that has keys on the target.
+    pub(super) fn copying(&self) -> Option<&str> {
+        self.text("copying")
+    }
+
+    /// The same, if that attempt has failed.
+    pub(super) fn abandoned_copy(&self) -> Option<&str> {
+        self.copying().filter(|copying| self.attempt() != Some(copying))
+    }
+
+    pub(super) fn has_marker(&self, direction: Direction) -> bool {
+        self.fields.contains_key(direction.marker_field().as_bytes())
     }
 
     pub(super) fn is_committed(&self) -> bool {
-        self.0.contains_key(&b"committed"[..])
+        self.has_marker(self.direction)
     }
 
-    pub(super) fn marker(&self) -> Result<Option<Marker>> {
-        self.decode("committed")
+    pub(super) fn marker(&self, direction: Direction) -> Result<Option<Marker>> {
+        const LATER_FIELDS: &[u8] = &[0; 16];
+        let field = direction.marker_field();
+        let decode = |bytes: &Vec<u8>| Marker::deserialize(&mut &[bytes, LATER_FIELDS].concat()[..]);
+        self.fields.get(field.as_bytes()).map(decode).transpose().map_err(|_| Error::OtherVersion(field))
     }
 
     pub(super) fn request(&self) -> Result<Option<Request>> {
@@ -212,10 +266,35 @@ pub(super) enum Operation<'a> {
         marker: &'a Marker,
     },
     Clean,
+    /// Refuses unless the attempt has committed, or the target still has its copy.
+    Seal {
+        attempt: &'a str,
+    },
+    /// Lets only this attempt change Redis.
+    Open {
+        attempt: &'a str,
+    },
+    Delete {
+        attempt: &'a str,
+        db: u32,
+        keys: &'a [Vec<u8>],
+    },
+    /// Like `Clean`, on Redis.
+    Discard {
+        attempt: &'a str,
+    },
+    /// Leaves the marker of a move back on Redis.
+    Settle {
+        marker: &'a Marker,
+    },
+    /// Refuses if Redis cannot restore the payload, but changes nothing.
+    Rehearse {
+        payload: &'a [u8],
+    },
 }
 
 impl Operation<'_> {
-    pub(super) fn words(self) -> Words {
+    pub(super) fn words(self, direction: Direction) -> Words {
         let (name, arguments): (&str, Words) = match self {
             Self::Join { id, name, replaces } => {
                 ("join", vec![id.into(), name.into(), if replaces { "yes" } else { "no" }.into()])
@@ -233,15 +312,23 @@ impl Operation<'_> {
             Self::Commit { attempt, marker } => ("commit", vec![attempt.into(), encode(marker)]),
             Self::Mark { marker } => ("mark", vec![encode(marker)]),
             Self::Clean => ("clean", Vec::new()),
+            Self::Seal { attempt } => ("seal", vec![attempt.into()]),
+            Self::Open { attempt } => ("open", vec![attempt.into()]),
+            Self::Delete { attempt, db, keys } => ("delete", [&[attempt.into(), db.to_string().into()], keys].concat()),
+            Self::Discard { attempt } => ("discard", vec![attempt.into()]),
+            Self::Settle { marker } => ("settle", vec![encode(marker)]),
+            Self::Rehearse { payload } => ("rehearse", vec![payload.into()]),
         };
-        [b"EVAL", SCRIPT, b"0", name.as_bytes()].map(Vec::from).into_iter().chain(arguments).collect()
+        let start = [b"EVAL", SCRIPT, b"0", name.as_bytes(), direction.marker_field().as_bytes()];
+        start.map(Vec::from).into_iter().chain(arguments).collect()
     }
 
     /// Returns the record after the operation.
-    pub(super) async fn run(self, holdfast: &mut Wire) -> Result<Record> {
-        let words = self.words();
-        holdfast.send(&frames::request(&Vec::from_iter(words.iter().map(Vec::as_slice)))).await?;
-        Record::of(&holdfast.read_success("EVAL").await?)
+    pub(super) async fn run(self, wire: &mut Wire, direction: Direction) -> Result<Record> {
+        let words = self.words(direction);
+        wire.select(0).await?;
+        wire.send(&frames::request(&Vec::from_iter(words.iter().map(Vec::as_slice)))).await?;
+        Record::of(&wire.read_success("EVAL").await?, direction)
     }
 }
 
@@ -251,4 +338,19 @@ pub(super) fn encode(value: &impl BorshSerialize) -> Vec<u8> {
 
 pub(super) fn random_id() -> String {
     format!("{:032x}", rand::make_rng::<rand::rngs::SmallRng>().random::<u128>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marker_of_0_11_0_is_read() {
+        let stored = encode(&("old-redis:6379", vec!["id"], vec![b"lock:*".to_vec()], vec![b"cache:*".to_vec()]));
+        let record =
+            Record { fields: BTreeMap::from([(b"committed".to_vec(), stored)]), direction: Direction::ToRedis };
+        let marker = record.marker(Direction::ToHoldfast).expect("it is valid").expect("it exists");
+        assert_eq!((&marker.redis[..], &marker.selection.skipped[0][..]), ("old-redis:6379", &b"cache:*"[..]));
+        assert!(marker.selection.locks.is_none() && !record.is_committed());
+    }
 }

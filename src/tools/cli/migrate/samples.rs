@@ -1,4 +1,5 @@
-//! [`Samples`]: a few requests of each kind that Redis has accepted, so that the checks can ask holdfast about them.
+//! [`Samples`]: a few requests of each kind that the source has accepted, so that the checks can ask the target about
+//! them.
 //!
 //! Two requests are of one kind if they have the same user, command, and names of keys or channels. A name hides each
 //! word with a digit, but a permission may depend on one, as in `~shop:v2:*`. So a kind has several samples, whose keys
@@ -64,7 +65,7 @@ impl Samples {
         Some(id)
     }
 
-    /// Redis has refused the request.
+    /// The source has refused the request.
     pub(super) fn remove(&mut self, id: SampleId) {
         let Some(samples) = self.by_kind.get_mut(&id.kind) else { return };
         for sample in samples.extract_if(.., |sample| sample.variant == id.variant) {

@@ -1,6 +1,7 @@
-//! Walks through the keys of Redis, and sends the same commands for each selected one.
+//! Walks through the keys of a server, and sends the same commands for each selected one.
 
 use super::error::{Error, Result};
+use super::leases::DbKey;
 use super::proxy::Proxy;
 use super::tally::Tally;
 use super::wire::{Wire, strings};
@@ -21,11 +22,14 @@ const SCAN_COUNT_MAX: usize = 16_000;
 /// Without INFO, the proxy selects one database after the other, up to this number.
 const DATABASES_TRIED_MAX: u32 = 256;
 
+/// Stands for the key in a command.
+pub(super) const KEY: &[u8] = b"";
+
 /// A selected key, with the reply to each command.
 pub(super) struct Found {
     pub(super) db: u32,
     pub(super) name: Vec<u8>,
-    /// Redis has run the commands after this time.
+    /// The server has run the commands after this time.
     pub(super) asked_at: Uptime,
     pub(super) replies: SmallVec<OwnedFrame, 2>,
 }
@@ -33,9 +37,11 @@ pub(super) struct Found {
 pub(super) struct Scan<'a, F> {
     /// Matches at least the selected keys.
     pub(super) pattern: &'a [u8],
+    /// The type of the keys, if they have one.
+    pub(super) kind: Option<&'a [u8]>,
     /// Gets the database and the key.
     pub(super) is_selected: F,
-    /// Each gets the key as its last argument.
+    /// Each has [`KEY`] among its arguments.
     pub(super) commands: &'a [Argv<'a>],
 }
 
@@ -44,41 +50,38 @@ impl<F: FnMut(u32, &[u8]) -> bool> Scan<'_, F> {
     pub(super) async fn run(
         mut self,
         proxy: &Proxy,
-        redis: &mut Wire,
+        wire: &mut Wire,
         tally: &mut Tally,
         mut take: impl AsyncFnMut(Found) -> Result<()>,
     ) -> Result<()> {
-        for db in databases(proxy, redis).await? {
+        for db in databases(proxy, wire).await? {
             let mut count = BATCH_KEYS;
-            redis.select(db).await?;
-            redis.send(&self.request(b"0", count)).await?;
+            wire.select(db).await?;
+            wire.send(&self.request(b"0", count)).await?;
             // SCAN may return a key twice.
             let mut seen = AHashSet::new();
             let mut is_scanning = true;
             let mut requested = (Vec::new(), now());
 
-            // Redis gets the next requests before the proxy reads the last replies, so both work at the same time.
+            // The server gets the next requests before the proxy reads the last replies, so both work at the same time.
             while is_scanning || !requested.0.is_empty() {
                 let (names, asked_at) = std::mem::take(&mut requested);
                 if is_scanning {
-                    let reply = redis.read_success("SCAN").await?;
-                    let (cursor, mut found) = split_scan(&reply)?;
+                    let reply = wire.read_success("SCAN").await?;
+                    let (cursor, mut found) = split_scan(&reply).ok_or(Error::InvalidReply(wire.server, "SCAN"))?;
                     found.retain(|name| (self.is_selected)(db, name) && seen.insert(xxh3_128(name)));
                     tally.visited += count as u64;
 
                     count = (count * BATCH_KEYS / found.len().max(1)).clamp(BATCH_KEYS, SCAN_COUNT_MAX);
                     is_scanning = cursor != b"0";
                     let mut requests = if is_scanning { self.request(cursor, count) } else { Vec::new() };
-                    found.iter().for_each(|name| self.push_commands(&mut requests, name));
+                    found.iter().for_each(|name| push_commands(&mut requests, self.commands, name));
                     requested = (found.into_iter().map(Vec::from).collect(), now());
-                    redis.send(&requests).await?;
+                    wire.send(&requests).await?;
                 }
 
                 for name in names {
-                    let mut replies = SmallVec::new();
-                    for _ in self.commands {
-                        replies.push(redis.read().await?);
-                    }
+                    let replies = read_replies(wire, self.commands).await?;
                     tally.selected += 1;
                     take(Found { db, name, asked_at, replies }).await?;
                 }
@@ -89,30 +92,80 @@ impl<F: FnMut(u32, &[u8]) -> bool> Scan<'_, F> {
         Ok(())
     }
 
-    fn request(&self, cursor: &[u8], count: usize) -> Vec<u8> {
-        frames::request(&[b"SCAN", cursor, b"MATCH", self.pattern, b"COUNT", count.to_string().as_bytes()])
+    /// The selected keys of one type, or of all.
+    pub(super) async fn list(
+        proxy: &Proxy,
+        wire: &mut Wire,
+        kind: Option<&[u8]>,
+        is_selected: F,
+    ) -> Result<Vec<DbKey>> {
+        let mut keys = Vec::new();
+        let add = async |key: Found| {
+            keys.push((key.db, key.name));
+            Ok(())
+        };
+        Scan { pattern: b"*", kind, is_selected, commands: &[] }.run(proxy, wire, &mut Tally::default(), add).await?;
+        Ok(keys)
     }
 
-    fn push_commands(&self, requests: &mut Vec<u8>, key: &[u8]) {
-        for command in self.commands {
-            push_request(requests, &SmallVec::<_, 3>::from_iter(command.iter().copied().chain([key])));
-        }
+    fn request(&self, cursor: &[u8], count: usize) -> Vec<u8> {
+        let count = count.to_string();
+        let mut words = vec![b"SCAN", cursor, b"MATCH", self.pattern, b"COUNT", count.as_bytes()];
+        words.extend(self.kind.into_iter().flat_map(|kind| [b"TYPE", kind]));
+        frames::request(&words)
     }
 }
 
-fn split_scan(reply: &OwnedFrame) -> Result<(&[u8], Vec<&[u8]>)> {
+/// Sends the commands for each of these keys, and passes their replies to `take`.
+pub(super) async fn ask_each(
+    wire: &mut Wire,
+    mut keys: Vec<DbKey>,
+    commands: &[Argv<'_>],
+    mut take: impl FnMut(Found),
+) -> Result<()> {
+    keys.sort_unstable_by_key(|(db, _)| *db);
+    for batch in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(BATCH_KEYS)) {
+        let mut requests = Vec::new();
+        batch.iter().for_each(|(_, name)| push_commands(&mut requests, commands, name));
+        wire.select(batch[0].0).await?;
+
+        let asked_at = now();
+        wire.send(&requests).await?;
+        for (db, name) in batch.iter().cloned() {
+            take(Found { db, name, asked_at, replies: read_replies(wire, commands).await? });
+        }
+    }
+    Ok(())
+}
+
+fn push_commands(requests: &mut Vec<u8>, commands: &[Argv<'_>], key: &[u8]) {
+    for command in commands {
+        let words = command.iter().map(|word| if *word == KEY { key } else { word });
+        push_request(requests, &SmallVec::<_, 5>::from_iter(words));
+    }
+}
+
+async fn read_replies(wire: &mut Wire, commands: &[Argv<'_>]) -> Result<SmallVec<OwnedFrame, 2>> {
+    let mut replies = SmallVec::new();
+    for _ in commands {
+        replies.push(wire.read().await?);
+    }
+    Ok(replies)
+}
+
+fn split_scan(reply: &OwnedFrame) -> Option<(&[u8], Vec<&[u8]>)> {
     if let OwnedFrame::Array(parts) = reply
         && let [OwnedFrame::BulkString(cursor), keys @ OwnedFrame::Array(_)] = &parts[..]
     {
-        return Ok((cursor, strings(keys)));
+        return Some((cursor, strings(keys)));
     }
-    Err(Error::InvalidReply("SCAN"))
+    None
 }
 
 /// The databases that may have keys.
-async fn databases(proxy: &Proxy, redis: &mut Wire) -> Result<BTreeSet<u32>> {
+async fn databases(proxy: &Proxy, wire: &mut Wire) -> Result<BTreeSet<u32>> {
     let mut found = BTreeSet::from([0]);
-    let info = text(&redis.call(&[b"INFO", b"keyspace"]).await?);
+    let info = text(&wire.call(&[b"INFO", b"keyspace"]).await?);
     if !info.is_empty() {
         found.extend(info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse::<u32>().ok()));
         return Ok(found);
@@ -121,7 +174,7 @@ async fn databases(proxy: &Proxy, redis: &mut Wire) -> Result<BTreeSet<u32>> {
     found.extend(&proxy.traffic.borrow().databases);
     for db in 1.. {
         // A failure of the connection shows at the next request.
-        if db >= DATABASES_TRIED_MAX || redis.select(db).await.is_err() {
+        if db >= DATABASES_TRIED_MAX || wire.select(db).await.is_err() {
             break;
         }
         found.insert(db);

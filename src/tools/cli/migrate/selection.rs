@@ -1,29 +1,114 @@
-//! [`Selection`]: which keys move.
+//! [`Selection`]: which keys move. A helper key, such as a fencing counter, goes wherever its lock goes.
 
 use super::record::{COPIED_KEY, RECORD_KEY};
 use crate::base::glob;
+use crate::lock::belongs_to_lock;
+use crate::lock::recognition::naming::{Name, name_of};
+use crate::lock::recognition::remote::locks_of_helper;
 use borsh::{BorshDeserialize, BorshSerialize};
+use std::collections::BTreeSet;
 
 /// ElastiCache writes this key itself, every few seconds.
 const SERVICE_KEY: &[u8] = b"ElastiCacheMasterReplicationTimestamp";
 
-/// The patterns of `--match` and `--skip`.
+/// The options `--match`, `--skip`, `--leave-lock` and `--locks-only`. A marker stores it, so new fields come last.
 #[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 pub(super) struct Selection {
-    /// Empty for all keys.
     pub(super) matched: Vec<Vec<u8>>,
     pub(super) skipped: Vec<Vec<u8>>,
+    pub(super) left_locks: Vec<Vec<u8>>,
+    /// Only with `--locks-only`.
+    pub(super) locks: Option<KnownLocks>,
+}
+
+/// What `--locks-only` moves besides helper keys, and the names that the clients of this proxy use.
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
+pub(super) struct KnownLocks {
+    /// The names that the clients of a proxy have used until its switch.
+    pub(super) names: BTreeSet<Vec<u8>>,
+    /// The other keys that have the format of a lock.
+    pub(super) keys: BTreeSet<Vec<u8>>,
 }
 
 impl Selection {
-    pub(super) fn contains(&self, key: &[u8]) -> bool {
-        let has_match = |patterns: &[Vec<u8>]| patterns.iter().any(|pattern| glob::matches(pattern, key));
-        let never_moves = [RECORD_KEY, COPIED_KEY, SERVICE_KEY].contains(&key);
-        (self.matched.is_empty() || has_match(&self.matched)) && !has_match(&self.skipped) && !never_moves
+    /// `is_used` says whether the clients of the proxy use a name.
+    pub(super) fn contains(&self, key: &[u8], is_used: impl Fn(&Name) -> bool) -> bool {
+        self.names(key, is_used) || self.locks.is_some() && belongs_to_lock(key) && !self.excludes(key)
+    }
+
+    /// Like [`Selection::contains`], but for a helper key only if it also contains the lock.
+    pub(super) fn names(&self, key: &[u8], is_used: impl Fn(&Name) -> bool) -> bool {
+        let is_known = |locks: &KnownLocks, key: &[u8]| {
+            let name = name_of(key);
+            is_used(&name) || locks.names.contains(&name[..]) || locks.keys.contains(key)
+        };
+        let is_chosen =
+            |key: &[u8]| has_match(&self.matched, key) || self.locks.as_ref().is_some_and(|it| is_known(it, key));
+        (self.matched.is_empty() && self.locks.is_none() || holds_with_lock(key, is_chosen)) && !self.excludes(key)
+    }
+
+    pub(super) fn excludes(&self, key: &[u8]) -> bool {
+        has_match(&self.skipped, key) || self.may_leave(key)
+    }
+
+    /// Whether the key stays behind even if it is a held lock.
+    pub(super) fn may_leave(&self, key: &[u8]) -> bool {
+        [RECORD_KEY, COPIED_KEY, SERVICE_KEY].contains(&key)
+            || !self.left_locks.is_empty() && holds_with_lock(key, |key| has_match(&self.left_locks, key))
+    }
+
+    /// Whether keys can stay behind, besides those that [may](Selection::may_leave).
+    pub(super) fn is_partial(&self) -> bool {
+        !self.matched.is_empty() || !self.skipped.is_empty() || self.locks.is_some()
     }
 
     /// A pattern for SCAN that matches all these keys, and maybe others.
-    pub(super) fn scan_pattern(&self) -> &[u8] {
-        if let [pattern] = &self.matched[..] { pattern } else { b"*" }
+    pub(super) fn scan_pattern(&self) -> Vec<u8> {
+        match (&self.matched[..], &self.locks) {
+            // A helper key contains the key of its lock. After these two characters, a star might be no wildcard.
+            ([pattern], None) if !pattern.iter().any(|byte| b"[\\".contains(byte)) => {
+                [b"*", &pattern[..], b"*"].concat()
+            }
+            _ => b"*".to_vec(),
+        }
+    }
+}
+
+fn has_match(patterns: &[Vec<u8>], key: &[u8]) -> bool {
+    patterns.iter().any(|pattern| glob::matches(pattern, key))
+}
+
+/// Whether a condition holds for a key, or for the lock to which it belongs.
+pub(super) fn holds_with_lock(key: &[u8], condition: impl Fn(&[u8]) -> bool) -> bool {
+    condition(key) || locks_of_helper(key).into_iter().any(condition)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: &str = "orders:1 redisson_lock_token:{orders:1} stock:1 redisson_lock_token:{stock:1} cache:1";
+
+    fn moving(selection: &Selection) -> String {
+        let keys = KEYS.split(' ').filter(|key| selection.contains(key.as_bytes(), |name| name[..] == *b"orders:*"));
+        Vec::from_iter(keys).join(" ").replace("redisson_lock_token:", "")
+    }
+
+    #[test]
+    fn helper_keys_follow_their_lock() {
+        let (stock, locks) = (vec![b"stock:*".to_vec()], Some(KnownLocks::default()));
+        for (selection, expected) in [
+            (Selection { matched: stock.clone(), ..Selection::default() }, "stock:1 {stock:1}"),
+            (Selection { skipped: stock.clone(), ..Selection::default() }, "orders:1 {orders:1} {stock:1} cache:1"),
+            (Selection { left_locks: stock.clone(), ..Selection::default() }, "orders:1 {orders:1} cache:1"),
+            (Selection { locks: locks.clone(), ..Selection::default() }, "orders:1 {orders:1} {stock:1}"),
+            (
+                Selection { locks: locks.clone(), left_locks: stock.clone(), ..Selection::default() },
+                "orders:1 {orders:1}",
+            ),
+            (Selection { locks, matched: stock, ..Selection::default() }, "orders:1 {orders:1} stock:1 {stock:1}"),
+        ] {
+            assert_eq!(moving(&selection), expected, "{selection:?}");
+        }
     }
 }

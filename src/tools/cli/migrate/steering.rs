@@ -1,14 +1,15 @@
 //! Decides which server the clients use: reads the markers at the start, follows the record until the switch, and
 //! keeps both markers in place after it.
 
+use super::direction::Direction;
 use super::error::{Error, Result, Server};
 use super::gate::Phase;
 use super::proxy::{POLL_PAUSE, Proxy};
-use super::record::{Marker, Operation, RECORD_KEY, Record, encode};
+use super::record::{Marker, Operation, RECORD_KEY, Record, Request, encode};
+use super::scope::Scope;
 use super::wire::{Wire, within};
-use super::{attempt, check, failover, watch};
+use super::{attempt, check, failover, writes};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::select;
@@ -38,54 +39,79 @@ pub(super) async fn run(proxy: &Rc<Proxy>, when_ready: impl FnOnce()) -> Error {
     let found = loop {
         match find_marker(proxy).await {
             Ok(found) => break found,
-            Err(conflict @ (Error::OtherSource(_) | Error::OtherTarget(_))) => return conflict,
+            Err(conflict @ (Error::OtherRedis(..) | Error::OtherHoldfast(_) | Error::OtherReturn)) => return conflict,
             Err(why) => {
                 problem.log_and_wait("Clients wait, because the proxy cannot tell where they belong", why).await
             }
         }
     };
 
-    proxy.gate.enter(if found.is_some() { Phase::Holdfast } else { Phase::Redis });
-    let server = if found.is_some() { "holdfast, because the switch has happened" } else { "Redis" };
+    let (source, target) = (proxy.route.source(), proxy.route.target());
+    proxy.gate.enter(if found.is_some() { Phase::Target } else { Phase::Source });
+    let server =
+        if found.is_some() { format!("{target}, because the switch has happened") } else { source.to_string() };
     tracing::info!("Ready to accept connections. Requests go to {server}");
     when_ready();
 
+    let mut follow_redis = std::pin::pin!(failover::follow_primary(proxy));
     let marker = match found {
         Some(marker) => marker,
         None => select! {
             marker = follow_record(proxy) => marker,
-            never = failover::follow_primary(proxy) => match never {},
+            never = &mut follow_redis => match never {},
         },
     };
-    proxy.gate.enter(Phase::Holdfast);
-    tokio::task::spawn_local(watch::warn_of_writers(Rc::clone(proxy), marker.selection.clone()));
-    match tokio::join!(mark_redis(proxy, &marker), keep_marker(proxy, &marker)).1 {}
+    proxy.gate.enter(Phase::Target);
+    tokio::task::spawn_local(writes::warn_of_writers(Scope::new(proxy, marker.selection.clone(), b"")));
+    select! {
+        () = keep_marker(proxy, &marker) => Error::Reversed(source),
+        never = async { mark_redis(proxy, &marker).await; std::future::pending().await } => never,
+        never = follow_redis, if target == Server::Redis => match never {},
+    }
 }
 
-/// Registers the proxy, and reads both markers.
+/// Registers the proxy, and reads both markers. That of holdfast is never older than that of Redis.
 async fn find_marker(proxy: &Proxy) -> Result<Option<Marker>> {
-    let source = proxy.route.source.to_string();
-    let mut holdfast = proxy.route.log_in_to_holdfast().await?;
-    let ids = within(CLI_SERVER_TIMEOUT, Server::Holdfast, check::target_ids(&mut holdfast)).await?;
-    let join = Operation::Join { id: &proxy.id, name: &proxy.name, replaces: true };
-    match within(CLI_SERVER_TIMEOUT, Server::Holdfast, join.run(&mut holdfast)).await?.marker()? {
-        Some(marker) if marker.source == source => return Ok(Some(marker)),
-        Some(marker) => return Err(Error::OtherSource(marker.source)),
+    let (route, direction) = (&proxy.route, proxy.route.direction);
+    let (ids, record) = match join(proxy).await {
+        Ok(joined) => joined,
+        // holdfast is not needed after a move back, and may be gone.
+        Err(why) if direction == Direction::ToRedis => {
+            let marker = marker_on_redis(proxy).await.ok().flatten();
+            return marker.filter(|marker| marker.holdfast == route.describe(Server::Holdfast)).map(Some).ok_or(why);
+        }
+        Err(why) => return Err(why),
+    };
+    match record.marker(direction)? {
+        Some(marker) if marker.redis == route.redis.to_string() => return Ok(Some(marker)),
+        Some(marker) => return Err(Error::OtherRedis(direction, marker.redis)),
+        None if record.has_marker(direction.opposite()) => return Ok(None),
         None => {}
     }
 
-    let mut redis = proxy.route.log_in_to_redis().await?;
-    let record = match within(CLI_SERVER_TIMEOUT, Server::Redis, Record::read(&mut redis)).await {
-        // Then the proxy could not write a marker there either.
-        Err(Error::Refused { reply, .. }) if reply.starts_with("NOPERM") || reply.starts_with("MOVED") => {
-            return Ok(None);
-        }
-        record => record?,
-    };
-    match record.marker()? {
-        Some(marker) if !marker.target_ids.iter().any(|id| ids.contains(id)) => Err(Error::OtherTarget(source)),
-        marker => Ok(marker),
+    match marker_on_redis(proxy).await? {
+        Some(marker) if marker.holdfast_ids.iter().any(|id| ids.contains(id)) => Ok(Some(marker)),
+        Some(_) if direction == Direction::ToRedis => Err(Error::OtherReturn),
+        Some(_) => Err(Error::OtherHoldfast(route.redis.to_string())),
+        None => Ok(None),
     }
+}
+
+/// Returns the ids of holdfast, and its record.
+async fn join(proxy: &Proxy) -> Result<(Vec<String>, Record)> {
+    let mut holdfast = proxy.route.log_in(Server::Holdfast).await?;
+    let ids = within(CLI_SERVER_TIMEOUT, Server::Holdfast, check::holdfast_ids(&mut holdfast)).await?;
+    let join = Operation::Join { id: &proxy.id, name: &proxy.name, replaces: true };
+    Ok((ids, proxy.route.run(join, &mut holdfast).await?))
+}
+
+async fn marker_on_redis(proxy: &Proxy) -> Result<Option<Marker>> {
+    let direction = proxy.route.direction;
+    let mut redis = proxy.route.log_in(Server::Redis).await?;
+    let record = within(CLI_SERVER_TIMEOUT, Server::Redis, Record::read_on_redis(&mut redis, direction)).await?;
+    // A move to holdfast begins by removing the marker of a move back. So if there are both, that one is newer.
+    let is_outdated = direction == Direction::ToHoldfast && record.has_marker(Direction::ToRedis);
+    if is_outdated { Ok(None) } else { record.marker(direction) }
 }
 
 /// Runs the attempts that the command requests. Returns after the switch. An outage of holdfast only delays this.
@@ -108,32 +134,33 @@ async fn take_step(
     idle: &mut Option<Wire>,
     last_attempt: &mut Option<String>,
 ) -> Result<Option<Marker>> {
+    let (route, direction) = (&proxy.route, proxy.route.direction);
     let mut holdfast = match idle.take() {
         Some(wire) => wire,
-        None => proxy.route.log_in_to_holdfast().await?,
+        None => route.log_in(Server::Holdfast).await?,
     };
-    let record = within(CLI_SERVER_TIMEOUT, Server::Holdfast, Record::read(&mut holdfast)).await?;
+    let record = within(CLI_SERVER_TIMEOUT, Server::Holdfast, Record::read(&mut holdfast, direction)).await?;
     if record.is_committed() {
-        return record.marker();
+        return record.marker(direction);
     }
 
-    let operation = match (record.attempt(), record.request()?) {
-        _ if !record.has_proxy(&proxy.id) => {
-            Some(Operation::Join { id: &proxy.id, name: &proxy.name, replaces: false })
+    if !record.has_proxy(&proxy.id) {
+        route.run(Operation::Join { id: &proxy.id, name: &proxy.name, replaces: false }, &mut holdfast).await?;
+    } else if let Some(attempt) = record.abandoned_copy() {
+        if direction == Direction::ToRedis {
+            let mut redis = route.log_in(Server::Redis).await?;
+            while route.run(Operation::Discard { attempt }, &mut redis).await?.copying() == Some(attempt) {}
         }
-        _ if record.has_abandoned_copy() => Some(Operation::Clean),
-        (Some(attempt), _) if last_attempt.as_deref() == Some(attempt) => Some(Operation::Finish { attempt }),
-        (Some(attempt), Some(request)) => {
+        route.run(Operation::Clean, &mut holdfast).await?;
+    } else if let Some(attempt) = record.attempt() {
+        let is_new = |request: &Request| request.direction == direction && last_attempt.as_deref() != Some(attempt);
+        if let Some(request) = record.request()?.filter(is_new) {
             *last_attempt = Some(attempt.to_owned());
             return Ok(attempt::run(proxy, attempt, &request).await);
         }
-        _ => {
-            sleep(POLL_PAUSE).await;
-            None
-        }
-    };
-    if let Some(operation) = operation {
-        within(CLI_SERVER_TIMEOUT, Server::Holdfast, operation.run(&mut holdfast)).await?;
+        route.run(Operation::Finish { attempt }, &mut holdfast).await?;
+    } else {
+        sleep(POLL_PAUSE).await;
     }
     *idle = Some(holdfast);
     Ok(None)
@@ -142,26 +169,36 @@ async fn take_step(
 /// Leaves a copy of the marker on Redis, as soon as that answers.
 async fn mark_redis(proxy: &Proxy, marker: &Marker) {
     let mark = async || {
-        let mut redis = proxy.route.log_in_to_redis().await?;
-        redis.require(&[b"HSET", RECORD_KEY, b"committed", &encode(marker)]).await
+        let (direction, mut redis) = (proxy.route.direction, proxy.route.log_in(Server::Redis).await?);
+        if direction == Direction::ToRedis {
+            return Operation::Settle { marker }.run(&mut redis, direction).await.map(drop);
+        }
+        // The source need not allow scripts.
+        redis.require(&[b"HSET", RECORD_KEY, direction.marker_field().as_bytes(), &encode(marker)]).await.map(drop)
     };
     let mut has_warned = false;
     while let Err(why) = within(CLI_SERVER_TIMEOUT, Server::Redis, mark()).await {
         if !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!("Cannot note the switch on Redis, which does not matter if Redis is gone: {why}");
+            tracing::warn!("Cannot note the switch on Redis, which does not matter if no client needs Redis: {why}");
         }
         sleep(MARKER_PAUSE).await;
     }
 }
 
-/// Writes the marker on holdfast again after FLUSHALL.
-async fn keep_marker(proxy: &Proxy, marker: &Marker) -> Infallible {
+/// Writes the marker on holdfast again after FLUSHALL. Returns if another proxy has moved the clients back.
+async fn keep_marker(proxy: &Proxy, marker: &Marker) {
+    let direction = proxy.route.direction;
     loop {
         // The agent logs a failure of holdfast.
-        if let Ok(mut holdfast) = proxy.route.log_in_to_holdfast().await {
-            while let Ok(record) = Record::read(&mut holdfast).await
-                && (record.is_committed() || Operation::Mark { marker }.run(&mut holdfast).await.is_ok())
-            {
+        if let Ok(mut holdfast) = proxy.route.log_in(Server::Holdfast).await {
+            while let Ok(record) = Record::read(&mut holdfast, direction).await {
+                if record.has_marker(direction.opposite()) {
+                    return;
+                }
+                let mark = Operation::Mark { marker };
+                if !record.is_committed() && mark.run(&mut holdfast, direction).await.is_err() {
+                    break;
+                }
                 sleep(MARKER_PAUSE).await;
             }
         }

@@ -1,11 +1,13 @@
 //! [`Traffic`]: what the switch must know about the requests of all clients. Each table is bounded.
 
+use super::names::{UsedNames, Uses};
 use super::samples::{SampleId, Samples};
 use super::wire::Ends;
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
-use crate::lock::recognition::naming::{Name, name_of};
+use crate::lock::recognition::naming::name_of;
+use crate::lock::recognition::remote::is_probe;
 use crate::protocol::request::Argv;
 use crate::tools::cli::frames::leading_strings;
 use ahash::{AHashMap, AHashSet};
@@ -14,44 +16,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
 pub(super) const DEFAULT_USER: &[u8] = b"default";
-const NAMES_MAX: usize = 10_000;
 const KEY_BYTES_MAX: usize = 1024;
 const SCRIPT_BYTES_MAX: usize = 16 << 20;
 const SCRIPTS_MAX: usize = 5000;
 /// For users, databases, events, and commands that holdfast lacks.
 const SMALL_TABLE_MAX: usize = 256;
 
-/// How clients use the keys with one name, such as `order:*`.
-pub(super) struct NameUse {
-    pub(super) example: Vec<u8>,
-    /// A request has used one as libraries use a lock.
-    pub(super) is_lock_like: bool,
-    /// Another request has written one.
-    is_written: bool,
-}
+/// The options that Redis 7.0 lacks, with their command and the first argument that can be one of them.
+const NEWER_OPTIONS: [(&str, usize, &[&str]); 7] = [
+    ("set", 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]),
+    ("hscan", 3, &["NOVALUES"]),
+    ("zrank", 3, &["WITHSCORE"]),
+    ("zrevrank", 3, &["WITHSCORE"]),
+    ("bitop", 1, &["DIFF", "DIFF1", "ANDOR", "ONE"]),
+    ("geosearch", 2, &["BYPOLYGON"]),
+    ("geosearchstore", 3, &["BYPOLYGON"]),
+];
 
 pub(super) struct Script {
     pub(super) code: Vec<u8>,
-    /// False if Redis has only replied with errors, and so may have refused the code itself.
+    /// False if the source has only replied with errors, and so may have refused the code itself.
     pub(super) is_valid: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Traffic {
-    pub(super) names: AHashMap<Name, NameUse>,
+    pub(super) names: UsedNames,
     pub(super) samples: Samples,
     /// The scripts by their SHA-1, oldest first.
     pub(super) scripts: IndexMap<Vec<u8>, Script>,
     /// A faster hash of each valid one.
     script_hashes: AHashSet<u64>,
     script_bytes: usize,
-    /// The SHA-1 of scripts that have run, but that reached Redis before the proxy started.
+    /// The SHA-1 of scripts that have run, but that reached the source before the proxy started.
     pub(super) unseen_scripts: BTreeSet<Vec<u8>>,
-    /// The newest request AUTH of each user that Redis has accepted. The empty name stands for clients without one.
+    /// The newest request AUTH of each user that the source has accepted. The empty name stands for clients without
+    /// one.
     pub(super) logins: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) databases: BTreeSet<u32>,
     /// The commands that Redis has run, and that holdfast lacks.
     pub(super) missing_commands: BTreeSet<Vec<u8>>,
+    /// The commands that scripts have called while MONITOR was watched.
+    pub(super) script_commands: BTreeSet<&'static str>,
+    /// The commands and options from [`NEWER_OPTIONS`] that clients have sent.
+    pub(super) newer_options: BTreeSet<(&'static str, &'static str)>,
     /// The keyspace events that subscribers have received, such as `expired`.
     pub(super) events: BTreeSet<Vec<u8>>,
     pub(super) calls_functions: bool,
@@ -89,14 +97,14 @@ fn hash_of(argv: Argv<'_>) -> u64 {
 }
 
 impl Traffic {
-    /// The proxy has opened a connection to Redis.
+    /// The proxy has opened a connection to the source.
     pub(super) fn note_connection(&mut self, ends: Option<Ends>) {
         if let Some((own, ends)) = self.own.as_mut().zip(ends) {
             own.addresses.insert(ends.local.to_string().into_bytes());
         }
     }
 
-    /// The proxy sends this request to Redis.
+    /// The proxy sends this request to the source.
     pub(super) fn note_own_request(&mut self, argv: Argv<'_>) {
         if let Some(unseen) = self.own.as_mut().and_then(|own| own.unseen.as_mut()) {
             *unseen.entry(hash_of(argv)).or_default() += 1;
@@ -112,13 +120,15 @@ impl Traffic {
         argv: Argv<'_>,
     ) -> Option<SampleId> {
         // A login needs no permission, and must not become a sample.
-        let row = row.filter(|row| row.spec.arity.unsigned_abs() as usize <= argv.len() && !row.is(Flags::NO_AUTH))?;
+        let row = row.filter(|row| has_arguments(row, argv) && !row.is(Flags::NO_AUTH) && !is_probe(argv))?;
 
-        let is_lock_like = match row.spec.name {
-            "set" => argv[3..].iter().any(|word| word.eq_ignore_ascii_case(b"NX")),
-            "setnx" | "msetnx" | "pexpire" | "expire" => true,
-            _ => row.spec.group == Group::Scripting,
+        let mut uses = match row.spec.name {
+            "pexpire" | "expire" => Uses::EXPIRED,
+            _ if is_conditional_set(row, argv) || row.spec.group == Group::Scripting => Uses::TAKEN,
+            _ => Uses::empty(),
         };
+        uses.set(Uses::WRITTEN, row.is(Flags::WRITE));
+        self.note_options(row, argv);
         self.calls_functions |= matches!(row.spec.name, "fcall" | "fcall_ro");
 
         let mut targets = std::mem::take(&mut self.targets);
@@ -129,11 +139,11 @@ impl Traffic {
             _ => drop(key_positions(row.spec, argv, &mut targets)),
         }
         let mut names_hash = 0;
-        for target in targets.iter().map(|at| argv[*at]).filter(|target| target.len() <= KEY_BYTES_MAX) {
+        for target in targets.iter().map(|at| argv[*at]) {
             let name = name_of(target);
             names_hash = xxh3_64_with_seed(&name, names_hash);
             if row.spec.group != Group::PubSub {
-                self.note_name(name, target, is_lock_like, row.is(Flags::WRITE));
+                self.names.note(name, uses);
             }
         }
 
@@ -143,16 +153,30 @@ impl Traffic {
         sample
     }
 
-    fn note_name(&mut self, name: Name, key: &[u8], is_lock_like: bool, is_write: bool) {
-        if let Some(known) = self.names.get_mut(&name) {
-            known.is_lock_like |= is_lock_like;
-            known.is_written |= is_write;
-        } else if self.names.len() < if is_lock_like { 2 * NAMES_MAX } else { NAMES_MAX } {
-            self.names.insert(name, NameUse { example: key.to_vec(), is_lock_like, is_written: is_write });
+    /// MONITOR shows that the script of a client has made this call, maybe with keys that its request has not named.
+    pub(super) fn note_call(&mut self, row: Option<&'static RegisteredCommand>, argv: Argv<'_>) {
+        let Some(row) = row.filter(|row| has_arguments(row, argv)) else {
+            return remember(&mut self.missing_commands, argv[0].to_ascii_uppercase());
+        };
+        self.script_commands.insert(row.full_name);
+        self.note_options(row, argv);
+
+        let mut keys = Vec::new();
+        key_positions(row.spec, argv, &mut keys);
+        for at in keys.into_iter().filter(|_| row.spec.group != Group::PubSub) {
+            self.names.note(name_of(argv[at]), Uses::TAKEN);
         }
     }
 
-    /// Redis has sent a frame that answers no request.
+    fn note_options(&mut self, row: &RegisteredCommand, argv: Argv<'_>) {
+        let Some((command, first, options)) = NEWER_OPTIONS.into_iter().find(|it| it.0 == row.full_name) else {
+            return;
+        };
+        let is_sent = |option: &&&str| argv.iter().skip(first).any(|word| word.eq_ignore_ascii_case(option.as_bytes()));
+        self.newer_options.extend(options.iter().filter(is_sent).map(|option| (command, *option)));
+    }
+
+    /// The source has sent a frame that answers no request.
     pub(super) fn note_message(&mut self, frame: &[u8]) {
         let mut words = leading_strings(frame);
         let has_pattern = words.next() == Some(b"pmessage");
@@ -168,12 +192,13 @@ impl Traffic {
 
     /// Whether a request has used a key with this name as libraries use a lock.
     pub(super) fn is_lock_like(&self, key: &[u8]) -> bool {
-        !self.names.is_empty() && self.names.get(&name_of(key)).is_some_and(|known| known.is_lock_like)
+        self.names.uses(&name_of(key)).intersects(Uses::LOCK_LIKE)
     }
 
     /// False if clients write the keys with this name only as data.
     pub(super) fn may_be_lock(&self, key: &[u8]) -> bool {
-        self.names.get(&name_of(key)).is_none_or(|known| known.is_lock_like || !known.is_written)
+        let uses = self.names.uses(&name_of(key));
+        uses.intersects(Uses::LOCK_LIKE) || !uses.contains(Uses::WRITTEN)
     }
 
     pub(super) fn has_valid_code(&self, code: &[u8]) -> bool {
@@ -208,6 +233,18 @@ impl Traffic {
         if self.logins.len() < SMALL_TABLE_MAX || self.logins.contains_key(user) {
             self.logins.insert(user.to_vec(), request);
         }
+    }
+}
+
+fn has_arguments(row: &RegisteredCommand, argv: Argv<'_>) -> bool {
+    row.spec.arity.unsigned_abs() as usize <= argv.len()
+}
+
+/// Whether the request creates a string only if it is missing.
+pub(super) fn is_conditional_set(row: &RegisteredCommand, argv: Argv<'_>) -> bool {
+    match row.spec.name {
+        "set" => argv.iter().skip(3).any(|word| word.eq_ignore_ascii_case(b"NX")),
+        name => matches!(name, "setnx" | "msetnx"),
     }
 }
 

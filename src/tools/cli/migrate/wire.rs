@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// If a future of it is dropped, the connection must be dropped, too.
 pub(super) struct Wire {
-    server: Server,
+    pub(super) server: Server,
     pub(super) connection: Connection,
     /// Only a TCP connection to Redis has them.
     pub(super) ends: Option<Ends>,

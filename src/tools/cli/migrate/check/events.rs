@@ -1,45 +1,63 @@
-//! Whether holdfast would send the keyspace events that Redis sends.
+//! Whether the target would send the keyspace events to which the clients have subscribed.
 
 use super::Remarks;
 use crate::base::event::EventClasses;
 use crate::tools::cli::entry::shown;
 use crate::tools::cli::migrate::error::{Error, Result};
-use crate::tools::cli::migrate::proxy::Proxy;
+use crate::tools::cli::migrate::scope::Scope;
 use crate::tools::cli::migrate::wire::Wire;
 
 const SETTING: &str = "notify-keyspace-events";
 const CHANNELS: EventClasses = EventClasses::KEYSPACE.union(EventClasses::KEYEVENT);
 
-pub(super) async fn check(proxy: &Proxy, redis: &mut Wire, holdfast: &mut Wire, remarks: &mut Remarks) -> Result<()> {
-    let sent = classes_of(&holdfast.setting(SETTING).await?.unwrap_or_default());
-    if let Some(letters) = redis.setting(SETTING).await? {
-        let wanted = classes_of(&letters);
-        return if sent.contains(wanted) { Ok(()) } else { Err(Error::EventsDiffer(wanted.letters())) };
+pub(super) async fn check(scope: &Scope, source: &mut Wire, target: &mut Wire, remarks: &mut Remarks) -> Result<()> {
+    let [on_source, on_target] = [source.setting(SETTING).await?, target.setting(SETTING).await?];
+    let [offered, sent] = [on_source, on_target].map(|letters| letters.as_deref().map(classes_of));
+    let (source, target) = (source.server, target.server);
+    let mut needs = Vec::new();
+    for place in scope.proxy.gate.places() {
+        needs.extend(place.session.borrow().subscriptions().filter_map(|it| Some((shown(it), Need::of(it)?))));
     }
+    let Some(sent) = sent else {
+        if let Some((channel, _)) = needs.first() {
+            remarks.warn(format_args!("a client has subscribed to '{channel}', and {target} hides its `{SETTING}`"));
+        }
+        return Ok(());
+    };
 
-    // Managed services hide the setting, so the subscriptions and their messages must show what clients need.
-    let received = proxy.traffic.borrow().events.iter().filter_map(|event| class_of(event)).collect();
+    // Managed services hide the setting, so the messages must show what clients need.
+    let received = scope.proxy.traffic.borrow().events.iter().filter_map(|event| class_of(event)).collect();
     let mut unsure = None;
-    for place in proxy.gate.places() {
-        for channel in place.session.borrow().subscriptions() {
-            let Some(need) = Need::of(channel) else { continue };
-            let classes = need.class.unwrap_or(received);
-            if !sent.intersects(need.channels) || !sent.contains(classes) || (sent - CHANNELS).is_empty() {
-                let classes = if classes.is_empty() { EventClasses::ALL } else { classes };
-                let letters = (classes | need.channels).letters();
-                return Err(Error::EventsMissing { channel: shown(channel), letters });
-            }
-            if need.class.is_none() && !sent.contains(classes_of(b"A") | need.channels) {
-                unsure = Some(shown(channel));
-            }
+    for (channel, need) in needs {
+        let channels = need.channels & offered.unwrap_or(CHANNELS);
+        let classes = match offered {
+            Some(offered) => need.class.unwrap_or(offered) & (offered - CHANNELS),
+            None => need.class.unwrap_or(received),
+        };
+        if offered.is_some() && (channels.is_empty() || classes.is_empty()) {
+            continue;
+        }
+        let has_channels = if offered.is_some() { sent.contains(channels) } else { sent.intersects(channels) };
+        if !has_channels || !sent.contains(classes) || (sent - CHANNELS).is_empty() {
+            let letters = (if classes.is_empty() { EventClasses::ALL } else { classes } | channels).letters();
+            remarks.refuse(Error::EventsMissing { target, channel, letters });
+        } else if offered.is_none() && need.class.is_none() && !sent.contains(classes_of(b"A") | channels) {
+            unsure = Some(channel);
         }
     }
 
     if let Some(channel) = unsure {
         remarks.warn(format_args!(
-            "a client has subscribed to '{channel}', and Redis hides its `{SETTING}`. Check that `{}` of holdfast has \
-             all events that the client needs",
+            "a client has subscribed to '{channel}', and {source} hides its `{SETTING}`. Check that `{}` of {target} \
+             has all events that the client needs",
             sent.letters()
+        ));
+    }
+    if let Some(offered) = offered.filter(|it| !sent.contains(*it) && !scope.selection.borrow().is_partial()) {
+        remarks.warn(format_args!(
+            "{source} sends keyspace events that {target} does not. For a client that subscribes later, set \
+             `{SETTING} {}`",
+            offered.letters()
         ));
     }
     Ok(())

@@ -1,28 +1,33 @@
-//! Whether holdfast would run the requests of the clients.
+//! Whether the target would run the requests of the clients.
 //!
-//! holdfast judges the samples itself, with ACL DRYRUN. That covers commands, keys and channels, but neither options
+//! The target judges the samples itself, with ACL DRYRUN. That covers commands, keys and channels, but neither options
 //! nor what a script does. So for a user who runs scripts, the patterns of keys and channels on both servers are
 //! compared too.
 
-use super::{Remarks, list};
+use super::{Remarks, list, redis};
 use crate::base::glob;
 use crate::database::command::Group;
 use crate::tools::cli::entry::{Entry, printable, shown};
 use crate::tools::cli::frames::push_request;
-use crate::tools::cli::migrate::error::{Error, Result};
+use crate::tools::cli::migrate::error::{Error, Result, Server};
 use crate::tools::cli::migrate::proxy::Proxy;
 use crate::tools::cli::migrate::scan::BATCH_KEYS;
 use crate::tools::cli::migrate::wire::{Wire, strings};
 use redis_protocol::resp2::types::OwnedFrame;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) async fn check(proxy: &Proxy, redis: &mut Wire, holdfast: &mut Wire, remarks: &mut Remarks) -> Result<()> {
-    check_commands(proxy, remarks)?;
-    if let OwnedFrame::Error(_) = holdfast.call(&[b"ACL", b"DRYRUN", b"default", b"PING"]).await? {
-        remarks.warn("the permissions of the clients were not checked, because holdfast refuses ACL DRYRUN");
+/// So many refusals are reported for each user and command.
+const DENIALS_MAX: usize = 3;
+
+pub(super) async fn check(proxy: &Proxy, source: &mut Wire, target: &mut Wire, remarks: &mut Remarks) -> Result<()> {
+    let server = target.server;
+    let missing = check_commands(proxy, target, remarks).await?;
+    if let OwnedFrame::Error(_) = target.call(&[b"ACL", b"DRYRUN", b"default", b"PING"]).await? {
+        remarks
+            .warn(format_args!("the permissions of the clients were not checked, because {server} refuses ACL DRYRUN"));
         return Ok(());
     }
-    check_samples(proxy, holdfast).await?;
+    check_samples(proxy, target, &missing, remarks).await?;
 
     let script_users: BTreeSet<_> = {
         let traffic = proxy.traffic.borrow();
@@ -31,45 +36,60 @@ pub(super) async fn check(proxy: &Proxy, redis: &mut Wire, holdfast: &mut Wire, 
     };
     for user in script_users {
         let question: &[&[u8]] = &[b"ACL", b"GETUSER", &user];
-        let on_holdfast = Rules::of(&holdfast.call(question).await?);
-        let on_redis = Rules::of(&redis.call(question).await?);
+        let on_target = Rules::of(&target.call(question).await?);
+        let on_source = Rules::of(&source.call(question).await?);
         let user = shown(&user);
-        match (on_redis, on_holdfast) {
-            (Some(on_redis), Some(on_holdfast)) => {
-                if let Some(rule) = on_redis.0.iter().find(|rule| !on_holdfast.cover(rule)) {
-                    return Err(Error::FewerPermissions { user, rule: shown(rule) });
+        match (on_source, on_target) {
+            (Some(on_source), Some(on_target)) => {
+                for rule in on_source.0.iter().filter(|rule| !on_target.cover(rule)) {
+                    remarks.refuse(Error::FewerPermissions { target: server, user: user.clone(), rule: shown(rule) });
                 }
             }
-            (None, Some(on_holdfast)) if on_holdfast.cover(b"&*") => {}
+            (None, Some(on_target)) if on_target.cover(b"&*") => {}
+            (_, None) if remarks.has_login_problem() => {}
             _ => remarks.warn(format_args!(
-                "the user '{user}' runs scripts, and may have fewer keys or channels on holdfast than on Redis, \
-                 because ACL GETUSER is refused. Many locks publish their release: allow the channels with `&*`"
+                "the user '{user}' runs scripts, and may have fewer keys or channels on {server} than on {}, \
+                 because ACL GETUSER is refused. Many locks publish their release: allow the channels with `&*`",
+                source.server
             )),
         }
     }
     Ok(())
 }
 
-fn check_commands(proxy: &Proxy, remarks: &mut Remarks) -> Result<()> {
-    let traffic = proxy.traffic.borrow();
-    // With these, libraries ask for optional features when they connect, and continue after an error.
-    let (optional, needed) =
-        traffic.missing_commands.iter().map(|name| shown(name)).partition(|name| name.starts_with("CLIENT "));
-    if let Some(names) = list(needed) {
-        return Err(Error::MissingCommands(names));
-    }
-    if let Some(names) = list(optional) {
-        remarks.warn(format_args!("clients use commands that holdfast lacks: {names}"));
-    }
-
-    let unseen = traffic.unseen_scripts.len();
-    remarks.0.extend((unseen > 0).then(|| {
-        format!("scripts that were loaded without the proxy: {unseen}. After NOSCRIPT, libraries send them again")
-    }));
-    Ok(())
+/// With these commands, libraries ask for optional features when they connect, and continue after an error.
+pub(super) fn is_optional(command: &str) -> bool {
+    command.starts_with("CLIENT ")
 }
 
-async fn check_samples(proxy: &Proxy, holdfast: &mut Wire) -> Result<()> {
+/// Returns the commands that the target lacks.
+async fn check_commands(proxy: &Proxy, target: &mut Wire, remarks: &mut Remarks) -> Result<BTreeSet<String>> {
+    let missing = match target.server {
+        Server::Redis => redis::missing_commands(proxy, target).await?,
+        _ => proxy.traffic.borrow().missing_commands.iter().map(|name| shown(name)).collect(),
+    };
+    let (optional, needed) = missing.iter().cloned().partition(|name| is_optional(name));
+    if let Some(names) = list(needed) {
+        remarks.refuse(Error::MissingCommands(target.server, names));
+    }
+    if let Some(names) = list(optional) {
+        remarks.warn(format_args!("clients use commands that {} lacks: {names}", target.server));
+    }
+
+    let unseen = proxy.traffic.borrow().unseen_scripts.len();
+    remarks.warnings.extend((unseen > 0).then(|| {
+        format!("scripts that were loaded without the proxy: {unseen}. After NOSCRIPT, libraries send them again")
+    }));
+    Ok(missing)
+}
+
+async fn check_samples(
+    proxy: &Proxy,
+    target: &mut Wire,
+    missing: &BTreeSet<String>,
+    remarks: &mut Remarks,
+) -> Result<()> {
+    let mut denials = BTreeMap::<_, usize>::new();
     let samples = Vec::from_iter(
         proxy.traffic.borrow().samples.iter().map(|it| (it.user.clone(), it.row.full_name, it.request.clone())),
     );
@@ -78,16 +98,21 @@ async fn check_samples(proxy: &Proxy, holdfast: &mut Wire) -> Result<()> {
         for (user, _, request) in batch {
             push_request(&mut requests, &[&[b"ACL", &b"DRYRUN"[..], user], &request.argv()[..]].concat());
         }
-        holdfast.send(&requests).await?;
+        target.send(&requests).await?;
 
         for (user, command, _) in batch {
-            let reply = match holdfast.read().await? {
+            let reply = match target.read().await? {
                 OwnedFrame::BulkString(reason) => shown(&reason),
                 OwnedFrame::Error(error) => printable(&error),
                 _ => continue,
             };
-            let command = command.to_uppercase().replace('|', " ");
-            return Err(Error::RequestDenied { user: shown(user), command, reply });
+            let (user, command) = (shown(user), command.to_uppercase().replace('|', " "));
+            let is_unknown_user = reply.starts_with("ERR User") && remarks.has_login_problem();
+            let count = denials.entry((user.clone(), command.clone())).or_default();
+            *count += 1;
+            if *count <= DENIALS_MAX && !is_unknown_user && !missing.contains(&command) {
+                remarks.refuse(Error::RequestDenied { target: target.server, user, command, reply });
+            }
         }
     }
     Ok(())

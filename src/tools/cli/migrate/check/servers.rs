@@ -1,10 +1,13 @@
-//! Whether holdfast can take the place of this Redis at all.
+//! Whether the target can take the place of the source at all.
 
+use super::Remarks;
 use crate::execution::status::info_field;
 use crate::tools::cli::client::is_temporary;
 use crate::tools::cli::entry::{Entry, shown};
 use crate::tools::cli::frames::{self, error_of};
+use crate::tools::cli::migrate::attempt::Attempt;
 use crate::tools::cli::migrate::deadlines::UnixClock;
+use crate::tools::cli::migrate::direction::Direction;
 use crate::tools::cli::migrate::error::{Error, Result, Server};
 use crate::tools::cli::migrate::proxy::Proxy;
 use crate::tools::cli::migrate::wire::{Wire, strings};
@@ -14,24 +17,21 @@ use redis_protocol::resp2::types::OwnedFrame;
 /// Some libraries store the end of a lease as a value and compare it with TIME, so a later clock would shorten it.
 const CLOCK_LEAD_MS_MAX: i64 = 100;
 
-/// Returns the clock of Redis.
-pub(super) async fn compare(proxy: &Proxy, redis: &mut Wire, holdfast: &mut Wire) -> Result<UnixClock> {
-    check_target(holdfast).await?;
-    check_source(redis).await?;
-    let clock = check_clocks(redis, holdfast).await?;
-    check_logins(proxy).await?;
-    Ok(clock)
-}
-
-async fn check_target(holdfast: &mut Wire) -> Result<()> {
+/// Returns the clock of the source.
+pub(super) async fn compare(attempt: &mut Attempt<'_>, remarks: &mut Remarks) -> Result<UnixClock> {
+    let Attempt { proxy, request, source, target, .. } = attempt;
+    let (redis, holdfast) = match request.direction {
+        Direction::ToHoldfast => (&mut *source, &mut *target),
+        Direction::ToRedis => (&mut *target, &mut *source),
+    };
     let info = text(&holdfast.require(&[b"INFO"]).await?);
-    if info_field(&info, "holdfast_version").is_none() {
-        return Err(Error::NotHoldfast);
+    info_field(&info, "holdfast_version").ok_or(Error::NotHoldfast)?;
+    if request.direction == Direction::ToHoldfast && info_field(&info, "aof_enabled") != Some("1") {
+        remarks.refuse(Error::NoJournal);
     }
-    if info_field(&info, "aof_enabled") != Some("1") {
-        return Err(Error::NoJournal);
-    }
-    Ok(())
+    check_redis(redis, request.direction, remarks).await?;
+    check_logins(proxy, remarks).await?;
+    check_clocks(source, target, remarks).await
 }
 
 pub(crate) async fn is_replica(redis: &mut Wire) -> Result<bool> {
@@ -42,34 +42,36 @@ pub(crate) async fn is_replica(redis: &mut Wire) -> Result<bool> {
     Ok(info_field(&text(&redis.call(&[b"INFO", b"replication"]).await?), "role") == Some("slave"))
 }
 
-async fn check_source(redis: &mut Wire) -> Result<()> {
+async fn check_redis(redis: &mut Wire, direction: Direction, remarks: &mut Remarks) -> Result<()> {
     if is_replica(redis).await? {
-        return Err(Error::Replica);
+        remarks.refuse(Error::Replica);
     }
 
     let hello = redis.call(&[b"HELLO", b"2"]).await?;
     let is_cluster = Entry::of(&hello).is_some_and(|hello| hello.bytes("mode") == Some(b"cluster"));
     let cluster = text(&redis.call(&[b"CLUSTER", b"INFO"]).await?);
     match info_field(&cluster, "cluster_size").and_then(|size| size.parse::<u32>().ok()) {
-        Some(shards @ 2..) => Err(Error::Shards(shards)),
-        None if is_cluster => Err(Error::UnknownShards),
-        _ => Ok(()),
+        _ if is_cluster && direction == Direction::ToRedis => remarks.refuse(Error::ClusterAsTarget),
+        Some(shards @ 2..) => remarks.refuse(Error::Shards(shards)),
+        None if is_cluster => remarks.refuse(Error::UnknownShards),
+        _ => {}
     }
+    Ok(())
 }
 
-async fn check_clocks(redis: &mut Wire, holdfast: &mut Wire) -> Result<UnixClock> {
+async fn check_clocks(source: &mut Wire, target: &mut Wire, remarks: &mut Remarks) -> Result<UnixClock> {
     let millis = |reply| {
         let numbers = strings(&reply).into_iter().map(|word| str::from_utf8(word).ok()?.parse::<i64>().ok());
         let [seconds, micros] = numbers.collect::<Option<Vec<_>>>()?.try_into().ok()?;
         Some(seconds * 1000 + micros / 1000)
     };
-    // In this order, a slow reply cannot make holdfast look ahead.
-    let of_holdfast = millis(holdfast.require(&[b"TIME"]).await?).ok_or(Error::NotHoldfast)?;
-    let of_redis = millis(redis.call(&[b"TIME"]).await?).unwrap_or(of_holdfast);
-    if of_holdfast - of_redis > CLOCK_LEAD_MS_MAX {
-        return Err(Error::ClockAhead(of_holdfast - of_redis));
+    // In this order, a slow reply cannot make the target look ahead. Redis may refuse the command.
+    let of_target = millis(target.call(&[b"TIME"]).await?);
+    let of_source = millis(source.call(&[b"TIME"]).await?).or(of_target).ok_or(Error::NotHoldfast)?;
+    if let Some(lead_ms) = of_target.map(|it| it - of_source).filter(|lead_ms| *lead_ms > CLOCK_LEAD_MS_MAX) {
+        remarks.refuse(Error::ClockAhead(target.server, lead_ms));
     }
-    Ok(UnixClock::showing(of_redis))
+    Ok(UnixClock::showing(of_source))
 }
 
 /// `anonymous` is a new connection.
@@ -81,32 +83,33 @@ async fn needs_login(mut anonymous: Wire) -> Result<bool> {
     }
 }
 
-async fn check_logins(proxy: &Proxy) -> Result<()> {
-    let redis_needs_login = needs_login(proxy.route.connect_to_redis().await?).await?;
-    let holdfast_needs_login = needs_login(proxy.route.connect_to_holdfast()?).await?;
-    if redis_needs_login && !holdfast_needs_login {
-        return Err(Error::HoldfastIsOpen);
+async fn check_logins(proxy: &Proxy, remarks: &mut Remarks) -> Result<()> {
+    let (route, target) = (&proxy.route, proxy.route.target());
+    let source_needs_login = needs_login(route.connect(route.source()).await?).await?;
+    let target_needs_login = needs_login(route.connect(target).await?).await?;
+    if source_needs_login && !target_needs_login {
+        remarks.refuse(Error::TargetIsOpen(target));
     }
 
     let logins = proxy.traffic.borrow().logins.clone();
     for (user, request) in logins {
         if user.is_empty() {
-            if holdfast_needs_login && !redis_needs_login {
-                return Err(Error::ClientsLackLogin);
+            if target_needs_login && !source_needs_login {
+                remarks.refuse(Error::ClientsLackLogin(target));
             }
             continue;
         }
-        let mut holdfast = proxy.route.connect_to_holdfast()?;
-        holdfast.send(&request).await?;
-        if let Some(reply) = holdfast.read_with(|reply| error_of(reply).map(shown)).await? {
-            return Err(Error::ClientLogin { user: shown(&user), reply: reply.trim_end_matches('.').to_owned() });
+        let mut wire = route.connect(target).await?;
+        wire.send(&request).await?;
+        if let Some(reply) = wire.read_with(|reply| error_of(reply).map(shown)).await? {
+            let reply = reply.trim_end_matches('.').to_owned();
+            remarks.refuse(Error::ClientLogin { target, user: shown(&user), reply });
         }
     }
     Ok(())
 }
 
-/// The ids of holdfast.
-pub(crate) async fn target_ids(holdfast: &mut Wire) -> Result<Vec<String>> {
+pub(crate) async fn holdfast_ids(holdfast: &mut Wire) -> Result<Vec<String>> {
     holdfast.send(&frames::request(&[b"HELLO", b"2", b"WITHIDS"])).await?;
     let hello = holdfast.read_success("HELLO 2 WITHIDS, so it is too old, or it is not holdfast").await?;
     let ids = Entry::of(&hello).and_then(|hello| hello.text("ids")).unwrap_or_default();

@@ -1,8 +1,8 @@
-//! The task of one client: relays its requests to Redis as far as the [`Phase`] allows, and after the commit only
-//! copies bytes to and from holdfast.
+//! The task of one client: relays its requests to the source as far as the [`Phase`] allows, and after the commit only
+//! copies bytes to and from the target.
 //!
 //! The client gets only whole replies, so its connection can change the server between any two of them. `moving` has
-//! the steps on holdfast.
+//! the steps on the target.
 
 mod moving;
 
@@ -45,17 +45,17 @@ const GIVE_UP_TIME: Duration = Duration::from_millis(100);
 
 type Opening = Pin<Box<dyn Future<Output = Result<Wire>>>>;
 
-/// The connection to Redis. A relay has at most one in its life.
+/// The connection to the source. A relay has at most one in its life.
 enum Link {
     None,
     Opening(Opening),
     Open(Connection),
-    /// The relay has shut down its sending side. Redis then closes the connection, and so ends a blocked command.
+    /// The relay has shut down its sending side. The source then closes the connection, and so ends a blocked command.
     /// A reply that it has sent before still arrives, unless the time runs out.
     Ending(Connection, Pin<Box<Sleep>>),
 }
 
-/// Why the relay stops using Redis.
+/// Why the relay stops using the source.
 enum End {
     Close,
     Move,
@@ -70,21 +70,21 @@ struct ProxiedClient {
     must_log_in: bool,
     /// The client sends no more. Its requests still run, because some clients do not wait for a reply.
     has_client_left: bool,
-    /// The requests that have not gone to Redis.
+    /// The requests that have not gone to the source.
     input: Buffer,
     /// Since when a pause has held the first of them.
     held_since: Option<Uptime>,
     parser: Parser,
     /// Whether `input` is known to contain no complete request.
     needs_input: bool,
-    /// So much of the first request in `input` has gone to Redis before it was complete.
+    /// So much of the first request in `input` has gone to the source before it was complete.
     sent_ahead: usize,
     /// The last reply, after invalid input or a refusal.
     farewell: Vec<u8>,
     to_client: Buffer,
-    to_redis: Buffer,
-    redis: Link,
-    holdfast: Target,
+    to_source: Buffer,
+    source: Link,
+    target: Target,
 }
 
 pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: String, must_log_in: bool) {
@@ -101,16 +101,16 @@ pub(super) async fn serve(proxy: Rc<Proxy>, client: Box<dyn Stream>, address: St
         sent_ahead: 0,
         farewell: Vec::new(),
         to_client: Buffer::default(),
-        to_redis: Buffer::default(),
-        redis: Link::None,
-        holdfast: Target::None,
+        to_source: Buffer::default(),
+        source: Link::None,
+        target: Target::None,
     };
     let end = poll_fn(|cx| relay.poll(cx)).await;
-    let holdfast = if let End::Move = end { relay.resume_on_holdfast().await } else { None };
-    relay.redis = Link::None;
+    let target = if let End::Move = end { relay.resume_on_target().await } else { None };
+    relay.source = Link::None;
     relay.proxy.gate.remove(&relay.place);
     // A failure concerns only this client.
-    let _ = Box::pin(relay.finish(holdfast)).await;
+    let _ = Box::pin(relay.finish(target)).await;
 }
 
 /// Applies protected mode to the new connection of a client. The check uses that very connection, because the server
@@ -135,27 +135,27 @@ impl ProxiedClient {
         }
 
         loop {
-            // In this order, one pass takes a request to Redis, or a reply to the client.
+            // In this order, one pass takes a request to the source, or a reply to the client.
             let has_input = self.poll_client_input(cx, phase).is_ready();
-            let Ok(has_used_redis) = self.use_redis(cx, phase) else { return Poll::Ready(End::Close) };
+            let Ok(has_used_source) = self.use_source(cx, phase) else { return Poll::Ready(End::Close) };
             let has_output = self.poll_client_output(cx).is_ready();
-            let has_prepared = self.poll_holdfast(cx, phase).is_ready();
+            let has_prepared = self.poll_target(cx, phase).is_ready();
             self.proxy.gate.count_unread(&self.place, self.to_client.len());
-            if !(has_input || has_used_redis || has_output || has_prepared) {
+            if !(has_input || has_used_source || has_output || has_prepared) {
                 break;
             }
         }
 
         let session = self.session();
-        let has_left_redis = matches!(self.redis, Link::None);
+        let has_left_source = matches!(self.source, Link::None);
         let is_idle = self.needs_input && !session.has_open_requests();
         let is_committed = self.proxy.gate.is_committed();
         // As on Redis, the requests behind a blocked command do not run after their client has left.
-        let was_unblocked = has_left_redis && session.has_begun && (session.is_blocked() || !is_committed);
+        let was_unblocked = has_left_source && session.has_begun && (session.is_blocked() || !is_committed);
         if self.has_client_left && (is_idle || was_unblocked) {
             return Poll::Ready(End::Close);
         }
-        if is_committed && (has_left_redis || self.can_wait_on_both()) {
+        if is_committed && (has_left_source || self.can_wait_on_both()) {
             return Poll::Ready(End::Move);
         }
 
@@ -170,23 +170,23 @@ impl ProxiedClient {
     fn is_ready(&self, phase: Phase) -> bool {
         let session = self.session();
         let has_all_replies = !session.has_open_requests();
-        // Redis has answered the PING before the blocked command, and has begun no other reply.
+        // The source has answered the PING before the blocked command, and has begun no other reply.
         let is_waiting = session.is_blocked()
-            && self.to_redis.is_empty()
+            && self.to_source.is_empty()
             && self.may_read(phase)
-            && matches!(&self.redis, Link::Open(redis) if redis.input.is_empty());
+            && matches!(&self.source, Link::Open(source) if source.input.is_empty());
         match phase {
-            Phase::Redis => true,
+            Phase::Source => true,
             Phase::FinishTransactions => !session.is_in_transaction(),
             Phase::Hold => has_all_replies || is_waiting,
-            Phase::Prepare => (has_all_replies || is_waiting) && !matches!(self.holdfast, Target::Opening(_)),
-            Phase::Stop => has_all_replies || matches!(self.redis, Link::None),
-            Phase::Move | Phase::Holdfast => false,
+            Phase::Prepare => (has_all_replies || is_waiting) && !matches!(self.target, Target::Opening(_)),
+            Phase::Stop => has_all_replies || matches!(self.source, Link::None),
+            Phase::Move | Phase::Target => false,
         }
     }
 
     fn poll_client_input(&mut self, cx: &mut Context<'_>, phase: Phase) -> Poll<()> {
-        if phase != Phase::Redis && !self.input.is_empty() {
+        if phase != Phase::Source && !self.input.is_empty() {
             self.held_since.get_or_insert_with(now);
         }
         let limit = if self.held_since.is_some() { HELD_BYTES_MAX } else { BUFFER_BYTES };
@@ -219,39 +219,40 @@ impl ProxiedClient {
     }
 
     /// Returns whether it has made progress. After an error the client must be closed, as Redis would close it.
-    fn use_redis(&mut self, cx: &mut Context<'_>, phase: Phase) -> io::Result<bool> {
+    fn use_source(&mut self, cx: &mut Context<'_>, phase: Phase) -> io::Result<bool> {
         let is_blocked = self.session().is_blocked();
         let is_committed = self.proxy.gate.is_committed();
         let must_unblock = self.has_client_left || is_committed || phase == Phase::Stop;
-        match std::mem::replace(&mut self.redis, Link::None) {
-            Link::None | Link::Opening(_) if phase != Phase::Redis => return Ok(false),
+        match std::mem::replace(&mut self.source, Link::None) {
+            Link::None | Link::Opening(_) if phase != Phase::Source => return Ok(false),
             Link::None if self.input.is_empty() || self.session().has_begun => return Ok(false),
             Link::None => {
                 let (proxy, must_log_in) = (Rc::clone(&self.proxy), self.must_log_in);
-                let opening = async move { protect(proxy.route.connect_to_redis().await?, must_log_in).await };
-                self.redis = Link::Opening(Box::pin(opening));
+                let opening =
+                    async move { protect(proxy.route.connect(proxy.route.source()).await?, must_log_in).await };
+                self.source = Link::Opening(Box::pin(opening));
             }
             Link::Opening(mut opening) => match opening.as_mut().poll(cx) {
-                Poll::Ready(opened) => self.start_redis(opened)?,
+                Poll::Ready(opened) => self.start_source(opened)?,
                 Poll::Pending => {
-                    self.redis = Link::Opening(opening);
+                    self.source = Link::Opening(opening);
                     return Ok(false);
                 }
             },
-            Link::Open(redis) if is_blocked && must_unblock && self.to_redis.is_empty() => {
-                self.redis = Link::Ending(redis, Box::pin(sleep(CLI_SERVER_TIMEOUT)));
+            Link::Open(source) if is_blocked && must_unblock && self.to_source.is_empty() => {
+                self.source = Link::Ending(source, Box::pin(sleep(CLI_SERVER_TIMEOUT)));
             }
             // No request of the client is open, because the switch has waited for that.
             Link::Open(_) if is_committed => {}
-            Link::Open(mut redis) => {
+            Link::Open(mut source) => {
                 self.forward_requests(phase)?;
-                let has_written = poll_write(&mut redis.stream, cx, &mut self.to_redis).is_ready();
-                let read = if self.may_read(phase) { self.poll_replies(&mut redis, cx) } else { Poll::Pending };
+                let has_written = poll_write(&mut source.stream, cx, &mut self.to_source).is_ready();
+                let read = if self.may_read(phase) { self.poll_replies(&mut source, cx) } else { Poll::Pending };
                 let has_read = read.map_err(|_| io::ErrorKind::ConnectionAborted)?.is_ready();
-                self.redis = Link::Open(redis);
+                self.source = Link::Open(source);
                 return Ok(has_written || has_read);
             }
-            Link::Ending(redis, timeout) => return self.end_blocked_command(redis, timeout, cx),
+            Link::Ending(source, timeout) => return self.end_blocked_command(source, timeout, cx),
         }
         Ok(true)
     }
@@ -267,52 +268,52 @@ impl ProxiedClient {
         opened.ok()
     }
 
-    fn start_redis(&mut self, opened: Result<Wire>) -> io::Result<()> {
+    fn start_source(&mut self, opened: Result<Wire>) -> io::Result<()> {
         let wire = self.accept_server(opened).ok_or(io::ErrorKind::NotConnected)?;
         self.place.upstream.set(wire.ends);
         self.proxy.traffic.borrow_mut().note_connection(wire.ends);
-        self.redis = Link::Open(wire.connection);
+        self.source = Link::Open(wire.connection);
         Ok(())
     }
 
     fn end_blocked_command(
         &mut self,
-        mut redis: Connection,
+        mut source: Connection,
         mut timeout: Pin<Box<Sleep>>,
         cx: &mut Context<'_>,
     ) -> io::Result<bool> {
         // The read reports an error, too.
-        let _ = Pin::new(&mut redis.stream).poll_shutdown(cx);
-        let read = self.poll_replies(&mut redis, cx);
+        let _ = Pin::new(&mut source.stream).poll_shutdown(cx);
+        let read = self.poll_replies(&mut source, cx);
         let has_ended = matches!(read, Poll::Ready(Err(_))) || timeout.as_mut().poll(cx).is_ready();
 
-        if has_ended && !redis.input.is_empty() {
+        if has_ended && !source.input.is_empty() {
             tracing::warn!("Closing the client {}, because Redis has cut off a reply", self.place.client);
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if !has_ended && self.session().is_blocked() {
-            self.redis = Link::Ending(redis, timeout);
+            self.source = Link::Ending(source, timeout);
         }
         Ok(has_ended || read.is_ready())
     }
 
     fn forward_requests(&mut self, phase: Phase) -> io::Result<()> {
-        while !self.needs_input && !self.session().may_block() && self.to_redis.len() < BUFFER_BYTES {
-            if phase != Phase::Redis && !(phase == Phase::FinishTransactions && self.session().is_in_transaction()) {
+        while !self.needs_input && !self.session().may_block() && self.to_source.len() < BUFFER_BYTES {
+            if phase != Phase::Source && !(phase == Phase::FinishTransactions && self.session().is_in_transaction()) {
                 break;
             }
             self.held_since = None;
             match self.parser.parse(&self.input, &Limits::default()) {
                 Ok(Parsed::Request { consumed }) => self.forward_request(consumed)?,
                 Ok(Parsed::Empty { consumed }) => {
-                    self.to_redis.push(&self.input[std::mem::take(&mut self.sent_ahead)..consumed]);
+                    self.to_source.push(&self.input[std::mem::take(&mut self.sent_ahead)..consumed]);
                     self.input.advance(consumed);
                 }
                 Ok(Parsed::Incomplete) => {
                     self.needs_input = true;
-                    // Redis closes a client that sends so much without a login, so the proxy need not store it.
+                    // The source closes a client that sends so much without a login, so the proxy need not store it.
                     if !self.session().is_accepted && self.input.len() > LOGIN_ARGUMENT_BYTES_MAX {
-                        self.to_redis.push(&self.input[self.sent_ahead..]);
+                        self.to_source.push(&self.input[self.sent_ahead..]);
                         self.sent_ahead = self.input.len();
                     }
                 }
@@ -336,12 +337,13 @@ impl ProxiedClient {
 
         let sent = std::mem::take(&mut self.sent_ahead);
         if session.may_block() && sent == 0 {
-            // Redis reads both together, so the reply shows that the command cannot take an element during the copy.
-            self.to_redis.push(&session.own_ping(&mut traffic));
+            // The source reads both together, so the reply shows that the command cannot take an element during the
+            // copy.
+            self.to_source.push(&session.own_ping(&mut traffic));
         }
         match (replacement, sent) {
-            (None, _) => self.to_redis.push(&self.input[sent..length]),
-            (Some(replacement), 0) => self.to_redis.push(&replacement),
+            (None, _) => self.to_source.push(&self.input[sent..length]),
+            (Some(replacement), 0) => self.to_source.push(&replacement),
             (Some(_), _) => return Err(io::ErrorKind::InvalidInput.into()),
         }
         self.input.advance(length);
@@ -351,18 +353,22 @@ impl ProxiedClient {
 
     /// A client that does not read should delay neither the switch, nor the requests behind its blocked one.
     fn may_read(&self, phase: Phase) -> bool {
-        let is_urgent = || phase != Phase::Redis || self.session().may_block() && !self.input.is_empty();
+        let is_urgent = || phase != Phase::Source || self.session().may_block() && !self.input.is_empty();
         self.to_client.len() < BUFFER_BYTES || is_urgent() && self.proxy.gate.unread_bytes() < UNREAD_BYTES_MAX
     }
 
-    fn poll_replies(&mut self, redis: &mut Connection, cx: &mut Context<'_>) -> Poll<std::result::Result<(), Failure>> {
-        ready!(redis.poll_fill(cx))?;
+    fn poll_replies(
+        &mut self,
+        source: &mut Connection,
+        cx: &mut Context<'_>,
+    ) -> Poll<std::result::Result<(), Failure>> {
+        ready!(source.poll_fill(cx))?;
         let (mut session, mut traffic) = (self.place.session.borrow_mut(), self.proxy.traffic.borrow_mut());
-        while let Some(length) = redis.scan()? {
-            if let Some(frame) = session.receive(&redis.input[..length], &mut traffic) {
+        while let Some(length) = source.scan()? {
+            if let Some(frame) = session.receive(&source.input[..length], &mut traffic) {
                 self.to_client.push(&frame);
             }
-            redis.input.advance(length);
+            source.input.advance(length);
         }
         Poll::Ready(Ok(()))
     }

@@ -1,10 +1,10 @@
 //! [`Blocked`]: a request that waits on the server, and that the proxy can end there and send again.
 //!
-//! Such a request stays on Redis during the copy, because no request is left that could serve it. The proxy sends a
-//! PING before it, whose reply proves that it is not still on its way. After the commit, the proxy closes its sending
+//! Such a request stays on the source during the copy, because no request is left that could serve it. The proxy sends
+//! a PING before it, whose reply proves that it is not still on its way. After the commit, the proxy closes its sending
 //! side and reads to the end, so a late reply still reaches the client.
 //!
-//! `XREAD .. $` starts on holdfast without waiting for that end, because it must wait there before the first producer
+//! `XREAD .. $` starts on the target without waiting for that end, because it must wait there before the first producer
 //! continues. If it is too late for that, the proxy closes its connection.
 
 use crate::protocol::request::{Argv, Owned};

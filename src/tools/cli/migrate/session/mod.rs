@@ -78,7 +78,7 @@ pub(super) struct Session {
     waiting_since: Uptime,
     /// Whether a request was sent.
     pub(super) has_begun: bool,
-    /// Whether Redis has accepted a request, so the client has logged in or needs no login.
+    /// Whether the source has accepted a request, so the client has logged in or needs no login.
     pub(super) is_accepted: bool,
 }
 
@@ -87,7 +87,7 @@ pub(super) fn command_of(argv: Argv<'_>) -> Option<&'static RegisteredCommand> {
 }
 
 impl Session {
-    /// The client's request goes to Redis. Returns another one if that must go in its place.
+    /// The client's request goes to the source. Returns another one if that must go in its place.
     pub(super) fn send(&mut self, argv: Argv<'_>, traffic: &mut Traffic) -> Option<Vec<u8>> {
         let row = command_of(argv);
         let name = row.map_or("", |row| row.full_name);
@@ -97,7 +97,7 @@ impl Session {
             self.waiting_since = now();
         }
         if self.is_refused(name, argv) {
-            // Redis reports the unknown command in the right order, and aborts a transaction.
+            // The source reports the unknown command in the right order, and aborts a transaction.
             let words = argv[..argv.len().min(2)].join(&b' ').to_ascii_uppercase();
             self.open.push_back(OpenRequest::plain(Awaited::Nothing));
             return Some(frames::request(
@@ -167,7 +167,7 @@ impl Session {
         }
     }
 
-    /// Redis has sent a frame. Returns what the client gets.
+    /// The source has sent a frame. Returns what the client gets.
     pub(super) fn receive<'a>(&mut self, frame: &'a [u8], traffic: &mut Traffic) -> Option<Cow<'a, [u8]>> {
         let shown = self.apply_frame(frame, traffic);
         if let Some(oldest) = self.open.front_mut()
@@ -211,7 +211,8 @@ impl Session {
                 return is_shown.then_some(shown);
             }
             Awaited::Topology => shown = topology::without_addresses(frame).map_or(shown, Cow::Owned),
-            // A script that fails while it runs is cached too. Only a result proves that Redis has accepted the code.
+            // A script that fails while it runs is cached too. Only a result proves that the source has accepted the
+            // code.
             Awaited::Script(code) if error.is_none_or(|error| !error.starts_with(b"NO")) => {
                 traffic.note_script(&code, error.is_none() && queued.is_none());
             }
@@ -311,7 +312,7 @@ impl Session {
     }
 
     /// Returns a PING that follows the open requests, except one that may block. Its reply, even an error, shows that
-    /// Redis has come this far. Returns nothing after MULTI, which would queue it.
+    /// The source has come this far. Returns nothing after MULTI, which would queue it.
     pub(super) fn own_ping(&mut self, traffic: &mut Traffic) -> Vec<u8> {
         if self.has_sent_multi {
             return Vec::new();
@@ -322,12 +323,12 @@ impl Session {
         frames::request(&[b"PING"])
     }
 
-    /// The requests that give a connection to holdfast the same state. `None` if it must close instead.
+    /// The requests that give a connection to the target the same state. `None` if it must close instead.
     pub(super) fn steps(&self, administrator: &Address) -> Option<Vec<Step>> {
         self.state.steps(administrator)
     }
 
-    /// The request with which holdfast takes over the dropping of replies. It has no reply.
+    /// The request with which the target takes over the dropping of replies. It has no reply.
     pub(super) fn reply_mode_request(&self) -> Vec<u8> {
         match self.state.reply_mode {
             ReplyMode::On => Vec::new(),

@@ -1,4 +1,4 @@
-//! [`State`]: what Redis knows about a connection, and the requests that tell another server the same.
+//! [`State`]: what the source knows about a connection, and the requests that tell another server the same.
 
 use super::SUBSCRIBE;
 use crate::protocol::request::{Argv, Owned};
@@ -94,14 +94,14 @@ impl State {
         mode == ReplyMode::On
     }
 
-    /// Adds a request to the open transaction, if there is one. `None` stands for one that Redis has refused.
+    /// Adds a request to the open transaction, if there is one. `None` stands for one that the source has refused.
     pub(super) fn queue(&mut self, request: Option<Vec<u8>>) {
         if let Some(transaction) = &mut self.transaction {
             transaction.requests.push(request.unwrap_or_else(|| frames::request(&[b"REFUSED-BY-REDIS"])));
         }
     }
 
-    /// Redis has sent the `reply` to a request for which [`State::is_changed_by`] holds.
+    /// The source has sent the `reply` to a request for which [`State::is_changed_by`] holds.
     pub(super) fn apply(
         &mut self,
         name: &'static str,
@@ -194,8 +194,9 @@ impl State {
         let mut steps = Vec::new();
         let mut client_login = self.login.clone();
         if self.is_watching {
-            // The commit changes this key, so EXEC fails as it would if a watched key had changed on Redis. The client
-            // may lack the permission for it. It gets the connection only if its own login has replaced the proxy's.
+            // The commit changes this key, so EXEC fails as it would if a watched key had changed on the source. The
+            // client may lack the permission for it. It gets the connection only if its own login has replaced the
+            // proxy's.
             if let Some(words) = login(administrator) {
                 steps.push(optional(&frames::request(&Vec::from_iter(words.iter().map(Vec::as_slice)))));
                 client_login.get_or_insert_with(|| frames::request(&[b"AUTH", DEFAULT_USER, b""]));
