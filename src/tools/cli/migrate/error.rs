@@ -2,10 +2,9 @@
 //! for the operator, with the cause and, where one exists, the remedy.
 
 use super::direction::Direction;
-use super::staying::Examples;
+use super::examples::Examples;
 use super::tally::Tally;
 use super::wire::shown_time;
-use super::writes::Write;
 use crate::base::secrets::hash_secrets;
 use crate::tools::cli::connection::Failure;
 use crate::tools::cli::entry::shown;
@@ -177,8 +176,8 @@ pub(super) enum Error {
     Unwatched(NoMonitor),
     #[error("MONITOR has ended: {0}")]
     MonitorEnded(Box<Error>),
-    #[error("the client {client} uses {server} without the proxy ({write}). Point it at the proxy{}", .write.remedy())]
-    ForeignWrite { server: Server, client: String, write: Write },
+    #[error("the client {client} uses {server} without the proxy ({write}). Point it at the proxy{remedy}")]
+    ForeignWrite { server: Server, client: String, write: String, remedy: String },
 
     // The keys.
     #[error(
@@ -283,7 +282,7 @@ impl Error {
     pub(super) fn for_log(&self) -> String {
         let hide = |text: &String| shown(&hash_secrets(text.as_bytes()));
         match self {
-            Self::ForeignWrite { server, client, write } => {
+            Self::ForeignWrite { server, client, write, .. } => {
                 format!("the client {client} uses {server} without the proxy ({write})")
             }
             Self::Cancelled(cause, pause) => format!("{} (after a pause of {})", cause.for_log(), shown_time(*pause)),

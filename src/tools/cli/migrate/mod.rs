@@ -19,7 +19,7 @@
 //! - **An attempt to switch:** `attempt` runs the `check`, and then the `pause`. `watch` looks for clients that bypass
 //!   the proxy, in the `writes` that MONITOR shows. `leases` adds the pause to each TTL, which it cannot do for
 //!   `deadlines` in values. `scan` finds the keys and keeps a `tally`, and `copy` moves them. `error` has each reason
-//!   for a refusal.
+//!   for a refusal, with `examples` of its keys.
 
 mod attempt;
 mod check;
@@ -27,6 +27,7 @@ mod copy;
 mod deadlines;
 mod direction;
 mod error;
+mod examples;
 mod failover;
 mod gate;
 mod leases;

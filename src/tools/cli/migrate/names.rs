@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn full_table_forgets_no_use() {
         let name = |number: usize| Name::from(format!("job:{number}").as_bytes());
-        let uses = |number| if number % 2 == 0 { Uses::TAKEN } else { Uses::WRITTEN };
+        let uses = |number: usize| if number.is_multiple_of(2) { Uses::TAKEN } else { Uses::WRITTEN };
         let mut names = UsedNames::default();
         (0..3 * TABLE_MAX).for_each(|number| names.note(name(number), uses(number)));
 

@@ -6,13 +6,13 @@
 //! suspects, which the pause reads.
 
 use super::error::{Error, Result, Server};
+use super::examples::Examples;
 use super::leases::DbKey;
 use super::names::Uses;
 use super::scan::{Found, KEY, Scan, ask_each};
 use super::scope::Scope;
 use super::tally::Tally;
 use super::wire::Wire;
-use crate::base::secrets::hash_secrets;
 use crate::data_types::rdb::Payload;
 use crate::data_types::value::{EncodingLimits, Value};
 use crate::lock::recognition::judge::is_short_string;
@@ -20,9 +20,8 @@ use crate::lock::recognition::naming::{Name, name_of};
 use crate::lock::recognition::remote::{LIBRARY_FIELD, NATIVE_FIELD, is_lock_value};
 use crate::lock::{belongs_to_lock, is_auxiliary_string};
 use crate::protocol::request::Argv;
-use crate::tools::cli::entry::shown;
 use redis_protocol::resp2::types::OwnedFrame;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A lock with one owner takes less memory.
 const SMALL_LOCK_BYTES: i64 = 2 << 10;
@@ -30,34 +29,6 @@ const SMALL_LOCK_BYTES: i64 = 2 << 10;
 const LARGE_LOCK_BYTES: i64 = 1 << 20;
 const NAMES_MAX: usize = 1000;
 const EXAMPLES_MAX: usize = 10_000;
-
-/// One key for each name.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Examples(BTreeMap<Name, Vec<u8>>);
-
-impl Examples {
-    pub(super) fn add(&mut self, key: &[u8]) {
-        if self.0.len() < NAMES_MAX {
-            self.0.entry(name_of(key)).or_insert_with(|| key.to_vec());
-        }
-    }
-
-    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.values().map(Vec::as_slice)
-    }
-
-    pub(super) fn has_name(&self, name: &Name) -> bool {
-        self.0.contains_key(name)
-    }
-
-    /// `None` without any. Other keys with the same name may move, so the name alone could mislead.
-    pub(super) fn list(&self) -> Option<String> {
-        let describe = |(name, key): (&Name, &Vec<u8>)| {
-            if name[..] == key[..] { shown(name) } else { format!("{} ({})", shown(name), shown(&hash_secrets(key))) }
-        };
-        (!self.0.is_empty()).then(|| Vec::from_iter(self.0.iter().map(describe)).join(", "))
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Staying {
@@ -118,7 +89,7 @@ impl Staying {
 
     /// Fails if a held lock would stay behind.
     pub(super) fn verdict(&self) -> Result<()> {
-        if self.held.0.is_empty() { Ok(()) } else { Err(Error::LeftLocks(self.held.clone())) }
+        if self.held.is_empty() { Ok(()) } else { Err(Error::LeftLocks(self.held.clone())) }
     }
 
     async fn examine(&mut self, scope: &Scope, source: &mut Wire, keys: Vec<DbKey>, bytes_max: i64) -> Result<()> {

@@ -50,8 +50,7 @@ pub(super) struct Traffic {
     script_bytes: usize,
     /// The SHA-1 of scripts that have run, but that reached the source before the proxy started.
     pub(super) unseen_scripts: BTreeSet<Vec<u8>>,
-    /// The newest request AUTH of each user that the source has accepted. The empty name stands for clients without
-    /// one.
+    /// The newest accepted request AUTH of each user. The empty name stands for clients without one.
     pub(super) logins: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) databases: BTreeSet<u32>,
     /// The commands that Redis has run, and that holdfast lacks.

@@ -6,11 +6,11 @@
 
 use super::deadlines::UnixClock;
 use super::error::{Error, NoMonitor, Result};
+use super::examples::Examples;
 use super::leases::{DbKey, EXTEND};
 use super::record::{RECORD_KEY, random_id};
 use super::scope::Scope;
 use super::session::command_of;
-use super::staying::Examples;
 use super::traffic::{OwnRequests, is_conditional_set, remember};
 use super::wire::Wire;
 use super::writes::{ForeignWrites, Write, host_of, keys_of, open_monitor, read_lines};

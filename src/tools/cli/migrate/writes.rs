@@ -30,7 +30,6 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 const FOREIGN_WRITES_MAX: usize = 20;
 
 /// As text, it shortens the key, which may contain a secret.
-#[derive(Clone)]
 pub(super) struct Write {
     pub(super) row: &'static RegisteredCommand,
     /// Empty for a command such as FLUSHALL.
@@ -64,7 +63,7 @@ impl Write {
         Some(name_of(locks_of_helper(key).first().copied().unwrap_or(key)))
     }
 
-    pub(super) fn remedy(&self) -> String {
+    fn remedy(&self) -> String {
         match self.name().map(|name| shown(&name)) {
             None => String::new(),
             Some(name) if self.may_be_lock => {
@@ -82,12 +81,6 @@ impl fmt::Display for Write {
     }
 }
 
-impl fmt::Debug for Write {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, out)
-    }
-}
-
 /// The first write of each host and name that prevents the switch.
 #[derive(Default)]
 pub(super) struct ForeignWrites(BTreeMap<(String, Option<Name>), Error>);
@@ -97,7 +90,12 @@ impl ForeignWrites {
         if self.0.len() < FOREIGN_WRITES_MAX {
             write.may_be_lock |= write.keys.first().is_some_and(|key| scope.suggests_lock(key) || belongs_to_lock(key));
             let entry = self.0.entry((host_of(client), write.name()));
-            entry.or_insert_with(|| Error::ForeignWrite { server, client: shown(client), write });
+            entry.or_insert_with(|| Error::ForeignWrite {
+                server,
+                client: shown(client),
+                write: write.to_string(),
+                remedy: write.remedy(),
+            });
         }
     }
 

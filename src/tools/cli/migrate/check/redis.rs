@@ -10,11 +10,11 @@ use crate::tools::cli::entry::shown;
 use crate::tools::cli::migrate::attempt::Attempt;
 use crate::tools::cli::migrate::direction::Direction;
 use crate::tools::cli::migrate::error::{Error, Result, Server};
+use crate::tools::cli::migrate::examples::Examples;
 use crate::tools::cli::migrate::proxy::Proxy;
 use crate::tools::cli::migrate::record::Operation;
 use crate::tools::cli::migrate::scan::{Found, KEY, Scan, ask_each};
 use crate::tools::cli::migrate::scope::Scope;
-use crate::tools::cli::migrate::staying::Examples;
 use crate::tools::cli::migrate::tally::Tally;
 use crate::tools::cli::migrate::wire::Wire;
 use crate::tools::cli::status::text;
@@ -35,7 +35,7 @@ pub(super) async fn check(attempt: &mut Attempt<'_>, survey: Option<&Survey>, re
         remarks.warn("Redis has no append-only file, so a crash loses held locks and sets fencing counters back");
     }
 
-    if let Some(survey) = survey.filter(|survey| survey.native_locks.list().is_some()) {
+    if let Some(survey) = survey.filter(|survey| !survey.native_locks.is_empty()) {
         remarks.refuse(Error::NativeLocks(survey.native_locks.clone()));
     }
     remarks.take(check_payloads(&mut attempt.target, survey).await, attempt).await?;

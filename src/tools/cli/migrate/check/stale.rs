@@ -8,12 +8,12 @@ use crate::lock::format::redisson::is_token_counter;
 use crate::tools::cli::migrate::attempt::Attempt;
 use crate::tools::cli::migrate::direction::Direction;
 use crate::tools::cli::migrate::error::{Error, Result, Server};
+use crate::tools::cli::migrate::examples::Examples;
 use crate::tools::cli::migrate::leases::DbKey;
 use crate::tools::cli::migrate::record::{Record, SEARCH_TIMEOUT};
 use crate::tools::cli::migrate::scan::{Found, KEY, Scan, ask_each};
 use crate::tools::cli::migrate::scope::Scope;
 use crate::tools::cli::migrate::selection::{Selection, holds_with_lock};
-use crate::tools::cli::migrate::staying::Examples;
 use crate::tools::cli::migrate::wire::Wire;
 use crate::tools::cli::migrate::writes::{ForeignWrites, Write, open_monitor, read_writes};
 use crate::tools::cli::status::text;
@@ -59,7 +59,7 @@ impl Stale {
         let slow = Error::SlowSearch(Server::Either, SEARCH_TIMEOUT);
         let keys = timeout(SEARCH_TIMEOUT, self.find(attempt)).await.unwrap_or(Err(slow))?;
         let newer = newer_counters(&keys, &mut attempt.source, &mut attempt.target).await?;
-        if newer.list().is_some() {
+        if !newer.is_empty() {
             remarks.refuse(Error::NewerCounters(newer));
         }
 
