@@ -27,6 +27,7 @@ const LIBRARY_FOLDERS: &[&str] = &["src/lock/", "src/tools/"];
 const EXCEPTIONS_MAX: usize = 10;
 /// The other files whose code or strings may name a library, each with its reason.
 const EXCEPTIONS: &[(&str, &str)] = &[
+    ("src/agent_protocol/relay/late_leases.rs", "extends the lease of a request of Redisson whose reply is late"),
     ("src/agent_protocol/relay/library.rs", "chooses the error after which each version of Redisson retries safely"),
     ("src/config/effective/locks.rs", "the help of two options says which libraries they concern"),
     ("src/database/keyspace/locks/fencing.rs", "keeps Redisson's counter in one order with the tokens of LOCK"),

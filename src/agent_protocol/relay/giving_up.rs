@@ -60,7 +60,7 @@ impl ClientRelay {
         let after_timeout = |since: Millis| Millis(since.0 + self.timeouts.connection_ms);
         let closes_at = match self.admission {
             Admission::Undecided { deadline } => Some(deadline),
-            _ if self.requests.library.may_be_redisson() && !self.saved.relies_on_close() => {
+            _ if self.requests.library.may_miss_close() && !self.saved.relies_on_close() => {
                 self.request_deadline().map(|deadline| after_timeout(deadline.max(self.detached_at)))
             }
             _ => Some(after_timeout(self.detached_at)),
@@ -97,7 +97,7 @@ impl ClientRelay {
 
     /// Closes a connection that cannot continue although there is a leader. Only Redisson gets errors.
     pub(super) fn close(&mut self, reason: CloseReason, now: Millis) {
-        self.give_up(self.requests.library.is_newer_redisson().then_some(CLOSES), reason, now);
+        self.give_up(self.requests.library.retries_once().then_some(CLOSES), reason, now);
     }
 
     /// Closes the connection. `not_run` are the errors that are safe for its client.
@@ -114,7 +114,7 @@ impl ClientRelay {
         } else if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
             let may_write = self.may_write;
             requests.for_each(|it| self.to_client.push(if it.read(may_write) { errors.write } else { errors.other }));
-        } else if self.requests.library.may_be_redisson() && self.blocked_at.is_none() {
+        } else if self.requests.library.may_miss_close() && self.blocked_at.is_none() {
             // Redisson repeats only a blocked request when it reconnects.
             let would_wait = |arrived| (now.since(arrived) - self.timeouts.request_ms).abs() > OWN_TIMEOUT_MS;
             requests.take_while(|it| would_wait(it.arrived)).for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));

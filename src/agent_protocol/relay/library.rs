@@ -88,21 +88,23 @@ impl Library {
         }
     }
 
-    pub(super) fn may_be_redisson(&self) -> bool {
+    /// Whether the client may be Redisson, which keeps waiting for its replies after a close.
+    pub(super) fn may_miss_close(&self) -> bool {
         let seen = self.seen.lock();
         self.evidence != Evidence::OtherLibrary && (seen.has_older || !seen.newer.is_empty())
     }
 
-    /// This client may be any instance that the agent has seen, so all of them must be newer.
-    pub(super) fn is_newer_redisson(&self) -> bool {
-        self.may_be_redisson() && !self.seen.lock().has_older
+    /// Whether it is a Redisson that repeats a request once after `LOADING`. It may be any instance that the agent has
+    /// seen, so all of them must be newer.
+    pub(super) fn retries_once(&self) -> bool {
+        self.may_miss_close() && !self.seen.lock().has_older
     }
 
     /// The errors for requests that have not run because there is no leader. `None` if the client might repeat the
     /// request several times after any of them.
     pub(super) fn errors_without_leader(&self) -> Option<Errors> {
-        if self.may_be_redisson() {
-            self.is_newer_redisson().then_some(Errors::all(NO_LEADER.other))
+        if self.may_miss_close() {
+            self.retries_once().then_some(Errors::all(NO_LEADER.other))
         } else {
             Some(NO_LEADER)
         }
