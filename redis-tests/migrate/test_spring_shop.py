@@ -26,7 +26,7 @@ import org.redisson.api.*; import org.redisson.config.*; import org.redisson.spr
 import org.springframework.beans.factory.annotation.*; import org.springframework.context.annotation.*;
 import org.springframework.data.redis.connection.*;
 """
-SETTINGS = ["--spring.session.data.redis.repository-type=indexed", "--spring.cache.type=redis",
+SETTINGS = ["--spring.session.data.redis.repository-type=indexed",
             "--spring.task.scheduling.shutdown.await-termination=true", "--spring.main.banner-mode=off",
             "--spring.data.redis.repositories.enabled=false"]
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "--enable-native-access=ALL-UNNAMED"]
@@ -117,6 +117,7 @@ class Shop(contextlib.ExitStack):
             self.requests.append(done := [])
             self.counts[page].append(done)
             threading.Thread(target=self.browse, args=(page, done), daemon=True, name="customer").start()
+        self.wait_for_progress()
 
     def browse(self, page, done):
         cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())

@@ -72,7 +72,7 @@ def test_no_stale_copy_counts_again(move, options):
     back = move.reverse()
     with back.proxy:
         output = back.switch(*options, code=1)
-        assert "Redis still has 5 keys" in output and "Add --delete-stale" in output
+        assert "from before the move to holdfast (5)" in output and "Add --delete-stale" in output
         assert "stale keys to delete on Redis: 5: " in back.switch(*options, "--delete-stale", "--dry-run")
         assert move.redis.ask("EXISTS", "orders:1") == 1
 

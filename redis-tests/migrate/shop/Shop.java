@@ -20,6 +20,8 @@ import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.Bean;
+import org.springframework.data.redis.cache.RedisCacheManager;
+import org.springframework.data.redis.cache.RedisCacheWriter;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
@@ -47,6 +49,12 @@ public class Shop {
     @ConditionalOnMissingClass("shop.LockConfiguration")
     LockProvider sharedLockProvider(RedisConnectionFactory redis) {
         return new RedisLockProvider(redis);
+    }
+
+    /** By default, Spring evicts in the background, so a customer could not tell a late eviction from a lost one. */
+    @Bean
+    RedisCacheManager cacheManager(RedisConnectionFactory redis) {
+        return RedisCacheManager.builder(RedisCacheWriter.create(redis, writer -> writer.immediateWrites())).build();
     }
 
     static long read(String name) throws IOException {

@@ -187,8 +187,8 @@ pub(super) enum Error {
     )]
     LeftLocks(Examples),
     #[error(
-        "Redis still has {} keys from before the move to holdfast, which would count again: {}. Add --delete-stale to \
-         delete them, and --skip with the name of each key that Redis must keep",
+        "Redis has stale keys from before the move to holdfast ({}), which would count again: {}. Add --delete-stale \
+         to delete them, and --skip with the name of each key that Redis must keep",
         .0, .1.list().unwrap_or_default()
     )]
     StaleKeys(usize, Examples),

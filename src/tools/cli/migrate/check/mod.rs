@@ -170,7 +170,8 @@ fn describe_plan(attempt: &Attempt<'_>, others: &str, survey: Option<&Survey>, r
     ];
     if scope.is_locks_only() {
         let names = &proxy.traffic.borrow().names;
-        let used = list(names.iter().map(|name| shown(name)).collect());
+        // The helper keys and channels of Redisson would crowd out its locks.
+        let used = list(names.iter().filter(|name| !name.starts_with(b"redisson_")).map(|name| shown(name)).collect());
         let since = shown_time(now() - names.since);
         facts.push(format!("names in use since the proxy started {since} ago: {}", used.as_deref().unwrap_or("none")));
     }
