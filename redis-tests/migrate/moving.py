@@ -179,8 +179,8 @@ def fill(server, count):
     script = """for n = tonumber(ARGV[1]), tonumber(ARGV[2]) do
         if n % 2 == 0 then redis.call('SET', 'session:' .. n, string.rep('x', 32), 'PX', 3600000)
         else redis.call('HSET', 'user:' .. n, 'name', 'name' .. n, 'visits', n) end end"""
-    for first in range(0, count, 10_000):
-        server.ask("EVAL", script, 0, first, min(first + 10_000, count) - 1)
+    for first in range(0, count, 500):
+        server.ask("EVAL", script, 0, first, min(first + 500, count) - 1)
 
 
 def refuse(move, text, *options):

@@ -9,7 +9,7 @@ import threading
 import time
 
 import pytest
-from lib import BINARY
+from lib import BINARY, IS_SHORT
 from lib.processes import bound, free_port
 from lib.server import Server
 from lib.waiting import wait_for, wait_until
@@ -17,6 +17,7 @@ from migrate.load import Client, Load
 from migrate.moving import RECORD, Move, Proxy, Redis, fill, finish, keys_of, managed, repeating
 
 FREEZE_S = 3
+MANY_KEYS = 3000 if IS_SHORT else 15_000
 
 
 def uses_holdfast(move):
@@ -82,7 +83,7 @@ def test_fault(victim, fault, phase):
 def test_kill_on_the_way_back(victim, phase):
     with managed("--appendonly", "yes", "--appendfsync", "always", back=True) as move, Load(move.proxy) as load:
         leader = move.holdfast.leader()
-        fill(leader, 15_000 if phase == "copy" else 100)
+        fill(leader, MANY_KEYS if phase == "copy" else 100)
         move.redis.ask("EVAL", "redis.call('SELECT', 1) redis.call('SET', 'cache:1', 'page')", 0)
         switch = start_until(move, load, phase)
         process = {"proxy": move.proxy, "leader": leader, "redis": move.redis}.get(victim)
@@ -107,10 +108,10 @@ def test_kill_on_the_way_back(victim, phase):
 
 def test_planned_failover_during_the_copy_cancels_the_way_back():
     with managed(back=True) as move, Load(move.proxy) as load:
-        fill(move.holdfast.leader(), 50_000)
+        fill(move.holdfast.leader(), 2 * MANY_KEYS)
         switch = start_until(move, load, "copy")
         move.redis.stop()
-        finish(subprocess.Popen(bound(BINARY, "failover", "--yes", *move.target), stdout=subprocess.PIPE, text=True))
+        finish(subprocess.Popen(bound(BINARY, "failover", *move.target), stdout=subprocess.PIPE, text=True))
         move.redis.resume()
         assert "the clients continue on holdfast" in finish(switch, 1)
         load.verify()
