@@ -56,7 +56,11 @@ public class HoldfastAutoConfiguration {
         LockClient.Builder client =
                 LockClient.builder(properties.url()).timeout(properties.timeout()).keyPrefix(properties.keyPrefix());
         if (StringUtils.hasLength(properties.password())) {
-            client.login(properties.username(), properties.password());
+            if (properties.username().equals("default")) {
+                client.password(properties.password());
+            } else {
+                client.login(properties.username(), properties.password());
+            }
         }
         if (StringUtils.hasText(properties.ssl().bundle())) {
             SslManagerBundle managers = bundles.getObject().getBundle(properties.ssl().bundle()).getManagers();

@@ -8,7 +8,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * The properties {@code holdfast.*}.
  *
  * @param url Addresses of the server or of all nodes, such as redis://a,b,c. Required.
- * @param username User for the password.
+ * @param username User for the password. Another one than "default" replaces the login of the URL.
  * @param password Password at all nodes, if the URL has none.
  * @param keyPrefix Text before each key.
  * @param ttl Default lease: how long a lock outlives a holder that has crashed.
