@@ -142,6 +142,8 @@ def test_short_restart_puts_no_hold_in_doubt():
 
 
 def test_last_release_opens_a_journal_and_a_snapshot_with_all_hints():
+    # First, because its build can take longer than the leases.
+    last_release = releases.program()
     with Server(*DURABLE) as server:
         server.ask(*lock("stock"))
         server.ask("SET", "orders:1", THREAD, "NX", "PX", INNER_LEASE_MS)
@@ -157,7 +159,7 @@ def test_last_release_opens_a_journal_and_a_snapshot_with_all_hints():
                 server.ask("BGREWRITEAOF")
                 wait_until("the compaction ends", lambda: b"aof_rewrites:1" in (info := server.ask("INFO")) and
                            b"aof_rewrite_in_progress:0" in info)
-            for server.binary in releases.program(), BINARY:
+            for server.binary in last_release, BINARY:
                 server.terminate()
                 server.start()
                 assert server.ask("PTTL", "stock") > 50_000
