@@ -9,13 +9,13 @@
 //! | thread | runs | work |
 //! |---|---|---|
 //! | `holdfast` | always | Starts the server, and then waits for the shutdown. |
-//! | `io-0`, `io-1`, ... | always | Serves clients and runs their commands. `io-0` also runs the timers. |
+//! | `io-0`, `io-1`, ... | always | Runs the commands of clients, and syncs small batches. `io-0` runs the timers. |
 //! | `log output` | always | Writes the log lines for operators, so that no client waits for them. |
 //! | `lazy-free` | always | Frees large values. |
 //! | `shutdown` | always | Saves the data and stops the server after SIGTERM or SIGINT. |
 //! | `reporter` | always | Writes a crash report after SIGABRT. |
 //! | `http` | with an HTTP port | Serves the dashboard, the metrics and the health checks. |
-//! | `journal` | with a journal | Writes the journal and calls fsync. |
+//! | `journal` | with a journal | Writes the journal and calls fsync, or watches an I/O thread that does so. |
 //! | `journal sync` | with `appendfsync everysec` | Calls fsync while `journal` continues to write. |
 //! | `replication` | in a cluster | Proposes batches, and drives Raft's timers. |
 //! | `cluster` | in a cluster | Exchanges Raft messages and status reports with the other nodes. |

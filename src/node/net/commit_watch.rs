@@ -3,7 +3,7 @@
 use super::{BUSY_RETRY, SharedServer};
 use crate::execution::engine::Engine;
 use crate::execution::session::Session;
-use crate::storage::journal::{Callback, ReadCommitted, Ticket};
+use crate::storage::journal::{Callback, Flush, ReadCommitted, Ticket};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +15,7 @@ struct JournalHandle {
     /// Returns what is committed; `None` if every entry is committed at once.
     read_committed: Option<ReadCommitted>,
     /// Starts writing appended entries; `None` if the journal always does so itself.
-    flush: Option<Callback>,
+    flush: Option<Flush>,
 }
 
 impl JournalHandle {
@@ -56,12 +56,12 @@ impl CommitWatch {
         self.on_progress.notified()
     }
 
-    /// Starts writing appended entries.
-    pub(super) fn flush_journal(&self) {
+    /// Starts writing appended entries. With `on_hang`, this thread may write them: see [`Flush`].
+    pub(super) fn flush_journal(&self, on_hang: Option<&Callback>) {
         // It may write to sockets, and other threads need the lock for each reply.
         let flush = self.journal.lock().flush.clone();
         if let Some(flush) = flush {
-            flush();
+            flush(on_hang);
         }
     }
 

@@ -117,7 +117,7 @@ impl SharedServer {
         let work = self.take_pending_work(&mut engine);
         drop(engine);
         if work.appended || work.has_read_request {
-            self.commits.flush_journal();
+            self.commits.flush_journal(None);
         }
         self.flush_ready(work.ready);
     }

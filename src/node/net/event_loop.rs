@@ -1,27 +1,26 @@
 //! The event loop of an I/O thread. Each round serves the connections that have input, in order of arrival, then sends
 //! replies and messages, then starts writing appended entries to the journal.
 //!
-//! One task serves all connections of its thread. With one task for each connection, tokio would run the one woken last
+//! The connections are no tokio tasks. With one task for each connection, tokio would run the one woken last
 //! first and could pass over others. The server would also not know when it has served all requests that arrived
 //! together, and that is when it sends the replies: a reply sent at once wakes its client for that reply alone, and
 //! both sides pay for one wake-up per reply.
 //!
-//! When a connection runs a slow script, its thread keeps only that connection. A new task on another thread serves all
-//! others until the script has ended.
+//! One thread serves the loop at a time, for a [`Shift`]. A round that blocks loses its shift (`io_thread.rs`).
 
+use super::SharedServer;
 use super::connection::Connection;
 use super::link::Link;
-use super::threads::{move_tasks_to_spare_thread, wake_after_other_tasks};
-use super::{BUSY_RETRY, SharedServer};
 use crate::execution::session::{Session, SessionFlags};
-use parking_lot::Mutex;
-use std::cell::OnceCell;
+use crate::storage::journal::Callback;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{ThreadId, current};
+use tokio::task::yield_now;
 
 /// A round ends after this many connections or this time, so that expiry and new connections are not delayed, and the
 /// first replies of a thousand requests do not wait for the last one.
@@ -44,23 +43,19 @@ const MANY_RECEIVERS: usize = 1024;
 /// longer wait the server would have nothing to do while the disk is busy.
 const MAX_APPEND_DELAY_US: i64 = 300;
 
-thread_local! {
-    /// The event loop that this thread serves: the server and the number of the I/O thread.
-    static SERVED_LOOP: OnceCell<(Arc<SharedServer>, usize)> = const { OnceCell::new() };
-}
+/// The time for which one thread serves an event loop. Each shift ends the one before it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Shift(u64);
 
 /// The connections of one I/O thread that have something to do.
 #[derive(Default)]
 pub(crate) struct EventLoop {
     queues: Mutex<Queues>,
-    /// The number of the task that serves this loop. A slow script replaces the task.
-    current_task: AtomicU32,
-    /// The thread that has served this loop first, and so has allocated its data.
-    first_thread: OnceLock<ThreadId>,
 }
 
 #[derive(Default)]
 struct Queues {
+    shift: Shift,
     /// Connections to serve, in order of arrival.
     runnable: VecDeque<Arc<RegisteredConnection>>,
     /// Connections whose client must log in, in order of arrival. In `runnable`, thousands of clients without the
@@ -77,7 +72,7 @@ struct Queues {
     /// Other sessions that have output.
     messages: VecDeque<Arc<Session>>,
     unwritten: UnwrittenEntries,
-    /// Wakes the task. Set while the task has nothing to do.
+    /// Wakes the thread of the shift. Set while it has nothing to do.
     idle: Option<Waker>,
 }
 
@@ -117,6 +112,10 @@ impl Queues {
 
     fn has_connections(&self) -> bool {
         self.runnable.len() + self.logins.len() + self.slow_logins.len() + self.handshakes.len() > 0
+    }
+
+    fn need_round(&self) -> bool {
+        self.has_connections() || !self.messages.is_empty() || self.unwritten.since_us.is_some()
     }
 }
 
@@ -190,7 +189,7 @@ impl RegisteredConnection {
     fn serve(self: &Arc<Self>) {
         // Cleared first, so that input which arrives from here on makes the connection runnable again.
         self.is_runnable.store(false, Ordering::Release);
-        // Locked while another thread runs a slow script of this connection; that thread wakes it afterwards.
+        // Locked while the thread of an earlier shift serves this connection; that thread wakes it afterwards.
         let Some(mut open) = self.open.try_lock() else { return };
         let Some(OpenConnection { connection, waker }) = &mut *open else { return };
         if connection.poll(&mut Context::from_waker(waker)).is_ready() {
@@ -233,14 +232,14 @@ pub(super) fn register(shared: &Arc<SharedServer>, connection: Connection) {
 }
 
 impl EventLoop {
-    /// Changes the queues and wakes the task if it is idle.
+    /// Changes the queues and wakes the thread of the shift if it is idle.
     fn update(&self, change: impl FnOnce(&mut Queues)) {
         let mut queues = self.queues.lock();
         change(&mut queues);
         let idle = queues.idle.take();
         drop(queues);
-        if let Some(task) = idle {
-            task.wake();
+        if let Some(thread) = idle {
+            thread.wake();
         }
     }
 
@@ -273,54 +272,68 @@ impl EventLoop {
         self.update(|queues| queues.unwritten = UnwrittenEntries { since_us: Some(now_us), appended_this_round: true });
     }
 
-    /// Returns the number of the task that must serve this loop from now on, and wakes the current one, which then
-    /// ends.
-    fn replace_task(&self) -> u32 {
-        let task = self.current_task.fetch_add(1, Ordering::Relaxed) + 1;
-        self.update(|_| ());
-        task
+    /// Ends the running shift, and returns the next one.
+    pub(super) fn begin_shift(&self) -> Shift {
+        let mut shift = Shift::default();
+        self.update(|queues| {
+            queues.shift.0 += 1;
+            shift = queues.shift;
+        });
+        shift
     }
 
-    /// Runs one round as the task with this number. Ready when another task has replaced it.
-    fn run_round(&self, shared: &Arc<SharedServer>, task: u32, cx: &Context<'_>) -> Poll<()> {
-        if self.current_task.load(Ordering::Relaxed) != task {
-            // The wake-up may have been meant for the task that replaced this one.
-            self.update(|_| ());
-            return Poll::Ready(());
+    /// Locks the queues. Breaks if `shift` has ended.
+    fn queues_of(&self, shift: Shift) -> ControlFlow<(), MutexGuard<'_, Queues>> {
+        let queues = self.queues.lock();
+        if queues.shift == shift { ControlFlow::Continue(queues) } else { ControlFlow::Break(()) }
+    }
+
+    /// Ready when there is work for a round, or `shift` has ended. The runtime first runs its tasks and polls its
+    /// sockets, so that a busy loop cannot starve them.
+    pub(super) async fn wait_for_round(&self, shift: Shift) {
+        let mut has_waited = false;
+        poll_fn(|cx| match self.queues_of(shift) {
+            ControlFlow::Continue(mut queues) if !queues.need_round() => {
+                (queues.idle, has_waited) = (Some(cx.waker().clone()), true);
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        })
+        .await;
+
+        if !has_waited {
+            yield_now().await;
         }
+    }
+
+    /// Runs one round. Breaks if `shift` has ended. The journal calls `on_hang` if the round waits for a hanging disk.
+    pub(super) fn run_round(&self, shared: &SharedServer, shift: Shift, on_hang: &Callback) -> ControlFlow<()> {
         let start_us = shared.clock.now_us();
-        if self.serve_connections(shared, task, start_us).is_break() {
-            return Poll::Ready(());
-        }
+        self.serve_connections(shared, shift, start_us)?;
         self.send(shared, start_us);
         let end_us = shared.clock.now_us();
         shared.count_round(end_us - start_us);
-        let mut queues = self.queues.lock();
-        let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(end_us);
-        let done = !queues.has_connections() && queues.messages.is_empty() && queues.unwritten.since_us.is_none();
-        // Compared under the lock, because a new task may have set its own waker.
-        if done && self.current_task.load(Ordering::Relaxed) == task {
-            queues.idle = Some(cx.waker().clone());
-        } else {
-            wake_after_other_tasks(cx.waker());
+
+        let mut queues = self.queues_of(shift)?;
+        if queues.unwritten.take_due(end_us) {
+            // While there is other work, the journal's thread waits for the disk instead of this one.
+            let may_wait = !queues.need_round();
+            drop(queues);
+            shared.commits.flush_journal(may_wait.then_some(on_hang));
         }
-        drop(queues);
-        if write {
-            shared.commits.flush_journal();
-        }
-        Poll::Pending
+        ControlFlow::Continue(())
     }
 
-    /// Serves the connections of one round. Breaks if another task has replaced this one.
-    fn serve_connections(&self, shared: &SharedServer, task: u32, start_us: i64) -> ControlFlow<()> {
+    /// Serves the connections of one round. Breaks if `shift` has ended.
+    fn serve_connections(&self, shared: &SharedServer, shift: Shift, start_us: i64) -> ControlFlow<()> {
         for served in 1..=CONNECTIONS_PER_ROUND {
-            let mut queues = self.queues.lock();
+            let mut queues = self.queues_of(shift)?;
             if !queues.has_connections() {
                 return ControlFlow::Continue(());
             }
             let Some(connection) = queues.runnable.pop_front() else { break };
             drop(queues);
-            self.serve_connection(&connection, task)?;
+            self.serve_connection(&connection, shift)?;
             // A connection that used up its time is runnable again, and its time is as long as a round.
             let used_up = connection.is_runnable.load(Ordering::Relaxed);
             if used_up || served % CONNECTIONS_PER_CLOCK_READ == 0 && shared.clock.now_us() - start_us > ROUND_US {
@@ -328,9 +341,9 @@ impl EventLoop {
             }
         }
         // Each queue gets at least as much time as the one before.
-        self.serve_new_clients(shared, task, start_us, |queues| queues.slow_logins.pop_front())?;
-        self.serve_new_clients(shared, task, start_us, |queues| queues.logins.pop_front())?;
-        self.serve_new_clients(shared, task, start_us, |queues| queues.handshakes.pop())
+        self.serve_new_clients(shared, shift, start_us, |queues| queues.slow_logins.pop_front())?;
+        self.serve_new_clients(shared, shift, start_us, |queues| queues.logins.pop_front())?;
+        self.serve_new_clients(shared, shift, start_us, |queues| queues.handshakes.pop())
     }
 
     /// Serves one connection that `next` returns, or several for as much time as the round has taken so far. With less,
@@ -338,7 +351,7 @@ impl EventLoop {
     fn serve_new_clients(
         &self,
         shared: &SharedServer,
-        task: u32,
+        shift: Shift,
         start_us: i64,
         next: impl Fn(&mut Queues) -> Option<Arc<RegisteredConnection>>,
     ) -> ControlFlow<()> {
@@ -349,7 +362,7 @@ impl EventLoop {
                 let now_us = shared.clock.now_us();
                 now_us + (now_us - start_us).min(NEW_CLIENTS_US_MAX)
             });
-            self.serve_connection(&connection, task)?;
+            self.serve_connection(&connection, shift)?;
             if shared.clock.now_us() >= end_us {
                 break;
             }
@@ -357,13 +370,13 @@ impl EventLoop {
         ControlFlow::Continue(())
     }
 
-    /// Breaks if the connection has run a slow script, so that another task serves this loop.
-    fn serve_connection(&self, connection: &Arc<RegisteredConnection>, task: u32) -> ControlFlow<()> {
+    /// Breaks if `shift` has ended meanwhile, for example because the connection has run a slow script.
+    fn serve_connection(&self, connection: &Arc<RegisteredConnection>, shift: Shift) -> ControlFlow<()> {
         connection.serve();
-        if self.current_task.load(Ordering::Relaxed) == task {
+        if self.queues_of(shift).is_continue() {
             return ControlFlow::Continue(());
         }
-        // The new task could not serve what arrived for this connection meanwhile.
+        // The next shift could not serve what arrived for this connection meanwhile.
         connection.wake_by_ref();
         ControlFlow::Break(())
     }
@@ -396,54 +409,6 @@ impl EventLoop {
     }
 }
 
-/// Serves the connections of `thread` as the task with this number, until another task replaces it. The first task has
-/// number 0.
-pub(crate) async fn serve(shared: Arc<SharedServer>, thread: usize, task: u32) {
-    let event_loop = shared.event_loop(thread);
-    event_loop.first_thread.get_or_init(|| current().id());
-    let rounds = std::future::poll_fn(|cx| {
-        SERVED_LOOP.with(|served| {
-            served.get_or_init(|| (Arc::clone(&shared), thread));
-        });
-        event_loop.run_round(&shared, task, cx)
-    });
-    // Without tokio's budget, because a round has its own limits.
-    tokio::task::unconstrained(rounds).await;
-}
-
-/// Moves all other connections of this thread to a new thread; a slow script calls this. Returns when the new thread
-/// has taken them.
-pub(crate) fn hand_over_connections() {
-    let Some((shared, thread)) = SERVED_LOOP.with(|served| served.get().cloned()) else { return };
-    let task = shared.event_loop(thread).replace_task();
-    if !move_tasks_to_spare_thread() {
-        tracing::warn!("No thread took over the connections while a slow script runs");
-    }
-    tokio::spawn(serve(Arc::clone(&shared), thread, task));
-    tokio::spawn(return_to_first_thread(shared, thread, task));
-}
-
-/// Moves the loop back to its first thread once the slow script has ended. The allocator lets no other thread reuse the
-/// pages of the data, so the server would otherwise need its memory a second time when new values replace them.
-async fn return_to_first_thread(shared: Arc<SharedServer>, thread: usize, task: u32) {
-    /// The first thread may not be idle yet, and tokio may choose another spare thread.
-    const ATTEMPTS_MAX: usize = 32;
-    let event_loop = shared.event_loop(thread);
-    let mut attempts = 0;
-    loop {
-        tokio::time::sleep(BUSY_RETRY).await;
-        // A later slow script starts a task of its own for this.
-        let is_replaced = event_loop.current_task.load(Ordering::Relaxed) != task;
-        if is_replaced || event_loop.first_thread.get() == Some(&current().id()) || attempts == ATTEMPTS_MAX {
-            return;
-        }
-        if !shared.busy_handler.is_busy() {
-            attempts += 1;
-            move_tasks_to_spare_thread();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -469,6 +434,10 @@ mod tests {
         Arc::new(SharedServer::new(engine, 1, Timer::new().expect("a descriptor"), None))
     }
 
+    fn run_round(shared: &SharedServer, shift: Shift) -> ControlFlow<()> {
+        shared.event_loop(0).run_round(shared, shift, &(Arc::new(|| ()) as Callback))
+    }
+
     /// Adds a connection without a socket to the queue that these flags select.
     fn connect(shared: &Arc<SharedServer>, is_handshaking: bool, must_log_in: bool) -> Arc<RegisteredConnection> {
         let connection = Arc::new(RegisteredConnection {
@@ -489,21 +458,19 @@ mod tests {
         let shared = new_shared();
         let logins: Vec<_> = (0..1000).map(|_| connect(&shared, false, true)).collect();
         let (handshake, other) = (connect(&shared, true, true), connect(&shared, false, false));
-        let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
-        assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(run_round(&shared, Shift::default()).is_continue());
         let waits = [&other, &handshake, &logins[0], &logins[1]].map(|it| it.is_runnable.load(Ordering::Relaxed));
         assert_eq!(waits, [false, false, false, true], "a round serves the oldest login, and the other queues");
         logins[999].session.interrupt();
         logins[999].wake_by_ref();
-        assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(run_round(&shared, Shift::default()).is_continue());
         assert!(!logins[999].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
     }
 
     #[test]
     fn clients_that_never_log_in_do_not_delay_a_login() {
         let shared = new_shared();
-        let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
-        let mut serve_round = || assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let serve_round = || assert!(run_round(&shared, Shift::default()).is_continue());
         let strangers: Vec<_> = (0..100).map(|_| connect(&shared, false, true)).collect();
         for stranger in strangers.iter().cycle().take(100 * LOGIN_SLICES as usize) {
             serve_round();
@@ -522,8 +489,7 @@ mod tests {
         let shared = new_shared();
         let handshakes: Vec<_> = (0..1000).map(|_| connect(&shared, true, false)).collect();
         let other = connect(&shared, false, false);
-        let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
-        let mut serve_round = || assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let serve_round = || assert!(run_round(&shared, Shift::default()).is_continue());
         let waiting = || handshakes.iter().filter(|it| it.is_runnable.load(Ordering::Relaxed)).count();
         serve_round();
         assert!(!other.is_runnable.load(Ordering::Relaxed), "the first round serves it");
@@ -565,22 +531,26 @@ mod tests {
         }
     }
 
-    /// A transaction with two slow scripts starts two tasks. The first may be in the middle of a round at that time.
+    /// A transaction with two slow scripts begins two shifts. The first may be waiting for work at that time.
     #[test]
-    fn replaced_task_wakes_the_next_one_and_ends() {
+    fn ended_shift_stops_waiting_and_leaves_all_work_to_the_next_one() {
         let shared = new_shared();
         let event_loop = shared.event_loop(0);
         let woken = [(); 2].map(|()| Arc::new(WakeFlag::default()));
         let [first_waker, second_waker] = woken.clone().map(Waker::from);
-        let mut first = pin!(serve(Arc::clone(&shared), 0, 0));
-        assert!(first.as_mut().poll(&mut Context::from_waker(&first_waker)).is_pending());
-        let mut second = pin!(serve(Arc::clone(&shared), 0, event_loop.replace_task()));
-        assert!(woken[0].0.load(Ordering::Relaxed), "the first task is woken, so that it ends");
-        assert!(second.as_mut().poll(&mut Context::from_waker(&second_waker)).is_pending());
-        assert!(first.as_mut().poll(&mut Context::from_waker(&first_waker)).is_ready());
-        assert!(woken[1].0.swap(false, Ordering::Relaxed), "the first task wakes the second");
-        assert!(second.as_mut().poll(&mut Context::from_waker(&second_waker)).is_pending());
-        event_loop.queue_messages(std::iter::empty());
-        assert!(woken[1].0.load(Ordering::Relaxed), "new work wakes the second task");
+        let first = event_loop.begin_shift();
+        let mut first_wait = pin!(event_loop.wait_for_round(first));
+        assert!(first_wait.as_mut().poll(&mut Context::from_waker(&first_waker)).is_pending());
+
+        let second = event_loop.begin_shift();
+        assert!(woken[0].0.load(Ordering::Relaxed), "the first thread is woken, so that it ends");
+        let mut second_wait = pin!(event_loop.wait_for_round(second));
+        assert!(second_wait.as_mut().poll(&mut Context::from_waker(&second_waker)).is_pending());
+        assert!(first_wait.as_mut().poll(&mut Context::from_waker(&first_waker)).is_ready());
+
+        let connection = connect(&shared, false, false);
+        assert!(woken[1].0.load(Ordering::Relaxed), "new work wakes the second thread");
+        assert!(run_round(&shared, first).is_break() && connection.is_runnable.load(Ordering::Relaxed));
+        assert!(run_round(&shared, second).is_continue() && !connection.is_runnable.load(Ordering::Relaxed));
     }
 }

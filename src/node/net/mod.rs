@@ -1,13 +1,13 @@
 //! Connections and the threads that serve them: what `server` and `cluster` both need. It opens no port, and knows a
 //! cluster only as [`ClusterNode`].
 //!
-//! Each I/O thread is a tokio runtime with one worker. All of them share the engine and lock it once for each batch of
-//! requests. When a script is slow, tokio's `block_in_place` moves the other connections of its thread to a new thread.
+//! Each I/O thread has a tokio runtime of its own. All of them share the engine and lock it once for each batch of
+//! requests.
 //!
 //! - Sockets: `stream.rs` has those of clients, `peer_stream.rs` those between nodes. `tcp_io.rs`, `tls/`,
 //!   `checked_stream.rs`, `multiplexer/` and `frames.rs` carry their bytes. `endpoint.rs` connects to a server as a
 //!   client. `resolver.rs` looks up host names.
-//! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
+//! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`io_thread.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
 //!   `channel_ports.rs` gives the channel of an agent its address, and `silence.rs` notices a vanished client.
 //!   `spare.rs` lets an operator in at `maxclients`, and `drain.rs` closes all connections before a stop.
@@ -22,8 +22,9 @@ pub(crate) mod dispatcher;
 mod drain;
 pub(crate) mod endpoint;
 mod engine_lock;
-pub(crate) mod event_loop;
+mod event_loop;
 pub(crate) mod frames;
+pub(crate) mod io_thread;
 pub(crate) mod leaving;
 pub(crate) mod limiter;
 pub(crate) mod link;
@@ -160,7 +161,7 @@ impl SharedServer {
         self.event_loops.len()
     }
 
-    pub(crate) fn event_loop(&self, thread: usize) -> &EventLoop {
+    fn event_loop(&self, thread: usize) -> &EventLoop {
         &self.event_loops[thread]
     }
 

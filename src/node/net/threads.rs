@@ -25,35 +25,13 @@ pub(crate) fn run_thread(name: &str) -> io::Result<Handle> {
     receiver.recv().map_err(io::Error::other)
 }
 
-/// Starts the I/O thread with this number.
-pub(crate) fn io_thread(number: usize) -> io::Result<Runtime> {
-    let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(1).thread_name(format!("io-{number}"));
-    // For `block_in_place`. Only one slow script can run at a time.
-    build_runtime(builder.max_blocking_threads(8))
-}
-
-/// Moves all other tasks of this I/O thread to a spare thread. Returns true when that thread runs them, because tokio
-/// would give them back if the blocking section ended earlier. The calling task follows when it next waits.
-pub(crate) fn move_tasks_to_spare_thread() -> bool {
-    /// Many short waits, so that a pause of the whole process ends only one of them.
-    const WAITS_MAX: usize = 50;
-    const TIMEOUT: Duration = Duration::from_millis(100);
-    tokio::task::block_in_place(|| {
-        let (started, wait) = channel();
-        // The sending fails if the caller stopped waiting before the new thread started.
-        tokio::spawn(async move { started.send(()) });
-        (0..WAITS_MAX).any(|_| wait.recv_timeout(TIMEOUT).is_ok())
-    })
-}
-
-/// Wakes `task` when this thread has run all tasks that are ready, and has polled its sockets. On a thread that runs no
-/// tasks, wakes it at once.
+/// Wakes `task` when this thread has run all tasks that are ready, and has polled its sockets. Outside a task, wakes
+/// it at once.
 pub(crate) fn wake_after_other_tasks(task: &Waker) {
     let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(task));
 }
 
-fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
+pub(super) fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
     let forever = Duration::from_secs(u32::MAX.into());
     let runtime = builder.thread_stack_size(STACK_BYTES).thread_keep_alive(forever).enable_all().build()?;
     // Starts a spare thread for slow scripts, lookups of host names and other blocking work. tokio would panic if it
@@ -72,8 +50,6 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn each_runtime_has_a_spare_thread() {
-        let _runtime = io_thread(77).expect("a thread");
-        wait_for_two_threads("io-77\n");
         run_thread("other-77").expect("a thread");
         wait_for_two_threads("other-77\n");
     }

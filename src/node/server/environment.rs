@@ -5,7 +5,7 @@ use super::{logging, migrate_client, title};
 use crate::config::{Config, LogLevel};
 use crate::database::keyspace::{Garbage, PendingGarbage};
 use crate::execution::engine::{Environment, ListenError, MigrateBatch, MigrateReply};
-use crate::node::net::{event_loop, request_shutdown};
+use crate::node::net::{io_thread, request_shutdown};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -46,7 +46,7 @@ impl Environment for ServerProcess {
     }
 
     fn hand_over_connections(&self) {
-        event_loop::hand_over_connections();
+        io_thread::hand_over_connections();
     }
 
     fn shut_down(&self, status: i32) {

@@ -38,16 +38,15 @@ use crate::config::Config;
 use crate::execution::engine::{Engine, open_journal};
 use crate::execution::server_commands::FAMILIES;
 use crate::node::cluster::Cluster;
-use crate::node::net::threads::{STACK_BYTES, io_thread};
+use crate::node::net::threads::STACK_BYTES;
 use crate::node::net::timer::Timer;
-use crate::node::net::{SharedServer, event_loop};
+use crate::node::net::{SharedServer, io_thread};
 use environment::ServerProcess;
 use listener::BoundListeners;
 use signals::ShutdownSignals;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use tokio::runtime::Runtime;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
 
@@ -105,9 +104,9 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
 
     let shared = Arc::new(SharedServer::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     shared.limiter.allow_channels_up_to(requested_maxclients);
-    let runtimes = start_io_threads(&shared, threads)?;
-    let handles: Vec<_> = runtimes.iter().map(|runtime| runtime.handle().clone()).collect();
-    let status = runtimes[0].block_on(async {
+    let handles = (0..threads).map(|number| io_thread::start(&shared, number)).collect::<io::Result<Vec<_>>>()?;
+    handles[0].spawn(Arc::clone(&shared).adopt_loaded_pages());
+    let status = handles[0].block_on(async {
         abort::report_on_signal(&shared)?;
         let mut signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
         let loading = load_in_background(&shared)?;
@@ -138,17 +137,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     })?;
     cleanup.run();
     tracing::warn!("holdfast is now ready to exit, bye bye...");
-    runtimes.into_iter().for_each(Runtime::shutdown_background);
     Ok(status)
-}
-
-fn start_io_threads(shared: &Arc<SharedServer>, count: usize) -> io::Result<Vec<Runtime>> {
-    let runtimes: Vec<Runtime> = (0..count).map(io_thread).collect::<io::Result<_>>()?;
-    for (thread, runtime) in runtimes.iter().enumerate() {
-        runtime.spawn(event_loop::serve(Arc::clone(shared), thread, 0));
-    }
-    runtimes[0].spawn(Arc::clone(shared).adopt_loaded_pages());
-    Ok(runtimes)
 }
 
 /// Begins to load the data. Returns when the engine is locked for that.

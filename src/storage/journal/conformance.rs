@@ -45,7 +45,7 @@ fn conforms(mut journal: Box<dyn Journal>, sync: impl Fn(&dyn Journal)) {
         before = at;
     }
     if let Some(start) = journal.flush() {
-        start();
+        start(None);
     }
     sync(&*journal);
     assert_eq!(committed(&*journal), before);

@@ -251,7 +251,7 @@ pub(crate) trait Journal: Send {
     }
     /// A function that starts writing appended entries, from any thread and without the journal; `None` if
     /// [`Journal::append`] commits at once.
-    fn flush(&self) -> Option<Callback> {
+    fn flush(&self) -> Option<Flush> {
         None
     }
     /// Calls `on_progress` after each change of [`Journal::progress`]. A journal that commits at once never calls it.
@@ -314,6 +314,10 @@ pub(crate) trait Journal: Send {
 
 /// Called from any thread, also from that of the journal. It must not wait for anything.
 pub(crate) type Callback = Arc<dyn Fn() + Send + Sync>;
+
+/// Starts writing appended entries. A caller that passes a function offers its own thread for that, and must hold no
+/// lock. The journal calls this function from another thread if the disk hangs meanwhile.
+pub(crate) type Flush = Arc<dyn Fn(Option<&Callback>) + Send + Sync>;
 
 /// Returns the greatest [`Ticket`] whose output can be sent.
 pub(crate) type ReadCommitted = Arc<dyn Fn() -> Ticket + Send + Sync>;

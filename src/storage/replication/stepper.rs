@@ -165,7 +165,7 @@ mod tests {
         fn append_and_flush(&mut self) -> u64 {
             let wal = &mut self.nodes[0].0;
             wal.append(&Entry { at: Millis(1), effects: Effects::default() });
-            wal.flush().expect("a log")();
+            wal.flush().expect("a log")(None);
             self.work()
         }
     }

@@ -571,7 +571,7 @@ impl Server {
         if self.stage.engine.take_appended()
             && let Some(flush) = self.stage.engine.journal_flush()
         {
-            flush();
+            flush(None);
         }
     }
 

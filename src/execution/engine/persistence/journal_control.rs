@@ -372,7 +372,7 @@ impl Engine {
 
     /// A function that makes the journal write appended entries, without the engine; `None` if the journal always does
     /// so itself.
-    pub(crate) fn journal_flush(&self) -> Option<Callback> {
+    pub(crate) fn journal_flush(&self) -> Option<crate::storage::journal::Flush> {
         self.journal.flush()
     }
 

@@ -55,7 +55,7 @@ impl Host {
     fn request(&mut self, request: &str) -> i64 {
         self.stage.play(&format!("A: {request}"));
         if let Some(flush) = self.stage.engine.journal_flush() {
-            flush();
+            flush(None);
         }
         while self.stage.engine.committed() < self.stage.engine.journal.last() {
             std::thread::yield_now();

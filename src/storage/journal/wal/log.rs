@@ -351,6 +351,12 @@ impl Log {
         self.free_bytes() < self.segment_bytes / 2
     }
 
+    /// Whether a batch of `bytes` fits into the newest segment, and the log does not [run low](Log::runs_low) after it.
+    pub(super) fn has_ample_space(&self, bytes: usize) -> bool {
+        let needed = (bytes + BATCH_HEAD) as u64;
+        needed <= self.segment.free_bytes() && needed + self.segment_bytes / 2 <= self.free_bytes()
+    }
+
     /// Reserves space for the next segment, if little is left. On a nearly full disk half a segment is enough.
     ///
     /// # Errors

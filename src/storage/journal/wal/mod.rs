@@ -2,9 +2,9 @@
 //!
 //! A directory holds *segments*, *snapshots* and the *manifest*. Segments are preallocated files of records in order. A
 //! snapshot is a file of entries that replaces all records up to one. The manifest names the newest of both. One thread
-//! ([`writer`]) waits for the disk; the engine never does. `frame.rs` describes the records, `contents.rs` and
-//! `files.rs` read a log, `opening.rs` opens it, `log.rs` writes it, and `disk.rs` is the interface to the disk. With
-//! `appendfsync everysec` a second thread syncs.
+//! at a time ([`writer`]) waits for the disk; the engine never does. `frame.rs` describes the records, `contents.rs`
+//! and `files.rs` read a log, `opening.rs` opens it, `log.rs` writes it, and `disk.rs` is the interface to the disk.
+//! With `appendfsync everysec` a second thread syncs.
 //!
 //! | file | content |
 //! |---|---|
@@ -82,7 +82,9 @@ pub(crate) use {
     writer::{Next, Task},
 };
 
-use super::{Callback, Entry, Full, Journal, NodeId, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass};
+use super::{
+    Callback, Entry, Flush, Full, Journal, NodeId, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass,
+};
 use crate::base::time::{ClockAnchor, LoggedTime, Millis};
 use contents::Contents;
 use disk::Disk;
@@ -94,6 +96,7 @@ use snapshot::{SnapshotWriter, SoundSnapshot};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use writer::Loan;
 
 pub(super) const NO_SPACE: &str = "No space left on device";
 
@@ -102,6 +105,7 @@ pub(crate) struct Wal {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
     shared: Arc<WalShared>,
+    loan: Arc<Loan>,
     threads: Vec<JoinHandle<()>>,
     /// The epoch of new positions.
     epoch: u32,
@@ -288,9 +292,12 @@ impl Journal for Wal {
         Some(Arc::new(move || Ticket { position: position(), read_index_id: 0 }))
     }
 
-    fn flush(&self) -> Option<Callback> {
-        let (shared, consensus) = (Arc::clone(&self.shared), self.consensus.clone());
-        Some(Arc::new(move || {
+    fn flush(&self) -> Option<Flush> {
+        let (shared, loan, consensus) = (Arc::clone(&self.shared), Arc::clone(&self.loan), self.consensus.clone());
+        Some(Arc::new(move |on_hang| {
+            if on_hang.is_some_and(|on_hang| loan.write(&shared, on_hang)) {
+                return;
+            }
             // The step that proposes a batch also sends the ReadIndex request.
             if !shared.flush()
                 && let Some(consensus) = &consensus

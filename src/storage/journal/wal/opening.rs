@@ -57,7 +57,8 @@ impl Wal {
 
     /// Starts the thread that runs the `writer` of this log.
     pub(crate) fn with_thread(mut self, writer: Writer) -> Result<Self, WalError> {
-        let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || writer.run());
+        let loan = Arc::clone(&self.loan);
+        let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || writer.run(&loan));
         self.threads.push(thread.map_err(WalError::io("the journal's thread"))?);
         Ok(self)
     }
@@ -258,7 +259,9 @@ impl OpeningLog {
         let (threads, checked, anchor, lock) = (Vec::new(), contents.snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = consensus.as_ref().map_or(last, |consensus| consensus.committed().position.index);
-        let wal = Wal { disk, manifest, shared, threads, epoch, last, logged_time, anchor, checked, consensus, lock };
+        let loan = Arc::default();
+        let wal =
+            Wal { disk, manifest, shared, loan, threads, epoch, last, logged_time, anchor, checked, consensus, lock };
         Ok((wal, writer))
     }
 }

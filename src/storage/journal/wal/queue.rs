@@ -73,6 +73,11 @@ impl Queue {
         self.records > 0 && (self.sync_wanted || self.is_closing)
     }
 
+    /// Whether the thread is at work, or has been woken for some.
+    pub(super) fn needs_thread(&self) -> bool {
+        !self.is_idle || self.is_due() || self.sync_wanted || self.check_wanted || self.is_closing
+    }
+
     /// Whether its records are to be written now.
     pub(super) fn is_due(&self) -> bool {
         !self.full_batches.is_empty() || self.records > 0 && (self.flush_wanted || self.batch.len() > FLUSHED_BYTES)

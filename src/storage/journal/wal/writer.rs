@@ -1,11 +1,13 @@
 //! Writes the queued records: one write and one sync for all that have arrived meanwhile.
 //!
 //! A [`Writer`] decides what comes next (`schedule.rs`) and does it ([`Writer::perform`]); its clock is passed in. A
-//! thread of its own repeats the two ([`Writer::run`]). A simulator calls them itself, and lets virtual time pass
-//! between them.
+//! thread of its own repeats the two ([`Writer::run`]), and lends the writer to others while it waits (`loan.rs`). A
+//! simulator calls them itself, and lets virtual time pass between them.
 
+mod loan;
 mod schedule;
 
+pub(super) use loan::Loan;
 pub(crate) use schedule::{Next, Task};
 
 use super::disk::{can_succeed_later, unless_full};
@@ -29,6 +31,8 @@ pub(crate) struct Writer {
     clock: Arc<Clock>,
     /// Time of the last sync.
     synced_us: i64,
+    /// A moving average of the durations of the syncs.
+    typical_sync_us: i64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -43,8 +47,8 @@ impl Writer {
     pub(super) fn new(shared: Arc<WalShared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
         let (synced_us, keeper) = (clock.now_us(), Keeper::new(Arc::clone(&shared), Arc::clone(&clock), &log));
         let batch = vec![0; BATCH_HEAD];
-        let (unwritten, has_begun_batch) = (0, false);
-        Self { shared, log, keeper, clock, synced_us, batch, unwritten, has_begun_batch, driver }
+        let (typical_sync_us, unwritten, has_begun_batch) = (0, 0, false);
+        Self { shared, log, keeper, clock, synced_us, typical_sync_us, batch, unwritten, has_begun_batch, driver }
     }
 
     #[cfg(test)]
@@ -53,24 +57,30 @@ impl Writer {
     }
 
     /// Works until the log is closed or fails.
-    pub(super) fn run(mut self) {
-        let shared = Arc::clone(&self.shared);
+    pub(super) fn run(self, loan: &Loan) {
+        let (shared, mut writer) = (Arc::clone(&self.shared), Box::new(self));
         loop {
             let mut queue = shared.queue();
             let task = loop {
-                let wait = match self.next_task(&mut queue) {
+                let wait = match writer.next_task(&mut queue) {
                     Next::Perform(task) => break task,
                     Next::Wait(wait) => wait,
                 };
+
                 queue.is_idle = true;
                 match wait {
+                    _ if writer.is_worth_lending() => match loan.offer(writer, &mut queue, wait) {
+                        Some(returned) => writer = returned,
+                        None => return,
+                    },
                     None => shared.work.wait(&mut queue),
                     Some(time) => drop(shared.work.wait_for(&mut queue, time)),
                 }
                 queue.is_idle = false;
             };
             drop(queue);
-            if !self.perform(task) {
+
+            if !writer.perform(task) {
                 return;
             }
         }
@@ -209,7 +219,9 @@ impl Writer {
         if self.log.is_dirty() {
             let start_us = self.clock.now_us();
             self.log.sync()?;
-            self.shared.count_sync(self.clock.now_us() - start_us);
+            let took_us = self.clock.now_us() - start_us;
+            self.shared.count_sync(took_us);
+            self.typical_sync_us += (took_us - self.typical_sync_us) / 8;
         }
         self.synced_us = self.clock.now_us();
         if let Some(driver) = &mut self.driver {

@@ -144,7 +144,7 @@ impl World {
         let argv = split(text);
         entry.effects.push(0, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
         engine.journal_mut().append(&entry);
-        engine.journal_flush().expect("it has a log")();
+        engine.journal_flush().expect("it has a log")(None);
     }
 
     /// The machine of a node loses power. Each sector that was not synced is kept with a chance of `kept`.

@@ -319,14 +319,14 @@ fn journal_can_be_exported_while_the_server_writes_it() {
     stage.play("A: SET k v PX 100000\nA: SELECT 3\nA: SADD s 1 2");
     let flush = stage.engine.journal_flush().expect("a journal");
     let last = stage.engine.journal.last();
-    flush();
+    flush(None);
     while stage.engine.committed() < last {
         std::thread::yield_now();
     }
     assert!(stage.engine.storage().snapshot_journal(false).expect("a thread"));
     wait_for_save(&mut stage);
     stage.play("A: SADD s 3");
-    flush();
+    flush(None);
     while stage.engine.committed() == last {
         std::thread::yield_now();
     }

@@ -45,6 +45,15 @@ impl Keeper {
         self.last_full_us.saturating_add(RETRY_US).saturating_sub(self.clock.now_us())
     }
 
+    /// Whether the writer would have to reserve space or begin a segment, before or after a batch of `bytes`.
+    pub(in crate::storage::journal::wal) fn has_work(&self, log: &Log, bytes: usize) -> bool {
+        let space = &self.shared.space;
+        space.refuses_writes()
+            || !log.has_ample_space(bytes)
+            || space.file.reused_segment.is_waiting()
+            || self.is_reserve_outdated(space.data_size.estimated_bytes())
+    }
+
     /// Makes an old segment the next one, if a compaction has erased it.
     pub(in crate::storage::journal::wal) fn prepare_reused_segment(&self, log: &mut Log) {
         if let Some(prepared) = self.shared.space.file.reused_segment.take(log.disk(), log.prepared_bytes()) {
@@ -230,12 +239,15 @@ impl Keeper {
         !self.shared.is_cluster() && log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
     }
 
+    fn is_reserve_outdated(&self, estimated_bytes: u64) -> bool {
+        !self.shared.is_cluster()
+            && estimated_bytes.abs_diff(self.last_estimate_bytes) >= self.shared.space.segment_bytes() / 32
+    }
+
     /// On a single server, adapts the reserve to data that have grown.
     fn enlarge_reserve(&mut self, log: &mut Log) {
         let bytes = self.shared.space.data_size.estimated_bytes();
-        let is_due = !self.shared.is_cluster()
-            && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.space.segment_bytes() / 32;
-        if is_due && self.grow_reserves(log) {
+        if self.is_reserve_outdated(bytes) && self.grow_reserves(log) {
             self.last_estimate_bytes = bytes;
             // If another program has filled the disk, the data must not outgrow the reserve before the next check.
             self.measure_disk(log);

@@ -155,6 +155,10 @@ impl ReusedSegment {
         Ok(())
     }
 
+    pub(super) fn is_waiting(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     /// Renames the file to [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
     pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<PreparedSegment> {
         // Locked until the file has lost its name, so that no other segment gets this name earlier.

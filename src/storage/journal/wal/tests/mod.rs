@@ -2,6 +2,7 @@
 
 mod background_sync;
 mod changed_files;
+mod loans;
 
 use super::contents::Contents;
 use super::disk::Disk;
