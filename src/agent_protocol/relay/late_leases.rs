@@ -76,8 +76,11 @@ fn refusal_of(reply: &[u8]) -> Option<&'static [u8]> {
 pub(super) struct WithheldGrant {
     grant: Vec<u8>,
     refusal: &'static [u8],
-    /// A later confirmation would itself leave too little of the lease.
-    deadline: Millis,
+    attempt: LeaseRequest,
+    /// When the client sent its request.
+    arrived: Millis,
+    /// When the last confirmation was asked for.
+    asked: Millis,
 }
 
 impl ClientRelay {
@@ -111,9 +114,8 @@ impl ClientRelay {
         let Some(attempt) = request.read(LeaseRequest::of).filter(|it| it.may_acquire) else { return false };
 
         if self.may_extend(request, 0, now) {
-            let deadline = Millis(now.0 + LATE_MS.max(attempt.lease_ms / 3));
-            self.withheld = Some(Box::new(WithheldGrant { grant: reply.to_vec(), refusal, deadline }));
-            self.requests.push_own(attempt.extension, now);
+            let (grant, arrived) = (reply.to_vec(), request.arrived);
+            self.confirm(Box::new(WithheldGrant { grant, refusal, attempt, arrived, asked: now }), now);
         } else if now.since(request.arrived) >= self.timeouts.connection_ms {
             self.fail_grant(now);
         } else {
@@ -127,11 +129,26 @@ impl ClientRelay {
     #[cold]
     fn decide_grant(&mut self, confirmation: &[u8], now: Millis) {
         let Some(withheld) = self.withheld.take_if(|_| self.requests.is_empty()) else { return };
+
+        // A confirmation that is late itself may leave too little of the lease.
+        let is_recent = now.since(withheld.asked) <= LATE_MS.max(withheld.attempt.lease_ms / 3);
         match confirmation {
             b":0\r\n" => self.to_client.push(withheld.refusal),
-            b":1\r\n" if now <= withheld.deadline => self.to_client.push(&withheld.grant),
+            b":1\r\n" if is_recent => self.to_client.push(&withheld.grant),
+            b":1\r\n" if self.is_awaited(withheld.arrived, now) => self.confirm(withheld, now),
             _ => self.fail_grant(now),
         }
+    }
+
+    fn confirm(&mut self, mut withheld: Box<WithheldGrant>, now: Millis) {
+        withheld.asked = now;
+        self.requests.push_own(withheld.attempt.extension.clone(), now);
+        self.withheld = Some(withheld);
+    }
+
+    /// Whether the client still waits for the request that has `arrived` at that time.
+    fn is_awaited(&self, arrived: Millis, now: Millis) -> bool {
+        !self.has_client_left() && now.since(arrived) < self.timeouts.request_ms
     }
 
     fn fail_grant(&mut self, now: Millis) {
@@ -143,7 +160,7 @@ impl ClientRelay {
     /// Whether the client still waits for `request`, and an extension would run in the same state of the connection.
     /// That is certain only if the client has sent nothing after the `skipped` oldest requests.
     fn may_extend(&self, request: &Request, skipped: usize, now: Millis) -> bool {
-        let is_awaited = !self.has_client_left() && now.since(request.arrived) < self.timeouts.request_ms;
+        let is_awaited = self.is_awaited(request.arrived, now);
         let is_plain = !self.saved.flags.intersects(ReplyFlags::IN_TRANSACTION | ReplyFlags::MUTED | ReplyFlags::SKIPS);
         !request.is_own && is_awaited && is_plain && self.requests.iter().skip(skipped).all(|later| later.is_own)
     }

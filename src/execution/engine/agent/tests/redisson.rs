@@ -140,11 +140,20 @@ fn late_grant_of_a_lock_that_has_expired_becomes_a_refusal() {
 fn late_grant_that_cannot_be_confirmed_in_time_becomes_an_error() {
     let mut pipeline = Setup::redisson("EVAL", 115_000);
     assert_eq!(pipeline.lose(&format!("{}; PING", script(TAKE))).stall(45_000).replies(), [UNKNOWN; 2].join("; "));
+}
 
-    let mut twice = Setup::redisson("EVAL", 115_000);
-    twice.lose(&script(TAKE)).stall(5000);
-    twice.client.deliver(&mut twice.stage);
-    twice.client.read(usize::MAX);
-    twice.client.deliver(&mut twice.stage);
-    assert_eq!(twice.cut().stall(45_000).replies(), UNKNOWN);
+#[test]
+fn late_confirmation_is_repeated_while_the_client_waits() {
+    for (request_ms, stall_ms, reply) in [(115_000, 15_000, "nil"), (115_000, 45_000, ":0"), (20_000, 45_000, UNKNOWN)]
+    {
+        let mut setup = Setup::redisson("EVAL", request_ms);
+        setup.lose(&script(TAKE)).stall(5000);
+        setup.client.deliver(&mut setup.stage);
+        setup.client.read(usize::MAX);
+        setup.client.deliver(&mut setup.stage);
+        assert_eq!(setup.cut().stall(stall_ms).replies(), reply);
+        if reply == "nil" {
+            assert_eq!(setup.ask("PTTL k"), ":30000");
+        }
+    }
 }
