@@ -90,7 +90,8 @@ pub(super) struct Local {
     pub(super) sleepers: Sleepers,
     pub(super) view: View,
     pub(super) sweep: Sweep,
-    /// The number of the newest [identity of a hold](lock::identity). It outlasts State, so that none is used twice.
+    /// The number of the newest [identity of a hold](crate::lock::leases::identity). It outlasts State, so that none is
+    /// used twice.
     pub(super) last_hold_identity: u64,
     pub(super) scripts: Scripts,
     pub(super) persistence: Persistence,
