@@ -16,6 +16,7 @@ const TAKE: [&str; 4] = [
 fn play(world: &mut World) {
     world.old_until_us.clear();
     let leader = world.wait_for_leader(None);
+    world.synchronize_wall_clocks();
     let is_on = (0..50).any(|_| {
         world.pass(100);
         world.ask(leader, "admin", "CONFIG SET maxmemory 4kb maxmemory-policy allkeys-lru").as_deref() == Some("+OK")

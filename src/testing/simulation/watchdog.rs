@@ -42,6 +42,7 @@ pub(super) fn play(world: &mut World) {
 fn turn_on(world: &mut World) -> u64 {
     world.old_until_us.clear();
     let leader = world.wait_for_leader(None);
+    world.synchronize_wall_clocks();
     let request =
         format!("CONFIG SET lock-watchdog 'w* {MAXIMUM_MS}ms c* {MAXIMUM_MS}ms connection long* 1h connection'");
     let is_on = (0..50).any(|_| {

@@ -160,10 +160,7 @@ impl Cluster {
         let mut world = World::new(seed);
         world.ids().into_iter().for_each(|id| world.set_clock_speed(id, 1.0));
         world.wait_for_leader(None);
-
-        let mut wall_us = |id| world.on_node(id, |stage| stage.clock.wall_us()).expect("the node runs");
-        let behind_ms = [1, 2, 3].map(|id| (wall_us(1) - wall_us(id)) / 1000);
-        (1..).zip(behind_ms).for_each(|(id, ms)| world.step_wall_clock(id, ms));
+        world.synchronize_wall_clocks();
         Self(world)
     }
 }

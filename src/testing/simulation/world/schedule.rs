@@ -72,6 +72,13 @@ impl World {
         self.slow_disks.clear();
     }
 
+    /// Gives all nodes, which must run, the wall clock of node 1. Otherwise a reboot of all can seem to take an hour.
+    pub(in crate::testing::simulation) fn synchronize_wall_clocks(&mut self) {
+        let mut wall_us = |id| self.on_node(id, |stage| stage.clock.wall_us()).expect("the node runs");
+        let behind_ms = [1, 2, 3].map(|id| (wall_us(1) - wall_us(id)) / 1000);
+        (1..).zip(behind_ms).for_each(|(id, ms)| self.step_wall_clock(id, ms));
+    }
+
     /// Steps the wall clock of a node, as NTP or an operator would. No effect on a node that does not run.
     pub(in crate::testing::simulation) fn step_wall_clock(&mut self, id: NodeId, ms: i64) {
         if let Some(server) = &self.node(id).server {
