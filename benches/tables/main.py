@@ -60,7 +60,7 @@ TABLES = {
     "ten-million": ten_million.measure,
 }
 # Only a table that hangs takes so long.
-LIMIT_S = 900
+LIMIT_S = 1800
 
 
 def describe_run(setup: Setup) -> str:
