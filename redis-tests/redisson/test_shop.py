@@ -56,18 +56,17 @@ def test_defaults(tmp_path, nodes, has_agents, version):
             survive(shop, fault)
 
 
-@SETUPS
+@pytest.mark.parametrize("nodes", [1, 3], ids=["server_and_agents", "nodes_and_agents"])
 @VERSIONS
-def test_recipe(tmp_path, nodes, has_agents, version):
-    with Shop(tmp_path, nodes=nodes, has_agents=has_agents, has_recipe=True, version=version) as shop:
+def test_recipe(tmp_path, nodes, version):
+    """Only with agents, because the manual forbids the long timeouts without them."""
+    with Shop(tmp_path, nodes=nodes, has_agents=True, has_recipe=True, version=version) as shop:
         for fault in *SERVER_FAULTS[nodes], Shop.kill_jvm:
             survive(shop, fault)
-            if has_agents:
-                assert_no_errors(shop.instances)
+            assert_no_errors(shop.instances)
 
-        if has_agents:
-            survive(shop, Shop.kill_agent)
-            assert_no_errors(shop.instances[1:])
+        survive(shop, Shop.kill_agent)
+        assert_no_errors(shop.instances[1:])
 
 
 @pytest.mark.gate
