@@ -107,5 +107,5 @@ def measure(setup: Setup) -> str:
     print(*set(errors), sep="\n")
     head = ["pause, ms: median (longest)", "holdfast, fleet with TLS", "holdfast, one client",
             f"{short_version(setup.etcd)}, one client"]
-    return (table(head, rows) + "\nIn all these failovers, the clients of holdfast had "
-            f"{len(errors)} errors, closed connections or lost leases.\n")
+    return (table(head, rows) + "\nFailed requests (including `FAILOVER` itself), closed connections and lost leases "
+            f"with holdfast, in total: {len(errors)}.\n")
