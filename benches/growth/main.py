@@ -96,7 +96,9 @@ def pipeline_seconds(server: Server, client: Connection, request: Request, count
     first = tail = client.file.readline()
     while not tail.endswith(END + b"\r\n"):
         tail = tail[-2 * len(END) :] + (client.file.read1() or sys.exit(f"{request.command.name} has ended the server"))
-    seconds = cpu_seconds(server) - before
+    # The kernel adds the time of a running thread only at a tick, or when that thread sleeps.
+    while (seconds := cpu_seconds(server) - before) == 0:
+        time.sleep(0.001)
     if first.startswith(b"-"):
         raise ErrorReply(first.decode().strip())
     return seconds / count
