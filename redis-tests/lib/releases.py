@@ -9,11 +9,11 @@ from pathlib import Path
 from lib import ROOT
 
 # Only the last release can run beside this version.
-COMMITS = {"0.11.0": "a15457a2"}
-LAST = "0.11.0"
+COMMITS = {"0.12.0": "9bd6db4c"}
+LAST = "0.12.0"
 # The feature level of the last release, and that of this version.
-LAST_LEVEL = 11
-LEVEL = 12
+LAST_LEVEL = 12
+LEVEL = 13
 FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 
