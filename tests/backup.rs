@@ -115,10 +115,10 @@ fn a_cluster_starts_from_a_downloaded_image_but_not_from_half_of_it() {
 fn a_backup_with_changed_users_needs_only_the_minimum_level() {
     let old = Cluster::start("backup-level", Vec::new());
     let mut client = old.connect_to_leader();
-    wait_for("the level has risen", || info(&mut client, "cluster_feature_level") == "12");
+    wait_for("the level has risen", || info(&mut client, "cluster_feature_level") == "13");
     assert_eq!(client.ask("ACL SETUSER app on >secret +ping"), "+OK");
 
-    let mut new = Cluster::new("backup-level-new", ["--cluster-feature-level-max", "11"].map(str::to_owned).to_vec());
+    let mut new = Cluster::new("backup-level-new", ["--cluster-feature-level-max", "12"].map(str::to_owned).to_vec());
     fs::write(node_dir(&new, 0).join("dump.rdb"), download(client)).expect("written");
     (0..3).for_each(|node| new.start_node(node));
     assert_eq!(new.connect_to_leader().ask("AUTH app secret"), "+OK");

@@ -157,7 +157,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
         let files = recorded(files);
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [11, 12] {
+        for level in [12, 13] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
@@ -244,7 +244,7 @@ fn files_of_the_last_release_have_each_effect_that_is_no_command_of_redis() {
 /// Three nodes of 0.1.1 wrote these files and were killed.
 #[test]
 fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() {
-    const HOLD_BACK: &str = "--cluster-feature-level-max 11";
+    const HOLD_BACK: &str = "--cluster-feature-level-max 12";
     let mut cluster = old_cluster("upgrade-files", &recorded("tests/old-cluster/level-0"));
     // This level does not say that `lock` was taken with NX, so it has expired since, as on Redis.
     let copy = Scratch::new("upgrade-files-exported");
@@ -264,10 +264,10 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
     }
     let (port, why) = (cluster.ports[0].0, format!("@{} has the option cluster-feature-level-max", cluster.ports[2].1));
     wait_for_reply(port, "INFO replication", &why);
-    wait_for_reply(port, "INFO replication", "cluster_feature_level:11");
+    wait_for_reply(port, "INFO replication", "cluster_feature_level:12");
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
-        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:12");
+        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:13");
     }
 }
 
@@ -295,7 +295,7 @@ fn old_cluster_has_all_features_of_the_minimum_level_although_a_member_is_missin
     let mut cluster = old_cluster("upgrade-minimum", &recorded("tests/old-cluster/level-0"));
     (0..2).for_each(|node| restart(&mut cluster, node, ""));
     let mut client = cluster.connect_to_leader();
-    assert_eq!(info(&mut client, "cluster_feature_level"), "11");
+    assert_eq!(info(&mut client, "cluster_feature_level"), "12");
     assert!(client.ask("LOCK shared a PX 600000 SHARED").starts_with(':'));
     assert_eq!(client.ask("CONFIG SET lock-turns no"), "+OK");
     assert_eq!(client.ask("LRANGE late 0 -1"), "[\"x\", \"y\"]");

@@ -25,7 +25,7 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.12.0"
+const Version = "0.13.0"
 
 const (
 	cleanupLimit  = time.Second // for the requests that are under way at Close

@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast</groupId>
   <artifactId>holdfast-lock</artifactId>
-  <version>0.12.0</version>
+  <version>0.13.0</version>
   <name>holdfast-lock</name>
   <description>Locks, semaphores and leader election on a holdfast server</description>
 

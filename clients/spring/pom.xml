@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast</groupId>
   <artifactId>holdfast-spring-boot-starter</artifactId>
-  <version>0.12.0</version>
+  <version>0.13.0</version>
   <name>holdfast-spring-boot-starter</name>
   <description>Locks on a holdfast server that outlast and fence the transactions of Spring</description>
 

@@ -27,7 +27,7 @@ class Builds(Downloads):
     @functools.cached_property
     def jars(self):
         """The library and the starter of this checkout, which are also installed for Maven."""
-        library, folder = packages.java_project() / "target/holdfast-lock-0.12.0.jar", self.home / "starter"
+        library, folder = packages.java_project() / "target/holdfast-lock-0.13.0.jar", self.home / "starter"
 
         def make():
             self.mvn(folder, "org.apache.maven.plugins:maven-install-plugin:3.2.0:install-file", f"-Dfile={library}")
@@ -35,7 +35,7 @@ class Builds(Downloads):
             self.mvn(copy_source("spring", folder), "-DskipTests", "install")
 
         self._once(folder, digest(library) + state(SOURCES / "spring"), make)
-        return [folder / library.name, folder / "spring/target/holdfast-spring-boot-starter-0.12.0.jar"]
+        return [folder / library.name, folder / "spring/target/holdfast-spring-boot-starter-0.13.0.jar"]
 
     @property
     def tests(self):

@@ -23,7 +23,7 @@
     <dependency>
       <groupId>holdfast</groupId>
       <artifactId>holdfast-spring-boot-starter</artifactId>
-      <version>0.12.0</version>
+      <version>0.13.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

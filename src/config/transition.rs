@@ -7,8 +7,8 @@ use crate::base::number::parse_int;
 pub(super) fn parse_level_max(text: &[u8]) -> Result<Option<u16>, &'static str> {
     match parse_int(text) {
         Some(-1) => Ok(None),
-        Some(0..11) => Err("the lowest level is 11, because a rollback goes back only to version 0.11.0. Remove the \
-                           option, or set it to 11"),
+        Some(0..12) => Err("the lowest level is 12, because a rollback goes back only to version 0.12.0. Remove the \
+                           option, or set it to 12"),
         level => level.and_then(|level| level.try_into().ok()).map(Some).ok_or("expected a feature level, or -1"),
     }
 }

@@ -124,6 +124,6 @@ pub(super) const CLUSTER: &[SettingSpec] = &[
         .effect(|s, v| s.feature_level_max = parse_level_max(v.text()).expect("the value was checked"))
         .about(
             "Keeps the cluster at this [feature level](../operating/upgrade.md#feature-levels), which must be at \
-             least 11, so that you can roll back an upgrade; -1: no limit.",
+             least 12, so that you can roll back an upgrade; -1: no limit.",
         ),
 ];

@@ -23,7 +23,6 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         ),
     row("lock-max-hold", "", Kind::MaxHold)
         .replicated()
-        .needs_level(12)
         .effect(|s, v| s.lock_max_hold = watchdog::rules(v).expect("the value was checked"))
         .about(
             "Patterns and times as in `lock-watchdog`. A matching lock that has been held for longer [gets no further \

@@ -105,9 +105,9 @@ fn no_setting_of_the_cluster_is_secret_or_fixed() {
 #[test]
 fn feature_level_cannot_be_held_below_the_previous_release() {
     let level_max = |value| from_text(&format!("cluster-feature-level-max {value}")).map(|it| it.feature_level_max());
-    assert_eq!([level_max(-1), level_max(11), level_max(13)], [Ok(None), Ok(Some(11)), Ok(Some(13))]);
+    assert_eq!([level_max(-1), level_max(12), level_max(14)], [Ok(None), Ok(Some(12)), Ok(Some(14))]);
     for (value, why) in
-        [(0, "only to version 0.11.0"), (10, "only to version 0.11.0"), (-2, "expected a feature level")]
+        [(0, "only to version 0.12.0"), (11, "only to version 0.12.0"), (-2, "expected a feature level")]
     {
         assert!(level_max(value).is_err_and(|error| error.to_string().contains(why)), "{value}");
     }

@@ -15,7 +15,7 @@ impl Flags {
 }
 
 impl Spec {
-    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(12)`. A cluster with a lower
+    /// Declares the feature level that adds this command: `..Spec::new(..).needs_level(13)`. A cluster with a lower
     /// level refuses the command, also in scripts and transactions, and ACL rules that name it.
     #[must_use]
     #[allow(dead_code, reason = "not each release adds a command")]

@@ -15,7 +15,7 @@
 //!
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
 //! - summary, version, syntax, or flags that contradict the keys: `execution/server_commands/command_info/tests.rs`;
-//! - the feature level of the next release, `..Spec::new(..).needs_level(12)`:
+//! - the feature level of the next release, `..Spec::new(..).needs_level(13)`:
 //!   `execution/engine/leadership/feature_level/tests.rs`. A replicated setting needs the same call. Code that
 //!   logs a new [effect](crate::database::effect), or a new option of an old command, first calls
 //!   `engine.levels().check(..)`;

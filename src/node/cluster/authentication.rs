@@ -68,7 +68,7 @@ fn upgrade_step(supported: FeatureLevel) -> &'static str {
     if supported >= FeatureLevel::MINIMUM {
         return "Upgrade it";
     }
-    "A rolling upgrade works only from version 0.11.0: stop all nodes, and start each with the new version"
+    "A rolling upgrade works only from version 0.12.0: stop all nodes, and start each with the new version"
 }
 
 /// What a node says first.
@@ -325,13 +325,13 @@ mod tests {
             let support = LevelSupport { supported: FeatureLevel(level), allowed: FeatureLevel(level) };
             Greeting::new(1, CLUSTER, support, 5, [1; 32])
         };
-        for old in [greeting(1, 1), of_level(10)] {
+        for old in [greeting(1, 1), of_level(11)] {
             let refusal = old.check_level(FeatureLevel::MINIMUM).expect_err("too old").to_string();
             assert!(refusal.ends_with("stop all nodes, and start each with the new version"), "{refusal}");
         }
-        assert_eq!(of_level(11).check_level(FeatureLevel::MINIMUM), Ok(()));
-        let refusal = of_level(11).check_level(FeatureLevel::TWELVE).expect_err("too old").to_string();
-        assert_eq!(refusal, "its version supports only feature level 11, and the cluster needs level 12. Upgrade it");
+        assert_eq!(of_level(12).check_level(FeatureLevel::MINIMUM), Ok(()));
+        let refusal = of_level(12).check_level(FeatureLevel::THIRTEEN).expect_err("too old").to_string();
+        assert_eq!(refusal, "its version supports only feature level 12, and the cluster needs level 13. Upgrade it");
     }
 
     #[test]

@@ -10,11 +10,11 @@ impl FeatureLevel {
     /// What needs no level has this one, and so has State until a leader logs a level.
     pub(crate) const ZERO: Self = Self(0);
     /// That of the previous release. Each node supports it, so nothing checks for it. Stored data can name a lower one.
-    pub(crate) const MINIMUM: Self = Self(11);
-    /// Adds the effects and messages of version 0.12.0.
-    pub(crate) const TWELVE: Self = Self(12);
+    pub(crate) const MINIMUM: Self = Self(12);
+    /// Adds the effects and messages of version 0.13.0.
+    pub(crate) const THIRTEEN: Self = Self(13);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::TWELVE;
+    pub(crate) const SUPPORTED: Self = Self::THIRTEEN;
 }
 
 impl Display for FeatureLevel {

@@ -30,7 +30,7 @@ from ._locks import Locks, connect
 from ._nesting import current_lock
 from ._request import LockAttempt, LockRequest
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 __all__ = [
     "AccessDenied",

@@ -11,7 +11,7 @@ use crate::testing::transcript::{Stage, config_of};
 /// A server of a version in which PUBLISH is new.
 fn stage_with_new_command() -> Stage {
     let commands = Family::commands(FAMILIES).map(|command| match command.spec.name {
-        "publish" => &*Box::leak(Box::new(ServerCommand { spec: command.spec.needs_level(12), ..*command })),
+        "publish" => &*Box::leak(Box::new(ServerCommand { spec: command.spec.needs_level(13), ..*command })),
         _ => command,
     });
     let mut stage = Stage::new();
@@ -33,7 +33,7 @@ fn ask(stage: &mut Stage, request: &str) -> String {
 
 #[test]
 fn a_new_command_is_refused_everywhere_until_the_level_rises() {
-    const REFUSED: &str = "-ERR 'publish' needs feature level 12, and the cluster has level 11: node 2 runs an older";
+    const REFUSED: &str = "-ERR 'publish' needs feature level 13, and the cluster has level 12: node 2 runs an older";
     let requests = [
         "PUBLISH c m",
         "EVAL \"return redis.call('publish', 'c', 'm')\" 0",
@@ -56,7 +56,7 @@ fn a_new_command_is_refused_everywhere_until_the_level_rises() {
     assert!(ask(&mut stage, "EXEC").starts_with("-EXECABORT"));
     report(&mut stage, LevelSupport::up_to(None));
     // The level never falls.
-    report(&mut stage, LevelSupport::up_to(Some(11)));
+    report(&mut stage, LevelSupport::up_to(Some(12)));
     for request in requests {
         assert!(!ask(&mut stage, request).starts_with('-'), "{request}");
     }
@@ -72,7 +72,7 @@ fn a_log_of_a_later_level_asks_for_an_upgrade() {
     assert!(error.contains("has feature level 999") && error.ends_with("Upgrade it"), "{error}");
 }
 
-/// `minimum_level.txt` lists the commands and the replicated settings of 0.11.0.
+/// `minimum_level.txt` lists the commands and the replicated settings of 0.12.0.
 #[test]
 fn new_commands_and_replicated_settings_declare_a_level() {
     let old: Vec<_> = include_str!("minimum_level.txt").split_whitespace().collect();
