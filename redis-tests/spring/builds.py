@@ -63,6 +63,12 @@ class Builds(Downloads):
             "-cp", ":".join(map(str, [self.tests, *path])), "-d", folder, source)))
         return [folder, *(jar for jar in path if "kotlin-compiler" not in jar.name)]
 
+    def compiled(self, boot, name):
+        """The class path with the Java file `name`, which can use Lombok, Spring Security and Spring Integration."""
+        path, source, folder = self.class_path(boot, "frameworks"), HERE / f"{name}.java", self.home / name
+        self._once(folder, digest(source, *path[:2]), lambda: self.fetch(javac([self.tests, *path], folder, source)))
+        return [folder, *path]
+
     def mysql(self):
         """The directory with the binaries of MySQL, which Debian does not package."""
         folder, wanted = self.home / "mysql", ["mysql-server=8.4", "mysql-client=8.4"]
@@ -91,6 +97,11 @@ class Builds(Downloads):
 
 def java(class_path, *words):
     return ["java", *QUICK_JVM, "-Xmx512m", "-cp", ":".join(map(str, class_path)), *words]
+
+
+def javac(class_path, output, *sources):
+    return ["javac", *(f"-J{option}" for option in QUICK_JVM), "-parameters", "-proc:full",
+            "-cp", ":".join(map(str, class_path)), "-d", output, *sources]
 
 
 builds = Builds("spring")

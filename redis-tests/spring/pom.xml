@@ -159,5 +159,23 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>frameworks</id>
+      <activation><property><name>beside</name><value>frameworks</value></property></activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.security</groupId>
+          <artifactId>spring-security-config</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.integration</groupId>
+          <artifactId>spring-integration-core</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.projectlombok</groupId>
+          <artifactId>lombok</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

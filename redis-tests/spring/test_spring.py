@@ -9,7 +9,7 @@ from lib import BINARY, IS_SHORT, ROOT
 from lib.jvm import TAP
 from lib.processes import free_port
 from spring import shop
-from spring.builds import BOOTS, builds, java
+from spring.builds import BOOTS, builds, java, javac
 from spring.databases import MariaDB, MySQL, PostgreSQL
 
 OLDEST, NEWEST = BOOTS
@@ -53,10 +53,13 @@ def test_three_steps_of_fencing(database_type):
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("page", ["docs/guides/spring.md", "clients/spring/README.md"])
-def test_recipes_are_tested(page):
-    """Each piece of Java in the recipes of the guide and of the README is in the source of RecipesTest."""
-    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / page).read_text())[1]
+@pytest.mark.parametrize(("page", "section"), [
+    ("docs/guides/spring.md", "Recipes"), ("docs/guides/spring.md", "Calls on `this`"),
+    ("clients/spring/README.md", "Recipes"),
+])
+def test_recipes_are_tested(page, section):
+    """Each piece of Java in these sections is in the source of RecipesTest."""
+    recipes = re.search(rf"(?s)\n## {section}\n(.*?)\n## ", (ROOT / page).read_text())[1]
     source = (ROOT / "clients/spring/src/test/java/holdfast/spring/RecipesTest.java").read_text()
     blocks = re.findall(r"(?s)```java\n(.*?)```", recipes)
     assert blocks
@@ -80,6 +83,46 @@ def test_fenced_calls_with_mybatis_on_mysql(client):
 
 def test_starter_with_kotlin(client):
     starter(client, builds.kotlin(NEWEST), None, ["KotlinTest"])
+
+
+def test_locked_bean_behaves_as_without_the_annotation(client):
+    tests = ["FrameworksTest$WithoutLocks", "FrameworksTest$WithLocks"]
+    starter(client, builds.compiled(NEWEST, "FrameworksTest"), None, tests)
+
+
+def run(command):
+    done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def process_ahead_of_time(folder, *arguments):
+    """What the goal process-aot of Boot's plugin runs."""
+    return run(java(builds.compiled(NEWEST, "AotShop"), "org.springframework.boot.SpringApplicationAotProcessor",
+                    "aot.AotShop", folder / "sources", folder / "resources", folder / "classes", "aot", "shop",
+                    *arguments))
+
+
+def test_call_on_this_fails_a_build_with_aot(tmp_path):
+    status, output = process_ahead_of_time(tmp_path, "--spring.profiles.active=wrong")
+    assert status != 0 and re.search(r"Wrong.checkOut\(AotShop.java:\d+\) calls sell on `this`", output), output
+
+
+def test_build_with_aot_takes_its_locks_also_without_class_files(server, tmp_path):
+    status, output = process_ahead_of_time(tmp_path)
+    assert status == 0, output
+    path = [tmp_path / "classes", tmp_path / "resources", *builds.compiled(NEWEST, "AotShop")]
+    status, output = run(javac(path, tmp_path / "classes", *tmp_path.glob("sources/**/*.java")))
+    assert status == 0, output
+
+    def start(main):
+        return run(java(path, "-Dspring.aot.enabled=true", f"-Dholdfast.url=redis://{server.address}", main))[1]
+
+    for main in ("aot.AotShop", "aot.AotShop$WithoutClassFiles"):
+        output = start(main)
+        assert "Starting AOT-processed" in output and "has held articles:7" in output, output
+
+    (tmp_path / "resources/META-INF/holdfast/searched/aot.AotShop$Shop").unlink()
+    assert "its class cannot be searched" in start("aot.AotShop$WithoutClassFiles")
 
 
 @pytest.mark.parametrize(("lack", "test"), [*zip(OPTIONAL, ("JdbcTransactionTest", "AnnotationTest"), strict=True)])

@@ -1,7 +1,6 @@
 package holdfast.spring;
 
 import java.lang.reflect.Method;
-import java.lang.reflect.Proxy;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
@@ -10,34 +9,64 @@ import java.util.stream.Stream;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.aop.framework.autoproxy.AbstractAutoProxyCreator;
 import org.springframework.aop.scope.ScopedObject;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
-import org.springframework.beans.factory.DisposableBean;
-import org.springframework.beans.factory.InitializingBean;
-import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.AbstractBeanDefinition;
+import org.springframework.beans.factory.support.AbstractBeanFactory;
+import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProcessor;
+import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.ApplicationContextAware;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.env.Environment;
 
-/** Names each way in which a bean can still run a {@link DistributedLock} method without its lock. */
-final class BeanCheck implements BeanPostProcessor {
-    private static final Set<String> CALLBACKS = Set.of("PostConstruct", "PreDestroy");
-
-    private final ConfigurableListableBeanFactory beans;
-    private final CallProperties properties;
-    private final GuardedBeans guarded;
+/**
+ * Refuses each bean that could run a {@link DistributedLock} method without its proxy, and so without its lock.
+ *
+ * <p>It first checks the declared type of each definition. That covers lazy and prototype beans, comes before a
+ * constructor can call a locked method, and also runs in a build with AOT. The actual class can be a subtype, so it
+ * checks that when Spring creates the bean.
+ */
+final class BeanCheck implements BeanDefinitionRegistryPostProcessor, BeanPostProcessor, ApplicationContextAware {
     private final Set<Class<?>> checked = ConcurrentHashMap.newKeySet();
+    /** The beans with a definition that Spring has created, as opposed to a mock that a test has put in their place. */
+    private final Set<String> created = ConcurrentHashMap.newKeySet();
+    private ConfigurableListableBeanFactory beans;
+    private Environment environment;
 
-    BeanCheck(ConfigurableListableBeanFactory beans, CallProperties properties) {
-        this.beans = beans;
-        this.properties = properties;
-        guarded = GuardedBeans.of(beans);
+    /** To autowire a constructor, Spring would create each {@code FactoryBean} before its definition is complete. */
+    @Override
+    public void setApplicationContext(ApplicationContext context) {
+        beans = ((ConfigurableApplicationContext) context).getBeanFactory();
+        environment = context.getEnvironment();
     }
 
-    /** This comes before the lifecycle methods. */
+    /** Spring registers the usual post-processors later, and so does not show them the beans that these need. */
     @Override
-    public Object postProcessBeforeInitialization(Object bean, String name) {
-        return postProcessAfterInitialization(bean, name);
+    public void postProcessBeanDefinitionRegistry(BeanDefinitionRegistry registry) {
+        Stream.of(beans.getSingletonNames()).filter(beans::containsBeanDefinition).forEach(created::add);
+        beans.addBeanPostProcessor(new BeanPostProcessor() {
+            @Override
+            public Object postProcessBeforeInitialization(Object bean, String name) {
+                checkCreated(bean, name);
+                return bean;
+            }
+        });
+    }
+
+    @Override
+    public void postProcessBeanFactory(ConfigurableListableBeanFactory factory) {
+        for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
+            Class<?> type = beans.getType(name, false);
+            if (type != null) {
+                check(LockedClass.of(type), name);
+            }
+        }
     }
 
     /** This also gets the products of a {@code FactoryBean}, and comes after the proxy is made. */
@@ -47,68 +76,95 @@ final class BeanCheck implements BeanPostProcessor {
             if (layer instanceof Advised proxy && bodyAdvisor(proxy) != null) {
                 makeBodyInnermost(proxy);
             } else if (!(layer instanceof ScopedObject || AopUtils.isCglibProxy(layer))) {
-                check(layer, name);
+                checkClass(LockedClass.of(layer.getClass()));
             }
         }
         return bean;
     }
 
-    /** Call it at the end of the start, for a singleton with locked methods. It may predate all post-processors. */
-    void checkStarted(Object bean, String name, Class<?> type) {
-        List<Object> layers = layers(bean);
-        if (bean instanceof ScopedObject || layers.stream().anyMatch(each -> GuardedClass.isInstance(each)
-                || each instanceof Advised proxy && bodyAdvisor(proxy) != null)) {
-            postProcessAfterInitialization(bean, name);
-        } else if (guarded.hasCreated(name)) {
-            site(type.getName()).refuse(Hazard.EARLY_BEAN);
-        } else {
-            site(type.getName()).warn(Hazard.READY_MADE_BEAN);
-        }
-    }
-
-    private void check(Object bean, String name) {
-        if (checked.contains(bean.getClass())) {
+    /** Call it at the end of the start, for each bean with locked methods. */
+    void checkStarted(LockedClass locked, String name) {
+        checkClass(locked);
+        if (!beans.containsSingleton(name) || !beans.isSingleton(name)) {
             return;
         }
-        LockedClass locked = LockedClass.of(bean.getClass());
-        String type = locked.type().getName();
-        locked.overlooked().forEach(each -> site(type + "." + each.getName()).refuse(Hazard.OVERLOOKED_ANNOTATION));
 
-        if (GuardedClass.isInstance(bean)) {
-            locked.callsOfSuper().forEach(call -> site(type).warn(Hazard.CALL_OF_SUPER, call));
-        } else if (locked.hasLocks() && hasCode(locked.type())) {
-            locked.methods().stream().filter(each -> isCallback(each, bean, name))
-                    .forEach(each -> site(type + "." + each.getName()).refuse(Hazard.LIFECYCLE_CALLBACK));
-            site(type).warn(Hazard.UNGUARDED_BEAN, guarded.obstacle(locked.type()));
+        Object bean = beans.getBean(name);
+        if (bean instanceof ScopedObject || layers(bean).stream()
+                .anyMatch(each -> each instanceof Advised proxy && bodyAdvisor(proxy) != null)) {
+            postProcessAfterInitialization(bean, name);
+        } else if (created.contains(name)) {
+            throw site(locked).failure(Hazard.BEAN_WITHOUT_PROXY);
+        } else {
+            site(locked).warn(Hazard.READY_MADE_BEAN);
         }
-        checked.add(bean.getClass());
     }
 
-    /** In a repository, a mapper or a lambda, only a default method can make a call on {@code this}. */
-    private static boolean hasCode(Class<?> type) {
-        return !Proxy.isProxyClass(type) && !type.isHidden() || Stream.of(type.getInterfaces())
-                .filter(each -> LockedClass.of(each).hasLocks())
-                .flatMap(each -> Stream.of(each.getDeclaredMethods())).anyMatch(Method::isDefault);
+    /** The classes with locked methods that have passed. */
+    List<Class<?>> searched() {
+        return checked.stream().filter(each -> LockedClass.of(each).hasLocks()).toList();
     }
 
-    private boolean isCallback(Method method, Object bean, String beanName) {
-        String name = method.getName();
-        BeanDefinition declared = beans.containsBeanDefinition(beanName) ? beans.getBeanDefinition(beanName) : null;
-        return method.getParameterCount() == 0 && (Stream.of(method.getAnnotations())
-                        .anyMatch(each -> CALLBACKS.contains(each.annotationType().getSimpleName()))
-                || bean instanceof InitializingBean && name.equals("afterPropertiesSet")
-                || bean instanceof DisposableBean && name.equals("destroy")
-                || declared != null
-                        && (name.equals(declared.getInitMethodName()) || name.equals(declared.getDestroyMethodName())));
+    /** This comes before the lifecycle methods. */
+    private void checkCreated(Object bean, String name) {
+        if (beans.containsBeanDefinition(name)) {
+            created.add(name);
+        }
+        LockedClass locked = LockedClass.of(bean.getClass());
+        check(locked, name);
+
+        if (locked.hasLocks() && ((AbstractBeanFactory) beans).getBeanPostProcessors().stream()
+                .noneMatch(AbstractAutoProxyCreator.class::isInstance)) {
+            throw site(locked).failure(Hazard.BEAN_WITHOUT_PROXY);
+        }
     }
 
-    /**
-     * An aspect without an order can come after the body's advice. If it continued in another thread, the guard would
-     * not recognize the call there, and would wait for the lock that the call itself holds.
-     */
+    private void check(LockedClass locked, String name) {
+        checkClass(locked);
+        if (locked.hasLocks()) {
+            AbstractBeanDefinition definition = beans.containsBeanDefinition(name)
+                    ? (AbstractBeanDefinition) beans.getMergedBeanDefinition(name) : new RootBeanDefinition();
+            Callbacks.findLocked(locked, definition).ifPresent(callback -> {
+                throw site(locked, callback).failure(Hazard.LIFECYCLE_CALLBACK);
+            });
+        }
+    }
+
+    private void checkClass(LockedClass locked) {
+        if (checked.contains(locked.type())) {
+            return;
+        }
+        locked.overlooked().forEach(each -> site(locked, each).refuse(Hazard.OVERLOOKED_ANNOTATION));
+        if (locked.hasLocks()) {
+            search(locked);
+        }
+        checked.add(locked.type());
+    }
+
+    private void search(LockedClass locked) {
+        SelfCalls.Findings calls;
+        try {
+            calls = SelfCalls.search(locked);
+        } catch (RuntimeException | LinkageError unreadable) {
+            if (AotSearch.hasPassed(locked.type())) {
+                return;
+            }
+            throw site(locked).failure(Hazard.UNREADABLE_CLASS, unreadable);
+        }
+
+        if (!calls.reachable().isEmpty()) {
+            throw site(locked).failure(
+                    Hazard.CALL_ON_THIS, String.join("; ", calls.reachable()), locked.type().getSimpleName());
+        }
+        if (!calls.unused().isEmpty()) {
+            site(locked).warn(Hazard.DEFAULT_METHOD, String.join("; ", calls.unused()));
+        }
+    }
+
+    /** An aspect without an order can come after the body's advice. Its retries would then skip the checks there. */
     private static void makeBodyInnermost(Advised proxy) {
         Advisor body = bodyAdvisor(proxy);
-        if (body != null && !proxy.isFrozen() && proxy.indexOf(body) < proxy.getAdvisorCount() - 1) {
+        if (!proxy.isFrozen() && proxy.indexOf(body) < proxy.getAdvisorCount() - 1) {
             proxy.removeAdvisor(body);
             proxy.addAdvisor(body);
         }
@@ -126,7 +182,11 @@ final class BeanCheck implements BeanPostProcessor {
         return Stream.iterate(bean, Objects::nonNull, AopProxyUtils::getSingletonTarget).toList();
     }
 
-    private CallSite site(String name) {
-        return new CallSite(name, properties);
+    private CallSite site(LockedClass locked) {
+        return new CallSite(locked.type().getName(), CallProperties.of(environment));
+    }
+
+    private CallSite site(LockedClass locked, Method method) {
+        return new CallSite(locked.type().getName() + "." + method.getName(), CallProperties.of(environment));
     }
 }

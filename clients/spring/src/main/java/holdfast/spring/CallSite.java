@@ -26,6 +26,11 @@ final class CallSite {
         warn(hazard, details);
     }
 
+    /** The error for a hazard from which no application can opt out, because the method would have no lock at all. */
+    IllegalStateException failure(Hazard hazard, Object... details) {
+        return new IllegalStateException(describe(hazard, details));
+    }
+
     void warn(Hazard hazard, Object... details) {
         if (logged.add(hazard)) {
             LOG.warn(describe(hazard, details) + " This is logged only once.");

@@ -15,9 +15,9 @@ import java.util.concurrent.CompletableFuture;
  * <p>{@link CurrentLock} has the token. An interrupt ends the wait with
  * {@link java.util.concurrent.CancellationException}.
  *
- * <p>A call on {@code this} also takes the lock and applies {@code @Transactional}, but no other annotation of the
- * method. For that, the bean is an instance of a generated subclass. The application gets a warning for each bean that
- * cannot be one, such as the result of a {@code @Bean} method.
+ * <p>As with {@code @Transactional}, a call on {@code this} would bypass Spring's proxy. The application therefore
+ * fails to start if a bean can reach its own locked method in that way, or if that method is a lifecycle callback. Use
+ * {@link LockTemplate} inside the method, or call it through a {@code @Lazy @Autowired} field of the bean's own type.
  *
  * <p>The lock is reentrant in its thread, and a key that the thread already holds keeps its lease and hold times. A
  * writer can also read, but a reader that asks to write gets {@link LockException.Deadlock}.

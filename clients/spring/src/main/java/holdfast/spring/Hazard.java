@@ -23,16 +23,20 @@ enum Hazard {
             + " @TransactionalEventListener or in afterCommit(). Use propagation = REQUIRES_NEW"),
     DS_TRANSACTIONAL("it runs inside @DSTransactional, which commits after the release. Take the lock outside of that"
             + " transaction, or use @Transactional instead"),
-    UNGUARDED_BEAN("a call on `this` would take no lock, because the starter cannot make a subclass of this bean (%s)."
-            + " Move the locked methods to a @Component, or make sure that only other beans call them"),
-    LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, and this bean has no"
-            + " generated subclass, so it takes no lock. Move it to a @Component, or use LockTemplate in it"),
-    EARLY_BEAN("Spring has created this bean without a proxy, so its methods take no lock. This happens if a"
-            + " post-processor needs the bean. Declare the @Bean method of that post-processor static, inject this bean"
-            + " with @Lazy, or make it a @Component"),
+    CALL_ON_THIS("%s. That bypasses Spring's proxy, so the method would run without its lock. Either use LockTemplate"
+            + " inside the locked method instead of the annotation, or add the field `@Lazy @Autowired %s self` and"
+            + " use it instead of `this`"),
+    DEFAULT_METHOD("%s. The bean does not use this default method of a library, but it takes no lock if other code"
+            + " calls it. In that case, override it, or use LockTemplate inside the locked method"),
+    UNREADABLE_CLASS("its class cannot be searched for calls on `this`, which take no lock (%s). Use LockTemplate"
+            + " instead of the annotation. In a native image, let the @Bean method declare the bean's own class"),
+    LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, so it would take no"
+            + " lock. Use LockTemplate inside it instead of the annotation, or move the work to an ApplicationRunner"),
+    BEAN_WITHOUT_PROXY("Spring has created this bean without a proxy, so its methods would take no lock. This happens"
+            + " to an aspect, and to a bean that a post-processor needs. Declare the @Bean method of that"
+            + " post-processor static, inject this bean with @Lazy, or use LockTemplate instead of the annotation"),
     READY_MADE_BEAN("this object was registered without a proxy, so its methods take no lock. Unless it is a mock, let"
             + " Spring create it"),
-    CALL_OF_SUPER("%s, which takes no lock. Unless that caller holds the same keys, call the method on `this`"),
     OVERLOOKED_ANNOTATION("its interface has the annotation, but its code is inherited from a class without that"
             + " interface, so it takes no lock. Override the method"),
     COLLECTION_IN_KEY("a collection is concatenated into one key, which does not exclude the keys of its elements. Use"

@@ -16,7 +16,6 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.beans.factory.support.AbstractAutowireCapableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -45,8 +44,6 @@ import org.springframework.util.StringUtils;
 @Import(HoldfastAutoConfiguration.Proxies.class)
 public class HoldfastAutoConfiguration {
     static final String RUNNER = "holdfastLockRunner";
-    static final String LOCK_ADVISOR = "holdfastLockAdvisor";
-    static final String BODY_ADVISOR = "holdfastBodyAdvisor";
 
     @Bean
     @ConditionalOnMissingBean
@@ -92,21 +89,26 @@ public class HoldfastAutoConfiguration {
         return new LockInterceptor(beans);
     }
 
-    @Bean(LOCK_ADVISOR)
+    @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor holdfastLockAdvisor(LockInterceptor interceptor, Environment environment) {
         return advisor(interceptor, CallProperties.of(environment).order());
     }
 
-    @Bean(BODY_ADVISOR)
+    @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor holdfastBodyAdvisor() {
         return advisor(new BodyInterceptor(), Ordered.LOWEST_PRECEDENCE);
     }
 
     @Bean
-    static BeanCheck holdfastBeanCheck(ConfigurableListableBeanFactory beans, Environment environment) {
-        return new BeanCheck(beans, CallProperties.of(environment));
+    static BeanCheck holdfastBeanCheck() {
+        return new BeanCheck();
+    }
+
+    @Bean
+    static AotSearch holdfastAotSearch() {
+        return new AotSearch();
     }
 
     @Bean
@@ -136,14 +138,11 @@ public class HoldfastAutoConfiguration {
         return client;
     }
 
-    /** The annotation must also work with {@code spring.aop.auto=false}, and on beans that are created very early. */
+    /** The annotation must also work with {@code spring.aop.auto=false}. */
     static class Proxies implements ImportBeanDefinitionRegistrar {
         @Override
         public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
             AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
-            if (registry instanceof AbstractAutowireCapableBeanFactory beans) {
-                GuardedBeans.of(beans);
-            }
         }
     }
 

@@ -30,9 +30,6 @@ final class LockInterceptor implements MethodInterceptor, SmartInitializingSingl
     /** This also finds lazy beans, and runs after the migrations of the database. */
     @Override
     public void afterSingletonsInstantiated() {
-        // A @PreDestroy method would find these beans destroyed.
-        GuardedBeans.of(beans).advice.get();
-
         for (String name : beans.getBeanNamesForType(Object.class)) {
             Class<?> type = AutoProxyUtils.determineTargetClass(beans, name);
             if (type != null && LockedClass.of(type).hasLocks()) {
@@ -45,10 +42,7 @@ final class LockInterceptor implements MethodInterceptor, SmartInitializingSingl
         locked.methods().forEach(method -> find(method, locked.type()).checkTable());
         // So the client is still open when another bean calls this one while it is destroyed.
         beans.registerDependentBean(HoldfastAutoConfiguration.RUNNER, name);
-
-        if (beans.containsSingleton(name) && beans.isSingleton(name)) {
-            beans.getBean(BeanCheck.class).checkStarted(beans.getBean(name), name, locked.type());
-        }
+        beans.getBean(BeanCheck.class).checkStarted(locked, name);
     }
 
     private LockedMethod find(Method method, Class<?> target) {

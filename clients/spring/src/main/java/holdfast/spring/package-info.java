@@ -7,7 +7,8 @@
  * {@code CommitGuard} lets both refuse a commit, and a {@code Fence} lets the database decide that. Waits, renewals and
  * failover belong to the library {@code holdfast.lock}.
  *
- * <p>The annotation is advice on Spring's proxy. A call that bypasses the proxy meets a {@code Guard} in the bean's
- * {@code GuardedClass}, which applies the same advice. {@code BeanCheck} names what neither can reach.
+ * <p>The annotation is advice on Spring's proxy, and the bean keeps its class. {@code BeanCheck} refuses a bean that
+ * could bypass the proxy. For that, {@code SelfCalls} searches its {@code BeanCode}, with a {@code CallScanner} for
+ * each method.
  */
 package holdfast.spring;

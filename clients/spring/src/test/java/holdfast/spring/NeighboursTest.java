@@ -8,19 +8,15 @@ import holdfast.lock.LockClient;
 import holdfast.lock.LockException;
 import holdfast.lock.LockOptions;
 import holdfast.lock.LossReason;
-import jakarta.annotation.PostConstruct;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
@@ -43,7 +39,6 @@ import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 import reactor.core.publisher.Mono;
 
 /** The annotation beside other annotations and libraries, and what it cannot guard among them. */
-@ExtendWith(OutputCaptureExtension.class)
 class NeighboursTest extends WithServer {
     static class Methods {
         @Retryable(backoff = @Backoff(1))
@@ -78,21 +73,6 @@ class NeighboursTest extends WithServer {
         @DistributedLock(key = "'articles:' + #ids", fenced = true)
         Object call(Object ids, Object result) {
             return result;
-        }
-    }
-
-    static class Seed {
-        @PostConstruct
-        @DistributedLock(key = "'seed'")
-        void run() {}
-    }
-
-    static class FencedSeed {
-        @PostConstruct
-        @Transactional
-        @DistributedLock(key = "'seed'", fenced = true)
-        void run() {
-            throw new AssertionError("it has run without a lock");
         }
     }
 
@@ -212,17 +192,6 @@ class NeighboursTest extends WithServer {
         assertThat(redisClient("other=1")).isEqualTo("jedis");
         assertThat(redisClient("spring.data.redis.client-type=lettuce")).isEqualTo("lettuce");
         assertThat(redisClient("spring.data.redis.lettuce.pool.max-active=9")).isNull();
-    }
-
-    @Test
-    void lifecycleMethodOfAnUnguardedBeanFailsTheStartUnlessThePropertyAllowsIt(CapturedOutput log) {
-        for (Object seed : List.of(new FencedSeed(), new Seed())) {
-            starter().withBean(Object.class, () -> seed).run(
-                    context -> assertThat(context).getFailure().hasMessageContaining("Seed.run: Spring calls a"));
-        }
-        starter().withBean(Seed.class, Seed::new).withPropertyValues("holdfast.strict-fencing=false")
-                .run(context -> assertThat(context).hasNotFailed());
-        assertThat(log).containsPattern("Seed.run: Spring calls a lifecycle method.*logged only once");
     }
 
     @Test

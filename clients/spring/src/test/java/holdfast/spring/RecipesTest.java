@@ -16,6 +16,7 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.cache.Cache;
 import org.springframework.cache.concurrent.ConcurrentMapCache;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.annotation.Transactional;
 
@@ -79,6 +80,24 @@ class RecipesTest {
             }
         }
 
+        @Lazy @Autowired
+        private Shop self;
+
+        public void allPaid(List<Long> ids) {
+            ids.forEach(id -> self.paid(id));
+        }
+
+        public void restock(long id) {
+            locks.lock("articles:" + id).fenced().run(() -> {
+                int left = jdbc.queryForObject("SELECT amount FROM stock WHERE id = ?", Integer.class, id);
+                jdbc.update("UPDATE stock SET amount = ? WHERE id = ?", left + 1, id);
+            });
+        }
+
+        public void restockAll(List<Long> ids) {
+            ids.forEach(this::restock);
+        }
+
         public String price(long id) {
             String cached = cache.get(id, String.class);
             return cached != null ? cached : locks.lock("prices:" + id).call(() -> {
@@ -119,6 +138,23 @@ class RecipesTest {
         jdbc.update("INSERT INTO payment VALUES (7, 'open')");
         together(caller -> shop.paid(7));
         assertThat(jdbc.queryForList("SELECT * FROM parcel")).hasSize(1);
+    }
+
+    @Test
+    void callThroughTheOwnProxyShipsOnce() {
+        create("payment (id INT PRIMARY KEY, state VARCHAR(9))");
+        create("parcel (payment INT)");
+        jdbc.update("INSERT INTO payment VALUES (7, 'open'), (8, 'open')");
+        together(caller -> shop.allPaid(List.of(7L, 8L)));
+        assertThat(jdbc.queryForList("SELECT * FROM parcel", Integer.class)).containsExactlyInAnyOrder(7, 8);
+    }
+
+    @Test
+    void templateInsideTheMethodLosesNoUpdate() {
+        create("stock (id INT PRIMARY KEY, amount INT)");
+        jdbc.update("INSERT INTO stock VALUES (5, 0)");
+        together(caller -> shop.restockAll(List.of(5L, 5L)));
+        assertThat(jdbc.queryForObject("SELECT amount FROM stock", Integer.class)).isEqualTo(2 * CALLERS);
     }
 
     @Test
