@@ -90,6 +90,8 @@
 //! | session | The state of one connection that all threads share, such as its flags and its outbox. |
 //! | slice | A limited piece of work, after which a thread serves others. |
 //! | quantum | The bytes that one client may add to the shared connection of an agent while others wait. |
+//! | link | The part of a client's connection between its agent and a node. A failover replaces it. |
+//! | stamp | How many receipts the leader has stored, so that it can tell whether it has forgotten one. |
 //! | receipt | The replies to an agent's requests, stored with a write so that no request runs twice. |
 //! | handover | The sessions and waits that a leader passes to its successor in a planned failover. |
 //! | **Locks** | |
@@ -107,7 +109,8 @@
 //! | origin | The kind of command that has created a string, such as `SET .. NX`. |
 //! | lock flag | The bit of a key that says that the view lists it. |
 //! | extras | What the keyspace knows about an unusual hold besides its key, such as its note. |
-//! | outage | A time in which no server runs requests. It counts for each key, and locks get it back. |
+//! | outage | A time in which no server can renew a lock. It counts for each key, and locks get it back. |
+//! | stall | More than two seconds in which a running server confirms no write. It is an outage. |
 //! | break | An event that may lose a request or a reply. It puts each hold *in doubt* that was only granted. |
 //! | own deadline | When a hold would end without its reentries. Its *own count* is the count without them. |
 //! | refused hold | A hold in doubt that was reentered after its own deadline. It can only expire or be renewed. |

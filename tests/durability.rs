@@ -62,24 +62,6 @@ fn lock_keeps_its_remaining_lease_after_a_crash() {
 }
 
 #[test]
-fn restart_lease_grace_extends_a_lock_after_a_restart() {
-    let dir = Scratch::new("grace");
-    let server = start(&dir, &[]);
-    assert_eq!(server.connect().ask("SET lock owner PX 1000"), "+OK");
-    assert_eq!(server.connect().ask("SET long owner PX 600000"), "+OK");
-    crash(server);
-    std::thread::sleep(Duration::from_millis(1050));
-    let server = start(&dir, &["--restart-lease-grace", "60000"]);
-    let mut client = server.connect();
-    let rest = number(&mut client, "PTTL lock");
-    assert!((1..=60_000).contains(&rest), "{rest}");
-    assert!(number(&mut client, "PTTL long") > 500_000);
-    crash(server);
-    let server = start(&dir, &[]);
-    assert!(number(&mut server.connect(), "PTTL lock") > 0, "the grace is in the log, too");
-}
-
-#[test]
 fn compacted_log_is_replayed_after_its_snapshot() {
     let dir = Scratch::new("compaction");
     let server = start(&dir, &[]);

@@ -108,6 +108,7 @@ fn files_of_a_single_server_open_completely() {
         "tests/old-data/0.9.0/single",
         "tests/old-data/0.10.0/single",
         "tests/old-data/0.11.0/single",
+        "tests/old-data/0.12.0/single",
     ];
     for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
@@ -152,6 +153,7 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
         "tests/old-data/0.9.0/level-9",
         "tests/old-data/0.10.0/level-10",
         "tests/old-data/0.11.0/level-11",
+        "tests/old-data/0.12.0/level-12",
     ];
     for files in recordings {
         let recorded_level: u16 = files.rsplit('-').next().and_then(|level| level.parse().ok()).expect("a level");
@@ -177,12 +179,13 @@ fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
 
 #[test]
 fn complete_set_of_users_opens_with_its_later_changes() {
-    let files = recorded("tests/old-data/0.11.0/restored-users");
-    let mut cluster = old_cluster("upgrade-users", &files);
-    (0..3).for_each(|node| restart(&mut cluster, node, ""));
-    for node in [1, 0] {
-        cluster.make_leader(node);
-        assert_recorded_replies(&mut cluster.connect_to_leader(), &files);
+    for files in ["tests/old-data/0.11.0/restored-users", "tests/old-data/0.12.0/restored-users"].map(recorded) {
+        let mut cluster = old_cluster("upgrade-users", &files);
+        (0..3).for_each(|node| restart(&mut cluster, node, ""));
+        for node in [1, 0] {
+            cluster.make_leader(node);
+            assert_recorded_replies(&mut cluster.connect_to_leader(), &files);
+        }
     }
 }
 
@@ -212,25 +215,26 @@ fn files_of_the_last_release_have_each_effect_that_is_no_command_of_redis() {
         OVERRIDE-USER _, OVERRIDE-USER _ _, LIBRARY LOAD _ _, LIBRARY DELETE _, LIBRARY FLUSH, SCRIPT LOAD _ _, \
         SCRIPT EVAL _ _, SCRIPT REMOVE _, SCRIPT FLUSH, PLACE _, PLACE _ _ EXCLUSIVE _ _, PLACE _ _ SHARED _ _, \
         SOURCE, SOURCE _ _ LOADING, SOURCE _ _ OUTDATED, SOURCE _ _ AT _ _, SOURCE _ _ AT _ _ _, \
-        SOURCE _ _ STOPPED _, RECEIPT _ _, FORGET-RECEIPTS _, SCRIPTED _, EXISTS BREAK, PEXPIREAT _ _ LT, \
+        SOURCE _ _ STOPPED _, RECEIPT _ _, FORGET-RECEIPTS _, SCRIPTED _, EXISTS BREAK, EXISTS REFUSED _, \
         PEXPIREAT _ _ WALL, HPEXPIREAT _ _ WALL FIELDS _ _, RESTORE _ _ _ ABSTTL WALL, PUT _ _, PUT _ _ KEEPTTL, \
         PUT _ _ PXAT _ WALL, MPUT _ _ _ _, SET _ _ PLAIN, SET _ _ PLAIN KEEPTTL, SET _ _ PLAIN PXAT _ WALL, \
         FLUSHSLOT _ SYNC, XDELEX _ DELREF IDS _ _, XACKDEL _ _ KEEPREF IDS _ _, XNACK _ _ FAIL IDS _ _";
     const WITH_RESTORED_USERS: &str = "ACL SETUSER _ _, ACL DELUSER _";
-    const IN_SINGLE_SERVER: &str = "EXISTS BREAK _, EXISTS STOP, PEXPIREAT _ _ GT";
+    const IN_SINGLE_SERVER: &str = "EXISTS BREAK _, EXISTS STOP, PEXPIREAT _ _ GT, EXISTS NAME _ RENEWED";
     const IN_SNAPSHOT: &str = "CLOCK _, TOKEN _, RESERVE-KEYS _, PACKED-KEYS _, CACHED _, SCRIPTED _, PUT _ _, \
         FIELD-DEADLINES _ _ _, XLOAD _ _ _ _, XLOADNODES _ _ _, XLOADGROUPS _ _ _ _, XLOADCONSUMERS _ _ _ _, \
         XLOADPENDING _ _ _ _ _ _, PLACE _ _ EXCLUSIVE _ _, RECEIPT _ _, FORGET-RECEIPTS _";
     const IN_SNAPSHOT_OF_NODE: &str = "REQUIRE-FEATURE-LEVEL _, CONFIG SET _ _, OVERRIDE-USER _, OVERRIDE-USER _ _";
 
     for (server, extension, forms) in [
-        ("level-11/1", "log", IN_CLUSTER),
-        ("restored-users/1", "log", WITH_RESTORED_USERS),
-        ("single/0", "log", IN_SINGLE_SERVER),
-        ("single/0", "snapshot", IN_SNAPSHOT),
-        ("level-11/0", "snapshot", IN_SNAPSHOT_OF_NODE),
+        ("0.11.0/level-11/1", "log", "PEXPIREAT _ _ LT"),
+        ("0.12.0/level-12/1", "log", IN_CLUSTER),
+        ("0.12.0/restored-users/1", "log", WITH_RESTORED_USERS),
+        ("0.12.0/single/0", "log", IN_SINGLE_SERVER),
+        ("0.12.0/single/0", "snapshot", IN_SNAPSHOT),
+        ("0.12.0/level-12/0", "snapshot", IN_SNAPSHOT_OF_NODE),
     ] {
-        let files = fs::read_dir(recorded("tests/old-data/0.11.0").join(server).join("appendonlydir"));
+        let files = fs::read_dir(recorded("tests/old-data").join(server).join("appendonlydir"));
         let files = files.expect("a directory").flatten().map(|file| file.path());
         let files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
         let bytes: Vec<u8> = files.flat_map(|file| fs::read(file).expect("a file")).collect();

@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from crash.test_stalls import Stalling
 from lib.nodes import Cluster
 from lib.server import Server
 from lib.waiting import wait_until
@@ -68,3 +69,20 @@ def test_each_lock_gets_its_lease_back(restart):
     with restart("lock:").connect() as connection:
         print(f"the first renewal took {renew(connection):.1f} ms")
         assert connection.ask("EXISTS", *(f"lock:{n}" for n in range(0, COUNT, 997))) == 1004
+
+
+@pytest.mark.idle
+@pytest.mark.parametrize(("prefix", "kept"), [("lock:", 1004), ("code:", 0)])
+def test_first_reply_follows_a_hang_of_the_disk_within_two_seconds(tmp_path, prefix, kept):
+    with Stalling(tmp_path) as server, server.connect(timeout=2 * TTL_S) as connection:
+        end = fill(server, prefix)
+        with server.stalled("disk"):
+            connection.send("SET", "other", "a")
+            time.sleep(end + 1 - time.monotonic())
+
+        start = time.monotonic()
+        assert connection.reply() == b"OK"
+        first_s = time.monotonic() - start
+        print(f"the first reply took {first_s:.2f} s, and a renewal then {renew(connection):.0f} ms")
+        assert first_s < 2
+        assert connection.ask("EXISTS", *(f"{prefix}{n}" for n in range(0, COUNT, 997))) == kept

@@ -9,6 +9,7 @@ servers run, as a crash leaves them. Only the reserves and the zeros at the end 
 """
 
 import binascii
+import contextlib
 import os
 import queue
 import shlex
@@ -21,7 +22,7 @@ from pathlib import Path
 
 from lib import ROOT
 from lib.nodes import Cluster, Node
-from lib.resp import Error, Status, TypedConnection, encode
+from lib.resp import Error, ErrorReply, Status, TypedConnection, encode
 from lib.server import Server
 from lib.waiting import wait_until
 
@@ -78,6 +79,8 @@ DATA = {
         PFADD @dense a b ; PFDEBUG TODENSE @dense ? PFCOUNT @dense ; STRLEN @dense
         FUNCTION FLUSH ; FUNCTION LOAD "{LIBRARY}" ; FUNCTION DELETE old ? FUNCTION LIST
         SCRIPT LOAD "return 1" ; SCRIPT FLUSH ? SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db""",
+    12: f"""
+        SET @order:1 {THREAD} NX {LEASE} ; SET @order:1 {THREAD} XX {LEASE} ? GET @order:1""",
 }
 # What Redis 8.8 and Valkey 9 send to a replica. No client of holdfast can cause the effects of the last four.
 FROM_SOURCE = [
@@ -95,6 +98,7 @@ OF_CLUSTER = {
     8: "CONFIG SET lock-memory-reserve no ? CONFIG GET lock-memory-reserve",
     9: "CONFIG SET cache-names @cached:* ? CONFIG GET cache-names",
     11: "ACL SETUSER @gone on ; ACL DELUSER @gone ? ACL USERS",
+    12: 'CONFIG SET lock-max-hold "@hung:* 1h" ? CONFIG GET lock-max-hold',
 }
 
 
@@ -183,6 +187,7 @@ def interrupt(server, crash):
 
     with server.connect(timeout=30) as connection:
         connection.ask(*lock("forgotten", 5 * YEAR_MS))
+        connection.ask(*lock("refused", 30_000))
         connection.ask("LOCK", "resumed", "a", "PX", 50_000)
         server.stop()
         connection.send(*lock("stalled", 10 * YEAR_MS))
@@ -191,10 +196,13 @@ def interrupt(server, crash):
         time.sleep(1)
     crash()
 
-    # The reentry would extend the hold to 20 years, but its release restores the hold's own deadline.
-    server.ask(*lock("forgotten", 20 * YEAR_MS))
-    server.ask("EVAL", RELEASE, 3, "forgotten", "channel", "latch", 0, 20 * YEAR_MS, THREAD, "PUBLISH", 1000)
-    assert 0 < server.ask("PTTL", "forgotten") <= 5 * YEAR_MS
+    # Only a reentry keeps this hold past its own lease, so the server refuses the next one.
+    server.ask(*lock("refused", 20 * YEAR_MS))
+    server.ask("EVAL", RELEASE, 3, "refused", "channel", "latch", 0, 20 * YEAR_MS, THREAD, "PUBLISH", 1000)
+    wait_until("its own lease has ended", lambda: b"reentered-ms" in server.ask("LOCKS", "GET", "refused"), 60)
+    with contextlib.suppress(ErrorReply):
+        server.ask(*lock("refused", 20 * YEAR_MS))
+    assert server.ask("HVALS", "refused") == [b"1"]
     server.ask("DEL", "resumed", "stalled", "latch")
 
 
@@ -225,7 +233,7 @@ def write_with_receipt(server, key, file):
 def record(servers, level, target, crash):
     leader, waiters = servers[0], []
     reads = ["DBSIZE", "MGET followed flushed outdated word", "XRANGE events - +", "XPENDING events g",
-             f"PEXPIRE forgotten {10 * YEAR_MS} LT", "STRLEN large", "STRLEN long"]
+             f"PEXPIRE forgotten {10 * YEAR_MS} LT", "HVALS refused", "STRLEN large", "STRLEN long"]
     lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().split("\n")]
     lines += [line for needed, line in OF_CLUSTER.items() if needed <= level and len(servers) > 1]
     take_over_from_redis(leader)

@@ -131,8 +131,8 @@ pub(crate) enum Mistake {
     ForgetBreak,
     /// A clean stop is no break, however long it lasts.
     IgnoreLongStop,
-    /// A request that has waited while the server did not run counts as prompt.
-    IgnoreStandstill,
+    /// A request that has waited for the end of a stall counts as prompt.
+    IgnoreBacklog,
     /// The count omits the read lock of a writer.
     CountOnlyWriter,
     /// The own count omits the reentries during a stall.
@@ -155,6 +155,18 @@ pub(crate) enum Mistake {
     TrustWallClock,
     /// The journal does not contain what the server has learned about names.
     ForgetNames,
+    /// The journal does not say which keys their holders have renewed.
+    ForgetRenewal,
+
+    // Stalls.
+    /// A disk that hangs causes no stall.
+    IgnoreHangingDisk,
+    /// A long time between two readings of the clock is no stall.
+    IgnoreGap,
+    /// Requests for keys run while the disk hangs.
+    RunRequestsInStall,
+    /// The first second of a stall counts for no lease either.
+    GiveBackWholeStall,
 }
 
 impl Mistake {

@@ -13,6 +13,7 @@ pub(super) static INERT: &[SettingSpec] = &[
     row("replicaof", "", Kind::ReplicaOf).alias("slaveof").immutable().only("", NO_REPLICA),
     text("tls-ciphers", "").only("", FIXED_CIPHERS),
     text("tls-ciphersuites", "").only("", FIXED_CIPHERS),
+    int("restart-lease-grace", "0", 0, U32).hidden().only("0", NO_GRACE),
     // Persistence
     yes_no("aof-disable-auto-gc", "no"),
     yes_no("aof-load-truncated", "yes"),
@@ -120,6 +121,8 @@ pub(super) static INERT: &[SettingSpec] = &[
     int("set-max-listpack-value", "64", 0, i64::MAX),
 ];
 
+const NO_GRACE: &str = "this option was removed, because it also revived one-time codes. Locks get time to renew after \
+                        a restart without it. Remove it, and add a pattern for your string locks to lock-names";
 const NO_REPLICA: &str = "instead of a master and its replicas, run three servers with the same `cluster-nodes`. To \
                           follow Redis during a move, send the command REPLICAOF, which no restart repeats";
 const FIXED_CIPHERS: &str = "holdfast cannot restrict its ciphers, which are AES-GCM and ChaCha20-Poly1305 with \

@@ -152,8 +152,6 @@ pub(crate) struct Settings {
     pub(crate) auto_aof_rewrite_percentage: u64,
     /// Minimum time between two automatic compactions. Does not exist in Redis.
     pub(crate) auto_aof_rewrite_min_interval_s: i64,
-    /// After a restart keys live at least this long, so that clients can renew their locks. Does not exist in Redis.
-    pub(crate) restart_lease_grace_ms: i64,
     /// `--repair`: the server removes the damaged part of the log at the start. Otherwise it does not start.
     pub(crate) repair: bool,
     /// `--restore-users`: at the start, all nodes of the cluster get the users in the files of this one.

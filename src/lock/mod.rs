@@ -112,7 +112,7 @@ pub(crate) use native::sessions::HoldId;
 pub(crate) use recognition::names::{NameRule, belongs_to_lock, is_auxiliary_string};
 pub(crate) use recognition::origin::StringOrigin;
 pub(crate) use recognition::quoting::quoted;
-pub(crate) use recognition::spelling::{has_default_name, has_word_lock};
+pub(crate) use recognition::spelling::{mentions_lock, names_lock};
 pub(crate) use recognition::verdict::Verdict;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.

@@ -51,6 +51,7 @@ impl SingleServer {
         let config = config_of(&[&["--appendonly", "yes", "--dir", self.dir.text()], self.options].concat());
         self.stage = Stage::with_clock(config, Box::new(self.journal.clone()), clock);
         self.stage.engine.finish_startup(0).expect("a sound journal");
+        self.stage.engine.watch_for_stalls();
         (self.is_stalled, self.next_tick_ms) = (false, 0);
     }
 
@@ -103,7 +104,7 @@ impl SingleServer {
     pub(crate) fn commit(&mut self) -> &mut Self {
         if !self.is_stalled {
             self.journal.commit_all();
-            self.stage.engine.doubt_late_grants();
+            self.stage.engine.follow_commit();
             self.journal.commit_all();
         }
         self

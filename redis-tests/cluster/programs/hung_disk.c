@@ -1,4 +1,5 @@
 // Lets syncs wait while the file HUNG_DISK exists, as on a disk that does not answer. Used with LD_PRELOAD.
+// If HUNG_DISK_MS is above 0, each sync waits only for that time.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -7,7 +8,10 @@
 
 static int sync_later(const char *name, int file) {
     const char *mark = getenv("HUNG_DISK");
-    while (mark && access(mark, F_OK) == 0) usleep(1000);
+    const char *limit = getenv("HUNG_DISK_MS");
+    int limit_ms = limit ? atoi(limit) : 0;
+    if (mark && limit_ms > 0 && access(mark, F_OK) == 0) usleep(1000 * limit_ms);
+    while (mark && limit_ms == 0 && access(mark, F_OK) == 0) usleep(1000);
     int (*sync)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
     return sync(file);
 }

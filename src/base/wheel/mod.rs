@@ -176,6 +176,19 @@ impl Wheel {
         self.caller_time(start.saturating_sub(LOOKAHEAD_MS).max(self.now))
     }
 
+    /// The linked timers whose deadline is at most `limit_ms`, in no order. Visits no bucket that begins later.
+    pub(crate) fn ending_by(&self, timers: &impl Timers, limit_ms: u64) -> impl Iterator<Item = u32> {
+        let buckets = (0..self.levels.len()).flat_map(|level| (0..BUCKETS).map(move |bucket| (level, bucket)));
+        let far = buckets
+            .filter(move |(level, bucket)| start_of(*level, *bucket, self.cascaded_until) <= self.own_time(limit_ms))
+            .map(|(level, bucket)| self.levels[level].head(bucket));
+        let heads = [self.due, self.cascading].into_iter().chain((0..RING_MS).map(|slot| self.ring.head(slot)));
+
+        let linked = |handle: u32| (handle != NIL).then_some(handle);
+        let list = move |head| std::iter::successors(linked(head), move |handle| linked(timers.timer(*handle).next()));
+        heads.chain(far).flat_map(list).filter(move |handle| timers.timer(*handle).deadline_ms() <= limit_ms)
+    }
+
     /// Advances the wheel towards `now_ms` and unlinks one timer whose deadline is not after it. Amortised O(1), also
     /// after a long pause. Returns `None` for a time before [`now`](Wheel::now).
     ///

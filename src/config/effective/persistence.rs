@@ -2,7 +2,7 @@
 
 use crate::config::inert::appenddirname;
 use crate::config::settings::{Fsync, SavePoint, Settings};
-use crate::config::table::{I32, I64, SettingSpec, U32, checked, int, memory, one_of, row, yes_no};
+use crate::config::table::{I32, I64, SettingSpec, checked, int, memory, one_of, row, yes_no};
 use crate::config::value::{Kind, Value};
 
 pub(super) const SAVING: &[SettingSpec] = &[
@@ -45,10 +45,6 @@ pub(super) const JOURNAL: &[SettingSpec] = &[
     int("auto-aof-rewrite-min-interval", "10", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int())
         .about("The minimum number of seconds between two automatic compactions."),
-    int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
-        "After a restart, each key lasts up to this many milliseconds longer. Locks [get time to \
-         renew](recognition.md#after-an-outage) without it.",
-    ),
     yes_no("import-skip-unsupported", "no").effect(|s, v| s.import_skip_unsupported = v.bool()).about(
         "An import from Redis or Valkey skips and logs keys of a type that holdfast lacks, instead of stopping.",
     ),

@@ -114,7 +114,6 @@ mod table_rows {
             "cache-names",
             "lock-memory-reserve",
             "auto-aof-rewrite-min-interval",
-            "restart-lease-grace",
             "import-skip-unsupported",
             "cluster-nodes",
             "cluster-bootstrap",

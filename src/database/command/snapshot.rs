@@ -35,7 +35,7 @@ pub(crate) struct Packer {
     effects: Effects,
     /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
     scripts: Vec<StoredScript>,
-    /// The effects of the entries that follow the keys: the receipts, and the refused holds.
+    /// The effects of the entries that follow the keys: the receipts, the refused holds and the renewed strings.
     last_effects: Vec<Effects>,
     /// The databases that have keys, each with the number of its keys.
     key_counts: Vec<(usize, usize)>,
@@ -78,6 +78,7 @@ impl Packer {
         };
         state.receipts.log_all(|effect| push_last(0, effect));
         state.refused_holds().for_each(|(db, key)| push_last(db, &Effect::Hint(Hint::Refused(key))));
+        state.renewed_keys().for_each(|(db, key)| push_last(db, &Effect::Hint(Hint::Renewed(key))));
 
         let key_counts = (0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0);
         Self {

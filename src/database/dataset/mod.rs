@@ -9,7 +9,7 @@
 //!
 //! Server time belongs to the leader. Each entry carries it, and while any lease runs, the leader also logs it once a
 //! second. A new leader continues from the newest entry, and then adds the [outage](crate::lock::leases::outage) if
-//! that was long.
+//! that was long. The time of a leader does not pass a [stall](crate::lock::leases::stall) until the engine ends that.
 
 use crate::base::mistake::Mistake;
 use crate::base::time::{Clock, ClockAnchor, Deadline, Millis};
@@ -17,8 +17,9 @@ use crate::data_types::value::EncodingLimits;
 use crate::database::command::Packer;
 use crate::database::effect::apply::{apply, apply_with, fits_level};
 use crate::database::keyspace::{DbHandle, LockCursor, Recorder, ScanOrder, State};
+use crate::lock::leases::stall::StallWatch;
 use crate::lock::leases::watchdog::Rules;
-use crate::storage::journal::Entry;
+use crate::storage::journal::{Entry, Position};
 use std::sync::Arc;
 
 /// Receives the entries that make a State, in order.
@@ -62,6 +63,8 @@ pub(crate) struct Dataset {
     pub(crate) now: Millis,
     /// Time of the newest entry that this server has written or loaded as a leader.
     pub(crate) newest_entry: Millis,
+    /// Says how far `now` may advance.
+    pub(crate) stalls: StallWatch<Position>,
     /// The setting `lock-session-timeout`.
     session_timeout_ms: i64,
     /// The setting `lock-watchdog`.
@@ -82,6 +85,7 @@ impl Dataset {
             clock,
             now,
             newest_entry: now,
+            stalls: StallWatch::default(),
             session_timeout_ms: 0,
             watchdog: Rules::default(),
             role: Role::Single,
@@ -125,6 +129,8 @@ impl Dataset {
     /// Begins to follow. State may contain changes that other nodes do not know: the caller must replace it with
     /// [`Dataset::install`].
     pub(crate) fn step_down(&mut self) {
+        self.stalls.stop();
+
         // A node can join its cluster while it ends.
         if self.role != Role::Halted {
             self.role = Role::Follower;
@@ -194,19 +200,26 @@ impl Dataset {
         anchor
     }
 
-    /// Reads the clock. `now` does not change until the next call.
-    pub(crate) fn read_clock(&mut self) {
-        self.advance_to(self.clock.now_us());
+    /// [`Dataset::advance_to`] the present. `now` does not change until the next call.
+    pub(crate) fn read_clock(&mut self) -> bool {
+        self.advance_to(self.clock.now_us())
     }
 
-    /// Sets `now` to a time that was read from the clock. No effect on a follower: its time is that of the leader, and
-    /// it continues from there when it leads.
+    /// Sets `now` to a time that was read from the clock. Returns false instead if a stall lies before that. No effect
+    /// on a follower: its time is that of the leader, and it continues from there when it leads.
     #[inline]
-    pub(crate) fn advance_to(&mut self, now_us: i64) {
-        if self.leads() {
-            self.now = Millis(now_us.div_euclid(1000));
-            self.state.locks.sessions_mut().extend(self.now, self.session_timeout_ms);
+    pub(crate) fn advance_to(&mut self, now_us: i64) -> bool {
+        if !self.leads() {
+            return true;
         }
+        let now = Millis(now_us.div_euclid(1000));
+        if !self.stalls.lets_pass(self.now, now) {
+            return false;
+        }
+
+        self.now = now;
+        self.state.locks.sessions_mut().extend(now, self.session_timeout_ms);
+        true
     }
 
     /// Applies the setting `lock-session-timeout`.

@@ -173,6 +173,7 @@ fn parse_hint(words: Argv<'_>) -> Option<Hint<'_>> {
         [b"BREAK", key] => Hint::BreakOfHold(key),
         [b"STOP"] => Hint::CleanStop,
         [b"REFUSED", key] => Hint::Refused(key),
+        [b"RENEWED", key] => Hint::Renewed(key),
         [b"NAME", hash, ref facts @ ..] => Hint::Name { hash: number(hash)?, facts: parse_facts(facts) },
         _ => Hint::Unknown(words),
     })
@@ -348,6 +349,7 @@ fn write_hint(hint: Hint<'_>, out: Out<'_>) {
         Hint::BreakOfHold(key) => out(&[b"EXISTS", b"BREAK", key]),
         Hint::CleanStop => out(&[b"EXISTS", b"STOP"]),
         Hint::Refused(key) => out(&[b"EXISTS", b"REFUSED", key]),
+        Hint::Renewed(key) => out(&[b"EXISTS", b"RENEWED", key]),
         Hint::Name { hash, facts } => {
             let verdict: &[u8] = if facts.verdict.is_certain() { b"PROVEN" } else { b"LIKELY" };
             let words = [facts.verdict.is_listed().then_some(verdict), facts.is_renewed.then_some(&b"RENEWED"[..])];

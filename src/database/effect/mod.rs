@@ -53,6 +53,7 @@
 //! | `EXISTS STOP` | The server stops on purpose, and has lost none. | 0.11 |
 //! | `EXISTS REFUSED key` | This hold can be neither reentered nor released. | 0.12 |
 //! | `EXISTS NAME hash [LIKELY \| PROVEN] [RENEWED]` | What the use of a name says, or nothing any more. | 0.12 |
+//! | `EXISTS RENEWED key` | A holder has renewed this string with its present value. | 0.13 |
 //! | `PEXPIREAT key time [WALL] GT` | The server has extended a lease. That is no renewal. | 0.11 |
 //! | `PEXPIREAT key time LT [WALL]` | The server has shortened a lease, which only 0.11 does. | 0.11 |
 //! | `EXISTS` with other words | A hint of a later release. | |
@@ -150,6 +151,7 @@ pub(crate) enum Hint<'a> {
     CleanStop,
     Refused(&'a [u8]),
     Name { hash: u64, facts: NameFacts },
+    Renewed(&'a [u8]),
     Extended { key: &'a [u8], deadline: Deadline },
     Shortened { key: &'a [u8], deadline: Deadline },
     Unknown(Argv<'a>),

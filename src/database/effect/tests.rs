@@ -46,11 +46,12 @@ fn number_of(effect: &Effect<'_>) -> usize {
         Effect::Hint(Hint::Shortened { .. }) => 25,
         Effect::Hint(Hint::Refused(_)) => 26,
         Effect::Hint(Hint::Name { .. }) => 27,
+        Effect::Hint(Hint::Renewed(_)) => 28,
         Effect::Hint(Hint::Unknown(_)) => LAST_NUMBER,
     }
 }
 
-const LAST_NUMBER: usize = 28;
+const LAST_NUMBER: usize = 29;
 
 fn cases_of_keys() -> Vec<Case> {
     use NewDeadline::{At, None, Unchanged};
@@ -108,6 +109,7 @@ fn cases_of_locks() -> Vec<Case> {
         (hint(Hint::Shortened { key: b"k", deadline: AT }), b"PEXPIREAT k 1234 LT", "PEXPIREAT k 1244"),
         (hint(Hint::Shortened { key: b"k", deadline: AT_WALL }), b"PEXPIREAT k 1234 LT WALL", "PEXPIREAT k 1244"),
         (hint(Hint::Refused(b"k")), b"EXISTS REFUSED k", ""),
+        (hint(Hint::Renewed(b"k")), b"EXISTS RENEWED k", ""),
         (name(Verdict::Data, false), b"EXISTS NAME 8", ""),
         (name(Verdict::Data, true), b"EXISTS NAME 8 RENEWED", ""),
         (name(Verdict::Likely, false), b"EXISTS NAME 8 LIKELY", ""),

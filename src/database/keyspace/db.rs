@@ -237,6 +237,13 @@ impl Db {
         })
     }
 
+    /// The items whose deadline was given as a duration, and is at most `limit`. Those that a session keeps past their
+    /// deadline are missing.
+    pub(super) fn ending_by(&self, limit: Millis) -> impl Iterator<Item = u32> {
+        let is_outside_wheel = |handle: &u32| !self.items.timer(*handle).is_linked();
+        self.wheel.ending_by(&self.items, limit.0.max(0) as u64).chain(self.locks.past_lease().filter(is_outside_wheel))
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let next = |wheel: &Wheel, offset_ms| wheel.next_deadline().map(|at| after_deadline(at, offset_ms));
         let wall = self.wall_wheel.as_ref().and_then(|wheel| next(wheel, self.wall_offset_ms));

@@ -151,6 +151,7 @@ impl DbHandle<'_> {
         let handle = found?;
         self.capture_before_change(handle);
         self.before_write(handle);
+        self.db_mut().locks.forget_value(handle);
         let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
         item.key.set_written(now, false);
@@ -178,6 +179,7 @@ impl DbHandle<'_> {
         });
         self.capture_before_change(handle);
         self.before_write(handle);
+        self.db_mut().locks.forget_value(handle);
         let now = AccessTime::at(self.now);
         let item = &mut self.db_mut().items[handle];
         item.key.set_accessed(now);

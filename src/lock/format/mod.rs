@@ -62,6 +62,8 @@ pub(crate) struct Format {
     pub(in crate::lock) is_extendable: bool,
     /// Whether only a key with a deadline is certainly in this format, because data may look like it.
     pub(in crate::lock) needs_deadline: bool,
+    /// Whether the value has the end of each lease, so that a later deadline of the key keeps no rival out.
+    pub(in crate::lock) has_deadline_in_value: bool,
     /// The owners that the value names, whether or not their leases have ended. Skips this many.
     pub(in crate::lock) owners: fn(&Value, usize) -> Owners<'_>,
     /// How often the value says that this owner holds the lock; `None` if it does not name the owner.
@@ -118,6 +120,7 @@ impl Format {
         renewal: Renewal::ByHolder,
         is_extendable: false,
         needs_deadline: true,
+        has_deadline_in_value: false,
         owners: |_, _| Owners::new(),
         count_of: |_, _| None,
         living: None,

@@ -21,6 +21,7 @@ static READERS: Format = Format {
 
 const COMMON: Format = Format {
     kind: Some("symfony"),
+    has_deadline_in_value: true,
     owners,
     count_of: |value, owner| lease_end(value, owner).map(|_| 1),
     ..Format::SOLE_OWNER

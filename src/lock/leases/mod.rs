@@ -9,8 +9,7 @@
 //! |---|---|---|---|
 //! | `native/sessions.rs` | while a connection keeps the hold, and when a leader begins | later | no |
 //! | `watchdog/` | past the lease, while the holder is connected | later | no |
-//! | `outage.rs` | when a server returns | later | yes, as `Hint::Extended` |
-//! | `restart-lease-grace`, and the replacement of a deleted journal | the same, for all keys | later | the same |
+//! | `outage.rs` | after a restart, a long failover, a stall or a deleted journal | later | yes, as `Hint::Extended` |
 //! | a clock that is set back | after a short failover, and after slow work at a start | later | as `CLOCK` |
 //! | a step of the wall clock | only for a deadline that was given as Unix time | both | as `CLOCK` |
 //! | `native/revocation.rs` | LOCKREVOKE replaces the owner | stays | yes |
@@ -23,7 +22,9 @@ pub(crate) mod forgotten;
 pub(crate) mod hold_end;
 pub(crate) mod identity;
 pub(crate) mod lease_info;
+pub(crate) mod marks;
 pub(crate) mod max_hold;
 pub(crate) mod outage;
 pub(crate) mod overlap;
+pub(crate) mod stall;
 pub(crate) mod watchdog;

@@ -19,6 +19,7 @@
 use crate::base::limits::SESSIONS_PER_LOCK_MAX;
 use crate::base::shrink::Shrink;
 use crate::base::time::{Deadline, Millis};
+use crate::lock::leases::outage::Outage;
 use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -190,6 +191,12 @@ impl SessionLocks {
         {
             self.end(id, now);
         }
+    }
+
+    /// No owner could take its locks again during an outage, so a grace gets time as a lease does.
+    pub(crate) fn extend_graces(&mut self, outage: Outage) {
+        let extend = |(at, id): (Millis, KeeperId)| (Millis(at.0 + outage.extension_ms(at).unwrap_or(0)), id);
+        self.graces = std::mem::take(&mut self.graces).into_iter().map(extend).collect();
     }
 
     /// SWAPDB.

@@ -1,17 +1,20 @@
 //! Which keys are locks. [`judge`] has the only table, and each [`Verdict`] says what it is enough for.
 //!
-//! The table knows only the key, its value and the settings, so its answer may decide a reply.
+//! The table knows only the key, its value and the settings, so its answer may decide a reply. [`judge_for_outage`]
+//! asks the most of it, and adds what the holders have renewed.
 
 use crate::base::limits::{STRING_LOCK_OWNER_BYTES_MAX, TOKEN_BYTES_MAX};
 use crate::data_types::value::Value;
-use crate::lock::format::redisson::{PERMITS_SUFFIX, is_token_counter};
+use crate::lock::format::hold_key::{SharedHolder, redisson_locks_of};
+use crate::lock::format::redisson::{PERMITS_SUFFIX, is_token_counter, keys_of_channel};
 use crate::lock::format::registry::is_registry_lock;
 use crate::lock::format::unknown::is_small;
 use crate::lock::format::{Content, Format, HeldLock, Lock, string};
 use crate::lock::leases::lease_info::NEVER;
 use crate::lock::leases::watchdog::Rules;
 use crate::lock::libraries::key_names;
-use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, is_auxiliary_string};
+use crate::lock::recognition::names::has_name_of_lock;
+use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, belongs_to_lock, is_auxiliary_string};
 
 /// The verdict on a key. `by_name` says what its name is worth under a rule. O(length of the key).
 #[inline(always)]
@@ -21,7 +24,7 @@ pub(in crate::lock) fn judge(lock: Lock<'_>, by_name: impl Fn(NameRule) -> Verdi
 
     // What the value says without a name, and what the name must say to add to that.
     let (unnamed, rule) = match value {
-        // A cache is filled in the same way, so `redlock:1` is not enough.
+        // A cache is filled in the same way, so `lockout:1` is not enough.
         Value::String(_) if lease.origin() == StringOrigin::Plain => {
             (by_name(NameRule::Compound).min(Verdict::Possible), NameRule::Word)
         }
@@ -120,5 +123,71 @@ impl Declarations<'_> {
 
     pub(crate) fn judge(self, lock: Lock<'_>) -> Verdict {
         judge(lock, |rule| self.judge_name(lock.item.key, rule))
+    }
+}
+
+/// Whether a key gets time to renew after an [outage](crate::lock::leases::outage), or why not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AfterOutage {
+    Extended,
+    /// The key is extended, but its library compares a clock with a time that the server does not change.
+    DeadlineInValue,
+    /// It was taken like a lock, but so are one-time codes.
+    UnknownName,
+    /// It has no format of a lock, and was not taken like one.
+    NotTaken,
+    Excluded,
+    /// Its holder counts on that very time.
+    UnixTime,
+}
+
+impl AfterOutage {
+    pub(crate) fn extends_key(self) -> bool {
+        matches!(self, Self::Extended | Self::DeadlineInValue)
+    }
+}
+
+/// What clients have done with a string.
+#[derive(Clone, Copy)]
+pub(crate) struct Past {
+    pub(crate) origin: StringOrigin,
+    /// Whether a request has renewed its present value, and has named both the key and that value.
+    pub(crate) is_renewed: bool,
+}
+
+/// If this is wrong, a lock ends as it would on Redis, or a one-time code is valid again. So a name counts only if the
+/// operator or the programmer has chosen it, and a release proves nothing, because codes are consumed in the same way.
+pub(crate) fn judge_for_outage(
+    lock: Lock<'_>,
+    past: Past,
+    declarations: Declarations<'_>,
+    is_name_renewed: impl Fn(&[u8]) -> bool,
+) -> AfterOutage {
+    let Lock { item: HeldLock { db, key, value, deadline, .. }, keys, now } = lock;
+    let is_proved_by_format = |lock: Lock<'_>| judge(lock, |_| Verdict::Data) == Verdict::Declared;
+
+    // Without the keys of its readers, a writer could enter a lock.
+    let belongs_to_extended_lock = || {
+        let ours = SharedHolder::ours(key, value).map(|reader| reader.key);
+        let owners = ours.into_iter().chain(redisson_locks_of(key)).chain(keys_of_channel(key));
+        let mut owners = owners.filter(|key| !declarations.names.excludes(key)).filter_map(|key| keys.stored(db, key));
+        owners.any(|item| is_proved_by_format(Lock { item, keys, now }))
+    };
+    // The word `lock` counts even without `*lock*`, which operators drop by accident when they set their own patterns.
+    let is_named = || has_name_of_lock(key) || declarations.judge_name(key, NameRule::OwnPattern) == Verdict::Declared;
+
+    match value {
+        _ if deadline.wall => AfterOutage::UnixTime,
+        _ if belongs_to_lock(key) && belongs_to_extended_lock() => AfterOutage::Extended,
+        _ if declarations.names.excludes(key) => AfterOutage::Excluded,
+        Value::String(_) if past.is_renewed => AfterOutage::Extended,
+        Value::String(_) if !past.origin.is_acquisition() => AfterOutage::NotTaken,
+        Value::String(_) if is_named() || is_name_renewed(key) => AfterOutage::Extended,
+        Value::String(_) => AfterOutage::UnknownName,
+        _ if Format::of_known_value(value).is_some_and(|it| it.has_deadline_in_value) && is_proved_by_format(lock) => {
+            AfterOutage::DeadlineInValue
+        }
+        _ if is_proved_by_format(lock) => AfterOutage::Extended,
+        _ => AfterOutage::NotTaken,
     }
 }

@@ -11,8 +11,8 @@ use crate::lock::format::{HeldLock, Lock};
 use crate::lock::leases::extras::HoldNote;
 use crate::lock::recognition::judge::{is_short_string, judge};
 use crate::lock::recognition::naming::shape_cache::ShapeCache;
-use crate::lock::recognition::naming::{name_of, shape_hash};
-use crate::lock::recognition::spelling::plainly_names_lock;
+use crate::lock::recognition::naming::{has_own_word, name_of, shape_hash};
+use crate::lock::recognition::spelling::names_lock;
 use crate::lock::recognition::usage::{NameFacts, Usage, Use};
 use crate::lock::recognition::values::may_identify_holder;
 use crate::lock::{LockNames, NameRule, Verdict};
@@ -65,18 +65,10 @@ impl KnownLocks {
         }
     }
 
-    /// A client renews a string that `NX` or a script has created. A script may do so without naming its value.
-    pub(crate) fn renewed(&mut self, item: HeldLock<'_>, is_scripted: bool) {
-        let (Value::String(owner), mut buffer) = (item.value, IntBuffer::new()) else { return };
-        if is_short_string(item.value) && !plainly_names_lock(item.key) && !self.names.excludes(item.key) {
-            self.learned.count_renewal(item.key, owner.bytes(&mut buffer), is_scripted);
-        }
-    }
-
-    /// The usage of a name that plainly says `lock` would decide nothing.
+    /// The usage of a name that is certain already would decide nothing.
     #[inline(always)]
     fn learns_from(&self, item: HeldLock<'_>, is_scripted: bool) -> bool {
-        let is_declared = || self.names.has_default_pattern() && plainly_names_lock(item.key);
+        let is_declared = || self.names.has_default_pattern() && names_lock(item.key);
         item.lease.is_given_back(is_scripted) && !is_declared() && self.is_judged_by_use(item)
     }
 
@@ -128,17 +120,14 @@ pub(crate) struct LearnedNames {
     usages: IndexMap<u64, Usage, ahash::RandomState>,
     cache: ShapeCache,
     has_changed: bool,
-    /// The keys that the running request has deleted or renewed.
+    /// The keys that the running request has deleted.
     unjudged: Vec<Unjudged>,
-    /// The names that the running request has renewed for the first time.
-    first_renewed: Vec<(u64, NameFacts)>,
 }
 
-/// A use that counts as checked if its request names both the key and the value.
+/// A release that counts as checked if its request names both the key and the value.
 struct Unjudged {
     index: usize,
     hashes: [u64; 2],
-    is_renewal: bool,
 }
 
 impl LearnedNames {
@@ -158,41 +147,23 @@ impl LearnedNames {
             // A known lock saves the comparison in each of its cycles.
             self.count_at(index, Use::CheckedRelease);
         } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
-            self.unjudged.push(Unjudged { index, hashes: [key, owner].map(xxh3_64), is_renewal: false });
+            self.unjudged.push(Unjudged { index, hashes: [key, owner].map(xxh3_64) });
         }
     }
 
-    /// For a script, [`LearnedNames::judge_releases`] must follow.
-    fn count_renewal(&mut self, key: &[u8], owner: &[u8], is_scripted: bool) {
-        if !may_identify_holder(owner) {
-            return;
-        }
+    /// A holder has renewed `key`. Returns the facts of its name if they have changed.
+    pub(crate) fn count_renewal(&mut self, key: &[u8]) -> Option<(u64, NameFacts)> {
         let index = self.index(key);
-        if self.usages[index].is_renewed {
-            return;
-        }
-
-        if !is_scripted {
-            self.set_renewed(index);
-        } else if self.unjudged.len() < EVENTS_PER_COMMAND_MAX {
-            self.unjudged.push(Unjudged { index, hashes: [key, owner].map(xxh3_64), is_renewal: true });
-        }
+        let (hash, usage) = self.usages.get_index_mut(index)?;
+        (!std::mem::replace(&mut usage.is_renewed, true)).then(|| (*hash, usage.facts()))
     }
 
-    fn set_renewed(&mut self, index: usize) {
-        let (hash, usage) = self.usages.get_index_mut(index).expect("no name is removed while a use is unjudged");
-        if !std::mem::replace(&mut usage.is_renewed, true) {
-            self.first_renewed.push((*hash, usage.facts()));
-        }
+    /// Whether a holder has renewed a key of this name. A name without a word says nothing about other keys.
+    pub(crate) fn is_renewed(&self, key: &[u8]) -> bool {
+        self.usage(key).is_renewed && has_own_word(&name_of(key))
     }
 
-    /// A name whose first renewal the running request must store.
-    #[inline]
-    pub(crate) fn pop_first_renewed(&mut self) -> Option<(u64, NameFacts)> {
-        self.first_renewed.pop()
-    }
-
-    /// That request has ended. It has released or renewed a lock if it names both the key and its owner. A job queue
+    /// That request has ended. It has released a lock if it names both the key and its owner. A job queue
     /// also compares the id of a finished job with keys that its script builds, but these are not locks.
     #[inline]
     pub(crate) fn judge_releases(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
@@ -204,13 +175,9 @@ impl LearnedNames {
     #[cold]
     fn count_unjudged(&mut self, keys: &[&[u8]], args: &[&[u8]]) {
         let named: AHashSet<u64> = keys.iter().chain(args).map(|arg| xxh3_64(arg)).collect();
-        for Unjudged { index, hashes, is_renewal } in std::mem::take(&mut self.unjudged) {
+        for Unjudged { index, hashes } in std::mem::take(&mut self.unjudged) {
             let is_checked = hashes.iter().all(|hash| named.contains(hash));
-            if !is_renewal {
-                self.count_at(index, if is_checked { Use::CheckedRelease } else { Use::Release });
-            } else if is_checked {
-                self.set_renewed(index);
-            }
+            self.count_at(index, if is_checked { Use::CheckedRelease } else { Use::Release });
         }
     }
 

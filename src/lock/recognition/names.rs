@@ -3,7 +3,7 @@
 //! Most libraries store a lock as an ordinary string, so its name must tell it from data. The less its value resembles
 //! a lock, the stricter is the [`NameRule`]. With `lock-names *lock* orders:*`, these keys match:
 //!
-//! | rule | `orders:1` | `lock:1` | `redlock:1` | `clock:1` |
+//! | rule | `orders:1` | `lock:1` | `lockout:1` | `clock:1` |
 //! |---|---|---|---|---|
 //! | `Compound` | yes | yes | yes | no |
 //! | `Word` | yes | yes | no | no |
@@ -13,7 +13,7 @@
 //!
 //! The answer never depends on what the server has learned from earlier requests, so it may decide a reply.
 
-use super::spelling::{has_word_lock, mentions_lock, mentions_lock_outside_ids};
+use super::spelling::{mentions_lock, names_lock};
 use crate::base::glob;
 use crate::lock::Verdict;
 use crate::lock::format::hold_key::{is_hold_key, is_nth_hold_key};
@@ -25,7 +25,7 @@ use crate::lock::libraries::key_names::{is_auxiliary, is_library_lock};
 pub(crate) enum NameRule {
     /// Also those in which `lock` is a part of a word.
     Compound,
-    /// Those with the whole word.
+    /// Those that their programmer has named so.
     Word,
     /// None.
     OwnPattern,
@@ -80,19 +80,18 @@ impl LockNames {
     pub(crate) fn judge(&self, key: &[u8], rule: NameRule) -> Verdict {
         // A key in which `lock` is only part of a random id, as in `reset:x7Lock9qTz`, may be a secret token.
         match self.may_be_lock(key, rule) {
-            true if self.matches(key, || mentions_lock_outside_ids(key) || is_library_lock(key)) => Verdict::Declared,
+            true if self.may_be_lock(key, NameRule::Word) => Verdict::Declared,
             true => Verdict::Likely,
             false => Verdict::Data,
         }
     }
 
-    /// Whether [`LockNames::judge`] finds at least a likely lock. Each write with a TTL asks this, and the search for
-    /// ids, which only certainty needs, is slow.
+    /// Whether [`LockNames::judge`] finds at least a likely lock. Each write with a TTL asks this.
     #[inline(always)]
     pub(crate) fn may_be_lock(&self, key: &[u8], rule: NameRule) -> bool {
         self.matches(key, || match rule {
             NameRule::Compound => mentions_lock(key) || is_library_lock(key),
-            NameRule::Word => mentions_lock(key) && has_word_lock(key) || is_library_lock(key),
+            NameRule::Word => has_name_of_lock(key),
             NameRule::OwnPattern => false,
         })
     }
@@ -131,6 +130,12 @@ impl LockNames {
     }
 }
 
+/// Whether a programmer or a library has named `key` as a lock.
+#[inline]
+pub(crate) fn has_name_of_lock(key: &[u8]) -> bool {
+    names_lock(key) || is_library_lock(key)
+}
+
 /// Whether a script of Redisson stores this string beside a lock: the result of a release, or the lease of a reader.
 #[inline]
 pub(crate) fn is_auxiliary_string(key: &[u8]) -> bool {
@@ -153,9 +158,10 @@ mod tests {
         for key in "redlock:1 shedlock:a LOCKS:1 lock4j:a orderLock42 DBLock joblock clock:lock a_1_lock_2".split(' ') {
             assert!(declares(key), "{key}");
         }
-        for key in "runlock dblock app:runlock:1 DBLOCK myDblock cronjoblock weblock proclock_7".split(' ') {
+        for key in "runlock dblock DBLOCK myDblock cronjoblock weblock proclock_7".split(' ') {
             assert!(declares(key), "{key}");
         }
+        assert_eq!(names.judge(b"app:runlock:1", NameRule::Compound), Verdict::Likely, "it could be a user's word");
         for key in "userunlock:1 roadblock ipblock:1 subblock datablock vclock".split(' ') {
             assert!(!declares(key), "{key}");
         }
@@ -172,8 +178,9 @@ mod tests {
         for (key, expected) in [
             ("orders:1", [Declared, Declared, Declared]),
             ("lock:1", [Declared, Declared, Data]),
-            ("redlock:1", [Declared, Data, Data]),
-            ("reset:x7Lock9qTz", [Likely, Likely, Data]),
+            ("redlock:1", [Declared, Declared, Data]),
+            ("lockout:1", [Likely, Data, Data]),
+            ("reset:x7Lock9qTz", [Likely, Data, Data]),
             ("clock:1", [Data, Data, Data]),
         ] {
             assert_eq!(rules.map(|rule| names.judge(key.as_bytes(), rule)), expected, "{key}");

@@ -1,6 +1,6 @@
 //! [`StringOrigin`]: how a string was written. This tells a lock from a cache entry or a bitmap with the same bytes.
 
-use super::spelling::has_default_name;
+use super::spelling::mentions_lock;
 
 /// The command that created a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub(crate) enum StringOrigin {
     Unknown,
     /// `SET .. NX`, SETNX or their forms for several keys. Such a string can be a lock without a deadline.
     Nx,
-    /// SET without a condition, outside of scripts. Only keys with the letters `lock` have this origin.
+    /// SET without a condition, outside of scripts. Only keys that mention `lock` have this origin.
     Plain,
     /// A script. The view takes it for `Unknown`.
     Script,
@@ -21,6 +21,11 @@ pub(crate) enum StringOrigin {
 }
 
 impl StringOrigin {
+    /// Whether the string was created in the way in which libraries take a lock.
+    pub(crate) fn is_acquisition(self) -> bool {
+        matches!(self, Self::Nx | Self::Script)
+    }
+
     /// The word in images; `None` if they do not store this origin.
     pub(crate) fn word(self) -> Option<&'static [u8]> {
         match self {
@@ -45,7 +50,7 @@ impl StringOrigin {
             Self::Nx => Self::Nx,
             // Some libraries renew a lock in this way.
             Self::Plain | Self::Cache if self == Self::Nx && is_same => self,
-            Self::Plain | Self::Cache if has_default_name(key) => Self::Plain,
+            Self::Plain | Self::Cache if mentions_lock(key) => Self::Plain,
             Self::Plain | Self::Cache => Self::Unknown,
             Self::Unknown | Self::Script | Self::Edited => self,
         }

@@ -1,13 +1,11 @@
-//! Finds `lock` in a key, for the default pattern of `lock-names`. There are three tests, each stricter than the last,
-//! and [`names_lock`] decides what survives an outage:
+//! Finds `lock` in a key, for the default pattern of `lock-names`.
 //!
-//! | | `order:lock` | `redlock` | `clock` |
-//! |---|---|---|---|
-//! | [`has_default_name`] | yes | yes | yes |
-//! | [`mentions_lock`] | yes | yes | no |
-//! | [`has_word_lock`] | yes | no | no |
+//! | | `order:lock` | `redlock:1` | `lockout:ann` | `otp:bullock` | `clock` | enough for |
+//! |---|---|---|---|---|---|---|
+//! | [`mentions_lock`] | yes | yes | yes | yes | no | the list and eviction, where a mistake costs little |
+//! | [`names_lock`] | yes | yes | no | no | no | the log, the metrics, and time after an outage |
 
-use super::naming::{ends_segment, name_of};
+use super::naming::{ends_segment, java_text};
 
 /// These make another word of `lock`: `block`, `clock` and `unlock`.
 const OTHER_PREFIXES: &[&str] = &["b", "c", "un"];
@@ -25,15 +23,9 @@ fn spells_lock(part: &[u8]) -> bool {
     part.try_into().is_ok_and(|part| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock"))
 }
 
-/// Whether `key` contains the letters `lock`, whatever they mean.
-#[inline(always)]
-pub(crate) fn has_default_name(key: &[u8]) -> bool {
-    key.windows(4).any(spells_lock)
-}
-
 /// Whether `key` contains `lock` as in `redlock` and `lockfile`, but not as in `clock`, `block` and `unlock`.
-#[inline]
-pub(in crate::lock) fn mentions_lock(key: &[u8]) -> bool {
+#[inline(always)]
+pub(crate) fn mentions_lock(key: &[u8]) -> bool {
     // The usual key is decided by its first match.
     key.windows(4)
         .position(spells_lock)
@@ -54,52 +46,33 @@ fn means_lock(key: &[u8], at: usize) -> bool {
         || LOCKED_THINGS.iter().any(|thing| follows(thing) && is_word_boundary(key, at - thing.len()))
 }
 
-/// Whether a programmer has put `lock` into this key. About one random token in 30,000 contains it by chance.
-pub(in crate::lock) fn mentions_lock_outside_ids(key: &[u8]) -> bool {
-    let mut words = key.split(|byte| !byte.is_ascii_alphanumeric());
-    words.any(|word| mentions_lock(word) && word.iter().all(u8::is_ascii_alphabetic)) || mentions_lock(&name_of(key))
-}
-
-/// Whether `lock` is a word of `key`, as in `a:lock`, `lock_1` and `OrderLock`, but not in `blocklist`.
-pub(crate) fn has_word_lock(key: &[u8]) -> bool {
-    let is_boundary = |at| is_word_boundary(key, at);
-    let mut parts = key.windows(4).enumerate();
-    parts.any(|(at, part)| part.eq_ignore_ascii_case(b"lock") && is_boundary(at) && is_boundary(at + part.len()))
-}
-
-/// Whether the name of `key` is that of a lock, whatever a user has contributed to it. Without its ids and e-mail
+/// Whether the programmer has named `key` as a lock, whatever a user has contributed to it. Outside of ids and e-mail
 /// addresses, it has the word `lock` or `locks`. In its first segment, a word that ends so is enough, as in `joblock`.
-pub(in crate::lock) fn names_lock(key: &[u8]) -> bool {
-    let has_word = |text: &[u8], is_first: bool| {
-        (0..text.len().saturating_sub(3)).filter(|at| spells_lock(&text[*at..*at + 4])).any(|at| {
-            let end = at + 4 + usize::from(text.get(at + 4).is_some_and(|byte| byte.eq_ignore_ascii_case(&b's')));
-            let ends_word = is_word_boundary(text, at + 4) || is_word_boundary(text, end);
-            ends_word && (is_word_boundary(text, at) || (is_first && means_lock(text, at)))
-        })
-    };
-    let is_in_name = || {
-        let name = name_of(key);
-        name.split(|byte| ends_segment(*byte))
-            .filter(|it| !it.is_empty())
-            .enumerate()
-            .any(|(nth, it)| has_word(it, nth == 0))
-    };
-
-    // A name has one `*` for all words from the first id to the last, as for `user_1_lock_2`.
-    let segments = key.split(|byte| ends_segment(*byte)).filter(|segment| !segment.contains(&b'@'));
-    let mut words = segments.flat_map(|segment| segment.split(|byte| !byte.is_ascii_alphanumeric()));
-    has_default_name(key) && (words.any(|word| word.eq_ignore_ascii_case(b"lock")) || is_in_name())
+#[inline]
+pub(crate) fn names_lock(key: &[u8]) -> bool {
+    let key = java_text(key).unwrap_or(key);
+    key.windows(4).enumerate().any(|(at, part)| spells_lock(part) && is_name(key, at))
 }
 
-/// A quick test for the usual keys of [`names_lock`], such as `lock:1`, `order:lock` and `redlock:1`.
-#[inline]
-pub(in crate::lock) fn plainly_names_lock(key: &[u8]) -> bool {
-    key.windows(4).position(spells_lock).is_some_and(|at| {
-        let (before, after) = (&key[..at], key.get(at + 4));
-        let is_compound = || before.iter().all(u8::is_ascii_alphabetic) && has_compound(&key[..at + 4]);
-        !after.is_some_and(u8::is_ascii_alphabetic)
-            && (!before.last().is_some_and(u8::is_ascii_alphabetic) || is_compound())
-    })
+/// [`names_lock`] for the letters `lock` at this index.
+fn is_name(key: &[u8], at: usize) -> bool {
+    let (before, after) = (&key[..at], &key[at + 4..]);
+    let is_plural = after.first().is_some_and(|byte| byte.eq_ignore_ascii_case(&b's'));
+    let ends_word = is_word_boundary(key, at + 4) || is_plural && is_word_boundary(key, at + 5);
+    let is_in_first_segment = || !before.iter().skip_while(|byte| ends_segment(**byte)).any(|byte| ends_segment(*byte));
+    let begins_word = || is_word_boundary(key, at) || means_lock(key, at) && is_in_first_segment();
+
+    let is_in_segment = |byte: &&u8| !ends_segment(**byte);
+    let mut segment = before.iter().rev().take_while(is_in_segment).chain(after.iter().take_while(is_in_segment));
+    ends_word && begins_word() && !is_in_id(before, after) && !segment.any(|byte| *byte == b'@')
+}
+
+/// Whether the letters and digits on both sides of `lock` are a random id, of which about one in 30,000 has these four
+/// letters by chance. A programmer's word has digits only at its end, as in `orderLock42`, or is like `lock4j`.
+fn is_in_id(before: &[u8], after: &[u8]) -> bool {
+    let follows_digit = before.iter().rfind(|byte| !byte.is_ascii_alphabetic()).is_some_and(u8::is_ascii_digit);
+    let rest = after.iter().take_while(|byte| byte.is_ascii_alphanumeric()).skip_while(|byte| !byte.is_ascii_digit());
+    follows_digit || rest.clone().any(u8::is_ascii_alphabetic) && rest.count() > 2
 }
 
 /// Whether a word can begin or end at this index: beside any byte that is no letter, or as in `camelCase`.
@@ -115,6 +88,15 @@ fn is_word_boundary(key: &[u8], at: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_of_public_locks_and_of_data_keep_their_answers() {
+        let rows = include_str!("spelling.txt").lines().filter(|line| !line.starts_with('#'));
+        for (expected, key) in rows.filter_map(|line| line.split_once(' ')) {
+            let answers = [mentions_lock, names_lock].map(|test| test(key.as_bytes()));
+            assert_eq!(answers, [expected != "none", expected == "names"], "{key}");
+        }
+    }
 
     #[test]
     fn only_a_word_of_the_programmer_names_a_lock() {

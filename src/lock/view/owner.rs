@@ -3,7 +3,7 @@
 use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::lock::format::redisson::is_redisson_owner;
 use crate::lock::format::{Content, Lock};
-use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, has_default_name};
+use crate::lock::{LockNames, NameRule, StringOrigin, Verdict, mentions_lock};
 
 /// Where the name of an owner comes from. The log and the metrics show only [`OwnerSource::Lock`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl OwnerSource {
         match self {
             Self::Lock => true,
             Self::String(origin) => {
-                let is_named_lock = origin != StringOrigin::Plain && has_default_name(key);
+                let is_named_lock = origin != StringOrigin::Plain && mentions_lock(key);
                 let rule = if is_named_lock { NameRule::Compound } else { NameRule::OwnPattern };
                 owner.len() <= STRING_LOCK_OWNER_BYTES_MAX
                     && names.judge(key, rule) == Verdict::Declared

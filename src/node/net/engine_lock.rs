@@ -91,7 +91,7 @@ impl SharedServer {
             engine.recover_if_lost();
             follow(&mut engine);
             engine.serve_disk_waits();
-            engine.doubt_late_grants();
+            engine.follow_commit();
             self.unlock_and_flush(engine);
         }
         true

@@ -30,9 +30,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_PER_SLICE: usize = 1000;
 /// A check frees the output buffer of a connection that has been idle for this time.
 const IDLE_BUFFER_MS: i64 = 2000;
-/// A check that is late by more than this closes no idle clients: the server stood still, for example because its
-/// process was stopped, and has not read the requests that have arrived meanwhile.
-const STANDSTILL_MS: i64 = 200;
+/// A check lets other tasks run only for so long, because these may be slow and would delay the next check.
+const YIELD_MS_MAX: i64 = 200;
 
 /// Starts the tasks on the current tokio runtime, unless the users of its cluster forbid the start of this node.
 pub(super) fn start(
@@ -50,6 +49,7 @@ pub(super) fn start(
         logins.map_err(io::Error::other)?;
     }
 
+    shared.with_engine(Engine::watch_for_stalls);
     let watch = shared.timer.watch()?;
     let timed = Arc::clone(shared);
     tokio::spawn(async move {
@@ -119,16 +119,14 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut last_check = shared.clock.now();
     loop {
         tick.tick().await;
         let now = shared.clock.now();
-        let stood_still = now.since(last_check) > CHECK_INTERVAL.as_millis() as i64 + STANDSTILL_MS;
-        last_check = now;
-        let mut limits = None;
+        let (mut limits, mut is_behind) = (None, false);
         let mut holders = Vec::new();
         shared.with_engine(|engine| {
             engine.tick();
+            is_behind = engine.is_behind();
             holders = engine.take_keepalive_requests();
             limits = Some(engine.config().client_output_buffer_limit);
             if let Some(cluster) = &cluster {
@@ -152,7 +150,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                 if exceeds_output_limit(&link.session, &limits, now) {
                     // If a slow script has begun meanwhile, a later check closes it.
                     shared.with_engine(|engine| engine.close_for_output(&link.session));
-                } else if !stood_still && has_timed_out(&shared, &link, now) {
+                } else if !is_behind && has_timed_out(&shared, &link, now) {
                     link.session.interrupt();
                     link.wake();
                 } else if shared.atomics.disk_hangs.load(Ordering::Relaxed) && link.only_waits_for_journal() {
@@ -163,8 +161,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
                     link.session.outbox.lock().shrink(MAX_IDLE_BUFFER_BYTES);
                 }
             }
-            // Not without end: slow tasks would delay the next check, and then it would close no idle clients.
-            if shared.clock.now().since(now) < STANDSTILL_MS {
+            if shared.clock.now().since(now) < YIELD_MS_MAX {
                 tokio::task::yield_now().await;
             }
         }

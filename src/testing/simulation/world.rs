@@ -397,6 +397,7 @@ impl World {
         let background = Arc::new(Background::default());
         let mut stage = Stage::with_environment(config, Box::new(wal), clock, Arc::clone(&background) as _);
         stage.engine.simulate_memory(0);
+        stage.engine.watch_for_stalls();
         let (is_busy, wake_us, engine_free_us, waiting) = (false, 0, 0, Vec::new());
         node.server = Some(Server {
             stage,

@@ -212,7 +212,10 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             StringOrigin::Cache if options.answers_old => StringOrigin::Plain,
             by => by,
         },
-        _ => StringOrigin::Unknown,
+        _ => {
+            cx.keys.note_conditional_write(key, value);
+            StringOrigin::Unknown
+        }
     };
     store_by(cx, key, value, keep, by);
     if !options.answers_old {

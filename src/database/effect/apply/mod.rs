@@ -169,6 +169,7 @@ pub(crate) fn apply_hint(keys: &mut DbHandle<'_>, hint: Hint<'_>) {
         Hint::Shortened { key, deadline } => expire::move_deadline(keys, key, deadline, std::cmp::Ordering::Less),
         Hint::Refused(key) => keys.refuse_hold(key),
         Hint::Name { hash, facts } => keys.state.locks.store_name(hash, facts),
+        Hint::Renewed(key) => keys.state.mark_renewed(keys.db, key),
         Hint::Unknown(_) => {}
     }
 }

@@ -61,7 +61,9 @@ pub(crate) fn requests(db: usize, words: Argv<'_>, state: &State) -> Vec<Request
         | Effect::Receipt { .. }
         | Effect::ForgetReceipts { .. }
         | Effect::Hint(Hint::Break | Hint::BreakOfHold(_) | Hint::CleanStop)
-        | Effect::Hint(Hint::Refused(_) | Hint::Name { .. } | Hint::Unknown(_)) => return Vec::new(),
+        | Effect::Hint(Hint::Refused(_) | Hint::Name { .. } | Hint::Renewed(_) | Hint::Unknown(_)) => {
+            return Vec::new();
+        }
     };
     vec![only]
 }

@@ -70,7 +70,9 @@ impl DbHandle<'_> {
             self.confirm_claims(keys, args);
         }
         self.recorder.locks.known.learned.judge_releases(keys, args);
-        self.store_first_renewals();
+        if !self.recorder.locks.renewals.is_empty() {
+            self.judge_renewals(keys, args);
+        }
         self.report(|events| events.script_ended(name, keys, args, has_written));
     }
 

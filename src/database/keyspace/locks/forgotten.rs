@@ -112,7 +112,7 @@ impl DbHandle<'_> {
 
     /// This server begins to run requests, so it has no late grants and no lost links yet.
     pub(crate) fn forget_breaks(&mut self) {
-        (self.recorder.locks.stalls, self.recorder.locks.lost_links) = Default::default();
+        (self.recorder.locks.late_grants, self.recorder.locks.lost_links) = Default::default();
         self.state.locks.provenance.stopped_at = None;
     }
 
@@ -173,7 +173,7 @@ impl DbHandle<'_> {
     fn await_commit(&mut self, handle: u32) {
         let (grant, after) =
             (Grant { hold: HoldId::new(self.db, handle), at: self.now }, self.recorder.last_position());
-        if let Some(at) = self.recorder.locks.stalls.granted(grant, after) {
+        if let Some(at) = self.recorder.locks.late_grants.granted(grant, after) {
             self.recorder.wake_at(at);
         }
     }

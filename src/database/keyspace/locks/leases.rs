@@ -6,7 +6,7 @@ use crate::database::keyspace::{DbHandle, State};
 use crate::lock::exclusive_owner;
 use crate::lock::format::hold_key::hold_key;
 use crate::lock::format::readers::as_shared;
-use crate::lock::leases::outage::Outage;
+use crate::lock::leases::outage::{Outage, Sessions};
 use crate::lock::recognition::learned::KnownLocks;
 
 impl State {
@@ -24,31 +24,42 @@ impl State {
         token.is_none_or(|token| !token.session).then_some(deadline)
     }
 
-    /// The database, the key and the later deadline of each key that gets time after an outage. O(number of keys).
-    pub(crate) fn leases_after(&self, outage: Outage, known: &KnownLocks) -> Vec<(usize, Vec<u8>, Deadline)> {
+    /// The database, the key and the later deadline of each key that gets time after an outage. O(number of keys that
+    /// end by its horizon).
+    pub(crate) fn leases_after(
+        &self,
+        outage: Outage,
+        sessions: Sessions,
+        known: &KnownLocks,
+    ) -> Vec<(usize, Vec<u8>, Deadline)> {
         let dbs = self.dbs.iter().enumerate().filter(|(_, db)| db.volatile() > 0);
-        let items = dbs.flat_map(|(index, db)| db.items.iter().map(move |(handle, _)| (index, db, handle)));
+        let items = dbs.flat_map(|(index, db)| db.ending_by(outage.horizon()).map(move |handle| (index, db, handle)));
         let extended = items.filter_map(|(index, db, handle)| {
-            // The holder of a Unix time counts on that very time.
-            let old = db.deadline(handle).filter(|old| !old.wall)?;
+            let old = db.deadline(handle)?;
             let end = if old.passed(outage.began) { db.watchdog_limit(handle, &self.locks.watchdog)? } else { old.at };
             let new = Deadline { at: Millis(old.at.0 + outage.extension_ms(end)?), ..old };
 
-            let key = self.lock_at(index, handle, outage.began);
-            let is_kept = outage.keeps(key, db.origin(handle), known, &self.locks.watchdog);
-            is_kept.then(|| (index, key.item.key.to_vec(), new))
+            // The hash of a shared lock must last as long as all its holds.
+            let is_session_lock = db.locks.token(handle).is_some_and(|token| token.session);
+            if sessions == Sessions::Lost && is_session_lock && as_shared(&db.items[handle].value).is_none() {
+                return None;
+            }
+
+            let is_lock = self.item_after_outage(index, handle, known, outage.began).extends_key();
+            is_lock.then(|| (index, db.items[handle].key.as_bytes().to_vec(), new))
         });
         extended.collect()
     }
 }
 
 impl DbHandle<'_> {
-    /// Gives a key a later deadline for the server, even if the present one has passed. That is no renewal.
+    /// Gives a key a later deadline for the server, even if the present one has passed. That is no renewal, and
+    /// it aborts no transaction with which the holder is about to release the lock.
     pub(crate) fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
         let Some(handle) = self.state.handle_of(self.db, key) else { return };
         if self.state.dbs[self.db].deadline(handle).is_some_and(|old| old.at < deadline.at) {
             self.set_item_deadline(handle, deadline, Renewer::Server);
-            self.changed_by(key, None, 1);
+            self.changed_unobserved(key, None, 1);
         }
     }
 }

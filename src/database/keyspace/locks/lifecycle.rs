@@ -17,7 +17,7 @@ use crate::lock::format::Lock;
 use crate::lock::leases::extras::HoldNote;
 use crate::lock::leases::lease_info::NEVER;
 use crate::lock::recognition::judge::{has_lock_format, is_lock, is_shown, may_be_scripted_lock};
-use crate::lock::{HoldId, LockNames, StringOrigin, Verdict, has_default_name};
+use crate::lock::{HoldId, LockNames, StringOrigin, Verdict, mentions_lock};
 use crate::protocol::request::ClientId;
 
 /// A database judges its [`NewKey`]s when it has this many.
@@ -44,12 +44,11 @@ impl State {
             let Some(item) = self.dbs[db].items.get(new.handle).filter(|item| !item.has_deadline()) else { continue };
 
             // Each write of data comes here, so cheap tests come first. A plain SET has already looked at the name.
-            let has_default_name = || match item.key.is_cache_entry() {
+            let is_named = || match item.key.is_cache_entry() {
                 true => item.lease.origin() == StringOrigin::Plain,
-                false => has_default_name(item.key.as_bytes()),
+                false => mentions_lock(item.key.as_bytes()),
             };
-            if !item.lease.is_lock() && (has_default_name() || names.has_own_patterns() || has_lock_format(&item.value))
-            {
+            if !item.lease.is_lock() && (is_named() || names.has_own_patterns() || has_lock_format(&item.value)) {
                 self.adopt_if_lock(db, new, names);
             }
         }

@@ -11,10 +11,10 @@ mod final_leases;
 mod forgotten;
 #[cfg(test)]
 mod invariants;
+mod learning;
 mod leases;
 mod lifecycle;
 mod max_hold;
-mod names;
 mod origin;
 mod recording;
 mod scan;

@@ -15,7 +15,7 @@ use crate::database::keyspace::key::AccessTime;
 use crate::database::keyspace::{Db, DbHandle, HoldEnd, State};
 use crate::lock::recognition::judge::is_short_string;
 use crate::lock::recognition::origin::Replacement;
-use crate::lock::{NAME_BYTES_MAX, StringOrigin, has_default_name, is_auxiliary_string};
+use crate::lock::{NAME_BYTES_MAX, StringOrigin, is_auxiliary_string, mentions_lock};
 
 impl Db {
     /// The origin for a snapshot, which also says whether eviction may take the key.
@@ -140,7 +140,7 @@ impl DbHandle<'_> {
             }
             StringOrigin::Cache => {
                 item.key.set_cache_entry();
-                if !has_default_name(key) {
+                if !mentions_lock(key) {
                     return;
                 }
                 StringOrigin::Plain
@@ -171,12 +171,16 @@ impl DbHandle<'_> {
         let is_scripted = db.origin(handle) == StringOrigin::Script;
 
         // The value of a cache entry may be long, and decides nothing.
-        let is_same = (has_owner || is_scripted) && item.value == *value;
+        let may_renew = by == StringOrigin::Script && is_short_string(value);
+        let is_same =
+            (has_owner || is_scripted || may_renew || db.locks.renewed.contains(handle)) && item.value == *value;
         let is_string = matches!(value, Value::String(_));
         let replacement = Replacement { old, is_scripted, has_owner, by, is_string, is_same, loses_deadline };
         let outcome = replacement.outcome(item.key.as_bytes());
 
-        if is_same && !outcome.ends_hold {
+        if !is_same {
+            self.state.dbs[self.db].locks.forget_value(handle);
+        } else if may_renew && !outcome.ends_hold {
             self.note_renewal(handle);
         }
         if outcome.ends_watch {

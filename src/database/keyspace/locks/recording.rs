@@ -2,7 +2,8 @@
 
 use super::BrokenHold;
 use super::forgotten::Recount;
-use crate::lock::leases::forgotten::{LostLinks, Stalls};
+use super::learning::ScriptedRenewal;
+use crate::lock::leases::forgotten::{LateGrants, LostLinks};
 use crate::lock::leases::watchdog::ConnectedHolders;
 use crate::lock::libraries::announcements::Announcements;
 use crate::lock::recognition::learned::KnownLocks;
@@ -19,12 +20,14 @@ pub(crate) struct LockRecorder {
     /// The connections whose holds are in doubt.
     pub(super) lost_links: LostLinks,
     /// The grants whose replies may turn out to be late.
-    pub(super) stalls: Stalls<Position>,
+    pub(super) late_grants: LateGrants<Position>,
 
     /// Whether the running script has changed a lock whose holder the watchdog does not know.
     pub(super) has_claimed: bool,
     /// The last reentry or inner release of the running script or entry.
     pub(super) recount: Option<Recount>,
+    /// The strings that the running script has renewed.
+    pub(super) renewals: Vec<ScriptedRenewal>,
 }
 
 impl LockRecorder {
@@ -63,12 +66,12 @@ impl LockRecorder {
     }
 
     #[inline]
-    pub(crate) fn stalls(&self) -> &Stalls<Position> {
-        &self.stalls
+    pub(crate) fn late_grants(&self) -> &LateGrants<Position> {
+        &self.late_grants
     }
 
-    pub(crate) fn stalls_mut(&mut self) -> &mut Stalls<Position> {
-        &mut self.stalls
+    pub(crate) fn late_grants_mut(&mut self) -> &mut LateGrants<Position> {
+        &mut self.late_grants
     }
 }
 

@@ -9,6 +9,7 @@ use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::lock::leases::extras::HoldNote;
 use crate::lock::leases::forgotten::{ReentrantHolds, count_of};
+use crate::lock::leases::marks::Marks;
 use crate::lock::leases::watchdog::WatchedHolds;
 use crate::lock::libraries::announcements::AnnouncedLocks;
 use crate::lock::native::tokens::{Token, Tokens};
@@ -32,6 +33,8 @@ pub(in crate::database::keyspace) struct LockTables {
     /// `None` until a script creates a string, or the watchdog has a lock.
     pub(super) watched: Option<Box<WatchedHolds>>,
     pub(super) announced_locks: AnnouncedLocks,
+    /// The strings that their holders have renewed. Such a mark also ends with the value.
+    pub(super) renewed: Marks,
 }
 
 impl LockTables {
@@ -46,6 +49,7 @@ impl LockTables {
     #[inline(always)]
     pub(super) fn forget_item(&mut self, handle: u32) -> bool {
         self.tokens.remove(handle);
+        self.renewed.remove(handle);
         if let Some(watched) = &mut self.watched {
             watched.remove(handle);
         }
@@ -60,6 +64,7 @@ impl LockTables {
             || self.tokens.get(handle).is_some()
             || self.watched.as_ref().is_some_and(|watched| watched.knows(handle))
             || self.announced_locks.contains(handle)
+            || self.renewed.contains(handle)
     }
 
     /// The number of locks, and the number of keys that may be locks: each string of `SET .. NX` counts too.
@@ -82,6 +87,17 @@ impl LockTables {
         if let Some(watched) = &mut self.watched {
             watched.end_extension(handle);
         }
+    }
+
+    /// The value of an item is about to change.
+    #[inline(always)]
+    pub(in crate::database::keyspace) fn forget_value(&mut self, handle: u32) {
+        self.renewed.remove(handle);
+    }
+
+    /// The items that the watchdog keeps past their deadline.
+    pub(in crate::database::keyspace) fn past_lease(&self) -> impl Iterator<Item = u32> {
+        self.watched.iter().flat_map(|watched| watched.past_lease())
     }
 
     /// When the next extension of the watchdog ends.

@@ -1,14 +1,15 @@
-//! The [`Verdict`] on a stored key, for the view, the reserve and eviction. They differ in what they may take from the
-//! use of a name: the view takes all, eviction only a proof, and the reserve nothing, because it decides a reply.
+//! The [`Verdict`] on a stored key, for the view, the reserve, eviction and outages. They differ in what they may
+//! take from the use of a name: the view takes all, eviction only a proof, an outage only a renewal, and the reserve
+//! nothing, because it decides a reply.
 
 use crate::base::limits::TOKEN_BYTES_MAX;
 use crate::base::time::Millis;
 use crate::data_types::value::Value;
 use crate::database::keyspace::State;
 use crate::lock::format::Keys;
-use crate::lock::recognition::judge::{Declarations, is_lock};
+use crate::lock::recognition::judge::{AfterOutage, Declarations, Past, is_lock, judge_for_outage};
 use crate::lock::recognition::learned::{KnownLocks, is_compared_by_waiters};
-use crate::lock::{LockNames, StringOrigin, Verdict, belongs_to_lock};
+use crate::lock::{LockNames, Verdict, belongs_to_lock};
 
 /// The view.
 impl State {
@@ -36,6 +37,22 @@ impl State {
     }
 }
 
+/// Outages.
+impl State {
+    /// `None` if the key is missing or has no deadline.
+    pub(crate) fn after_outage(&self, db: usize, key: &[u8], known: &KnownLocks, now: Millis) -> Option<AfterOutage> {
+        let handle = self.handle_of(db, key).filter(|handle| self.dbs[db].items[*handle].has_deadline())?;
+        Some(self.item_after_outage(db, handle, known, now))
+    }
+
+    pub(super) fn item_after_outage(&self, db: usize, handle: u32, known: &KnownLocks, now: Millis) -> AfterOutage {
+        let past =
+            Past { origin: self.dbs[db].origin(handle), is_renewed: self.dbs[db].locks.renewed.contains(handle) };
+        let is_name_renewed = |key: &[u8]| known.learned.is_renewed(key);
+        judge_for_outage(self.lock_at(db, handle, now), past, self.declarations(&known.names), is_name_renewed)
+    }
+}
+
 /// The reserve and eviction.
 impl State {
     pub(crate) fn declarations<'a>(&'a self, names: &'a LockNames) -> Declarations<'a> {
@@ -48,7 +65,7 @@ impl State {
             return Verdict::Data;
         };
         let is_token = matches!(lock.item.value, Value::String(owner) if owner.len() <= TOKEN_BYTES_MAX)
-            && matches!(self.origin(db, key), StringOrigin::Nx | StringOrigin::Script);
+            && self.origin(db, key).is_acquisition();
         self.declarations(names).judge(lock).max(if is_token { Verdict::Possible } else { Verdict::Data })
     }
 

@@ -61,7 +61,7 @@ impl Engine {
     /// Lets the next owners have these locks at once. If a request is running, its end does that.
     fn release_ended_session_locks(&mut self) {
         if self.local.clients.running() == 0 && self.dataset.state.locks.sessions().has_ended() && self.leads() {
-            self.dataset.read_clock();
+            self.read_clock();
             self.finish_command();
         }
     }

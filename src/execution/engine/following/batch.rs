@@ -31,7 +31,7 @@ impl Engine {
     /// Applies and logs the next batch of a link. If one of its effects fails, the following stops.
     pub(crate) fn store_from_source(&mut self, link: &LinkId, batch: &SourceBatch) -> Stored {
         let Some(mut source) = self.source_of(link).cloned() else { return Stored::Ended };
-        self.dataset.read_clock();
+        self.read_clock();
         self.local.following.status.last_batch = Some(self.dataset.now);
         if self.local.pause.runs(self.dataset.now) || self.local.persistence.throttles_cleanup() {
             return Stored::Later;

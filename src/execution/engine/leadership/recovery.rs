@@ -26,6 +26,7 @@ use crate::database::dataset::Role;
 use crate::execution::engine::Engine;
 use crate::execution::engine::scripts::functions::Libraries;
 use crate::execution::planned_failover::drain::Drains;
+use crate::storage::journal::Position;
 
 /// How often the server reads its journal before an error ends it.
 const READINGS_MAX: usize = 5;
@@ -83,9 +84,10 @@ impl Engine {
         }
         match self.dataset.role() {
             Role::Single => {
+                let kept = self.committed();
                 let start = self.demote("A write did not fit on the disk");
                 self.rebuild()?;
-                self.continue_alone(start);
+                self.continue_alone(start, kept);
                 Ok(())
             }
             Role::Leader => {
@@ -131,6 +133,7 @@ impl Engine {
         let handover = self.promote_transfer(term);
 
         // Server time is set here, so each later step counts from the right time.
+        self.stop_stall_watch();
         let outage = self.measure_outage().filter(|_| handover.is_none());
         self.dataset.promote(term);
         let outage = outage.and_then(|outage| self.pass_outage(outage));
@@ -150,7 +153,10 @@ impl Engine {
 
         // The first entries of the term. The extensions come first, because they must not follow the later time. Then
         // comes the level, so that a node which is too old stops before an entry that it cannot apply.
-        outage.into_iter().for_each(|outage| self.extend_locks(outage));
+        if let Some(outage) = outage {
+            self.extend_locks(outage);
+            self.rewind_clock(self.dataset.now);
+        }
         self.require_minimum_level();
         self.apply_wall_clock_step();
         self.begin_serving(handover.is_some());
@@ -181,6 +187,7 @@ impl Engine {
         RareCase::LeaderDiscardsState.reach();
         tracing::warn!("{why}: closing all connections and loading the data again. No acknowledged change is lost");
         self.dataset.read_clock();
+        self.stop_stall_watch();
         let start = self.dataset.now;
 
         // The clients go while the old State still has their session locks. An observer may have paused some of them,
@@ -196,15 +203,15 @@ impl Engine {
         start
     }
 
-    /// A single server continues after a recovery that began at `start`.
-    fn continue_alone(&mut self, start: Millis) {
+    /// A single server continues after a recovery that began at `start`, and has `kept` the entries up to this one.
+    fn continue_alone(&mut self, start: Millis, kept: Position) {
         assert_eq!(self.dataset.role(), Role::Single, "no other node can take over");
 
         // No holder could renew its lock meanwhile. The clock comes first, because the next steps append entries.
         self.rewind_clock(start);
         self.apply_wall_clock_step();
         self.begin_serving(false);
-        self.repeat_lease_extension();
+        self.repeat_lost_extensions(kept);
 
         // A journal loses no entry before its first snapshot is complete, but the engine may not have seen that result.
         self.first_snapshot_ended(&Ok(()));

@@ -55,6 +55,9 @@ pub(crate) struct Stats {
     /// The times that new readers were delayed for a writer, and those in which the lock did not become free.
     pub(crate) lock_reader_delays: u64,
     pub(crate) lock_reader_delays_failed: u64,
+    /// The number and the total length of the stalls, by [`StallCause`](crate::lock::leases::stall::StallCause).
+    pub(crate) stalls: [u64; 3],
+    pub(crate) stall_ms: [u64; 3],
     /// The reply of the running script contains an error.
     pub(crate) fails: bool,
     /// Requests refused by ACL rules, by [`crate::execution::acl::Reason`].

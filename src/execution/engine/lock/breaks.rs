@@ -19,6 +19,7 @@ impl Engine {
 
     /// This server begins to run requests. With `is_seamless`, none was lost since the last leader stopped.
     pub(in crate::execution::engine) fn begin_serving(&mut self, mut is_seamless: bool) {
+        self.start_stall_watch();
         let dataset = &mut self.dataset;
         dataset.db_handle(0).forget_breaks();
 
@@ -38,21 +39,19 @@ impl Engine {
 
     /// Must be called once a second while this server runs requests.
     pub(in crate::execution::engine) fn tend_breaks(&mut self) {
-        let dataset = &mut self.dataset;
-        dataset.recorder.locks.stalls_mut().note_running(dataset.now);
-        dataset.recorder.locks.lost_links_mut().forget_old(dataset.now);
+        self.dataset.recorder.locks.lost_links_mut().forget_old(self.dataset.now);
         self.doubt_late_grants();
     }
 
     /// Must be called after each commit, and with the timers.
-    pub(crate) fn doubt_late_grants(&mut self) {
-        if self.dataset.recorder.locks.stalls().is_empty() || !self.runs_requests() {
+    pub(in crate::execution::engine) fn doubt_late_grants(&mut self) {
+        if self.dataset.recorder.locks.late_grants().is_empty() || !self.runs_requests() {
             return;
         }
 
-        self.dataset.read_clock();
+        self.read_clock();
         let (committed, now) = (self.delays_replies().then(|| self.committed()), self.dataset.now);
-        while let Some(grant) = self.dataset.recorder.locks.stalls_mut().pop_late(committed, now) {
+        while let Some(grant) = self.dataset.recorder.locks.late_grants_mut().pop_late(committed, now) {
             let Some(key) = self.dataset.state.key_of_late_grant(grant).map(<[u8]>::to_vec) else { continue };
             self.record_break(
                 grant.hold.db(),

@@ -172,7 +172,7 @@ impl Engine {
     #[cold]
     pub(in crate::execution::engine) fn serve_expired_locks(&mut self) {
         // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
-        if !self.local.timer.is_expiry_unfinished && self.dataset.is_expiry_due() {
+        if !self.local.timer.is_expiry_unfinished && self.dataset.is_expiry_due() && self.expires_keys() {
             self.expire_due(self.batch.now_us(), EXPIRY_BUDGET_US);
             // Expiry has read the clock again. The request runs at the time up to which all owners have been served.
             self.dataset.now = Millis(self.batch.now_us().div_euclid(1000));

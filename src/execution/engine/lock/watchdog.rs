@@ -15,9 +15,6 @@ const SKIPPED: SessionFlags = SessionFlags::IDENTIFIED
     .union(SessionFlags::KILLED)
     .union(SessionFlags::CLOSE_AFTER_REPLY);
 
-/// A timer that is later than this shows that the server has not served its clients either, as during a slow script.
-const STALL_MS: i64 = 200;
-
 fn identify(holders: &mut ConnectedHolders, session: &Session, now: Millis) {
     // The flag comes first, so that a change of the name on another thread clears it again.
     session.set_flags(SessionFlags::IDENTIFIED);
@@ -75,11 +72,11 @@ impl Engine {
         self.local.timer.request_any(holders.next_timer());
     }
 
-    /// Ends the holders that have not reconnected. `is_paused`: CLIENT PAUSE may have kept them from doing so.
+    /// Ends the holders that have not reconnected. A pause or a delay of the server may have kept them from that.
     pub(super) fn run_watchdog_timer(&mut self, is_paused: bool) {
         let now = self.dataset.now;
         let Some(holders) = self.dataset.recorder.locks.holders_mut() else { return };
-        if is_paused || holders.next_timer().is_some_and(|at| now.since(at) > STALL_MS) {
+        if is_paused || self.dataset.stalls.is_behind(now) {
             holders.postpone(now);
         }
         if holders.next_timer().is_none_or(|at| at > now) {

@@ -7,8 +7,8 @@
 //! earlier replies, and each later reply waits for the disk.
 //!
 //! If the journal of a single server is deleted or moved, the old files lack all later changes, so the server writes a
-//! new journal in the same way. Until that is complete, it refuses new locks and delays other writes, and it then
-//! extends the leases by that delay. A crash in this time needs `--repair`, and so does the moved journal. A node of a
+//! new journal in the same way. Until that is complete, it refuses new locks and delays other writes, and that
+//! time counts as an outage. A crash in this time needs `--repair`, and so does the moved journal. A node of a
 //! cluster stops instead, because the other nodes rely on its journal and its vote.
 
 use super::compaction::Situation;
@@ -22,6 +22,7 @@ use crate::database::dataset::Role;
 use crate::execution::engine::commands::{Context, Flow, ServerContext};
 use crate::execution::engine::local::Local;
 use crate::execution::engine::{Engine, ServerResult, WaitId};
+use crate::lock::leases::outage::Outage;
 use crate::protocol::reply::{Reply, Sink};
 use crate::storage::journal::{Callback, Journal, Memory, Progress, Wal, WriteClass};
 use std::io;
@@ -234,11 +235,11 @@ impl Engine {
         }
     }
 
-    /// If writes have waited for the replacement of a deleted journal, extends the leases by that time, because no
-    /// holder could renew them. Returns whether writes have waited.
+    /// If writes have waited for the replacement of a deleted journal, that time was an outage, because no
+    /// holder could renew its lock. Returns whether writes have waited.
     fn extend_delayed_leases(&mut self) -> bool {
         let Some(since) = self.local.pause.new_journal_since() else { return false };
-        self.extend_leases(self.dataset.now.since(since));
+        self.give_time_back(Outage::measured(since, self.dataset.now));
         true
     }
 

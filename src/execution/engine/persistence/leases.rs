@@ -1,5 +1,4 @@
-//! Gives leases the time in which no holder could renew them: to locks after an [outage](crate::lock::leases::outage),
-//! and to all keys with `restart-lease-grace` or while a deleted journal is replaced.
+//! Gives locks the time in which no holder could renew them, after an [outage](crate::lock::leases::outage).
 
 use crate::base::mistake::{Mistake, is_made};
 use crate::base::time::{ClockOrigin, Deadline, Millis};
@@ -7,40 +6,24 @@ use crate::database::dataset::Role;
 use crate::database::effect::{Effect, Hint};
 use crate::database::keyspace::Caller;
 use crate::execution::engine::Engine;
-use crate::lock::leases::outage::{Outage, RENEWAL_MS_MAX};
-use crate::storage::journal::WriteClass;
+use crate::lock::leases::outage::{Outage, Sessions};
+use crate::storage::journal::{Position, WriteClass};
 
 /// The extensions of about a million locks fit into one entry, so that a second crash finds all or none of them.
 const ENTRY_BYTES_MAX: usize = 96 << 20;
 /// The size of an extension without its key.
 const EFFECT_BYTES: usize = 48;
 
-/// An extension that the journal may lack.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Extension {
-    /// Each key lasts this many milliseconds longer, but at most so long from this time.
-    Grace(Millis, i64),
-    Outage(Outage),
-}
-
-impl Extension {
-    /// When the holders have renewed their leases at the latest.
-    fn end(self) -> Millis {
-        match self {
-            Self::Grace(at, grace_ms) => Millis(at.0.saturating_add(grace_ms)),
-            Self::Outage(outage) => Millis(outage.ended.0 + RENEWAL_MS_MAX),
-        }
-    }
-}
+/// The database, the key and the later deadline of each lock.
+type Leases = Vec<(usize, Vec<u8>, Deadline)>;
 
 /// An outage whose time has passed, and whose locks have not got their leases yet. No entry may be appended meanwhile.
 #[must_use]
 pub(in crate::execution::engine) struct PassedOutage {
     outage: Outage,
-    leases: Vec<(usize, Vec<u8>, Deadline)>,
+    leases: Leases,
 }
 
-/// Outages.
 impl Engine {
     /// The time since the newest entry; `None` without one. Must be asked before this server sets its clock.
     pub(in crate::execution::engine) fn measure_outage(&self) -> Option<Outage> {
@@ -62,30 +45,44 @@ impl Engine {
     /// Sets server time to the end of the outage, and finds the locks. [`Engine::extend_locks`] must follow. `None` if
     /// a cluster stops its clock instead.
     pub(in crate::execution::engine) fn pass_outage(&mut self, outage: Outage) -> Option<PassedOutage> {
-        let is_single = self.dataset.role() == Role::Single;
-        if !is_single && outage.is_short() {
+        let mut stops_clock = self.dataset.role() != Role::Single && outage.is_short();
+        Mistake::StopClockInOutage.replace(&mut stops_clock, true);
+        if stops_clock {
             return None;
         }
-        if is_made(Mistake::StopClockInOutage) {
-            return None;
-        }
-
-        // Only a source decides when its keys expire.
-        let (state, known) = (&self.dataset.state, self.dataset.recorder.locks.known());
-        let mut leases = if state.has_source() { Vec::new() } else { state.leases_after(outage, known) };
-        if is_made(Mistake::SkipExtension) {
-            leases.clear();
-        }
-
-        // The next leader must not get the later time without the extensions.
-        if !is_single && !self.can_log_leases(&leases) {
-            return None;
-        }
+        let leases = self.find_leases(outage, Sessions::Lost)?;
 
         // This also takes back the duration of the search, in which no holder could renew either.
         self.dataset.clock.continue_from(outage.ended);
         self.dataset.read_clock();
         Some(PassedOutage { outage, leases })
+    }
+
+    /// Ends an outage during which this server has kept its clients and its clock. No entry may be under way.
+    pub(in crate::execution::engine) fn give_time_back(&mut self, outage: Outage) {
+        let Some(mut leases) = self.find_leases(outage, Sessions::Kept) else {
+            return self.rewind_clock(self.dataset.now);
+        };
+
+        // The search belongs to the outage. To set the clock back instead would need a write to a disk that may be
+        // slow.
+        self.dataset.read_clock();
+        let search_ms = self.dataset.now.since(outage.ended).max(0);
+        leases.iter_mut().for_each(|(.., deadline)| deadline.at.0 += search_ms);
+
+        self.dataset.state.locks.sessions_mut().extend_graces(outage);
+        self.extend_locks(PassedOutage { outage, leases });
+    }
+
+    /// The locks with their later deadlines; `None` if a leader must stop its clock, because it cannot log them.
+    fn find_leases(&self, outage: Outage, sessions: Sessions) -> Option<Leases> {
+        // Only a source decides when its keys expire.
+        let (state, known) = (&self.dataset.state, self.dataset.recorder.locks.known());
+        let mut leases = if state.has_source() { Leases::new() } else { state.leases_after(outage, sessions, known) };
+        Mistake::SkipExtension.replace(&mut leases, Leases::new());
+
+        // The next leader must not get the later time without the extensions.
+        (self.dataset.role() == Role::Single || self.can_log_leases(&leases)).then_some(leases)
     }
 
     /// Appends the first entry with the time after the outage. It has the extensions, so no crash can separate them.
@@ -110,15 +107,25 @@ impl Engine {
         // Not `finish_command`: serving blocked clients would advance the time.
         self.finish_changes();
 
-        // Otherwise the first renewals would wait until the disk has this entry.
         if self.dataset.role() == Role::Single {
-            let is_stored = is_logged && self.journal.wait_until_durable() && !self.journal.is_lost();
-            self.local.persistence.lease_extensions.extend((!is_stored).then_some(Extension::Outage(outage)));
+            let (outages, now) = (&mut self.local.persistence.outages, self.dataset.now);
+            outages.retain(|(earlier, _)| earlier.may_matter_at(now));
+            outages.push((outage, is_logged.then(|| self.journal.last())));
         }
-        self.rewind_clock(self.dataset.now);
     }
 
-    fn can_log_leases(&self, leases: &[(usize, Vec<u8>, Deadline)]) -> bool {
+    /// A single server has rebuilt State from the entries up to `kept`. Repeats the extensions that these lack.
+    pub(in crate::execution::engine) fn repeat_lost_extensions(&mut self, kept: Position) {
+        for (outage, entry) in std::mem::take(&mut self.local.persistence.outages) {
+            if entry.is_none_or(|entry| entry > kept) && outage.may_matter_at(self.dataset.now) {
+                let leases = self.find_leases(outage, Sessions::Lost).unwrap_or_default();
+                self.extend_locks(PassedOutage { outage, leases });
+                self.rewind_clock(self.dataset.now);
+            }
+        }
+    }
+
+    fn can_log_leases(&self, leases: &Leases) -> bool {
         let bytes = leases.iter().map(|(_, key, _)| key.len() + EFFECT_BYTES).sum();
         leases.is_empty()
             || (self.journal.check_space(WriteClass::Update).is_ok() && self.check_entry_size(bytes).is_ok())
@@ -131,67 +138,5 @@ impl Engine {
                 keys.log_effect(&Effect::Hint(Hint::Extended { key, deadline }));
             }
         });
-    }
-}
-
-/// The grace for all keys.
-impl Engine {
-    /// Applies `restart-lease-grace`.
-    pub(super) fn grant_restart_grace(&mut self) {
-        let (before, grace_ms) = (self.journal.last(), self.local.config.restart_lease_grace_ms);
-        if grace_ms > 0 {
-            self.extend_leases(grace_ms);
-        }
-
-        // Otherwise the first renewals would wait until the disk has these entries.
-        if self.journal.last() > before {
-            let start = self.dataset.clock.now();
-            self.journal.wait_until_durable();
-            self.rewind_clock(start);
-        }
-    }
-
-    /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now.
-    pub(in crate::execution::engine) fn extend_leases(&mut self, grace_ms: i64) {
-        self.apply_extension(Extension::Grace(self.dataset.now, grace_ms));
-    }
-
-    /// Repeats the extensions whose time has not ended. After a loss, the journal may lack them.
-    pub(in crate::execution::engine) fn repeat_lease_extension(&mut self) {
-        for extension in std::mem::take(&mut self.local.persistence.lease_extensions) {
-            if self.dataset.now < extension.end() {
-                self.apply_extension(extension);
-            }
-        }
-    }
-
-    /// Never shortens a lease. Sets the clock back by the duration of this call, because a million leases take seconds.
-    fn apply_extension(&mut self, extension: Extension) {
-        let (start, state) = (self.dataset.clock.now(), &self.dataset.state);
-        let (at, grace_ms) = match extension {
-            Extension::Grace(at, grace_ms) => (at, grace_ms),
-            Extension::Outage(outage) => {
-                let leases = state.leases_after(outage, self.dataset.recorder.locks.known());
-                return self.extend_locks(PassedOutage { outage, leases });
-            }
-        };
-        let extensions = &mut self.local.persistence.lease_extensions;
-        extensions.retain(|earlier| at < earlier.end());
-        extensions.push(extension);
-
-        let leases = state.map_deadlines(|old| {
-            let new = Millis(old.at.0.min(at.0).saturating_add(grace_ms));
-            (new > old.at).then_some(Deadline { at: new, ..old })
-        });
-        if !leases.is_empty() {
-            tracing::info!("Extending {} leases by up to {grace_ms} ms", leases.len());
-        }
-        for lease in leases {
-            // If this is not logged, the next start extends the lease again.
-            let is_logged = self.can_log_leases(std::slice::from_ref(&lease));
-            self.extend_lease(lease.0, &lease.1, lease.2, is_logged);
-            self.finish_changes();
-        }
-        self.rewind_clock(start);
     }
 }

@@ -46,13 +46,18 @@ impl Engine {
         let outage = self.measure_outage().filter(|_| has_journal).and_then(|outage| self.pass_outage(outage));
         self.dataset.read_clock();
         self.await_lock_owners();
+        let replayed = self.journal.last();
         outage.into_iter().for_each(|outage| self.extend_locks(outage));
 
-        // The owners of session locks could not connect meanwhile. From here on, a restart can trust the anchor.
+        // Otherwise the first renewals would wait until the disk has the extensions.
+        if self.journal.last() > replayed {
+            self.journal.wait_until_durable();
+        }
+
+        // No holder could connect meanwhile. From here on, a restart can trust the anchor.
         self.rewind_clock(self.dataset.now);
         self.journal.keep_anchor(self.dataset.clock.anchor());
         self.apply_wall_clock_step();
-        self.grant_restart_grace();
         self.begin_serving(is_seamless);
         if source != DataSource::Nothing {
             self.local.sleepers.took_over(self.dataset.now);

@@ -39,6 +39,7 @@ use crate::base::time::{Clock, Millis};
 use crate::config::Config;
 use crate::database::command::CommandError;
 use crate::database::dataset::Dataset;
+use crate::lock::leases::outage::Outage;
 use crate::storage::journal::{Callback, Entry, Journal, Position};
 use backpressure::Backpressure;
 use compaction::Compactions;
@@ -72,8 +73,8 @@ pub(crate) struct Persistence {
     token_floor: u64,
     /// Whether the dump that the start is about to load has the tokens of the present owners.
     dump_keeps_tokens: bool,
-    /// When and how the engine has recently extended leases.
-    lease_extensions: Vec<leases::Extension>,
+    /// The recent outages of a single server, each with the entry of its extensions if that was logged.
+    outages: Vec<(Outage, Option<Position>)>,
     directory_locks: DirectoryLocks,
     /// Keeps the directories of the settings locked.
     directory_guard: DirectoryGuard,
@@ -113,7 +114,7 @@ impl Persistence {
             lineage: None,
             token_floor: 0,
             dump_keeps_tokens: false,
-            lease_extensions: Vec::new(),
+            outages: Vec::new(),
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
             on_progress: None,

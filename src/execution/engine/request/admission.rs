@@ -137,8 +137,11 @@ impl Engine {
         }
         let delays_writes = self.local.drains.delays_writes_of(&client.session);
         if delays_writes || self.local.pause.may_delay() {
+            if uses_keys && !row.is(Flags::PUBSUB) && self.local.pause.delay_if_stalled(client) {
+                return Err(Refusal::Paused);
+            }
             let flags = self.declared_flags(client, row, argv);
-            if self.local.pause.delay_if_paused(flags, delays_writes, self.dataset.now, client) {
+            if self.local.pause.delay_if_paused(flags, delays_writes, self.running_time(), client) {
                 return Err(Refusal::Paused);
             }
         }

@@ -78,6 +78,11 @@ impl BatchClock {
         self.read_us
     }
 
+    /// The time since the last reading belongs to no command.
+    pub(in crate::execution::engine) fn skip_to(&mut self, clock: &Clock) {
+        self.read_us = clock.now_us();
+    }
+
     /// Reads the clock for the next command.
     #[inline]
     pub(in crate::execution::engine) fn read_clock(&mut self, clock: &Clock) -> i64 {
@@ -90,12 +95,16 @@ impl Engine {
     /// Sets the time at which the next request runs. The first request begins a batch.
     #[inline(always)]
     pub(in crate::execution::engine) fn set_request_time(&mut self) {
-        let batch = &mut self.batch;
-        if !std::mem::take(&mut batch.is_fresh) {
-            batch.read_us = self.dataset.clock.now_us();
+        let is_fresh = std::mem::take(&mut self.batch.is_fresh);
+        let now_us = if is_fresh { self.batch.read_us } else { self.dataset.clock.now_us() };
+        if self.dataset.advance_to(now_us) {
+            self.batch.read_us = now_us;
+        } else {
+            // This needs the earlier reading, which says whether a command has caused the stall.
+            self.end_stall();
+            self.batch.skip_to(&self.dataset.clock);
         }
-        batch.start_us.get_or_insert(batch.read_us);
-        self.dataset.advance_to(batch.read_us);
+        self.batch.start_us.get_or_insert(self.batch.read_us);
     }
 
     /// Moves the replies of a batch into the outbox of the client. The engine must have stayed locked since the first
@@ -108,7 +117,7 @@ impl Engine {
             debug_assert!(client.reply.is_empty(), "the engine was locked between the batches");
             return client.session.outbox.lock().len();
         }
-        let now = self.dataset.now;
+        let now = self.running_time();
         if self.recover_if_lost() {
             client.reply.clear();
             client.session.set_flags(SessionFlags::KILLED);

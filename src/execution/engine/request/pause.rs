@@ -1,5 +1,6 @@
 //! CLIENT PAUSE, and other reasons for which commands wait.
 
+use crate::base::mistake::Mistake;
 use crate::base::time::Millis;
 use crate::database::command::Flags;
 use crate::execution::session::{Client, Session, SessionFlags};
@@ -24,6 +25,8 @@ pub(crate) struct Pause {
     migrating: bool,
     /// When a new log began to replace a deleted one. A crash would lose all changes until it is complete.
     replacing_log_since: Option<Millis>,
+    /// The disk hangs, and no request may use keys.
+    is_stalled: bool,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
     paused_clients: Vec<Arc<Session>>,
@@ -73,6 +76,15 @@ impl Pause {
         self.replacing_log_since.take().map(|_| self.take_clients())
     }
 
+    pub(in crate::execution::engine) fn start_for_stall(&mut self) {
+        self.is_stalled = true;
+    }
+
+    /// Returns the clients whose commands must be tried again.
+    pub(in crate::execution::engine) fn end_for_stall(&mut self) -> Vec<Arc<Session>> {
+        if std::mem::take(&mut self.is_stalled) { self.take_clients() } else { Vec::new() }
+    }
+
     /// Ends CLIENT PAUSE, and returns the clients whose commands have waited for it.
     pub(crate) fn end(&mut self) -> Vec<Arc<Session>> {
         self.current = None;
@@ -117,7 +129,7 @@ impl Pause {
 
     /// Whether the writes of all clients may have to wait.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.engine_delays_writes() || self.transferring
+        self.current.is_some() || self.engine_delays_writes() || self.transferring || self.is_stalled
     }
 
     /// Whether commands that may write must wait even without CLIENT PAUSE.
@@ -127,7 +139,8 @@ impl Pause {
 
     /// Whether a pause other than that of MIGRATE is in effect. No key is deleted meanwhile (Redis 7.0).
     pub(crate) fn runs(&self, now: Millis) -> bool {
-        self.transferring || self.replacing_log_since.is_some() || self.current.is_some_and(|(_, until)| until > now)
+        let is_by_engine = self.transferring || self.is_stalled || self.replacing_log_since.is_some();
+        is_by_engine || self.current.is_some_and(|(_, until)| until > now)
     }
 
     /// Returns whether a command must wait, and then remembers its client. `flags` are those of the command, for EXEC
@@ -141,6 +154,16 @@ impl Pause {
             Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
             None => false,
         };
+        if must_wait {
+            self.delay(client);
+        }
+        must_wait
+    }
+
+    /// During a stall, makes the client wait until the stall ends, and returns true.
+    pub(in crate::execution::engine) fn delay_if_stalled(&mut self, client: &Client) -> bool {
+        let mut must_wait = self.is_stalled;
+        Mistake::RunRequestsInStall.replace(&mut must_wait, false);
         if must_wait {
             self.delay(client);
         }

@@ -76,12 +76,14 @@ fn no_client_sees_a_deletion_before_it_is_committed() {
 #[test]
 fn no_client_sees_an_extended_lease_before_it_is_committed() {
     let mut fixture = Fixture::new();
-    fixture.play("A: CONFIG SET restart-lease-grace 60000\nA= +OK\nA: SET lock owner PX 1000");
+    fixture.play("A: SET lock owner NX PX 5000");
     fixture.journal.commit_all();
-    fixture.stage.engine.finish_startup(0).expect("nothing else to load");
+    fixture.stage.engine.watch_for_stalls();
+    fixture.stage.clock.advance_us(60_000_000);
+    fixture.stage.run_due_timers();
     fixture.play("A= +OK\nA: PTTL lock\nA! nothing");
     fixture.journal.commit_all();
-    fixture.play("A= :60000");
+    fixture.play("A= :4000");
 }
 
 #[test]

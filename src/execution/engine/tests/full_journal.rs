@@ -29,6 +29,14 @@ struct Fixture {
 }
 
 impl Fixture {
+    fn assert_stall_logs_nothing(&mut self) {
+        let entries = self.journal.len();
+        self.stage.engine.watch_for_stalls();
+        self.stage.clock.advance_us(60_000_000);
+        self.stage.run_due_timers();
+        assert_eq!(self.journal.len(), entries);
+    }
+
     fn new() -> Self {
         let (stage, journal) = Stage::with_flaky_journal(Config::default());
         Self { journal, stage }
@@ -261,22 +269,19 @@ fn blocked_client_is_served_after_the_disk_has_space_again() {
 #[test]
 fn extension_of_a_lease_is_not_logged_if_its_key_is_too_long_for_the_disk() {
     let mut fixture = Fixture::new();
-    fixture.script("redis.call('set', ('k'):rep(3e6), 1, 'px', 100)", &[], &[], "nil");
+    fixture.script("redis.call('set', 'lock:' .. ('k'):rep(3e6), 1, 'nx', 'px', 5000)", &[], &[], "nil");
     fixture.journal.limit_size(2 << 20);
-    let entries = fixture.journal.len();
-    fixture.stage.engine.extend_leases(1000);
-    assert_eq!(fixture.journal.len(), entries);
+    fixture.assert_stall_logs_nothing();
+    fixture.play(&[("DBSIZE", ":1")]);
 }
 
 #[test]
-fn restart_lease_grace_leaves_space_for_releases() {
+fn extensions_leave_space_for_releases() {
     let mut fixture = Fixture::new();
-    fixture.play(&[("CONFIG SET restart-lease-grace 60000", "+OK"), ("SET lock owner PX 1000", "+OK")]);
-    let entries = fixture.journal.len();
+    fixture.play(&[("SET lock owner NX PX 5000", "+OK")]);
     fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
-    fixture.stage.engine.finish_startup(0).expect("nothing else to load");
-    fixture.play(&[("PTTL lock", ":60000")]);
-    assert_eq!(fixture.journal.len(), entries);
+    fixture.assert_stall_logs_nothing();
+    fixture.play(&[("PTTL lock", ":4000")]);
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Work that time triggers: expiry and eviction of keys, timeouts, periodic tasks, and steps of the wall clock.
+//! Work that time triggers: expiry and eviction of keys, timeouts, periodic tasks, stalls, and steps of the wall clock.
 //!
 //! The caller runs the timer: it calls [`Engine::run_timers`] at the time that this returned or that
 //! [`Engine::take_next_wakeup`] returns, and [`Engine::tick`] once a second.
 
+mod stalls;
 pub(super) mod state;
 
 use super::Engine;
@@ -43,7 +44,8 @@ impl Engine {
         }
         self.has_just_appended = false;
         let start_us = self.dataset.clock.now_us();
-        self.dataset.read_clock();
+        self.read_clock();
+        self.check_for_hanging_disk();
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.run_lock_timers();
@@ -115,6 +117,11 @@ impl Engine {
 
     /// The next server time at which [`Engine::run_timers`] has work.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
+        // While server time stands still, a timer that seems due by the clock would fire again and again.
+        if self.dataset.stalls.is_stalled() {
+            return self.dataset.stalls.next_check();
+        }
+
         let expiry = if self.expires_keys() { self.dataset.state.next_deadline() } else { None };
         let observers = self.local.observers.iter().filter_map(|observer| observer.next_timer()).min();
         [
@@ -124,7 +131,8 @@ impl Engine {
             observers,
             Some(self.local.view.next_timer().min(self.local.sweep.next_slice)),
             self.dataset.state.locks.sessions().next_timer(),
-            self.dataset.recorder.locks.stalls().next_timer(self.dataset.now),
+            self.dataset.stalls.next_check().filter(|_| self.dataset.leads()),
+            self.dataset.recorder.locks.late_grants().next_timer(self.dataset.now),
             self.dataset.recorder.locks.holders().and_then(|holders| holders.next_timer()),
         ]
         .into_iter()
@@ -140,7 +148,7 @@ impl Engine {
     /// The earliest time since the last call for which a command has requested [`Engine::run_timers`].
     pub(crate) fn take_next_wakeup(&mut self) -> Option<Millis> {
         let next_wakeup = [self.local.timer.take_request(), self.dataset.recorder.output.next_wakeup.take()];
-        next_wakeup.into_iter().flatten().min()
+        next_wakeup.into_iter().flatten().min().filter(|_| !self.dataset.stalls.is_stalled())
     }
 
     /// Does the periodic work: statistics, memory limits, and saves and compactions that are due.
@@ -158,7 +166,7 @@ impl Engine {
         if self.local.pause.is_transferring() {
             return;
         }
-        self.dataset.read_clock();
+        self.read_clock();
         self.apply_wall_clock_step();
         self.tend_breaks();
         self.resume_deferred();

@@ -10,6 +10,8 @@ pub(crate) struct Timer {
     next_wakeup: Option<Millis>,
     /// The last attempt to delete all expired keys has run out of time.
     pub(in crate::execution::engine) is_expiry_unfinished: bool,
+    /// See [`Engine::watch_for_stalls`](crate::execution::engine::Engine::watch_for_stalls).
+    pub(super) is_punctual: bool,
     /// The newest entry at the last tick, and the time since when it is the newest.
     pub(in crate::execution::engine) newest_entry: (Position, Millis),
 }

@@ -5,7 +5,7 @@ use crate::config::Invocation;
 use crate::execution::engine::{DirectoryGuard, Engine, Observer, open_journal};
 use crate::storage::journal::Entry;
 use crate::testing::size::seeds;
-use crate::testing::transcript::{BEGINNING, Scratch, Stage, config_of};
+use crate::testing::transcript::{BEGINNING, Scratch, Stage};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -299,19 +299,19 @@ impl Observer for SlowExtensions {
 }
 
 #[test]
-fn time_for_extending_leases_counts_for_no_lease() {
+fn time_for_extending_leases_at_the_start_counts_for_no_lease() {
     let mut host = Host::new();
-    for key in ["a", "b", "c"] {
-        host.request(&format!("SET {key} owner PX 100"));
-    }
+    host.request("SET lock owner NX PX 100");
     host.request("SET long owner PX 2000");
     host.request(&format!("SET date owner PXAT {}", host.wall_ms() + 10_000));
-    host.stage.play("W: BLPOP queue 1");
-    host.stage.engine.local.waiters.signal(0, b"queue");
+    host.stage = Stage::new();
+    host.machine.advance_us(500_000);
+    host.stage = Host::replay(&host.dir, &host.machine, true);
     host.stage.engine.local.observers.add(SlowExtensions);
-    host.stage.engine.extend_leases(500);
-    for _ in 0..2 {
-        assert_eq!(["PTTL a", "PTTL long", "PTTL date"].map(|request| host.request(request)), [499, 1999, 7000]);
+    host.stage.engine.finish_startup(0).expect("sound data");
+    // The clock returns to the next millisecond, which the second restart counts as its outage.
+    for lock_ms in [99, 100] {
+        assert_eq!(["PTTL lock", "PTTL long", "PTTL date"].map(|it| host.request(it)), [lock_ms, 1499, 8500]);
         host.restart(false, |_| {});
     }
 }
@@ -334,11 +334,11 @@ fn start_leaves_most_expired_keys_to_the_timer() {
 #[test]
 fn extended_leases_are_committed_at_the_end_of_the_start() {
     let mut host = Host::new();
-    host.request("SET lock a PX 100");
+    host.request("SET lock a NX PX 100");
     host.stage = Stage::new();
+    host.machine.advance_us(500_000);
     let mut engine = Host::replay(&host.dir, &host.machine, true).engine;
     let replayed = engine.journal.last();
-    engine.set_config(config_of(&["--dir", host.dir.text(), "--appendonly", "yes", "--restart-lease-grace", "500"]));
     engine.finish_startup(0).expect("sound data");
     assert!(engine.journal.last() > replayed && engine.committed() == engine.journal.last());
 }

@@ -109,7 +109,7 @@ impl Engine {
     /// can serve a client. If the disk is full, stops; [`Engine::tick`] tries again.
     pub(in crate::execution::engine) fn serve_blocked_clients(&mut self) {
         // A key that has expired while the command ran serves no client (Redis 7.0).
-        self.dataset.read_clock();
+        self.read_clock();
         self.local.clients.serve(Some(0));
         self.change_data(Caller::SERVER, |engine| {
             while engine.can_log(WriteClass::Release) {
@@ -304,16 +304,17 @@ impl Engine {
 
     /// Sends the replies of all waits that have timed out, and ends the pauses that have timed out.
     pub(in crate::execution::engine) fn end_expired_waits(&mut self) {
+        let now = self.running_time();
         while let Some(&(at, id)) = self.local.waiters.timeouts.first() {
-            if at > self.dataset.now {
+            if at > now {
                 break;
             }
             self.end_wait_with(id, |blocked, out| blocked.on_timeout.replay(out));
         }
-        if self.local.pause.until().is_some_and(|until| until <= self.dataset.now) {
+        if self.local.pause.until().is_some_and(|until| until <= now) {
             self.end_pause();
         }
-        if self.local.drains.end_due_delays(self.dataset.now) {
+        if self.local.drains.end_due_delays(now) {
             let delayed = self.local.pause.unmark_clients();
             self.resume_paused(&delayed);
         }

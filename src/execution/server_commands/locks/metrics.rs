@@ -30,6 +30,9 @@ pub(crate) struct LockMetrics {
     pub(crate) holds: Histogram,
     /// The times from the deadline of a key to its deletion.
     pub(crate) expiry_lag: Histogram,
+    /// The number and the total length of the stalls, for each cause.
+    pub(crate) stalls: [u64; 3],
+    pub(crate) stall_ms: [u64; 3],
     /// The number of times that the journal was synced to disk.
     pub(crate) syncs: u64,
     /// The total time of these syncs.
@@ -56,6 +59,8 @@ pub(crate) fn lock_metrics(engine: &mut Engine) -> LockMetrics {
         waits: locks.waits,
         holds: locks.holds,
         expiry_lag: engine.keyspace_stats().expiry_lag,
+        stalls: engine.stats().stalls,
+        stall_ms: engine.stats().stall_ms,
         syncs: status.as_ref().map_or(0, |status| status.syncs),
         sync_us: status.as_ref().map_or(0, |status| status.sync_us),
         lag: last.index.saturating_sub(engine.committed().index),

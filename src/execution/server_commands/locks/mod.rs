@@ -1,6 +1,7 @@
 //! LOCKS: shows who holds which lock, for how long, and who waits for it. This module parses the requests, and writes
 //! the replies from what the [view](crate::execution::engine::LockView) knows.
 
+mod after_outage;
 mod cursor;
 mod deadlocks;
 mod fields;

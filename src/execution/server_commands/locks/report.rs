@@ -1,5 +1,6 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
+use super::after_outage;
 use super::fields::{client_fields, map, text};
 use super::held::Held;
 use super::readable::ShowsOwner;
@@ -87,6 +88,9 @@ impl LockView<'_> {
         let blocking = holds.iter().find(|hold| !is_revoked(&hold.owner)).or(holds.first());
         pairs.extend(lock.and_then(|lock| self.stuck(lock, blocking)).map(|_| ("stuck", Reply::Int(1))));
         pairs.extend(item.and_then(|item| self.absence(item)));
+        if is_detailed && let Some(answer) = self.state.after_outage(db, key, self.known, now) {
+            pairs.extend(after_outage::fields(key, answer));
+        }
         Some(map(pairs))
     }
 

@@ -23,6 +23,7 @@ pub(in crate::lock::format) static GROUP: Format = Format {
     kind: Some("redisson-multi"),
     sharing: Sharing::Group,
     needs_deadline: false,
+    has_deadline_in_value: true,
     owners,
     count_of,
     living: Some(living),

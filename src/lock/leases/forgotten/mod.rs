@@ -7,7 +7,7 @@
 //! | break | concerns |
 //! |---|---|
 //! | a crash, a failover without a handover, or a stop of more than two seconds | each hold that exists |
-//! | a stall (`stalls.rs`) | the grants that were more than two seconds late |
+//! | a stall, or a slow commit (`late_grants.rs`) | the grants that were more than two seconds late |
 //! | the end of an agent that has not drained (`lost_links.rs`) | the grants through that agent |
 //!
 //! A job that lives on its nested calls sends the same bytes as such a thread, so no rule can tell them apart. That is
@@ -31,14 +31,14 @@
 //! snapshot keeps only the refusals. What a node has not seen counts for the holder.
 
 mod holds;
+mod late_grants;
 mod lost_links;
 mod own_lease;
-mod stalls;
 
 pub(crate) use holds::ReentrantHolds;
+pub(crate) use late_grants::{Grant, LateGrants};
 pub(crate) use lost_links::LostLinks;
 pub(crate) use own_lease::{OwnLease, refusal};
-pub(crate) use stalls::{Grant, Stalls};
 
 use crate::data_types::value::{Hash, Value};
 use crate::lock::format::redisson::{WRITER_SUFFIX, hold_count, is_redisson_owner};

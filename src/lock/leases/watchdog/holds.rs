@@ -3,6 +3,7 @@
 use super::Presence;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
+use crate::lock::leases::marks::Marks;
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +29,8 @@ enum Worker {
 /// The holders and the extensions of locks, and which strings scripts have created.
 #[derive(Default)]
 pub(crate) struct WatchedHolds {
-    /// One bit for each handle. Only this part is in the journal.
-    scripted: Vec<u64>,
+    /// Only this part is in the journal.
+    scripted: Marks,
     /// A hold without a [`Worker::Holder`] is in doubt.
     workers: AHashMap<u32, Worker>,
     /// The holds that have outlived a lease; `None` after a renewal.
@@ -40,7 +41,7 @@ pub(crate) struct WatchedHolds {
 
 impl WatchedHolds {
     pub(crate) fn is_scripted(&self, handle: u32) -> bool {
-        self.scripted.get(handle as usize / 64).is_some_and(|word| word >> (handle % 64) & 1 != 0)
+        self.scripted.contains(handle)
     }
 
     /// Whether anything is stored for this handle.
@@ -49,9 +50,7 @@ impl WatchedHolds {
     }
 
     pub(crate) fn set_scripted(&mut self, handle: u32) {
-        let at = handle as usize / 64;
-        self.scripted.resize(self.scripted.len().max(at + 1), 0);
-        self.scripted[at] |= 1 << (handle % 64);
+        self.scripted.insert(handle);
     }
 
     #[inline]
@@ -129,9 +128,7 @@ impl WatchedHolds {
     /// The key was deleted, or is no lock any more.
     #[inline]
     pub(crate) fn remove(&mut self, handle: u32) {
-        if let Some(word) = self.scripted.get_mut(handle as usize / 64) {
-            *word &= !(1 << (handle % 64));
-        }
+        self.scripted.remove(handle);
         if !self.workers.is_empty() && self.workers.remove(&handle).is_some() {
             self.workers.shrink_if_sparse();
         }
@@ -150,6 +147,11 @@ impl WatchedHolds {
                 self.extend(handle, lease_end, lease_end);
             }
         }
+    }
+
+    /// The holds that are past their lease now.
+    pub(crate) fn past_lease(&self) -> impl Iterator<Item = u32> {
+        self.timers.iter().map(|(_, handle)| *handle)
     }
 
     pub(crate) fn next_timer(&self) -> Option<Millis> {

@@ -34,7 +34,7 @@ pub(crate) const VISIBLE_TTL_MS: i64 = 1000;
 /// Whether the watchdog extends such a key if a rule matches it.
 pub(crate) fn covers(key: &[u8], value: &Value, origin: StringOrigin) -> bool {
     match value {
-        Value::String(_) => matches!(origin, StringOrigin::Nx | StringOrigin::Script) && !is_auxiliary_string(key),
+        Value::String(_) => origin.is_acquisition() && !is_auxiliary_string(key),
         // A read lock has several holders, and the owner of LOCK has chosen between a lease and a session.
         _ => Format::if_hash(value).is_some_and(|format| format.is_extendable),
     }

@@ -127,6 +127,11 @@ pub(crate) fn name_of(key: &[u8]) -> Name {
     name
 }
 
+/// Whether a name has more than ids and separators. The names `*` and `*:*` stand for keys of any purpose.
+pub(crate) fn has_own_word(name: &[u8]) -> bool {
+    name.iter().any(|byte| byte.is_ascii_alphabetic() || !byte.is_ascii())
+}
+
 /// One `*` replaces all from the first id of a segment to the last, and a whole e-mail address.
 fn add_segment(name: &mut Name, segment: &[u8]) {
     if segment.contains(&b'@') {
@@ -152,7 +157,7 @@ fn prefix_len(word: &[u8], begins_key: bool) -> usize {
     let (letters, rest) = word.split_at(word.iter().take_while(|byte| byte.is_ascii_alphabetic()).count());
     let is_prefix = rest.iter().all(u8::is_ascii_digit)
         && !letters.iter().all(u8::is_ascii_hexdigit)
-        && (begins_key || crate::lock::has_default_name(letters));
+        && (begins_key || letters.windows(4).any(|part| part.eq_ignore_ascii_case(b"lock")));
     if is_prefix { letters.len() } else { 0 }
 }
 

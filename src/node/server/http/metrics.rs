@@ -7,6 +7,7 @@ use crate::database::quota::Levels;
 use crate::execution::engine::RefusedWrites;
 use crate::execution::server_commands::{DeadlockCounts, LockMetrics};
 use crate::execution::status::{ClusterStatus, NodeStatus, OwnStatus};
+use crate::lock::leases::stall::StallCause;
 use crate::lock::view::extensions::ExtensionCounts;
 use crate::lock::view::fair_order::fair_order;
 use crate::lock::view::stats::{Counts, label_text};
@@ -281,6 +282,21 @@ impl Writer<'_> {
         )
     }
 
+    fn stalls(&mut self, server: &LockMetrics) -> fmt::Result {
+        let help = "Times that the server confirmed no write for more than two seconds";
+        let mut stalls = self.0.encode_descriptor("stalls", help, None, MetricType::Counter)?;
+        for (cause, count) in StallCause::LABELS.into_iter().zip(server.stalls) {
+            ConstCounter::new(count).encode(stalls.encode_family(&[("cause", cause)])?)?;
+        }
+
+        let help = "Total length of the stalls that have ended";
+        let mut seconds = self.0.encode_descriptor("stall_seconds", help, None, MetricType::Counter)?;
+        for (cause, ms) in StallCause::LABELS.into_iter().zip(server.stall_ms) {
+            ConstCounter::new(ms as f64 / 1e3).encode(seconds.encode_family(&[("cause", cause)])?)?;
+        }
+        Ok(())
+    }
+
     fn extensions(&mut self, counts: &ExtensionCounts) -> fmt::Result {
         let help = "Holds that lock-watchdog kept past their lease, counted when they end";
         let mut family = self.0.encode_descriptor("lock_extensions", help, None, MetricType::Counter)?;
@@ -329,6 +345,7 @@ impl Collector for Metrics {
             "Delay between the expiry time of a key and its deletion",
             &server.expiry_lag,
         )?;
+        out.stalls(server)?;
         out.write("journal_syncs", "Number of fsyncs of the journal", &ConstCounter::new(server.syncs))?;
         let seconds = ConstCounter::new(server.sync_us as f64 / 1e6);
         out.write("journal_sync_seconds", "Total time spent on fsyncs of the journal", &seconds)?;

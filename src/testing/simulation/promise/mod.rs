@@ -2,10 +2,12 @@
 //! holder, and no key outlives its bounds.
 //!
 //! Random programs (`programs.rs`) run on a single server and on a cluster (`hosts.rs`), through each kind of break and
-//! outage. Their model knows only the replies, and which fault the test has caused.
+//! outage. Their model knows only the replies, and which fault the test has caused. `renewals.rs` has a second model
+//! on the same hosts, for stalls.
 
 mod hosts;
 mod programs;
+mod renewals;
 
 use crate::base::mistake::{Mistake, make};
 use crate::testing::size::seeds;
@@ -43,10 +45,12 @@ fn play_on<H: Host>(mut host: H, seed: u64) -> usize {
 pub(super) fn play(seed: u64) {
     play_on(Single::new(), seed);
     play_on(Cluster::new(seed), seed);
+    renewals::play_on(Single::new(), seed);
+    renewals::play_on(Cluster::new(seed), seed);
 }
 
 /// Some seed must fail with each of the mistakes.
-fn assert_found(mistakes: &[Mistake], play: fn(u64) -> usize) {
+fn assert_found<T>(mistakes: &[Mistake], play: fn(u64) -> T) {
     for mistake in mistakes {
         make(Some(*mistake));
         let is_found = (0..60).any(|seed| std::panic::catch_unwind(|| play(seed)).is_err());
@@ -75,4 +79,28 @@ fn random_programs_find_the_mistakes_of_leases() {
 
     let others = [AllowRefusedRelease, ForgetNames, LogTimeBeforeExtension, Mistake::TrustWallClock];
     assert_found(&[&both[..], &others].concat(), |seed| play_on(Single::new(), seed));
+}
+
+fn assert_keys_have_ended(ended: impl Iterator<Item = [usize; 2]>) {
+    let [data, locks] = ended.fold([0; 2], |[data, locks], more| [data + more[0], locks + more[1]]);
+    assert!(data > 0 && locks > 0, "the model has seen only {data} keys and {locks} locks end");
+}
+
+#[test]
+fn stall_of_a_single_server_costs_no_living_holder_its_lock() {
+    assert_keys_have_ended(seeds(20).map(|seed| renewals::play_on(Single::new(), seed)));
+}
+
+#[test]
+fn stall_of_a_cluster_costs_no_living_holder_its_lock() {
+    assert_keys_have_ended(seeds(6).map(|seed| renewals::play_on(Cluster::new(seed), seed)));
+}
+
+#[test]
+fn renewing_holders_find_the_mistakes_of_stalls() {
+    use Mistake::{ForgetRenewal, GiveBackWholeStall, IgnoreGap, IgnoreHangingDisk, RunRequestsInStall, SkipExtension};
+    assert_found(&[IgnoreGap], |seed| renewals::play_on(Cluster::new(seed), seed));
+
+    let all = [IgnoreGap, IgnoreHangingDisk, RunRequestsInStall, GiveBackWholeStall, SkipExtension, ForgetRenewal];
+    assert_found(&all, |seed| renewals::play_on(Single::new(), seed));
 }

@@ -258,7 +258,8 @@ impl Programs {
     pub(super) fn note_fault(&mut self, now_ms: i64, outage: Outage) {
         for program in &mut self.programs {
             let may_be_known = !matches!(program.kind, Kind::Unknown | Kind::Data);
-            program.gone_after_ms += outage.slack_ms + if may_be_known { outage.down_ms + 2000 } else { 0 };
+            program.gone_after_ms +=
+                outage.slack_ms + if may_be_known { outage.down_ms + 2000 + outage.stall_ms } else { 0 };
 
             // A reply that is still on its way says nothing about the time after the fault.
             if outage.down_ms > 0 {

@@ -17,8 +17,8 @@ use super::key::{Key, Visit};
 use super::names::Names;
 use super::table::Table;
 use crate::base::time::Millis;
-use crate::lock::has_word_lock;
 use crate::lock::leases::overlap::LostHolds;
+use crate::lock::names_lock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Default)]
@@ -111,7 +111,7 @@ fn may_reveal_lock(event: &Event<'_>, action: Action<'_>) -> bool {
         Action::Enter { .. } | Action::Watch => true,
         Action::Refusal(..) | Action::Probe(..) => event.role == KeyRole::Main,
         Action::Renew(.., guard) => !matches!(guard, Guard::None),
-        Action::Increment | Action::Store(..) => has_word_lock(event.key),
+        Action::Increment | Action::Store(..) => names_lock(event.key),
         _ => false,
     }
 }

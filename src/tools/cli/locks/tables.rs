@@ -138,7 +138,17 @@ pub(super) fn details(lock: Option<Entry<'_>>, history: &[Entry<'_>]) -> String 
     ];
     let filled = sections.into_iter().filter(|(.., rows)| !rows.is_empty());
     let tables = filled.map(|(title, columns, rows)| format!("{title}{}", table(columns, rows)));
-    tables.chain(lock.and_then(reentry_advice)).collect::<Vec<_>>().join("\n")
+    let advice = lock.into_iter().flat_map(|lock| [reentry_advice(lock), outage_advice(lock)]).flatten();
+    tables.chain(advice).collect::<Vec<_>>().join("\n")
+}
+
+/// Whether the lock gets time after an outage; `None` if it has no deadline.
+fn outage_advice(lock: Entry<'_>) -> Option<String> {
+    if lock.bytes("outage")? == b"extended" {
+        return Some("After an outage, this lock gets time to renew.\n".to_owned());
+    }
+    let pattern = lock.text("outage-pattern").map_or(String::new(), |pattern| format!(", such as '{pattern}'"));
+    Some(format!("After an outage, this lock gets no time to renew.\n{}{pattern}.\n", lock.text("outage-hint")?))
 }
 
 /// What to do about a hold that only its reentries keep.

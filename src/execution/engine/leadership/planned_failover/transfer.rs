@@ -25,6 +25,7 @@ impl Engine {
 
     /// Makes all requests wait until [`Engine::end_transfer`].
     pub(crate) fn hold_requests(&mut self) {
+        self.read_clock();
         self.end_turns();
         self.local.pause.set_transferring(true);
         if self.leads() {
@@ -84,7 +85,9 @@ impl Engine {
     /// Ends the leadership of this server in favour of another node. Returns false if it does not lead, or if replies
     /// still wait for the journal: then the caller must try again.
     pub(crate) fn transfer_leadership(&mut self, to: NodeId) -> bool {
-        let is_started = self.local.pause.is_transferring() && self.leads() && self.journal.transfer_leadership(to);
+        // The successor would continue from the time before a stall, so that must end first.
+        let is_ready = self.local.pause.is_transferring() && self.leads() && !self.dataset.stalls.is_stalled();
+        let is_started = is_ready && self.journal.transfer_leadership(to);
         if is_started {
             self.storage().restart_snapshot();
             self.dataset.resign();

@@ -56,19 +56,6 @@ fn time_of_the_recovery_counts_for_no_lease() {
 }
 
 #[test]
-fn loss_does_not_undo_the_extension_of_leases() {
-    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-    stage.play("A: SET lock A PX 1000");
-    journal.commit_all();
-    stage.engine.extend_leases(5000);
-    stage.advance(2000);
-    journal.lose();
-    assert!(stage.engine.recover_if_lost());
-    journal.commit_all();
-    stage.play("N: PTTL lock\nN= :3000");
-}
-
-#[test]
 fn a_log_that_changes_during_the_recovery_is_read_again() {
     let (mut stage, journal) = with_uncommitted_change(Config::default());
     journal.fail_recoveries(READINGS_MAX - 1);

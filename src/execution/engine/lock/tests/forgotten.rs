@@ -134,7 +134,7 @@ fn doubt_outlasts_later_breaks_and_restarts() {
 #[test]
 fn later_break_sets_the_own_deadline_and_the_own_count_anew() {
     Server::holding().crash().pass(1000).call(Lock).start_after(9000).assert_refused_after(LEASE_MS);
-    Server::holding().crash().pass(1000).stall(true).call(Lock).pass(3000).stall(false).assert_refused_after(2000);
+    Server::holding().crash().pass(1000).stall(true).call(Lock).pass(2100).stall(false).assert_refused_after(2900);
 }
 
 #[test]
@@ -226,35 +226,38 @@ fn only_a_late_grant_is_in_doubt_after_a_stall() {
     reveals(&[Mistake::DoubtPromptGrant], || {
         Server::holding().stall(true).send(&Lock.request("other", LEASE_MS)).pass(4000).stall(false).assert_stays();
     });
-    Server::new().stall(true).call(Lock).pass(3000).call(Renew).stall(false).assert_stays();
+    Server::new().stall(true).call(Lock).pass(2100).call(Renew).stall(false).assert_stays();
+
+    // The extension moves the own deadline, but is no renewal.
+    Server::new().stall(true).call(Lock).pass(45_000).stall(false).pass(STEP_MS).assert_refused_after(3900 - STEP_MS);
 }
 
 #[test]
 fn late_grant_says_nothing_about_the_next_hold() {
     let mut server = Server::new();
-    server.stall(true).call(Lock).pass(3000).send("DEL k").call(Lock).stall(false).assert_stays();
+    server.stall(true).call(Lock).pass(2100).send("DEL k").call(Lock).stall(false).assert_stays();
 }
 
 #[test]
-fn reentries_during_a_stall_belong_to_the_own_count() {
+fn reentries_behind_a_slow_commit_belong_to_the_own_count() {
     reveals(&[Mistake::CountOnlyFirstGrant], || {
-        Server::new().stall(true).call(Lock).pass(3000).call(Lock).pass(3000).stall(false).assert_refused_after(2000);
+        Server::new().stall(true).call(Lock).pass(50).call(Lock).pass(2050).stall(false).assert_refused_after(2950);
     });
 
     // The thread gets the reply to its last request, so it knows of one of the two holds.
     reveals(&[Mistake::KeepOwnCount], || {
         let mut server = Server::new();
-        server.stall(true).call(Lock).pass(3000).call(Lock).stall(false).call(Unlock);
+        server.stall(true).call(Lock).pass(2100).call(Lock).stall(false).call(Unlock);
         server.pass(4000).call(Lock).pass(4000).call(Lock);
     });
 }
 
 #[test]
-fn stall_lasts_while_each_commit_is_late() {
+fn break_lasts_while_each_commit_is_late() {
     let mut server = Server::new();
-    server.stall(true).call(Lock).pass(4000).journal.commit_all();
-    server.stage.engine.doubt_late_grants();
-    server.pass(500).call(Lock).pass(3500).stall(false).assert_refused_after(LEASE_MS - 3500);
+    server.stall(true).call(Lock).pass(2100).journal.commit_all();
+    server.stage.engine.follow_commit();
+    server.call(Lock).pass(2050).stall(false).assert_refused_after(LEASE_MS - 2050);
 }
 
 #[test]
@@ -266,13 +269,11 @@ fn request_that_has_waited_for_a_frozen_server_is_late() {
     }
 
     // The periodic work may run before or after the requests.
-    reveals(&[Mistake::IgnoreStandstill], || {
-        thawed(3001).call(Lock).call(Lock).assert_refused_after(LEASE_MS + STEP_MS)
-    });
-    thawed(3001).pass(1).call(Lock).pass(STEP_MS).assert_refused_after(LEASE_MS - STEP_MS);
+    reveals(&[Mistake::IgnoreBacklog], || thawed(2001).call(Lock).call(Lock).assert_refused_after(LEASE_MS + STEP_MS));
+    thawed(2001).pass(1).call(Lock).pass(STEP_MS).assert_refused_after(LEASE_MS - STEP_MS);
 
-    thawed(3000).call(Lock).assert_stays();
-    thawed(3001).pass(0).pass(STEP_MS).call(Lock).assert_stays();
+    thawed(2000).call(Lock).assert_stays();
+    thawed(2001).pass(0).pass(STEP_MS).call(Lock).assert_stays();
 }
 
 #[test]

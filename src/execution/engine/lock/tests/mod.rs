@@ -17,6 +17,7 @@ mod revoke;
 mod session;
 mod several_keys;
 mod shared;
+mod stalls;
 mod turns;
 mod wakeups;
 mod watchdog;

@@ -78,6 +78,62 @@ fn only_a_renewal_that_names_the_value_makes_a_name_a_lock() {
 }
 
 #[test]
+fn renewal_marks_its_key_whatever_its_name_and_origin_until_the_value_changes() {
+    reveals(&[Mistake::ForgetRenewal], || {
+        let renew = |key: &str| format!("EVAL \"return redis.call('pexpire', KEYS[1], 5000)\" 1 {key} {OWNER}");
+        let mut server = Server::with_options(&["--lock-names-exclude", "hidden"]);
+        server.take("4711 4712 lock_ann@example.com 1 2 3 hidden").send(&format!("SET imported {OWNER} PX 5000"));
+        for key in "4711 lock_ann@example.com imported 1 2 3 hidden".split(' ') {
+            server.send(&renew(key));
+        }
+        server.send("SET 1 another-value XX PX 5000").send("APPEND 2 x").send("DEL 3").take("3");
+        server.take("4").send(&format!("SET 4 {OWNER} PX 5000"));
+        server.take("5").send(&format!("SET 5 {OWNER} IFEQ {OWNER} PX 5000"));
+        server.send("SET 6 1 NX PX 5000").send("SET 6 1 XX PX 5000");
+
+        for compacts in [false, true] {
+            let server = if compacts { server.compact() } else { &mut server };
+            assert_eq!(server.start_after(30_000).left("4711 lock_ann@example.com imported 5"), ":5000".repeat(4));
+            assert_eq!(server.left("4712 1 2 3 4 6 hidden"), ":-2".repeat(7));
+        }
+    });
+}
+
+#[test]
+fn locks_get_says_whether_a_lock_gets_time_and_its_pattern_gives_it_that() {
+    let mut server = Server::with_options(&["--lock-names-exclude", "lock:hidden"]);
+    server
+        .take("lock:1 orders:1 4711 lock:hidden")
+        .send("SET \"my job;7\" a NX PX 5000")
+        .send("SET lock:plain a PX 5000");
+    server.send(&format!("SET lock:dated a NX PXAT {}", BEGINNING.0 + 5000)).send("SET lock:forever a NX");
+    server.send("ZADD symfony 1 __write__ 2 owner").send("PEXPIRE symfony 5000").send("LOCK own a SESSION");
+
+    let mut fields = |key: &str| {
+        let reply = server.ask(&format!("LOCKS GET \"{key}\""));
+        reply.find("\"outage\"").map_or(String::new(), |at| reply[at..].replace('"', ""))
+    };
+    for (key, start, end) in [
+        ("lock:1", "outage, extended", "extended]"),
+        ("own", "outage, extended", "extended]"),
+        ("orders:1", "outage, expires", "lock-names, outage-pattern, orders:*]"),
+        ("my job;7", "outage, expires", "outage-pattern, my?*]"),
+        ("4711", "outage, expires", "such as lock:]"),
+        ("lock:hidden", "outage, expires", "lock-names-exclude]"),
+        ("lock:plain", "outage, expires", "renewed it with its value]"),
+        ("lock:dated", "outage, expires", "Unix time]"),
+        ("symfony", "outage, expires", "in the value]"),
+    ] {
+        let fields = fields(key);
+        assert!(fields.starts_with(start) && fields.ends_with(end), "{key}: {fields}");
+    }
+    assert_eq!(fields("lock:forever"), "");
+
+    server.send("CONFIG SET lock-names \"orders:* my?*\"").machine.advance_us(30_000_000);
+    assert_eq!(server.left("orders:1 lock:1 4711") + &server.ask("PTTL \"my job;7\""), ":4000:4000:-2:4000");
+}
+
+#[test]
 fn crash_of_an_idle_server_adds_little_more_than_the_outage() {
     let mut server = Server::new();
     server.send("SET lock a NX PX 20000").pass(15_900).crash();
@@ -92,7 +148,8 @@ fn reboot_counts_for_data_and_a_wrong_clock_ends_no_known_lock() {
         server.prove("orders:1").send(&format!("SET session a PX {}", 2 * HOUR_MS)).pass(1000);
         server.take("orders:2 unknown").send("SET lock a NX PX 600000");
         server.send("HSET h a 1 b 2").send("HPEXPIRE h 5000 FIELDS 1 a").reboot(HOUR_MS);
-        assert_eq!(server.left("orders:2 lock unknown session"), format!(":5000:600000:-2:{}", HOUR_MS - 1000));
+        assert_eq!(server.left("lock unknown session"), format!(":600000:-2:{}", HOUR_MS - 1000));
+        assert_eq!(server.left("orders:2"), ":-2", "a reset token is consumed as a lock is released");
         assert_eq!(server.ask("HKEYS h"), "[\"b\"]");
     });
 

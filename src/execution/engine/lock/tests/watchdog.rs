@@ -321,7 +321,8 @@ fn holder_has_time_to_set_its_name_after_a_reset_or_a_stall() {
     assert_lasts(after(&format!("{TAKE}\n{reset}")), 12_000);
 
     let mut stage = after(&format!("{TAKE}\nA.close"));
-    stage.clock.advance_us(3_000_000);
+    stage.engine.watch_for_stalls();
+    stage.clock.advance_us(1_900_000);
     stage.play("advance 10\nC: CLIENT SETNAME a");
     assert_lasts(stage, 12_000);
 }

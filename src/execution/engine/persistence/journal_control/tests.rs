@@ -283,7 +283,7 @@ fn journal_whose_directory_was_replaced_is_written_anew() {
     let dir = Scratch::new();
     let (journal, before) = (dir.path().join("appendonlydir"), dir.path().join("before"));
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
-    stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
+    stage.play("A: SET lock a NX\nA= +OK\nA: CONFIG SET appendonly yes");
     stage.finish_journal_start();
     stage.play("A= +OK");
     std::fs::rename(&journal, &before).and_then(|()| std::fs::create_dir(&journal)).expect("a journal");
@@ -291,7 +291,7 @@ fn journal_whose_directory_was_replaced_is_written_anew() {
         let path = entry.expect("a file").path();
         std::fs::copy(&path, journal.join(path.file_name().expect("a name"))).expect("copied");
     }
-    stage.play("A: SET lock b PX 1000");
+    stage.play("A: SET lock b XX PX 1000");
     stage.write_journal();
     stage.play("A= +OK");
     stage.tick_until(|stage| stage.engine.local.persistence.journal_is_deleted);
@@ -379,12 +379,12 @@ fn waiters_and_watchers_end_no_lease_while_a_journal_is_replaced() {
 fn leases_are_extended_if_the_journal_is_turned_off_while_it_is_replaced() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
-    stage.play("A: SET lock a PX 1000\nA= +OK\nA: CONFIG SET appendonly yes");
+    stage.play("A: SET lock a NX PX 1000\nA: SET code a NX PX 1000\nA: CONFIG SET appendonly yes");
     stage.finish_journal_start();
     std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a journal");
     stage.engine.check_journal_files();
     stage.clock.advance_us(2_000_000);
-    stage.play("B: CONFIG SET appendonly no\nB= +OK\nB: PTTL lock\nB= :1000");
+    stage.play("B: CONFIG SET appendonly no\nB= +OK\nB: PTTL lock\nB= :1000\nB: PTTL code\nB= :-2");
 }
 
 #[test]

@@ -121,7 +121,10 @@ fn other_keys_raise_no_alert_however_often_they_refuse() {
 fn only_unnamed_locks_whose_releases_compare_no_owner_are_likely() {
     let likely =
         patterns(true).into_iter().filter(|lock| ask(&mut lock.after(3), "A", "LOCKS LIST").contains("likely"));
-    assert_eq!(likely.map(|lock| lock.id).collect::<Vec<_>>(), ["n8n", "directus", "util-5", "stock-demo"]);
+    assert_eq!(
+        likely.map(|lock| lock.id).collect::<Vec<_>>(),
+        ["n8n", "nextcloud", "directus", "util-5", "stock-demo"]
+    );
 }
 
 /// The work takes five leases, and another client keeps trying.

@@ -69,7 +69,7 @@ fn each_reader_has_its_own_age_and_client_and_ends_with_its_lease() {
     pass(&mut stage, 9600);
     stage.play(&format!(
         r#"A: LOCKS GET rw
-        A~ .*"owner", "{OTHER}", "owners", :1, .*"held-ms", :9600, .*"client-name", "slow", .*"revocable", :0, "held-ms", :9600, "hold", .*]]]"#
+        A~ .*"owner", "{OTHER}", "owners", :1, .*"held-ms", :9600, .*"client-name", "slow", .*"revocable", :0, "held-ms", :9600, "hold", .*]], "outage", "extended"]"#
     ));
     assert_eq!(ask(&mut stage, "A", "LOCKS SLOW"), "[]");
 

@@ -85,7 +85,7 @@ fn locks_of_redisson_and_strings_are_shown() {
         D: LOCKS LIST MATCH my* BY AGE
         D~ [["key", "my-lock", .*]]
         D: LOCKS GET orders:42
-        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing", "revocable", :0, "held-ms", :3200, "hold", .*]]]
+        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing", "revocable", :0, "held-ms", :3200, "hold", .*]], "outage", "extended"]
         D: LOCKS GET other
         D~ ["key", "other", "db", :0, "kind", "string", "owner", "token-b", .*
         D: LOCKS GET nosuch
@@ -105,7 +105,7 @@ fn only_a_hold_that_a_session_keeps_is_marked() {
         B: LOCK k b PX 60000 SHARED
         B~ :
         B: LOCKS GET k
-        B~ .*"holders", [["owner", "a", .*"session", :1], ["owner", "b", .*"hold", .*"]]]
+        B~ .*"holders", [["owner", "a", .*"session", :1], ["owner", "b", .*"hold", .*"]], "outage", "extended"]
         "#,
     );
 }
@@ -187,7 +187,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         D= nil
         advance 900
         E: LOCKS GET orders:42
-        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*"revocable", :1, "held-ms", :9.*]]]
+        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*"revocable", :1, "held-ms", :9.*]], "outage", "extended"]
         E: UNLOCK orders:42 worker-c
         E= :0
         C= nil

@@ -133,8 +133,17 @@ function details(lock) {
 
     return wideRow('detail', id, COLUMNS, h('div', 'panels',
         shortened(lock.key) !== readable(lock.key) && panel('Whole key', 'full', wholeName(lock.key)),
-        whenLoaded(current, found => found ? holdersAndQueue(found, count) : h('p', 'quiet', 'The lock is free now.')),
+        whenLoaded(current, found =>
+            found ? [holdersAndQueue(found, count), afterOutage(found)] : h('p', 'quiet', 'The lock is free now.')),
         panel('Earlier holds', 'full', past)));
+}
+
+/** @param {LockDetails} lock */
+function afterOutage(lock) {
+    const pattern = lock['outage-pattern'];
+    const text = lock.outage === 'extended' ? 'It gets time to renew.'
+        : ['It gets no time to renew. ', lock['outage-hint'], pattern && [', such as ', h('code', '', pattern)], '.'];
+    return lock.outage && panel('After an outage', 'full', h('p', '', text));
 }
 
 /**

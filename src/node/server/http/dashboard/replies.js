@@ -27,7 +27,12 @@
  * }} Holder
  */
 /** @typedef {Party & { 'waited-ms': number | null, absent?: 1 }} Waiter */
-/** @typedef {Lock & { holders: Holder[], waiting: Waiter[] }} LockDetails */
+/**
+ * @typedef {Lock & {
+ *     holders: Holder[], waiting: Waiter[], outage?: 'extended' | 'expires', 'outage-hint'?: string,
+ *     'outage-pattern'?: string,
+ * }} LockDetails
+ */
 
 /**
  * @typedef {Place & Party & {

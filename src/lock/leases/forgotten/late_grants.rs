@@ -1,17 +1,12 @@
-//! [`Stalls`]: finds the grants whose reply was late, because their commit was or because the server did not run.
+//! [`LateGrants`]: finds the grants whose reply was late, because their commit was or because a stall delayed them.
 
 use super::LATE_MS;
 use crate::base::mistake::Mistake;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::lock::HoldId;
+use crate::lock::leases::stall::BACKLOG_MS;
 use std::collections::VecDeque;
-
-/// A server that runs calls [`Stalls::note_running`] at least this often.
-const TICK_MS: i64 = 1000;
-/// After a standstill, the server has read the requests that were waiting within this time. It cannot tell how long
-/// each of them has waited.
-const BACKLOG_MS: i64 = 250;
 
 /// One hold. The time tells it from a later one that has the same id.
 #[derive(Debug, Clone, Copy)]
@@ -30,34 +25,25 @@ struct Pending<P> {
 
 /// The grants of this leader, until they are committed.
 #[derive(Default)]
-pub(crate) struct Stalls<P> {
+pub(crate) struct LateGrants<P> {
     /// In the order of their entries.
     pending: VecDeque<Pending<P>>,
-    last_running: Option<Millis>,
-    /// Requests up to this time may have waited for the end of a standstill.
+    /// Requests up to this time may have waited for the end of a stall.
     backlog_until: Millis,
 }
 
-impl<P: Ord + Copy + Default> Stalls<P> {
-    /// Event: the periodic work runs. The first call starts the search for standstills.
-    #[inline]
-    pub(crate) fn note_running(&mut self, now: Millis) {
-        if self.last_running.replace(now).is_some_and(|last| now.0 - last.0 > TICK_MS + LATE_MS) {
-            self.backlog_until = Millis(now.0 + BACKLOG_MS);
-        }
+impl<P: Ord + Copy + Default> LateGrants<P> {
+    /// Event: a stall has ended.
+    pub(crate) fn expect_backlog(&mut self, now: Millis) {
+        self.backlog_until = Millis(now.0 + BACKLOG_MS);
     }
 
     /// Event: a grant, or the reentry of a hold in doubt. Its entry follows the position `after`. Returns when to call
-    /// [`Stalls::pop_late`], if no commit may cause that call.
+    /// [`LateGrants::pop_late`], if no commit may cause that call.
     #[inline]
     pub(crate) fn granted(&mut self, grant: Grant, after: Option<P>) -> Option<Millis> {
-        // The requests that have waited can run before the periodic work.
-        if self.last_running.is_some() {
-            self.note_running(grant.at);
-        }
-
         let mut has_waited = grant.at < self.backlog_until;
-        Mistake::IgnoreStandstill.replace(&mut has_waited, false);
+        Mistake::IgnoreBacklog.replace(&mut has_waited, false);
         if has_waited || after.is_some() {
             self.pending.push_back(Pending { grant, after: after.unwrap_or_default(), has_waited });
         }
@@ -69,7 +55,7 @@ impl<P: Ord + Copy + Default> Stalls<P> {
         self.pending.is_empty()
     }
 
-    /// When [`Stalls::pop_late`] has work although nothing is committed.
+    /// When [`LateGrants::pop_late`] has work although nothing is committed.
     pub(crate) fn next_timer(&self, now: Millis) -> Option<Millis> {
         (now < self.backlog_until && !self.is_empty()).then_some(self.backlog_until)
     }
