@@ -43,6 +43,11 @@ impl Blocked {
         argv[0].eq_ignore_ascii_case(b"XREAD") && argv.iter().any(|word| matches!(*word, b"$" | b"+"))
     }
 
+    /// See [`destination_of`].
+    pub(super) fn destination(&self) -> Option<Vec<u8>> {
+        destination_of(&self.request.argv()).map(Vec::from)
+    }
+
     /// The request with the rest of its timeout.
     pub(super) fn remainder(&self) -> Vec<u8> {
         let waited_ms = (now() - self.sent_at).as_secs_f64() * 1000.0;
@@ -56,6 +61,12 @@ impl Blocked {
         }
         frames::request(&argv)
     }
+}
+
+/// The list to which a request that may block moves an element, and which it may so create long after it was sent.
+pub(crate) fn destination_of<'a>(argv: Argv<'a>) -> Option<&'a [u8]> {
+    let [command, _, destination, ..] = argv else { return None };
+    (command.eq_ignore_ascii_case(b"BLMOVE") || command.eq_ignore_ascii_case(b"BRPOPLPUSH")).then_some(destination)
 }
 
 /// The index of the value of BLOCK. The options may have any order, and a group may have the name of one.

@@ -1,13 +1,13 @@
 //! [`State`]: what the source knows about a connection, and the requests that tell another server the same.
 
-use super::SUBSCRIBE;
+use super::subscriptions::Subscriptions;
 use crate::protocol::request::{Argv, Owned};
 use crate::tools::cli::address::Address;
 use crate::tools::cli::connection::login;
 use crate::tools::cli::frames::{self, error_of};
 use crate::tools::cli::migrate::record::RECORD_KEY;
 use crate::tools::cli::migrate::traffic::{DEFAULT_USER, Traffic, remember};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A request with one reply.
 pub(crate) struct Step {
@@ -51,10 +51,10 @@ pub(super) struct State {
     pub(super) user: Vec<u8>,
     pub(super) is_resp3: bool,
     name: Vec<u8>,
-    db: u32,
+    pub(super) db: u32,
     /// Requests such as CLIENT SETINFO, by all their words except the value.
     options: BTreeMap<Vec<u8>, Vec<u8>>,
-    pub(super) subscriptions: [BTreeSet<Vec<u8>>; SUBSCRIBE.len()],
+    pub(super) subscriptions: Subscriptions,
     pub(super) reply_mode: ReplyMode,
     pub(super) is_monitor: bool,
     is_tracking: bool,
@@ -85,8 +85,8 @@ impl State {
         self.login.is_some()
     }
 
-    /// Returns whether the client wants the next reply.
-    pub(super) fn take_reply(&mut self) -> bool {
+    /// Counts a reply for CLIENT REPLY SKIP. Returns whether the client wants it.
+    pub(super) fn count_reply(&mut self) -> bool {
         let mode = self.reply_mode;
         if mode == ReplyMode::Skip {
             self.reply_mode = ReplyMode::On;
@@ -182,7 +182,7 @@ impl State {
 
     /// `None` if the client would miss a change of a key that it caches. `administrator` has the proxy's own login.
     pub(super) fn steps(&self, administrator: &Address) -> Option<Vec<Step>> {
-        if self.is_tracking || self.subscriptions[0].contains(&b"__redis__:invalidate"[..]) {
+        if self.is_tracking || self.subscriptions.has_channel(b"__redis__:invalidate") {
             return None;
         }
         let required = |name: &'static str, arguments: Argv<'_>| Step {
@@ -211,9 +211,7 @@ impl State {
         steps.extend(self.options.values().map(optional));
         steps.extend((self.db != 0).then(|| required("SELECT", &[self.db.to_string().as_bytes()])));
 
-        for (command, channels) in SUBSCRIBE.into_iter().zip(&self.subscriptions) {
-            steps.extend(channels.iter().map(|channel| required(command, &[channel])));
-        }
+        steps.extend(self.subscriptions.iter().map(|(command, channel)| required(command, &[channel])));
         steps.extend(self.is_monitor.then(|| required("MONITOR", &[])));
         if let Some(transaction) = &self.transaction {
             steps.push(required("MULTI", &[]));

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::tools::cli::entry::shown;
+use crate::tools::cli::frames::leading_strings;
 use crate::tools::cli::migrate::samples::Sample;
 
 #[derive(Default)]
