@@ -28,8 +28,8 @@ from migrate.moving import Move, Redis, fill, single
 
 # The keys, the connections, and the longest pause in seconds.
 PAUSES = [(10_000, 500, 0.3), (100_000, 500, 1.5)]
-# Locks beside keys that stay behind, on a distant Redis, must move within the default --max-pause.
-LOCKS, SKIPPED_KEYS, ROUND_TRIP_S, SKIPPED_PAUSE_S = 100, 1_000_000, 0.002, 2.0
+# Keys that stay behind on a distant Redis may at most double the pause for some locks.
+LOCKS, SKIPPED_KEYS, ROUND_TRIP_S, SKIPPED_RATIO_MAX = 100, 1_000_000, 0.002, 2.0
 CPU_RATIO_MAX = 1.5
 REQUESTS = 50_000
 HAPROXY = """global
@@ -106,7 +106,7 @@ def pause_beside_cache_s(skipped_keys: int) -> float:
         move = Move(redis, holdfast, ["--url", holdfast.address])
         move.proxy.source = f"127.0.0.1:{port}"
         with move.proxy:
-            output = move.start_switch("--max-pause", SKIPPED_PAUSE_S, "--match", "lock:*").communicate()[0]
+            output = move.start_switch("--locks-only", "--match", "lock:*").communicate()[0]
         forwarder.shutdown()
     switched = re.search(rf"Switched {LOCKS} keys .* pause of (\d+) ms", output)
     print(f"    {switched[0] if switched else output}")
@@ -152,9 +152,11 @@ def main() -> int:
         has_missed |= median_s > target_s
 
     skipped_keys = SKIPPED_KEYS // divisor
-    median_s = statistics.median(pause_beside_cache_s(skipped_keys) for _ in range(rounds))
-    print(f"pause with {LOCKS} locks beside {skipped_keys:,} keys: {median_s:.2f} s (target: {SKIPPED_PAUSE_S} s)")
-    has_missed |= median_s > SKIPPED_PAUSE_S
+    alone_s, beside_s = (statistics.median(pause_beside_cache_s(keys) for _ in range(rounds))
+                         for keys in (0, skipped_keys))
+    print(f"pause with {LOCKS} locks beside {skipped_keys:,} keys: {beside_s:.3f} s, and without them {alone_s:.3f} s "
+          f"(target: {SKIPPED_RATIO_MAX} times that)")
+    has_missed |= not beside_s / alone_s <= SKIPPED_RATIO_MAX
     return int(has_missed and not options.short)
 
 

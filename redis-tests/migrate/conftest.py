@@ -14,3 +14,9 @@ def move():
 def back():
     with moving.single(back=True) as started:
         yield started
+
+
+@pytest.fixture(params=[False, True], ids=["to holdfast", "back"])
+def either(request):
+    with moving.single(back=request.param) as started:
+        yield started

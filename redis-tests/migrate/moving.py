@@ -17,6 +17,7 @@ from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
 RECORD = "holdfast:migrate"
+NAMES = "holdfast:migrate:names"
 CLIENT_ID = "0b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a"
 BLOCKED = ["PSYNC", "SYNC", "REPLCONF", "REPLICAOF", "SLAVEOF", "SHUTDOWN", "CONFIG", "DEBUG", "MIGRATE", "SAVE"]
 # With this limit, no switch fails only because the machine is busy.
@@ -83,6 +84,7 @@ class Move:
 
     def __init__(self, redis, holdfast, target, back=False):
         self.redis, self.holdfast, self.target, self.back = redis, holdfast, target, back
+        self.source, self.destination = (holdfast, redis) if back else (redis, holdfast)
         self.proxy = Proxy(redis, target, back=back)
 
     def reverse(self):
@@ -187,8 +189,7 @@ def refuse(move, text, *options):
     """The switch must fail with this text, and leave the clients where they were. Returns the output."""
     output = move.switch(*options, code=1)
     assert text in output
-    source = move.holdfast if move.back else move.redis
-    assert move.proxy.ask("INCR", "still-there") == int(source.ask("GET", "still-there"))
+    assert move.proxy.ask("INCR", "still-there") == int(move.source.ask("GET", "still-there"))
     return output
 
 

@@ -11,7 +11,7 @@ from lib.agent import error_of
 from lib.proxy import Proxy as Forwarder
 from lib.server import Server, StartFailed
 from lib.waiting import wait_for, wait_until
-from migrate.moving import PATIENT, RECORD, Move, Proxy, Redis, fill, finish, refuse, repeating, single
+from migrate.moving import PATIENT, RECORD, Move, Proxy, Redis, fill, finish, keys_of, refuse, repeating, single
 
 JOURNAL = ("--appendonly", "yes")
 
@@ -34,7 +34,7 @@ def test_all_types_and_databases_move(source):
             fill(redis, 3000)
             client.ask_all([request.split() for request in writes])
             before = client.ask_all([request.split() for request in reads])
-            assert "keys to move: 3009 " in move.switch("--dry-run") and holdfast.ask("DBSIZE") == 1
+            assert "keys to move: 3009 " in move.switch("--dry-run") and keys_of(holdfast) == []
             assert "Switched 3009 keys and 1 connections" in move.switch()
             assert client.ask_all([request.split() for request in reads]) == before
             assert holdfast.ask("DBSIZE") == 3009 and holdfast.ask("PTTL", "t") >= redis.ask("PTTL", "t") - 100
@@ -182,7 +182,7 @@ def test_full_holdfast_cancels(policy):
                 move.proxy.ask("SET", f"page:{number}", "a page " * 15_000)
 
         assert "continue on Redis" in finish(move.start_switch(after_checks=add_pages), 1)
-        wait_for(1, move.holdfast.ask, "DBSIZE")
+        wait_for([], keys_of, move.holdfast)
         refuse(move, "Raise its `maxmemory`", "--dry-run")
 
 

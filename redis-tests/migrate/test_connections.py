@@ -8,7 +8,7 @@ import pytest
 from lib.agent import error_of
 from lib.resp import Connection, TypedConnection, encode
 from lib.waiting import wait_for, wait_until
-from migrate.moving import blocked_clients, finish, single
+from migrate.moving import NAMES, RECORD, blocked_clients, finish, single
 
 USERS = ("--user", "app", "on", ">secret", "~*", "&*", "+@all", "-ping")
 SCRIPT = "return redis.call('INCR', KEYS[1])"
@@ -26,7 +26,7 @@ def switch_or_cancel(move, commits):
             client.ask_all([("SELECT", 20), ("SET", "far", 1)])
 
     assert "holdfast has no database 20" in finish(move.start_switch(after_checks=add_key), 1)
-    assert move.holdfast.ask("KEYS", "*") == [b"holdfast:migrate"]
+    assert set(move.holdfast.ask("KEYS", "*")) - {NAMES.encode()} == {RECORD.encode()}
     return move.redis
 
 

@@ -132,6 +132,13 @@ def test_deadline_in_a_value_or_a_score_causes_a_warning(move):
         assert "a lease can end in the pause: permits, report" in move.switch("--dry-run", "--watch", 2)
 
 
+@pytest.mark.gate
+def test_fencing_counter_causes_a_warning_of_large_tokens(either):
+    assert "64 bits" not in either.switch("--dry-run")
+    either.proxy.ask("INCR", "redisson_lock_token:{orders:1}")
+    assert ("will jump to numbers that need 64 bits" in either.switch("--dry-run")) == (not either.back)
+
+
 def test_proxy_counts_a_replica_and_hides_its_address(move):
     with Redis("--replicaof", move.redis.host, move.redis.port):
         wait_until("Redis has a replica", lambda: b"slave0:" in move.redis.ask("INFO"))

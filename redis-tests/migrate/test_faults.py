@@ -39,7 +39,7 @@ def start_until(move, load, phase):
         move.proxy.wait_for_log("Pausing")
     elif phase == "copy":
         with (move.redis if move.back else move.holdfast.leader()).connect(20) as target:
-            wait_until("keys arrive", lambda: target.ask("DBSIZE") > 1, pause_s=0.001)
+            wait_until("keys arrive", lambda: target.ask("DBSIZE") > 2, pause_s=0.001)
     else:
         move.proxy.wait_for_log({"commit": "Committing", "after": "Switched"}[phase])
     return switch

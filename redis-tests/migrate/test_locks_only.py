@@ -87,8 +87,11 @@ def test_no_selection_leaves_a_held_lock_behind(move, options):
     take(move.redis, "stock:1")
     refuse(move, "would stay behind: stock:* (stock:1)", *options, "--dry-run")
     refuse(move, "would stay behind: stock:* (stock:1)", *options)
+    move.switch(*options, "--leave-lock", "stock:*", "--dry-run")
+    # Now a client of the proxy uses the lock, so only its whole key leaves it behind.
     assert not take(move.proxy, "stock:1", thread=2)
-    move.switch(*options, "--leave-lock", "stock:*")
+    refuse(move, "would stay behind: stock:* (stock:1)", *options, "--leave-lock", "stock:*")
+    move.switch(*options, "--leave-lock", "stock:1")
     assert "stock:1" not in keys_of(move.holdfast)
 
 

@@ -3,17 +3,20 @@
 use super::direction::Direction;
 use super::error::{Error, Result, Server};
 use super::leases::{DbKey, Leases};
+use super::listing::Listing;
 use super::pause::Pause;
 use super::proxy::{POLL_PAUSE, Proxy};
 use super::record::{Marker, Operation, RECORD_KEY, Record, Report, Request};
 use super::scan::BATCH_KEYS;
 use super::scope::Scope;
 use super::staying::Staying;
+use super::tally::Tally;
 use super::watch::Watch;
 use super::wire::{Wire, within};
 use super::{check, copy};
-use crate::base::limits::{CLI_LIST_TIMEOUT, CLI_SERVER_TIMEOUT};
+use crate::base::limits::CLI_SERVER_TIMEOUT;
 use crate::lock::LockNames;
+use ahash::AHashSet;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -85,7 +88,7 @@ impl<'a> Attempt<'a> {
 
         let confirmed = timeout(CONFIRMATION_TIMEOUT, attempt.wait_for_confirmation()).await;
         confirmed.unwrap_or(Err(Error::Unconfirmed(CONFIRMATION_TIMEOUT)))?;
-        let (marker, leases) = within(CLI_LIST_TIMEOUT, Server::Either, attempt.prepare()).await?;
+        let (marker, leases) = within(request.prepare_timeout(), Server::Either, attempt.prepare()).await?;
         Ok(Some((Pause::run(attempt, leases, &marker).await?, marker)))
     }
 
@@ -137,23 +140,58 @@ impl<'a> Attempt<'a> {
             selection: self.scope.to_selection(),
             holdfast: route.describe(Server::Holdfast),
         };
+        if route.direction == Direction::ToRedis {
+            // From now on, a failover cancels the attempt, because MONITOR may miss the first writes of the new leader.
+            route.run(Operation::Begin { attempt: self.id, id: &self.proxy.id }, &mut self.holdfast).await?;
+        }
+
+        // In this order, each key is either in the scan or among the written ones.
+        let mut leases = Leases::default();
+        self.catch_up().await?;
+        self.take_written_keys();
+        self.list_keys(&mut leases, &mut Tally::default()).await?;
+
         // The pause repeats these two, but then has little left to do.
         copy::copy_code(&self.scope, &mut self.source, &mut self.target).await?;
         if self.watch.is_some() {
             self.check_staying().await?;
         }
-
-        // In this order, each key is either in the scan or among the written ones.
-        let mut leases = Leases::default();
-        self.take_written_keys();
-        leases.scan(&self.scope, &mut self.source).await?;
         match route.direction {
             Direction::ToHoldfast => self.forget_return().await?,
             Direction::ToRedis => self.prepare_return().await?,
         }
+
+        self.catch_up().await?;
         let written = self.take_written_keys();
         leases.update(&mut self.source, written).await?;
         Ok((marker, leases))
+    }
+
+    /// Waits until MONITOR has shown all that the source has run. Fails if another client has written a moving key.
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
+        let Some(watch) = &self.watch else { return Ok(()) };
+        watch.catch_up(&mut self.source).await?;
+        watch.verdict()
+    }
+
+    /// Scans for the keys that move, and begins a new [`Listing`] if others stay.
+    pub(super) async fn list_keys(&mut self, leases: &mut Leases, tally: &mut Tally) -> Result<()> {
+        let is_kept = self.watch.is_some() && self.request.selection.is_partial();
+        self.proxy.traffic.borrow_mut().listing = is_kept.then(Listing::default);
+        leases.scan(&self.scope, &mut self.source, tally).await
+    }
+
+    /// Whether a moving key may be neither in the last scan nor among the written ones.
+    pub(super) fn must_list_again(&self) -> bool {
+        self.watch.is_none() || self.proxy.traffic.borrow().listing.as_ref().is_some_and(|it| it.is_outdated)
+    }
+
+    /// The keys for the copy, once the clients are held. `None` if all keys move, because a scan then costs no more.
+    pub(super) fn listed_keys(&self, leases: &Leases) -> Option<Vec<DbKey>> {
+        self.request.selection.is_partial().then(|| {
+            let silent = self.watch.iter().flat_map(Watch::silent_keys);
+            Vec::from_iter(AHashSet::from_iter(leases.keys().chain(silent)))
+        })
     }
 
     /// After this move, the marker of an earlier move back must not lead a proxy to Redis while holdfast is down.
@@ -178,15 +216,15 @@ impl<'a> Attempt<'a> {
         check::check_watchdog(&self.scope, &mut self.source).await.map(drop)
     }
 
-    /// Fails if a key that stays behind has become a held lock since the checks.
+    /// Fails if a key that stays behind has become a held lock since the checks, or a script needs it now.
     pub(super) async fn check_staying(&mut self) -> Result<()> {
         let mut staying = Staying::default();
         match &self.watch {
             _ if !self.request.selection.is_partial() => {}
             Some(watch) => staying.update(&self.scope, &mut self.source, watch.take_suspects()).await?,
-            None => staying.search_names(&self.scope, &mut self.source).await?,
+            None => staying.search_again(&self.scope, &mut self.source).await?,
         }
-        staying.verdict()
+        staying.problems().next().map_or(Ok(()), Err)
     }
 
     /// The moving keys that MONITOR has shown writes of since the last call.

@@ -4,15 +4,15 @@
 //! write since the batch before it, and on Redis, which has other clients, that none of its keys exists.
 
 use super::error::{Error, Result, Server};
-use super::leases::{LEASE_MS_MAX, Leases};
-use super::proxy::Proxy;
+use super::leases::{DbKey, LEASE_MS_MAX, Leases};
 use super::record::{Operation, Record};
-use super::scan::{BATCH_KEYS, Found, KEY, Scan};
+use super::scan::{BATCH_KEYS, Found, KEY, Scan, try_ask_each};
 use super::scope::Scope;
 use super::tally::Tally;
 use super::wire::Wire;
 use crate::base::secrets::hash_secrets;
 use crate::data_types::rdb::{self, Format, Payload};
+use crate::protocol::request::Argv;
 use crate::tools::cli::entry::{printable, shown};
 use crate::tools::cli::frames::{self, push_request};
 use redis_protocol::resp2::types::OwnedFrame;
@@ -53,6 +53,8 @@ fn readable(payload: Vec<u8>, what: impl FnOnce() -> String) -> Result<Vec<u8>> 
 pub(super) struct KeyCopy<'a> {
     pub(super) scope: &'a Scope,
     pub(super) leases: &'a Leases,
+    /// The keys that move. Without a list, the copy scans for them.
+    pub(super) listed: Option<Vec<DbKey>>,
     /// Each TTL on the target is so much longer than its client has set it.
     pub(super) pause: Duration,
     /// The attempt that each batch must belong to. `None` after its commit, to copy only the keys with a TTL again.
@@ -61,7 +63,8 @@ pub(super) struct KeyCopy<'a> {
 
 impl KeyCopy<'_> {
     /// Returns the number of keys. A TTL starts again on the target, so the time of the transfer only lengthens it.
-    pub(super) async fn run(&self, source: &mut Wire, target: &mut Wire, tally: &mut Tally) -> Result<u64> {
+    pub(super) async fn run(mut self, source: &mut Wire, target: &mut Wire, tally: &mut Tally) -> Result<u64> {
+        let listed = self.listed.take();
         let direction = self.scope.proxy.route.direction;
         target.select(0).await?;
         let mut open_batches = 0;
@@ -76,8 +79,7 @@ impl KeyCopy<'_> {
             }
             Record::of(&target.read_success("a batch of keys").await?, direction).map(drop)
         };
-        let is_selected = |_, key: &[u8]| self.scope.contains(key);
-        read_keys(&self.scope.proxy, source, (&self.scope.scan_pattern(), is_selected), tally, store).await?;
+        read_keys(self.scope, source, listed, tally, store).await?;
 
         for _ in 0..open_batches {
             Record::of(&target.read_success("a batch of keys").await?, direction)?;
@@ -117,16 +119,16 @@ fn lock_owner(key: &DumpedKey) -> Option<Vec<u8>> {
     rdb::Reader::new(data).string().ok().filter(|value| value.len() <= LOCK_PAYLOAD_BYTES_MAX)
 }
 
-/// Passes the keys that match the pattern and the filter to `take` in batches, each with its database.
+/// Passes the `listed` keys to `take` in batches, each with its database. Without a list, it scans for those that move.
 pub(super) async fn read_keys(
-    proxy: &Proxy,
+    scope: &Scope,
     source: &mut Wire,
-    (pattern, is_selected): (&[u8], impl FnMut(u32, &[u8]) -> bool),
+    listed: Option<Vec<DbKey>>,
     tally: &mut Tally,
     mut take: impl AsyncFnMut(u32, Vec<DumpedKey>) -> Result<()>,
 ) -> Result<()> {
     let (server, mut db, mut batch, mut bytes) = (source.server, 0, Vec::new(), 0);
-    let add = async |found: Found| {
+    let mut add = async |found: Found| {
         if !batch.is_empty() && (found.db != db || bytes >= BATCH_BYTES || batch.len() >= BATCH_KEYS) {
             take(db, std::mem::take(&mut batch)).await?;
             bytes = 0;
@@ -138,9 +140,19 @@ pub(super) async fn read_keys(
         }
         Ok(())
     };
-    let scan = Scan { pattern, kind: None, is_selected, commands: &[&[b"DUMP", KEY], &[b"PTTL", KEY]] };
-    scan.run(proxy, source, tally, add).await?;
 
+    let commands: &[Argv<'_>] = &[&[b"DUMP", KEY], &[b"PTTL", KEY]];
+    if let Some(keys) = listed {
+        let count_and_add = async |found| {
+            tally.selected += 1;
+            add(found).await
+        };
+        try_ask_each(source, keys, commands, count_and_add).await?;
+    } else {
+        let is_selected = |_, key: &[u8]| scope.contains(key);
+        let scan = Scan { pattern: &scope.scan_pattern(), kind: None, is_selected, commands };
+        scan.run(&scope.proxy, source, tally, add).await?;
+    }
     if batch.is_empty() { Ok(()) } else { take(db, batch).await }
 }
 

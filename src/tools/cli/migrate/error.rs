@@ -13,6 +13,9 @@ use std::time::Duration;
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
+/// What to do if the clients of the proxy no longer use a name that it has learned.
+pub(super) const FORGET_NAMES: &str = "send holdfast `DEL holdfast:migrate:names`, and restart the proxy";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Server {
     Redis,
@@ -181,11 +184,24 @@ pub(super) enum Error {
 
     // The keys.
     #[error(
-        "these locks are held, and would stay behind: {}. Move them with --match. If only clients without the proxy \
-         use one, or it is no lock, add --leave-lock with its name",
+        "these locks are held, and would stay behind: {}. Move them with --match, and do not --skip them. If only \
+         clients without the proxy use one, add --leave-lock with its name",
         .0.list().unwrap_or_default()
     )]
     LeftLocks(Examples),
+    #[error(
+        "these keys may be held locks, and would stay behind: {}. Move a lock with --match. Leave a cache with --skip, \
+         and the locks of another application with --leave-lock",
+        .0.list().unwrap_or_default()
+    )]
+    PossibleLocks(Examples),
+    #[error(
+        "scripts of the clients build such keys from a prefix, as a job queue does, but these would stay behind: {}. \
+         Switch all keys, or add these with --match. To leave the queue, give it a client without the proxy, then \
+         {FORGET_NAMES}",
+        .0.list().unwrap_or_default()
+    )]
+    KeysOfScripts(Examples),
     #[error(
         "Redis has stale keys from before the move to holdfast ({}), which would count again: {}. Add --delete-stale \
          to delete them, and --skip with the name of each key that Redis must keep",
@@ -209,7 +225,11 @@ pub(super) enum Error {
         .0.list().unwrap_or_default()
     )]
     NativeLocks(Examples),
-    #[error("the search among the keys of {} has not ended within {}. Delete some of them", .0, shown_time(*.1))]
+    #[error(
+        "the search among the keys of {} has not ended within {}. Add --skip for a large cache, so that its values are \
+         not read, or delete some keys",
+        .0, shown_time(*.1)
+    )]
     SlowSearch(Server, Duration),
 
     // The copy and the pause.
@@ -297,6 +317,8 @@ impl Error {
                 format!("{target} would refuse {command} of the user '{user}'")
             }
             Self::LeftLocks(_) => "a held lock would stay behind".to_owned(),
+            Self::PossibleLocks(_) => "a key that may be a held lock would stay behind".to_owned(),
+            Self::KeysOfScripts(_) => "a key that a script needs would stay behind".to_owned(),
             Self::StaleKeys(count, _) => format!("Redis has {count} stale keys"),
             Self::NewerCounters(_) => "a fencing counter is higher on Redis".to_owned(),
             Self::KeptByWatchdog(_) => "only lock-watchdog keeps a lock".to_owned(),

@@ -21,7 +21,7 @@ use super::tally::Tally;
 use super::wire::Wire;
 use crate::tools::cli::frames::{self, push_request};
 use crate::tools::cli::system::{Uptime, now};
-use ahash::AHashMap;
+use ahash::{AHashMap, AHashSet};
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -47,16 +47,20 @@ struct Lease {
     added: Duration,
 }
 
-/// The moving keys that have a TTL, by database.
+/// The moving keys that existed when their TTL was last read.
 #[derive(Default)]
-pub(super) struct Leases(BTreeMap<u32, AHashMap<Vec<u8>, Lease>>);
+pub(super) struct Leases {
+    /// Those with a TTL, by database.
+    expiring: BTreeMap<u32, AHashMap<Vec<u8>, Lease>>,
+    lasting: AHashSet<DbKey>,
+}
 
 impl Leases {
     /// Reads the TTL of each key that moves.
-    pub(super) async fn scan(&mut self, scope: &Scope, source: &mut Wire) -> Result<()> {
-        let is_selected = |_, key: &[u8]| scope.contains(key);
+    pub(super) async fn scan(&mut self, scope: &Scope, source: &mut Wire, tally: &mut Tally) -> Result<()> {
+        let is_selected = |_, key: &[u8]| scope.lists(key);
         let scan = Scan { pattern: &scope.scan_pattern(), kind: None, is_selected, commands: &[&[b"PTTL", KEY]] };
-        scan.run(&scope.proxy, source, &mut Tally::default(), async |key| {
+        scan.run(&scope.proxy, source, tally, async |key| {
             self.note((key.db, key.name), &key.replies[0], key.asked_at, Duration::ZERO);
             Ok(())
         })
@@ -74,7 +78,7 @@ impl Leases {
     /// Extends the leases that may end before `horizon`, until each has got `total`. The shortest come first.
     pub(super) async fn extend(&mut self, source: &mut Wire, horizon: Uptime, total: Duration) -> Result<()> {
         let mut due = Vec::new();
-        for (db, leases) in &self.0 {
+        for (db, leases) in &self.expiring {
             let short = leases.iter().filter(|(_, lease)| lease.end.start < horizon && lease.added < total);
             due.extend(short.map(|(name, lease)| (lease.end.start, (*db, name.clone()), total - lease.added)));
         }
@@ -99,25 +103,41 @@ impl Leases {
         Ok(())
     }
 
+    /// All keys, with or without a TTL.
+    pub(super) fn keys(&self) -> impl Iterator<Item = DbKey> {
+        let expiring = self.expiring.iter().flat_map(|(db, leases)| leases.keys().map(|name| (*db, name.clone())));
+        expiring.chain(self.lasting.iter().cloned())
+    }
+
     /// What the TTL of a key lacks, if each is to get `total`.
     pub(super) fn lacking(&self, db: u32, name: &[u8], total: Duration) -> Duration {
-        let lease = self.0.get(&db).and_then(|leases| leases.get(name));
+        let lease = self.expiring.get(&db).and_then(|leases| leases.get(name));
         total.saturating_sub(lease.map_or(Duration::ZERO, |lease| lease.added))
     }
 
     /// The source has reported a TTL, and has then extended it `by` so much.
-    fn note(&mut self, (db, name): DbKey, ttl: &OwnedFrame, asked_at: Uptime, by: Duration) {
-        let leases = self.0.entry(db).or_default();
-        let known = leases.remove(&name);
-        // An error means that the proxy has no permission for the key, which then cannot move either.
-        let OwnedFrame::Integer(ttl_ms @ 0..LEASE_MS_MAX) = *ttl else { return };
+    fn note(&mut self, key: DbKey, ttl: &OwnedFrame, asked_at: Uptime, by: Duration) {
+        const MISSING: i64 = -2;
+        let leases = self.expiring.entry(key.0).or_default();
+        let known = leases.remove(&key.1);
+        self.lasting.remove(&key);
+        let ttl_ms = match *ttl {
+            OwnedFrame::Integer(MISSING) => return,
+            OwnedFrame::Integer(ttl_ms @ 0..LEASE_MS_MAX) => ttl_ms,
+            // An error means that the proxy has no permission for the key, which the copy then reports.
+            _ => {
+                self.lasting.insert(key);
+                return;
+            }
+        };
+
         let ttl = Duration::from_millis(ttl_ms.unsigned_abs());
         let end = (asked_at + ttl).saturating_sub(ROUNDING)..now() + ttl + ROUNDING;
 
         // If the lease ends at another time than expected, a client has renewed it, or has taken the lock again.
         let unchanged = known.filter(|known| known.end.start < end.end && end.start < known.end.end);
         let added = unchanged.map_or(Duration::ZERO, |known| known.added) + by;
-        leases.insert(name, Lease { end: end.start + by..end.end + by, added });
+        leases.insert(key.1, Lease { end: end.start + by..end.end + by, added });
     }
 }
 

@@ -11,15 +11,15 @@
 //! - **The proxy:** `process` has its options, ports and signals, and `steering` decides which server the clients use.
 //!   `failover` follows the primary of Redis.
 //! - **Relaying:** each client has a `relay`, which follows its `session` and notes its `traffic`, with `samples` of
-//!   the requests and the `names` of their keys. The `gate` tells all relays how far the switch has come. `servers`
-//!   opens each `wire`.
+//!   the requests, the `names` of their keys, and the `prefixes` that their scripts receive. The `gate` tells all
+//!   relays how far the switch has come. `servers` opens each `wire`.
 //! - **The command:** `switch` and the proxy meet in the `record`, a hash on holdfast that also has the marker.
 //! - **Which keys move:** the `scope` of an attempt is the operator's `selection` with those names. `staying` finds the
-//!   locks among the other keys.
+//!   other keys that the clients need, and `owners` the values that suggest a lock.
 //! - **An attempt to switch:** `attempt` runs the `check`, and then the `pause`. `watch` looks for clients that bypass
 //!   the proxy, in the `writes` that MONITOR shows. `leases` adds the pause to each TTL, which it cannot do for
-//!   `deadlines` in values. `scan` finds the keys and keeps a `tally`, and `copy` moves them. `error` has each reason
-//!   for a refusal, with `examples` of its keys.
+//!   `deadlines` in values. `scan` finds the keys and keeps a `tally`, `listing` says whether the pause must scan
+//!   again, and `copy` moves the keys. `error` has each reason for a refusal, with `examples` of its keys.
 
 mod attempt;
 mod check;
@@ -31,8 +31,11 @@ mod examples;
 mod failover;
 mod gate;
 mod leases;
+mod listing;
 mod names;
+mod owners;
 mod pause;
+mod prefixes;
 mod process;
 mod proxy;
 mod record;

@@ -96,7 +96,8 @@ impl<'a> Pause<'a> {
     async fn hold_and_copy(&mut self) -> Result<u64> {
         self.hold().await?;
         self.attempt.check_staying().await?;
-        let Attempt { proxy, id, request, scope, source, target, holdfast, watch, .. } = &mut self.attempt;
+        let listed = self.attempt.listed_keys(&self.leases);
+        let Attempt { proxy, id, request, scope, source, target, holdfast, .. } = &mut self.attempt;
         let direction = request.direction;
 
         // After this round trip, the source has sent each blocked client the element that it has removed for it.
@@ -104,7 +105,8 @@ impl<'a> Pause<'a> {
         tracing::info!("Copying the keys");
         copy::copy_code(scope, source, target).await?;
         Operation::Begin { attempt: id, id: &proxy.id }.run(holdfast, direction).await?;
-        let copy = KeyCopy { scope, leases: &self.leases, pause: self.max_pause, attempt: Some(id) };
+        let copy = KeyCopy { scope, leases: &self.leases, listed, pause: self.max_pause, attempt: Some(id) };
+        self.tally.selected = 0;
         let keys = copy.run(source, target, &mut self.tally).await?;
 
         // After a failover since the checks, the clients use another Redis than the copy does.
@@ -120,14 +122,12 @@ impl<'a> Pause<'a> {
         if direction == Direction::ToRedis {
             Operation::Seal { attempt: id }.run(target, direction).await?;
         }
-        if let Some(watch) = watch {
-            watch.catch_up(source).await?;
-            watch.verdict()?;
-        }
+        self.attempt.catch_up().await?;
         Ok(keys)
     }
 
-    /// Returns when no request runs on the source any more, and no lease can end there in the pause.
+    /// Returns when no request runs on the source any more, the leases know each moving key, and none can end there in
+    /// the pause.
     async fn hold(&mut self) -> Result<()> {
         let gate = &self.attempt.proxy.gate;
         let transactions_end = self.start + TRANSACTION_TIME.min(self.max_pause / 10);
@@ -143,10 +143,11 @@ impl<'a> Pause<'a> {
             }
 
             // Only MONITOR shows the keys that a script has written. Without it, the proxy must read all keys again.
-            let Attempt { scope, source, watch, .. } = &mut self.attempt;
-            match watch {
-                Some(watch) => watch.catch_up(source).await.and_then(|()| watch.verdict())?,
-                None => self.leases.scan(scope, source).await?,
+            self.attempt.catch_up().await?;
+            if self.attempt.must_list_again() {
+                tracing::info!(limited = true, "Scanning the keys again");
+                self.tally = Tally::default();
+                self.attempt.list_keys(&mut self.leases, &mut self.tally).await?;
             }
             if is_settled {
                 return self.extend_short(self.max_pause).await;
@@ -259,7 +260,8 @@ impl<'a> Pause<'a> {
 
         let pause = now() - self.start + self.max_pause;
         self.extend_short(pause).await?;
-        let copy = KeyCopy { scope: &self.attempt.scope, leases: &self.leases, pause, attempt: None };
+        let listed = self.attempt.listed_keys(&self.leases);
+        let copy = KeyCopy { scope: &self.attempt.scope, leases: &self.leases, listed, pause, attempt: None };
         copy.run(&mut self.attempt.source, &mut self.attempt.target, &mut self.tally).await.map(drop)
     }
 }

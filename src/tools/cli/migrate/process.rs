@@ -221,7 +221,8 @@ async fn stop_signal() -> io::Result<()> {
     }
 }
 
-/// Lets open requests finish, and removes the registration. An attempt that was running never continues.
+/// Lets open requests finish, stores the last names, and removes the registration. An attempt that was running never
+/// continues.
 async fn stop(proxy: &Proxy) {
     if proxy.gate.is_committed() {
         proxy.gate.enter(Phase::Target);
@@ -233,7 +234,13 @@ async fn stop(proxy: &Proxy) {
         }
     }
 
-    let leave = proxy.route.update_record(Operation::Leave { id: &proxy.id });
+    let leave = async {
+        let mut holdfast = proxy.route.log_in(Server::Holdfast).await?;
+        if let Err(why) = steering::store_names(proxy, &mut holdfast).await {
+            tracing::warn!("Cannot store the newest names that the clients have used: {why}");
+        }
+        proxy.route.run(Operation::Leave { id: &proxy.id }, &mut holdfast).await
+    };
     if !matches!(timeout(STOP_TIME, leave).await, Ok(Ok(_))) && !proxy.gate.is_committed() {
         tracing::warn!("holdfast has not answered, so it may still list this proxy as {}", proxy.name);
     }

@@ -1,6 +1,6 @@
 -- The operations on the record of a migration. record.rs describes its fields. Each operation is safe to repeat.
 -- The arguments are the operation, the field of the marker, and those of the operation.
-local RECORD, COPIED = 'holdfast:migrate', 'holdfast:migrate:copied'
+local RECORD, COPIED, NAMES = 'holdfast:migrate', 'holdfast:migrate:copied', 'holdfast:migrate:names'
 local MARKER = ARGV[2]
 local IS_BACK = MARKER == 'returned'
 local OPPOSITE = IS_BACK and 'committed' or 'returned'
@@ -75,7 +75,7 @@ local function set_marker(marker)
   set(MARKER, marker)
   unset(OPPOSITE, 'attempt', 'copying', 'changes', 'sealed')
   for field in pairs(proxies(true)) do unset(field) end
-  redis.call('UNLINK', COPIED)
+  redis.call('UNLINK', COPIED, NAMES)
 end
 
 -- Each returns nothing, or its refusal: a code that record.rs knows, and a line for each detail.
@@ -101,6 +101,12 @@ function operations.forget(name)
   end
 end
 
+-- The arguments are the fields and the values.
+function operations.remember()
+  if get(MARKER) then return end
+  for at = 3, #ARGV, 2 do redis.call('HSET', NAMES, ARGV[at], ARGV[at + 1]) end
+end
+
 function operations.request(attempt, request)
   if not get(MARKER) then set('attempt', attempt, 'request', request) end
 end
@@ -123,14 +129,14 @@ function operations.inspect(attempt, id)
   end
   if IS_BACK then return end
 
-  local keys = -1
+  local keys = -redis.call('EXISTS', RECORD, NAMES)
   for count in redis.call('INFO', 'keyspace'):gmatch(':keys=(%d+)') do keys = keys + count end
   if keys > 0 then return 'not-empty\n' .. keys end
 end
 
 function operations.begin(attempt, id)
   local refusal = operations.inspect(attempt, id)
-  if refusal then return refusal end
+  if refusal or get('copying') == attempt then return refusal end
   set('copying', attempt)
   remember_changes()
 end

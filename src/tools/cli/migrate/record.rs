@@ -11,7 +11,10 @@
 //! | `changes` | What holdfast must still show at the commit: its count of writes, or on the way back its leader. |
 //! | `committed`, `returned` | The [`Marker`] of a move to holdfast or to Redis. Each commit removes the other one. |
 //!
-//! Redis has such a hash too. It gets the marker, because FLUSHALL on holdfast removes that, and because holdfast may
+//! Until the commit, a second hash has the [names](super::names) that the clients use. It is not part of the record,
+//! because each operation returns all of that.
+//!
+//! Redis has a record too. It gets the marker, because FLUSHALL on holdfast removes that, and because holdfast may
 //! be gone after a move back. As the target, Redis also has `attempt` and `copying`, but only holdfast commits.
 
 use super::direction::Direction;
@@ -30,6 +33,7 @@ use std::time::Duration;
 
 pub(super) const RECORD_KEY: &[u8] = b"holdfast:migrate";
 pub(super) const COPIED_KEY: &[u8] = b"holdfast:migrate:copied";
+pub(super) const NAMES_KEY: &[u8] = b"holdfast:migrate:names";
 /// The longest search among keys that do not move.
 pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 const SCRIPT: &[u8] = include_bytes!("record.lua");
@@ -57,16 +61,31 @@ impl Request {
         2 * self.max_pause()
     }
 
-    /// The same for listing all keys, which takes longer if most of them stay behind.
+    /// Even the fastest copy needs a microsecond for each key.
+    pub(super) fn keys_max(&self) -> usize {
+        usize::try_from(self.max_pause().as_micros()).unwrap_or(usize::MAX)
+    }
+
+    /// The time that a scan gets for the keys that stay.
+    fn search_time(&self) -> Duration {
+        if self.selection.is_partial() { SEARCH_TIMEOUT } else { Duration::ZERO }
+    }
+
+    /// The longest time for listing the moving keys.
     pub(super) fn list_timeout(&self) -> Duration {
-        5 * self.max_pause()
+        5 * self.max_pause() + self.search_time()
     }
 
     /// The longest time for all checks.
     pub(super) fn check_timeout(&self) -> Duration {
-        let searches = u32::from(self.selection.is_partial()) + u32::from(self.direction == Direction::ToRedis);
-        let fixed = searches * SEARCH_TIMEOUT + CLI_LIST_TIMEOUT;
+        let stale_search = u32::from(self.direction == Direction::ToRedis) * SEARCH_TIMEOUT;
+        let fixed = self.search_time() + stale_search + CLI_LIST_TIMEOUT;
         self.list_timeout() + self.survey_timeout() + Duration::from_millis(self.watch_ms) + fixed
+    }
+
+    /// The longest time from the confirmation to the pause.
+    pub(super) fn prepare_timeout(&self) -> Duration {
+        CLI_LIST_TIMEOUT + self.search_time()
     }
 }
 
@@ -225,6 +244,10 @@ pub(super) enum Operation<'a> {
     Forget {
         name: &'a str,
     },
+    /// Stores these fields and values in [`NAMES_KEY`].
+    Remember {
+        names: &'a [[Vec<u8>; 2]],
+    },
     Request {
         attempt: &'a str,
         request: &'a Request,
@@ -301,6 +324,7 @@ impl Operation<'_> {
             }
             Self::Leave { id } => ("leave", vec![id.into()]),
             Self::Forget { name } => ("forget", vec![name.into()]),
+            Self::Remember { names } => ("remember", names.as_flattened().to_vec()),
             Self::Request { attempt, request } => ("request", vec![attempt.into(), encode(request)]),
             Self::Confirm { attempt } => ("confirm", vec![attempt.into()]),
             Self::Report { attempt, report } => ("report", vec![encode(&(attempt, report))]),

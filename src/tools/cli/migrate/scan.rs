@@ -119,9 +119,23 @@ impl<F: FnMut(u32, &[u8]) -> bool> Scan<'_, F> {
 /// Sends the commands for each of these keys, and passes their replies to `take`.
 pub(super) async fn ask_each(
     wire: &mut Wire,
-    mut keys: Vec<DbKey>,
+    keys: Vec<DbKey>,
     commands: &[Argv<'_>],
     mut take: impl FnMut(Found),
+) -> Result<()> {
+    try_ask_each(wire, keys, commands, async |key| {
+        take(key);
+        Ok(())
+    })
+    .await
+}
+
+/// Like [`ask_each`], for a `take` that may wait or fail.
+pub(super) async fn try_ask_each(
+    wire: &mut Wire,
+    mut keys: Vec<DbKey>,
+    commands: &[Argv<'_>],
+    mut take: impl AsyncFnMut(Found) -> Result<()>,
 ) -> Result<()> {
     keys.sort_unstable_by_key(|(db, _)| *db);
     for batch in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(BATCH_KEYS)) {
@@ -132,8 +146,10 @@ pub(super) async fn ask_each(
         let asked_at = now();
         wire.send(&requests).await?;
         for (db, name) in batch.iter().cloned() {
-            take(Found { db, name, asked_at, replies: read_replies(wire, commands).await? });
+            take(Found { db, name, asked_at, replies: read_replies(wire, commands).await? }).await?;
         }
+        // The relays share this thread.
+        tokio::task::yield_now().await;
     }
     Ok(())
 }

@@ -1,9 +1,10 @@
 //! [`Selection`]: which keys move. A helper key, such as a fencing counter, goes wherever its lock goes.
 
-use super::record::{COPIED_KEY, RECORD_KEY};
+use super::names::UsedNames;
+use super::record::{COPIED_KEY, NAMES_KEY, RECORD_KEY};
 use crate::base::glob;
 use crate::lock::belongs_to_lock;
-use crate::lock::recognition::naming::{Name, name_of};
+use crate::lock::recognition::naming::name_of;
 use crate::lock::recognition::remote::locks_of_helper;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeSet;
@@ -30,36 +31,67 @@ pub(super) struct KnownLocks {
     pub(super) keys: BTreeSet<Vec<u8>>,
 }
 
+/// In these functions, `used` has the names that the clients of the proxy use.
 impl Selection {
-    /// `is_used` says whether the clients of the proxy use a name.
-    pub(super) fn contains(&self, key: &[u8], is_used: impl Fn(&Name) -> bool) -> bool {
-        self.names(key, is_used) || self.locks.is_some() && belongs_to_lock(key) && !self.excludes(key)
+    pub(super) fn contains(&self, key: &[u8], used: &UsedNames) -> bool {
+        self.names(key, used) || self.locks.is_some() && belongs_to_lock(key) && !self.excludes(key, used)
     }
 
     /// Like [`Selection::contains`], but for a helper key only if it also contains the lock.
-    pub(super) fn names(&self, key: &[u8], is_used: impl Fn(&Name) -> bool) -> bool {
+    pub(super) fn names(&self, key: &[u8], used: &UsedNames) -> bool {
         let is_known = |locks: &KnownLocks, key: &[u8]| {
             let name = name_of(key);
-            is_used(&name) || locks.names.contains(&name[..]) || locks.keys.contains(key)
+            !used.uses(&name).is_empty() || locks.names.contains(&name[..]) || locks.keys.contains(key)
         };
         let is_chosen =
             |key: &[u8]| has_match(&self.matched, key) || self.locks.as_ref().is_some_and(|it| is_known(it, key));
-        (self.matched.is_empty() && self.locks.is_none() || holds_with_lock(key, is_chosen)) && !self.excludes(key)
+        (self.matched.is_empty() && self.locks.is_none() || holds_with_lock(key, is_chosen))
+            && !self.excludes(key, used)
     }
 
-    pub(super) fn excludes(&self, key: &[u8]) -> bool {
-        has_match(&self.skipped, key) || self.may_leave(key)
+    /// False if the patterns alone decide that the key stays.
+    pub(super) fn may_move_if_used(&self, key: &[u8]) -> bool {
+        let is_matched = || self.matched.is_empty() || holds_with_lock(key, |key| has_match(&self.matched, key));
+        !self.skips(key) && (self.locks.is_some() || is_matched())
+    }
+
+    pub(super) fn skips(&self, key: &[u8]) -> bool {
+        has_match(&self.skipped, key)
+    }
+
+    pub(super) fn excludes(&self, key: &[u8], used: &UsedNames) -> bool {
+        self.skips(key) || self.may_leave(key, used)
     }
 
     /// Whether the key stays behind even if it is a held lock.
-    pub(super) fn may_leave(&self, key: &[u8]) -> bool {
-        [RECORD_KEY, COPIED_KEY, SERVICE_KEY].contains(&key)
-            || !self.left_locks.is_empty() && holds_with_lock(key, |key| has_match(&self.left_locks, key))
+    pub(super) fn may_leave(&self, key: &[u8], used: &UsedNames) -> bool {
+        let applies = |pattern: &Vec<u8>| {
+            holds_with_lock(key, |key| glob::matches(pattern, key))
+                && !holds_with_lock(key, |key| self.is_needed_despite(pattern, key, used))
+        };
+        [RECORD_KEY, COPIED_KEY, NAMES_KEY, SERVICE_KEY].contains(&key) || self.left_locks.iter().any(applies)
     }
 
-    /// Whether keys can stay behind, besides those that [may](Selection::may_leave).
+    /// Whether a pattern of `--leave-lock` must not apply to a key that it matches. The option is for the locks of
+    /// other clients, but a wildcard easily covers more. So it yields to the use of a name, and to a narrower `--match`
+    /// or name of an earlier move.
+    fn is_needed_despite(&self, pattern: &[u8], key: &[u8], used: &UsedNames) -> bool {
+        let Some(wildcard_at) = pattern.iter().position(|byte| b"*?[".contains(byte)) else { return false };
+        let literal_start = pattern[..wildcard_at].split(|byte| *byte == b'\\').next().unwrap_or_default();
+
+        let covers = |narrower: &[u8]| narrower != pattern && glob::matches(pattern, narrower);
+        let covers_known_name = |locks: &KnownLocks| {
+            let name = name_of(key);
+            locks.names.contains(&name[..]) && covers(&name)
+        };
+        used.may_need(key, literal_start)
+            || self.locks.as_ref().is_some_and(covers_known_name)
+            || self.matched.iter().any(|matched| glob::matches(matched, key) && covers(matched))
+    }
+
+    /// Whether any option can make keys stay behind.
     pub(super) fn is_partial(&self) -> bool {
-        !self.matched.is_empty() || !self.skipped.is_empty() || self.locks.is_some()
+        !self.matched.is_empty() || !self.skipped.is_empty() || !self.left_locks.is_empty() || self.locks.is_some()
     }
 
     /// A pattern for SCAN that matches all these keys, and maybe others.
@@ -86,11 +118,16 @@ pub(super) fn holds_with_lock(key: &[u8], condition: impl Fn(&[u8]) -> bool) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tools::cli::migrate::names::Uses;
 
     const KEYS: &str = "orders:1 redisson_lock_token:{orders:1} stock:1 redisson_lock_token:{stock:1} cache:1";
 
     fn moving(selection: &Selection) -> String {
-        let keys = KEYS.split(' ').filter(|key| selection.contains(key.as_bytes(), |name| name[..] == *b"orders:*"));
+        let mut used = UsedNames::default();
+        for key in [b"orders:1", b"orders:2"] {
+            used.note(&name_of(key), key, Uses::NAMED);
+        }
+        let keys = KEYS.split(' ').filter(|key| selection.contains(key.as_bytes(), &used));
         Vec::from_iter(keys).join(" ").replace("redisson_lock_token:", "")
     }
 
@@ -109,6 +146,26 @@ mod tests {
             (Selection { locks, matched: stock, ..Selection::default() }, "orders:1 {orders:1} stock:1 {stock:1}"),
         ] {
             assert_eq!(moving(&selection), expected, "{selection:?}");
+        }
+    }
+
+    #[test]
+    fn no_wildcard_leaves_a_key_that_is_used_or_matched() {
+        for (left, matched, expected) in [
+            ("*", None, "orders:1 {orders:1}"),
+            ("*:1", None, "orders:1 {orders:1}"),
+            ("orders:1*", None, "orders:1 {orders:1} {stock:1}"),
+            ("orders:1", None, "{stock:1}"),
+            ("*", Some("stock:*"), "orders:1 {orders:1} stock:1 {stock:1}"),
+            ("stock:1*", Some("stock:*"), "orders:1 {orders:1}"),
+        ] {
+            let selection = Selection {
+                matched: Vec::from_iter(matched.map(Vec::from)),
+                left_locks: vec![left.into()],
+                locks: Some(KnownLocks::default()),
+                ..Selection::default()
+            };
+            assert_eq!(moving(&selection), expected, "{left}");
         }
     }
 }

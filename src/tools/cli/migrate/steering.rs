@@ -1,13 +1,14 @@
 //! Decides which server the clients use: reads the markers at the start, follows the record until the switch, and
-//! keeps both markers in place after it.
+//! keeps both markers in place after it. Until then it also stores the names that the clients use.
 
 use super::direction::Direction;
 use super::error::{Error, Result, Server};
 use super::gate::Phase;
+use super::names::UsedNames;
 use super::proxy::{POLL_PAUSE, Proxy};
-use super::record::{Marker, Operation, RECORD_KEY, Record, Request, encode};
+use super::record::{Marker, NAMES_KEY, Operation, RECORD_KEY, Record, Request, encode};
 use super::scope::Scope;
-use super::wire::{Wire, within};
+use super::wire::{Wire, strings, within};
 use super::{attempt, check, failover, writes};
 use crate::base::limits::CLI_SERVER_TIMEOUT;
 use std::rc::Rc;
@@ -97,10 +98,14 @@ async fn find_marker(proxy: &Proxy) -> Result<Option<Marker>> {
     }
 }
 
-/// Returns the ids of holdfast, and its record.
+/// Reads the names that an earlier process has stored, and registers this one. Returns the ids of holdfast, and its
+/// record.
 async fn join(proxy: &Proxy) -> Result<(Vec<String>, Record)> {
     let mut holdfast = proxy.route.log_in(Server::Holdfast).await?;
     let ids = within(CLI_SERVER_TIMEOUT, Server::Holdfast, check::holdfast_ids(&mut holdfast)).await?;
+    let stored = within(CLI_SERVER_TIMEOUT, Server::Holdfast, holdfast.require(&[b"HGETALL", NAMES_KEY])).await?;
+    proxy.traffic.borrow_mut().restore(UsedNames::restore(strings(&stored).as_chunks().0));
+
     let join = Operation::Join { id: &proxy.id, name: &proxy.name, replaces: true };
     Ok((ids, proxy.route.run(join, &mut holdfast).await?))
 }
@@ -145,6 +150,8 @@ async fn take_step(
     }
 
     if !record.has_proxy(&proxy.id) {
+        // FLUSHALL removes both the registration and the names.
+        proxy.traffic.borrow_mut().names.mark_all_unstored();
         route.run(Operation::Join { id: &proxy.id, name: &proxy.name, replaces: false }, &mut holdfast).await?;
     } else if let Some(attempt) = record.abandoned_copy() {
         if direction == Direction::ToRedis {
@@ -160,10 +167,22 @@ async fn take_step(
         }
         route.run(Operation::Finish { attempt }, &mut holdfast).await?;
     } else {
+        store_names(proxy, &mut holdfast).await?;
         sleep(POLL_PAUSE).await;
     }
     *idle = Some(holdfast);
     Ok(None)
+}
+
+/// Stores the names that are new, until the switch. It must not run during an attempt, whose copy any other write
+/// cancels.
+pub(super) async fn store_names(proxy: &Proxy, holdfast: &mut Wire) -> Result<()> {
+    let names = proxy.traffic.borrow().names.changes();
+    if !names.is_empty() && !proxy.gate.is_committed() {
+        proxy.route.run(Operation::Remember { names: &names }, holdfast).await?;
+        proxy.traffic.borrow_mut().names.mark_stored(names.len());
+    }
+    Ok(())
 }
 
 /// Leaves a copy of the marker on Redis, as soon as that answers.

@@ -34,11 +34,12 @@ pub(super) struct SwitchArguments {
     /// Move only the keys that match this pattern, such as 'lock:*', or add them to --locks-only. Can be repeated
     #[arg(long = "match", value_name = "PATTERN")]
     matched: Vec<OsString>,
-    /// Leave the keys behind that match this pattern, such as 'cache:*'. Can be repeated
+    /// Leave the keys behind that match this pattern, such as 'cache:*'. The switch still refuses to leave a key
+    /// that is known to be a held lock. Can be repeated
     #[arg(long, value_name = "PATTERN")]
     skip: Vec<OsString>,
-    /// Like --skip, but also for held locks and their helper keys. No client of the proxy may use these locks, or they
-    /// get a second holder. Can be repeated
+    /// Leave the keys of other clients behind, even held locks and their helper keys. A pattern with a wildcard never
+    /// applies to a name that the clients of the proxy use. Can be repeated
     #[arg(long, value_name = "PATTERN")]
     leave_lock: Vec<OsString>,
     /// On the way back: delete the keys on Redis that the dry run lists as stale
@@ -127,7 +128,7 @@ pub(super) async fn run(arguments: SwitchArguments, servers: &Servers) -> Result
 
     console::note("pausing the clients, and copying the keys");
     let unknown = "run this command again to see whether the switch has happened";
-    let (record, silence) = command.commit(arguments.max_pause).await.map_err(|it| it.with_message(unknown))?;
+    let (record, silence) = command.commit(&request).await.map_err(|it| it.with_message(unknown))?;
     let summary = match record.report(&command.attempt) {
         Some(Report::Switched { keys, connections, pause_ms }) => {
             format!(" {keys} keys and {connections} connections in a pause of {pause_ms} ms")
@@ -234,11 +235,12 @@ impl Command {
     }
 
     /// Returns the record when the attempt has ended, and whether that is because the proxy was silent.
-    async fn commit(&mut self, max_pause: Duration) -> Result<(Record, bool), Outcome> {
+    async fn commit(&mut self, request: &Request) -> Result<(Record, bool), Outcome> {
         let attempt = self.attempt.clone();
         let confirm = async {
             self.run(Operation::Confirm { attempt: &attempt }).await?;
-            self.wait(max_pause + 2 * CLI_LIST_TIMEOUT, |record| record.attempt() != Some(&attempt)).await
+            let limit = request.prepare_timeout() + request.max_pause() + CLI_LIST_TIMEOUT;
+            self.wait(limit, |record| record.attempt() != Some(&attempt)).await
         };
         let is_silent = select! {
             ended = confirm => ended?.is_none(),

@@ -1,12 +1,15 @@
 //! [`Traffic`]: what the switch must know about the requests of all clients. Each table is bounded.
 
+use super::listing::Listing;
 use super::names::{UsedNames, Uses};
+use super::prefixes::{self, prefixes_of};
 use super::samples::{SampleId, Samples};
 use super::wire::Ends;
 use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
-use crate::lock::recognition::naming::name_of;
+use crate::lock::belongs_to_lock;
+use crate::lock::recognition::naming::{Name, name_of};
 use crate::lock::recognition::remote::is_probe;
 use crate::protocol::request::Argv;
 use crate::tools::cli::frames::leading_strings;
@@ -17,6 +20,8 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
 pub(super) const DEFAULT_USER: &[u8] = b"default";
 const KEY_BYTES_MAX: usize = 1024;
+/// In EVAL and FCALL, the keys follow the script and their number.
+const SCRIPT_KEYS_AT: usize = 3;
 const SCRIPT_BYTES_MAX: usize = 16 << 20;
 const SCRIPTS_MAX: usize = 5000;
 /// For users, databases, events, and commands that holdfast lacks.
@@ -64,6 +69,8 @@ pub(super) struct Traffic {
     pub(super) calls_functions: bool,
     /// Set while MONITOR is watched.
     pub(super) own: Option<OwnRequests>,
+    /// Set while an attempt keeps a list of the keys that move.
+    pub(super) listing: Option<Listing>,
     /// The positions of the keys and channels in the last request.
     targets: Vec<usize>,
 }
@@ -96,6 +103,12 @@ fn hash_of(argv: Argv<'_>) -> u64 {
 }
 
 impl Traffic {
+    /// Continues with the names that an earlier process has stored.
+    pub(super) fn restore(&mut self, names: UsedNames) {
+        self.calls_functions = names.iter().any(|(_, uses)| uses.contains(Uses::OF_FUNCTION));
+        self.names = names;
+    }
+
     /// The proxy has opened a connection to the source.
     pub(super) fn note_connection(&mut self, ends: Option<Ends>) {
         if let Some((own, ends)) = self.own.as_mut().zip(ends) {
@@ -127,8 +140,9 @@ impl Traffic {
             _ => Uses::empty(),
         };
         uses.set(Uses::WRITTEN, row.is(Flags::WRITE));
+        uses.set(Uses::OF_FUNCTION, matches!(row.spec.name, "fcall" | "fcall_ro"));
+        self.calls_functions |= uses.contains(Uses::OF_FUNCTION);
         self.note_options(row, argv);
-        self.calls_functions |= matches!(row.spec.name, "fcall" | "fcall_ro");
 
         let mut targets = std::mem::take(&mut self.targets);
         targets.clear();
@@ -142,8 +156,12 @@ impl Traffic {
             let name = name_of(target);
             names_hash = xxh3_64_with_seed(&name, names_hash);
             if row.spec.group != Group::PubSub {
-                self.names.note(name, uses);
+                self.note_use(&name, target, uses | Uses::NAMED);
             }
+        }
+        if is_script(row) {
+            let (keys, args) = argv[SCRIPT_KEYS_AT..].split_at(targets.len());
+            prefixes::received_by(keys, args).for_each(|prefix| self.note_prefix(prefix));
         }
 
         let user = if user.is_empty() { DEFAULT_USER } else { user };
@@ -162,8 +180,40 @@ impl Traffic {
 
         let mut keys = Vec::new();
         key_positions(row.spec, argv, &mut keys);
-        for at in keys.into_iter().filter(|_| row.spec.group != Group::PubSub) {
-            self.names.note(name_of(argv[at]), Uses::TAKEN);
+        for key in keys.into_iter().filter(|_| row.spec.group != Group::PubSub).map(|at| argv[at]) {
+            let name = name_of(key);
+            if self.names.uses(&name).is_empty() && !belongs_to_lock(key) {
+                self.note_built_key(key);
+            }
+            self.note_use(&name, key, Uses::NAMED | Uses::TAKEN);
+        }
+    }
+
+    /// A script has built this key. If it continues one of the KEYS, as Dramatiq's do, that one is a prefix.
+    fn note_built_key(&mut self, key: &[u8]) {
+        for prefix in prefixes_of(key) {
+            if self.names.uses(&name_of(&prefix[..prefix.len() - 1])).contains(Uses::TAKEN) {
+                self.note_prefix(prefix);
+            }
+        }
+    }
+
+    fn note_prefix(&mut self, prefix: &[u8]) {
+        // A name such as `*:` would cover the keys of any application.
+        let name = name_of(prefix);
+        if name.iter().any(|byte| !byte.is_ascii_punctuation())
+            && self.names.note(&name, prefix, Uses::PREFIX)
+            && let Some(listing) = &mut self.listing
+        {
+            listing.is_outdated = true;
+        }
+    }
+
+    fn note_use(&mut self, name: &Name, key: &[u8], uses: Uses) {
+        if self.names.note(name, key, uses)
+            && let Some(listing) = &mut self.listing
+        {
+            listing.note_use(name);
         }
     }
 
@@ -237,6 +287,11 @@ impl Traffic {
 
 fn has_arguments(row: &RegisteredCommand, argv: Argv<'_>) -> bool {
     row.spec.arity.unsigned_abs() as usize <= argv.len()
+}
+
+/// Whether the command runs a script or a function.
+pub(super) fn is_script(row: &RegisteredCommand) -> bool {
+    row.spec.group == Group::Scripting && !row.spec.keys.is_empty()
 }
 
 /// Whether the request creates a string only if it is missing.

@@ -10,7 +10,7 @@ use super::examples::Examples;
 use super::leases::{DbKey, EXTEND};
 use super::record::{RECORD_KEY, random_id};
 use super::scope::Scope;
-use super::session::command_of;
+use super::session::{command_of, destination_of};
 use super::traffic::{OwnRequests, is_conditional_set, remember};
 use super::wire::Wire;
 use super::writes::{ForeignWrites, Write, host_of, keys_of, open_monitor, read_lines};
@@ -51,6 +51,9 @@ struct Findings {
     other_hosts: BTreeSet<String>,
     /// The moving keys that clients have written. `None` until the attempt needs them.
     written_keys: Option<AHashSet<DbKey>>,
+    /// The lists to which blocking requests move an element. MONITOR shows such a request when it begins to wait, and
+    /// not when it writes.
+    destinations: AHashSet<DbKey>,
     /// The names of the locks in which a client has stored a deadline.
     deadline_names: BTreeSet<Name>,
     /// The keys that stay behind, and that clients have written as they would a lock.
@@ -83,7 +86,11 @@ impl Watch {
         let task = spawn_local({
             let (scope, findings) = (Rc::clone(scope), Rc::clone(&findings));
             async move {
-                let failure = read_lines(monitor, |line| findings.borrow_mut().judge(line, &scope, clock)).await;
+                let failure = read_lines(monitor, |line| match line {
+                    Some(line) => findings.borrow_mut().judge(line, &scope, clock),
+                    None => outdate_listing(&scope),
+                })
+                .await;
                 findings.borrow_mut().failure = Some(Error::MonitorEnded(Box::new(failure)));
             }
         });
@@ -93,6 +100,10 @@ impl Watch {
         watch.send_probe(source).await?;
         let silent = Error::Unwatched(NoMonitor::Silent(source.server));
         timeout(SILENCE_TIMEOUT, watch.wait_for_probe()).await.unwrap_or(Err(silent))?;
+
+        // MONITOR has not shown the requests that were waiting already.
+        let waiting = proxy.gate.places().into_iter().filter_map(|place| place.session.borrow().blocked_destination());
+        watch.findings.borrow_mut().destinations.extend(waiting);
         Ok(watch)
     }
 
@@ -144,6 +155,11 @@ impl Watch {
         self.findings.borrow_mut().written_keys.get_or_insert_default().drain().collect()
     }
 
+    /// The moving keys that may have been written without a line of MONITOR.
+    pub(super) fn silent_keys(&self) -> Vec<DbKey> {
+        self.findings.borrow().destinations.iter().filter(|(_, key)| self.scope.contains(key)).cloned().collect()
+    }
+
     pub(super) fn deadline_names(&self) -> BTreeSet<Name> {
         self.findings.borrow().deadline_names.clone()
     }
@@ -169,17 +185,25 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.task.abort();
-        self.scope.proxy.traffic.borrow_mut().own = None;
+        let mut traffic = self.scope.proxy.traffic.borrow_mut();
+        (traffic.own, traffic.listing) = (None, None);
+    }
+}
+
+fn outdate_listing(scope: &Scope) {
+    if let Some(listing) = &mut scope.proxy.traffic.borrow_mut().listing {
+        listing.is_outdated = true;
     }
 }
 
 impl Findings {
     fn judge(&mut self, line: &Line<'_>, scope: &Scope, clock: UnixClock) {
         self.note_sender(line, scope);
+        self.note_hidden_writes(line, scope);
         let Some(mut write) = Write::of(&line.words).filter(|_| !matches!(self.sender, Sender::Ignored)) else {
             return;
         };
-        let staying = Vec::from_iter(write.keys.extract_if(.., |key| !scope.contains(key)));
+        let staying = Vec::from_iter(write.keys.extract_if(.., |key| !scope.lists(key)));
         let is_foreign_lock = matches!(self.sender, Sender::Other(_)) && is_conditional_set(write.row, &line.words);
         for key in staying.iter().filter(|key| scope.abandons(key)) {
             if is_foreign_lock {
@@ -203,6 +227,18 @@ impl Findings {
         }
         if let Some(written) = &mut self.written_keys {
             written.extend(write.keys.into_iter().map(|key| (line.db, key)));
+        }
+    }
+
+    /// Notes a request that may write other keys than its line shows, or write them later.
+    fn note_hidden_writes(&mut self, line: &Line<'_>, scope: &Scope) {
+        self.destinations.extend(destination_of(&line.words).map(|key| (line.db, key.to_vec())));
+
+        // These three write to another database. A client without the proxy must write no moving key at all.
+        if matches!(self.sender, Sender::Relay)
+            && command_of(&line.words).is_none_or(|row| matches!(row.full_name, "move" | "copy" | "swapdb"))
+        {
+            outdate_listing(scope);
         }
     }
 

@@ -1,13 +1,13 @@
 //! [`Write`]: a request that MONITOR shows and that may change keys, and the clients that send it without the proxy.
 
-use super::error::{Error, NoMonitor, Result, Server};
+use super::error::{Error, FORGET_NAMES, NoMonitor, Result, Server};
 use super::proxy::Proxy;
 use super::scope::Scope;
 use super::session::command_of;
-use super::traffic::is_conditional_set;
+use super::traffic::{is_conditional_set, is_script};
 use super::wire::Wire;
+use crate::database::command::Flags;
 use crate::database::command::spec::key_positions;
-use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
 use crate::lock::belongs_to_lock;
 use crate::lock::recognition::naming::{Name, name_of, shorten_key};
@@ -41,7 +41,7 @@ impl Write {
     /// `None` unless the request may change a key. A script counts even if it writes nothing, as when a lock is busy.
     pub(super) fn of(argv: Argv<'_>) -> Option<Self> {
         let row = command_of(argv)?;
-        let is_script = row.spec.group == Group::Scripting && !row.spec.keys.is_empty() && !row.is(Flags::READONLY);
+        let is_script = is_script(row) && !row.is(Flags::READONLY);
         if !row.is(Flags::WRITE) && !is_script || is_probe(argv) {
             return None;
         }
@@ -63,9 +63,12 @@ impl Write {
         Some(name_of(locks_of_helper(key).first().copied().unwrap_or(key)))
     }
 
-    fn remedy(&self) -> String {
+    fn remedy(&self, scope: &Scope) -> String {
         match self.name().map(|name| shown(&name)) {
             None => String::new(),
+            Some(name) if self.may_be_lock && !scope.uses(&self.keys[0]).is_empty() => {
+                format!(", whose clients have used '{name}' too. If they no longer do, {FORGET_NAMES}")
+            }
             Some(name) if self.may_be_lock => {
                 format!(", or use --leave-lock '{name}' if no client of the proxy needs this key")
             }
@@ -94,7 +97,7 @@ impl ForeignWrites {
                 server,
                 client: shown(client),
                 write: write.to_string(),
-                remedy: write.remedy(),
+                remedy: write.remedy(scope),
             });
         }
     }
@@ -139,12 +142,12 @@ pub(super) async fn open_monitor(proxy: &Proxy, server: Server) -> Result<Wire> 
     }
 }
 
-/// Returns why the connection has ended.
-pub(super) async fn read_lines(wire: Wire, mut take: impl FnMut(&Line<'_>)) -> Error {
+/// Passes `None` for a line that is too long to read. Returns why the connection has ended.
+pub(super) async fn read_lines(wire: Wire, mut take: impl FnMut(Option<&Line<'_>>)) -> Error {
     let Wire { connection: mut monitor, server, .. } = wire;
     let mut reader = CaptureReader::default();
     loop {
-        reader.read(&monitor.input, |line| line.into_iter().for_each(&mut take));
+        reader.read(&monitor.input, &mut take);
         monitor.input.clear();
         if let Err(failure) = monitor.fill().await {
             return Error::Connection(server, failure);
@@ -156,6 +159,7 @@ pub(super) async fn read_lines(wire: Wire, mut take: impl FnMut(&Line<'_>)) -> E
 pub(super) async fn read_writes(monitor: Wire, mut take: impl FnMut(&[u8], u32, Write)) -> Error {
     let mut client = Vec::new();
     read_lines(monitor, |line| {
+        let Some(line) = line else { return };
         if line.client != SCRIPT {
             line.client.clone_into(&mut client);
         }

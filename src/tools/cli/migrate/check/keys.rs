@@ -5,9 +5,11 @@ use super::{Remarks, list};
 use crate::base::secrets::hash_secrets;
 use crate::data_types::rdb::Payload;
 use crate::data_types::value::EncodingLimits;
+use crate::lock::format::redisson::is_token_counter;
 use crate::lock::recognition::naming::{Name, name_of};
 use crate::lock::recognition::remote::is_native_lock;
 use crate::tools::cli::entry::shown;
+use crate::tools::cli::migrate::attempt::Attempt;
 use crate::tools::cli::migrate::copy::{DumpedKey, read_keys};
 use crate::tools::cli::migrate::deadlines::UnixClock;
 use crate::tools::cli::migrate::error::{Error, Result, Server};
@@ -30,7 +32,7 @@ use tokio::time::timeout;
 /// break.
 const LARGE_KEY_BYTES: i64 = 64 << 10;
 /// It does not read such a key at all, because DUMP would stall the source for over 50 ms.
-const HUGE_KEY_BYTES: u64 = 8 << 20;
+const HUGE_KEY_BYTES: i64 = 8 << 20;
 /// For the estimate: how fast the copy moves a huge collection, and the part of the pause that depends on no key.
 const HUGE_BYTES_PER_MS: u64 = 50_000;
 const FIXED_TIME: Duration = Duration::from_millis(50);
@@ -52,8 +54,16 @@ pub(super) struct Survey {
     memory_bytes: u64,
     databases: BTreeSet<u32>,
     huge_keys: BTreeSet<String>,
+    has_fencing_counter: bool,
     /// One of the keys with a TTL.
     lease: Option<Vec<u8>>,
+}
+
+/// The keys that move, except the huge ones.
+#[derive(Default)]
+struct Listed {
+    small: Vec<DbKey>,
+    large: Vec<DbKey>,
 }
 
 /// What the values of some keys show.
@@ -70,29 +80,30 @@ struct Decoded {
 
 impl Survey {
     /// Fails if the copy has no chance to end within the pause.
-    pub(super) async fn take(
-        scope: &Scope,
-        source: &mut Wire,
-        request: &Request,
-        clock: UnixClock,
-        remarks: &mut Remarks,
-    ) -> Result<Self> {
+    pub(super) async fn take(attempt: &mut Attempt<'_>, clock: UnixClock, remarks: &mut Remarks) -> Result<Self> {
+        let Attempt { request, scope, source, watch, .. } = attempt;
         let (server, max_pause) = (source.server, request.max_pause());
         let mut survey = Self::default();
 
-        let listed = timeout(request.list_timeout(), survey.list_keys(scope, source)).await;
-        let large_keys = listed.unwrap_or(Err(Error::TooMuchData(server, max_pause, survey.tally)))?;
+        let list_start = now();
+        let listed = timeout(request.list_timeout(), survey.list_keys(scope, source, request)).await;
+        let listed = listed.unwrap_or(Err(Error::TooMuchData(server, max_pause, survey.tally)))?;
         if survey.pause > request.survey_timeout() {
             return Err(Error::HugeKeys(max_pause, list(survey.huge_keys).unwrap_or_default()));
         }
-
-        let start = now();
         let mut tally = Tally::default();
+        if watch.is_none() {
+            // Then the pause scans for the keys that move, and again for locks among the others.
+            survey.pause += (now() - list_start) * (1 + u32::from(request.selection.is_partial()));
+            tally.visited = survey.tally.visited;
+        }
+
+        let read_start = now();
         let examine = async |_, keys| survey.examine(keys, clock, scope, remarks).await;
-        let read = timeout(request.survey_timeout(), read_all(scope, source, large_keys, &mut tally, examine));
+        let read = timeout(request.survey_timeout(), read_all(scope, source, listed, &mut tally, examine));
         read.await.unwrap_or(Err(Error::TooMuchData(server, max_pause, tally)))?;
         // Storing the keys takes about half as long again.
-        survey.pause += FIXED_TIME + (now() - start) * 3 / 2;
+        survey.pause += FIXED_TIME + (now() - read_start) * 3 / 2;
         survey.tally = tally;
 
         if let Some(key) = &survey.lease {
@@ -101,30 +112,37 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Returns the large keys that move, with their memory.
-    async fn list_keys(&mut self, scope: &Scope, source: &mut Wire) -> Result<BTreeMap<DbKey, u64>> {
-        let is_selected = |_, key: &[u8]| scope.contains(key);
-        let mut large_keys = BTreeMap::new();
-        let note = async |key: Found| {
-            self.databases.insert(key.db);
-            // If the source refuses the command, each key counts as small.
-            if let OwnedFrame::Integer(bytes @ LARGE_KEY_BYTES..) = key.replies[0] {
-                large_keys.insert((key.db, key.name), bytes.unsigned_abs());
+    async fn list_keys(&mut self, scope: &Scope, source: &mut Wire, request: &Request) -> Result<Listed> {
+        let server = source.server;
+        let mut listed = Listed::default();
+        let note = async |Found { db, name, replies, .. }| {
+            self.databases.insert(db);
+            self.has_fencing_counter |= is_token_counter(&name);
+            match replies[0] {
+                OwnedFrame::Integer(bytes @ HUGE_KEY_BYTES..) => {
+                    let bytes = bytes.unsigned_abs();
+                    self.huge_keys.insert(shown(&hash_secrets(&name)));
+                    self.keys += 1;
+                    self.bytes += bytes;
+                    self.memory_bytes += bytes;
+                    self.pause += Duration::from_millis(bytes / HUGE_BYTES_PER_MS);
+                }
+                OwnedFrame::Integer(LARGE_KEY_BYTES..) => listed.large.push((db, name)),
+                // If the source refuses the command, each key counts as small.
+                _ if listed.small.len() < request.keys_max() => listed.small.push((db, name)),
+                _ => {
+                    let tally = Tally { visited: 0, selected: listed.small.len() as u64 };
+                    return Err(Error::TooMuchData(server, request.max_pause(), tally));
+                }
             }
             Ok(())
         };
+
+        let is_selected = |_, key: &[u8]| scope.contains(key);
         let scan =
             Scan { pattern: &scope.scan_pattern(), kind: None, is_selected, commands: &[&[b"MEMORY", b"USAGE", KEY]] };
         scan.run(&scope.proxy, source, &mut self.tally, note).await?;
-
-        for ((_, name), bytes) in large_keys.iter().filter(|(_, bytes)| **bytes >= HUGE_KEY_BYTES) {
-            self.huge_keys.insert(shown(&hash_secrets(name)));
-            self.keys += 1;
-            self.bytes += bytes;
-            self.memory_bytes += bytes;
-            self.pause += Duration::from_millis(bytes / HUGE_BYTES_PER_MS);
-        }
-        Ok(large_keys)
+        Ok(listed)
     }
 
     async fn examine(
@@ -179,6 +197,13 @@ impl Survey {
         if self.pause > request.max_pause() {
             remarks.warn(format_args!("the switch may be cancelled: {}", self.tally.advice()));
         }
+        if self.has_fencing_counter && request.direction.target() == Server::Holdfast {
+            remarks.warn(
+                "the fencing tokens of RFencedLock will jump to numbers that need 64 bits: at once with \
+                 `lock-shared-tokens yes`, and otherwise after a restore or when a client uses LOCK. Make sure that \
+                 your storage has a 64-bit column for them",
+            );
+        }
         if let Some(names) = list(self.huge_keys.clone()) {
             remarks.warn(format_args!(
                 "these keys were not checked, because reading them stalls {}: {names}",
@@ -194,18 +219,17 @@ impl Survey {
     }
 }
 
-/// Passes the small keys to `take` in batches, and then each large one that is not huge.
+/// Passes the small keys to `take` in batches, and then each large one alone.
 async fn read_all(
     scope: &Scope,
     source: &mut Wire,
-    large_keys: BTreeMap<DbKey, u64>,
+    listed: Listed,
     tally: &mut Tally,
     mut take: impl AsyncFnMut(u32, Vec<DumpedKey>) -> Result<()>,
 ) -> Result<()> {
-    let is_small = |db, key: &[u8]| scope.contains(key) && !large_keys.contains_key(&(db, key.to_vec()));
-    read_keys(&scope.proxy, source, (&scope.scan_pattern(), is_small), tally, &mut take).await?;
+    read_keys(scope, source, Some(listed.small), tally, &mut take).await?;
 
-    for ((db, name), _) in large_keys.into_iter().filter(|(_, bytes)| *bytes < HUGE_KEY_BYTES) {
+    for (db, name) in listed.large {
         source.select(db).await?;
         if let OwnedFrame::BulkString(payload) = source.require(&[b"DUMP", &name]).await? {
             tally.selected += 1;

@@ -23,6 +23,7 @@ use super::copy;
 use super::deadlines::UnixClock;
 use super::direction::Direction;
 use super::error::{Error, Result, Server};
+use super::names::Uses;
 use super::proxy::POLL_PAUSE;
 use super::record::{Operation, SEARCH_TIMEOUT};
 use super::staying::Staying;
@@ -103,7 +104,7 @@ async fn run_all(attempt: &mut Attempt<'_>, remarks: &mut Remarks) -> Result<()>
     let mut others = start_watch(attempt, clock, remarks).await?;
     let watch_end = now() + Duration::from_millis(request.watch_ms);
     let mut staying = search_staying(attempt).await?;
-    let survey = Survey::take(&attempt.scope, &mut attempt.source, request, clock, remarks).await;
+    let survey = Survey::take(attempt, clock, remarks).await;
     let mut survey = remarks.take(survey, attempt).await?;
     if let Some(survey) = &survey {
         let checked = survey.check_room(&mut attempt.target, request, remarks).await;
@@ -170,10 +171,14 @@ fn describe_plan(attempt: &Attempt<'_>, others: &str, survey: Option<&Survey>, r
     ];
     if scope.is_locks_only() {
         let names = &proxy.traffic.borrow().names;
-        // The helper keys and channels of Redisson would crowd out its locks.
-        let used = list(names.iter().filter(|name| !name.starts_with(b"redisson_")).map(|name| shown(name)).collect());
-        let since = shown_time(now() - names.since);
+        let list_with = |wanted: Uses| {
+            let named = names.iter().filter(|(_, uses)| uses.contains(wanted)).map(|(name, _)| name);
+            // The helper keys and channels of Redisson would crowd out its locks.
+            list(named.filter(|name| !name.starts_with(b"redisson_")).map(|name| shown(name)).collect())
+        };
+        let (used, since) = (list_with(Uses::NAMED), shown_time(now() - names.since));
         facts.push(format!("names in use since the proxy started {since} ago: {}", used.as_deref().unwrap_or("none")));
+        facts.extend(list_with(Uses::NAMED_BEFORE_RESTART).map(|used| format!("names in use before that: {used}")));
     }
     facts.append(&mut remarks.facts);
 
@@ -190,7 +195,7 @@ fn describe_plan(attempt: &Attempt<'_>, others: &str, survey: Option<&Survey>, r
 }
 
 fn describe_staying(staying: &Staying, remarks: &mut Remarks) {
-    staying.verdict().unwrap_or_else(|problem| remarks.refuse(problem));
+    staying.problems().for_each(|problem| remarks.refuse(problem));
     if let Some(names) = staying.adopted.list() {
         remarks.warn(format_args!(
             "these locks will move, but no client of the proxy has used their names. Add --leave-lock for those of \
@@ -201,8 +206,7 @@ fn describe_staying(staying: &Staying, remarks: &mut Remarks) {
         remarks.warn(format_args!("these keys may be locks or semaphores, and will not move: {names}"));
     }
 
-    let is_data =
-        |name: &&Name| [&staying.held, &staying.doubtful, &staying.adopted].iter().all(|it| !it.has_name(name));
+    let is_data = |name: &&Name| !staying.reports(name);
     let used = list(staying.used.iter().filter(is_data).map(|name| shown(name)).collect());
     remarks.warnings.extend(used.map(|names| format!("clients also use these keys, which will not move: {names}")));
     let others = list(staying.sampled.difference(&staying.used).filter(is_data).map(|name| shown(name)).collect());

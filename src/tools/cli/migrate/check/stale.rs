@@ -10,6 +10,7 @@ use crate::tools::cli::migrate::direction::Direction;
 use crate::tools::cli::migrate::error::{Error, Result, Server};
 use crate::tools::cli::migrate::examples::Examples;
 use crate::tools::cli::migrate::leases::DbKey;
+use crate::tools::cli::migrate::names::UsedNames;
 use crate::tools::cli::migrate::record::{Record, SEARCH_TIMEOUT};
 use crate::tools::cli::migrate::scan::{Found, KEY, Scan, ask_each};
 use crate::tools::cli::migrate::scope::Scope;
@@ -30,7 +31,7 @@ pub(super) struct Stale {
 }
 
 impl Stale {
-    /// Also adds the locks of the first move to `--locks-only`, because the clients may not have used them all since.
+    /// Also adds the keys of the first move to `--locks-only`, because the clients may not have used them all since.
     pub(super) async fn read_first_move(attempt: &mut Attempt<'_>) -> Result<Self> {
         let (forward, back) = (Direction::ToHoldfast, Direction::ToRedis);
         let on_holdfast = Record::read(&mut attempt.holdfast, back).await?.marker(forward)?;
@@ -40,10 +41,13 @@ impl Stale {
         }
         let on_redis = on_redis.marker(forward)?;
 
-        let first_locks = on_holdfast.as_ref().or(on_redis.as_ref()).and_then(|marker| marker.selection.locks.clone());
-        if let Some((locks, first)) = attempt.scope.selection.borrow_mut().locks.as_mut().zip(first_locks) {
-            *locks = first;
+        let mut selection = attempt.scope.selection.borrow_mut();
+        let first = on_holdfast.as_ref().or(on_redis.as_ref()).map(|marker| &marker.selection);
+        if let Some(first) = first.filter(|first| first.locks.is_some() && selection.locks.is_some()) {
+            selection.locks.clone_from(&first.locks);
+            selection.matched.extend_from_slice(&first.matched);
         }
+
         let address = attempt.proxy.route.describe(Server::Redis);
         let marker = on_redis.or(on_holdfast.filter(|marker| marker.redis == address));
         Ok(Self { first_move: marker.map(|marker| marker.selection), moving: AHashSet::new() })
@@ -87,8 +91,8 @@ impl Stale {
     /// Whether such a key on Redis is stale.
     fn claims(&self, scope: &Scope, db: u32, key: &[u8]) -> bool {
         let is_used = || holds_with_lock(key, |key| !scope.uses(key).is_empty());
-        let has_moved = || self.first_move.as_ref().is_some_and(|first| first.names(key, |_| false));
-        !scope.selection.borrow().excludes(key)
+        let has_moved = || self.first_move.as_ref().is_some_and(|first| first.names(key, &UsedNames::default()));
+        !scope.excludes(key)
             && (is_used() || has_moved() && scope.contains(key) || self.moving.contains(&(db, key.to_vec())))
     }
 
