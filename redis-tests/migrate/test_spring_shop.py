@@ -12,11 +12,11 @@ import urllib.request
 from pathlib import Path
 
 from lib import IS_SHORT, ROOT, evidence
-from lib.agent import PATIENT, Agent
+from lib.agent import PATIENT, Agent, error_of
 from lib.processes import free_port, running
 from lib.secure import PASSWORD, SecureCluster
 from lib.waiting import LIMIT_S, wait_until
-from migrate.moving import Move, Redis, cluster_options, keys_of
+from migrate.moving import Move, Redis, cluster_options, keys_of, take
 
 SOURCES = Path(__file__).resolve().parent / "shop"
 GUIDE = (ROOT / "docs/operating/migration.md").read_text()
@@ -30,7 +30,8 @@ SETTINGS = ["--spring.session.data.redis.repository-type=indexed",
             "--spring.task.scheduling.shutdown.await-termination=true", "--spring.main.banner-mode=off",
             "--spring.data.redis.repositories.enabled=false"]
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "--enable-native-access=ALL-UNNAMED"]
-USER = ("ACL", "SETUSER", "orders", "on", f">{PASSWORD}", "~*", "&*", "+@all", "-@dangerous", "+info")
+USER, GUARD, NO_GUARD = (line.replace("PASSWORD", PASSWORD).split()
+                         for line in re.findall(r"ACL SETUSER orders [^`\n]+", GUIDE))
 
 
 def block(language):
@@ -180,12 +181,17 @@ def test_shop_moves_its_locks_to_three_nodes_and_back(client):
                 assert "uses Redis without the proxy" in move.switch("--locks-only", "--watch", 30, code=1)
                 shop.deploy(move.proxy)
                 switch(move)
+                redis.ask(*GUARD)
+                with redis.connect() as rolled_back:
+                    rolled_back.ask("AUTH", "orders", PASSWORD)
+                    assert "NOPERM" in error_of(take, rolled_back, "payments:1")
                 shop.deploy(agent)
                 assert "still writes" not in move.proxy.log()
             on_holdfast = keys_of(cluster.leader())
             assert "redisson_lock_token:{payments:1}" in on_holdfast
             assert not [key for key in on_holdfast if key.startswith(("spring:session", "prices"))]
 
+            redis.ask(*NO_GUARD)
             with back.proxy:
                 shop.deploy(back.proxy)
                 assert "Add --delete-stale" in back.switch("--locks-only", code=1)
