@@ -9,7 +9,7 @@ use crate::database::command::spec::key_positions;
 use crate::database::command::{Flags, Group};
 use crate::execution::engine::RegisteredCommand;
 use crate::lock::belongs_to_lock;
-use crate::lock::recognition::naming::{Name, name_of};
+use crate::lock::recognition::naming::{Name, has_own_word, name_of};
 use crate::lock::recognition::remote::is_probe;
 use crate::protocol::request::Argv;
 use crate::tools::cli::frames::leading_strings;
@@ -201,7 +201,7 @@ impl Traffic {
     fn note_prefix(&mut self, prefix: &[u8]) {
         // A name such as `*:` would cover the keys of any application.
         let name = name_of(prefix);
-        if name.iter().any(|byte| !byte.is_ascii_punctuation())
+        if has_own_word(&name)
             && self.names.note(&name, prefix, Uses::PREFIX)
             && let Some(listing) = &mut self.listing
         {
