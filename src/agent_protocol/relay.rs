@@ -14,14 +14,14 @@
 //!
 //! In a planned failover, the link ends with the frame `Moved`. The next link then continues its session.
 //!
+//! The relay adds no command to those of its client, and changes no reply. It only writes errors before it closes.
+//!
 //! This file has the events of the client and the link. In `relay/`, `answers.rs` reads what the server sends,
-//! `giving_up.rs` has the timeouts, `late_leases.rs` protects Redisson from late replies, and `full_server.rs` lets an
-//! operator in at `maxclients`.
+//! `giving_up.rs` has the timeouts, and `full_server.rs` lets an operator in at `maxclients`.
 
 mod answers;
 mod full_server;
 mod giving_up;
-mod late_leases;
 mod library;
 mod requests;
 mod saved_state;
@@ -42,7 +42,6 @@ use crate::protocol::reply::Sink;
 use crate::protocol::request::Argv;
 use crate::protocol::resp::Encoder;
 use full_server::Admission;
-use late_leases::WithheldGrant;
 use parking_lot::Mutex;
 use requests::Requests;
 use saved_state::SavedState;
@@ -91,8 +90,6 @@ pub(crate) struct ClientRelay {
     admission: Admission,
     requests: Requests,
     saved: SavedState,
-    /// Boxed, because it is rare.
-    withheld: Option<Box<WithheldGrant>>,
     /// So many requests have their replies.
     answered: u64,
     /// So many requests were written to any link, and so may have run.
@@ -150,7 +147,6 @@ impl ClientRelay {
             admission: Admission::Ordinary,
             requests: Requests::default(),
             saved,
-            withheld: None,
             answered: 0,
             sent: 0,
             stamps: Stamps::default(),
@@ -270,7 +266,7 @@ impl ClientRelay {
     /// Closes the connection after this error, which includes its line end.
     pub(crate) fn refuse(&mut self, error: &[u8]) {
         // The client would take it for the reply to a request that may have run.
-        if self.sent == self.answered && self.withheld.is_none() {
+        if self.sent == self.answered {
             self.to_client.push(error);
         }
         self.phase = Phase::Closed(CloseReason::Server);
@@ -362,9 +358,7 @@ impl ClientRelay {
 
     /// Does what has become possible after an event.
     fn advance(&mut self, now: Millis) {
-        if self.withheld.is_none() {
-            self.requests.parse(now);
-        }
+        self.requests.parse(now);
         self.decide_admission();
 
         match (self.phase, self.ending) {

@@ -16,6 +16,9 @@ const NEEDS_HOLDFAST: &[u8] =
 
 impl ClientRelay {
     pub(crate) fn receive_from_link(&mut self, bytes: &[u8], now: Millis) {
+        // If the agent itself has stood still, a reply can arrive before the timer of its overdue request fires.
+        self.check_time(now);
+
         let mut input = std::mem::take(&mut self.link.input);
         input.push(bytes);
         while !input.is_empty()
@@ -55,10 +58,7 @@ impl ClientRelay {
             {
                 return None;
             }
-            Received::Frame(header, note) => {
-                let output = input.get(HEADER_BYTES + note.len()..header.frame_bytes()).unwrap_or_default();
-                self.read_frame(header, note, output, now).map(|()| header.frame_bytes() - self.link.passing_bytes)
-            }
+            Received::Frame(header, note) => self.read_frame(header, note, now).map(|()| HEADER_BYTES + note.len()),
             Received::Error(error) if self.phase == Phase::Attaching => {
                 self.read_refusal(error, now);
                 Some(error.len())
@@ -72,8 +72,8 @@ impl ClientRelay {
         used
     }
 
-    /// `None` if the frame is invalid. `output` is empty if it has not arrived as a whole.
-    fn read_frame(&mut self, header: Header, note: &[u8], output: &[u8], now: Millis) -> Option<()> {
+    /// `None` if the frame is invalid.
+    fn read_frame(&mut self, header: Header, note: &[u8], now: Millis) -> Option<()> {
         self.link.passing_bytes = header.output_bytes;
         let is_attaching = self.phase == Phase::Attaching;
 
@@ -86,7 +86,7 @@ impl ClientRelay {
 
         match header.kind {
             Kind::Reply | Kind::Blocked if !expects_reply => return None,
-            Kind::Reply => self.read_reply(header.flags, note, output, now)?,
+            Kind::Reply => self.read_reply(header.flags, note, now)?,
             Kind::Blocked => {
                 self.blocked_at.get_or_insert(now);
                 self.is_second_leader = false;
@@ -127,21 +127,18 @@ impl ClientRelay {
         Some(())
     }
 
-    fn read_reply(&mut self, flags: ReplyFlags, note: &[u8], output: &[u8], now: Millis) -> Option<()> {
+    fn read_reply(&mut self, flags: ReplyFlags, note: &[u8], now: Millis) -> Option<()> {
         let (request, is_receipt) = (self.requests.take_oldest()?, self.phase == Phase::Attaching);
         self.answered += 1;
         self.is_second_leader = false;
-        self.report.replies += u64::from(!request.is_own);
-        self.report.replies_from_receipts += u64::from(is_receipt && !request.is_own);
+        self.report.replies += 1;
+        self.report.replies_from_receipts += u64::from(is_receipt);
 
         // A receipt gives the next request no more time, because Redisson sends further ones after it has given up.
         if self.blocked_at.take().is_some() || !is_receipt {
             self.answered_at = now;
         }
 
-        if self.intercept(&request, output, now) {
-            self.link.passing_bytes = 0;
-        }
         self.saved.update(request.bytes, flags, note);
         Some(())
     }

@@ -1,8 +1,12 @@
-//! When a [`ClientRelay`] stops waiting for a leader, and what its client gets for the open requests.
+//! When a [`ClientRelay`] stops waiting, and what its client gets for the open requests.
+//!
+//! A lease begins when the server runs a request, but many clients count it from the reply. So a request that is not
+//! blocked is *overdue* after [`Timeouts::connection_ms`] without a reply, whether or not there is a leader. It gets an
+//! error, and its connection closes.
 //!
 //! Most libraries notice a close, and then repeat their request or fail. Redisson does not: it waits for its whole
-//! timeout, and its watchdog sends no further renewal meanwhile. So the agent keeps its connections open through an
-//! outage of any length, unless a request is overdue. If one must close, each request gets an error.
+//! timeout, and its watchdog sends no further renewal meanwhile. So the agent keeps its idle connections open through
+//! an outage of any length. If one must close, each request gets an error.
 //!
 //! An error for a request that may have run can leave a forgotten hold. The link then ends without `AGENT BYE`, which
 //! the leader counts as a break.
@@ -35,45 +39,47 @@ pub(super) const NO_LEADER: Errors = Errors {
 };
 const CLOSES: Errors =
     Errors::all(b"-LOADING The agent closes the connection, and has not executed the request. Send it again\r\n");
-pub(super) const UNKNOWN_OUTCOME: &[u8] = b"-ERR The agent closes the connection. The request may have run\r\n";
+const UNKNOWN_OUTCOME: &[u8] = b"-ERR The agent closes the connection. The request may have run\r\n";
 
 /// Redisson's own timeout should be at most this much above [`Timeouts::request_ms`]. So close to it, Redisson gets no
 /// error, because it repeats a renewal after a timeout, while before version 3.44 an error stops its watchdog.
 const OWN_TIMEOUT_MS: i64 = 5000;
 
-/// How long a connection waits for a leader.
+/// How long a connection waits for a leader or a reply.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
     /// After this time, a request that has not run gets an error. Its client may be about to give it up.
     pub(crate) request_ms: i64,
-    /// After this time, the connection closes. For Redisson, it begins when a request is overdue.
+    /// After this time, a connection without a leader closes, and a request without a reply is overdue.
     pub(crate) connection_ms: i64,
 }
 
 impl ClientRelay {
-    /// When the connection stops waiting for a leader; `None` if it has one, or waits without a limit.
+    /// When the connection stops waiting for a reply or a leader; `None` if it waits without a limit, or not at all.
     pub(crate) fn deadline(&self) -> Option<Millis> {
-        if !matches!(self.phase, Phase::Detached | Phase::Attaching) {
-            return None;
+        match self.phase {
+            Phase::Forwarding | Phase::Closed(_) => return None,
+            Phase::Serving => return self.overdue_at(),
+            Phase::Detached | Phase::Attaching => {}
         }
 
-        let after_timeout = |since: Millis| Millis(since.0 + self.timeouts.connection_ms);
         let closes_at = match self.admission {
             Admission::Undecided { deadline } => Some(deadline),
-            _ if self.requests.library.may_miss_close() && !self.saved.relies_on_close() => {
-                self.request_deadline().map(|deadline| after_timeout(deadline.max(self.detached_at)))
-            }
-            _ => Some(after_timeout(self.detached_at)),
+            _ if self.requests.library.may_miss_close() && !self.saved.relies_on_close() => None,
+            _ => Some(Millis(self.detached_at.0 + self.timeouts.connection_ms)),
         };
 
         // A request is refused only if it has certainly not run.
         let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
-        closes_at.into_iter().chain(refuses_at).min()
+        [closes_at, refuses_at, self.overdue_at()].into_iter().flatten().min()
     }
 
     /// Must be called at [`ClientRelay::deadline`], and several times a second while a reply is late.
     pub(crate) fn check_time(&mut self, now: Millis) {
-        self.extend_awaited_lease(now);
+        // No reply is late while the client is still reading the earlier ones.
+        if self.phase == Phase::Serving && (!self.wants_link_input() || self.link.passing_bytes > 0) {
+            self.answered_at = now;
+        }
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return;
         }
@@ -82,6 +88,11 @@ impl ClientRelay {
             Admission::Ordinary => self.give_up_without_leader(now),
             Admission::Undecided { .. } | Admission::Operator => self.refuse(MAXCLIENTS_REACHED),
         }
+    }
+
+    /// From then on, the client must not get the reply to its oldest request.
+    fn overdue_at(&self) -> Option<Millis> {
+        self.waiting_since().map(|since| Millis(since.0 + self.timeouts.connection_ms))
     }
 
     /// No leader has answered in time, or the agent is about to exit.
@@ -108,16 +119,17 @@ impl ClientRelay {
         }
 
         // Replies come in order, so no refusal can follow a request with an unknown outcome.
-        let requests = self.requests.iter().filter(|request| !request.is_own);
-        if self.withheld.take().is_some() {
-            self.to_client.push(UNKNOWN_OUTCOME);
-        } else if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
+        let requests = self.requests.iter();
+        if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
             let may_write = self.may_write;
             requests.for_each(|it| self.to_client.push(if it.read(may_write) { errors.write } else { errors.other }));
         } else if self.requests.library.may_miss_close() && self.blocked_at.is_none() {
             // Redisson repeats only a blocked request when it reconnects.
             let would_wait = |arrived| (now.since(arrived) - self.timeouts.request_ms).abs() > OWN_TIMEOUT_MS;
             requests.take_while(|it| would_wait(it.arrived)).for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
+        } else if self.overdue_at().is_some_and(|at| at <= now) {
+            // After a bare close, many libraries would send the request again, although it has probably run.
+            requests.for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
         }
     }
 }

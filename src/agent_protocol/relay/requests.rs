@@ -17,8 +17,6 @@ const IDLE_REQUESTS: usize = 8;
 pub(super) struct Request {
     pub(super) bytes: Box<[u8]>,
     pub(super) arrived: Millis,
-    /// The relay has added it, so the client expects no reply.
-    pub(super) is_own: bool,
 }
 
 impl Request {
@@ -80,12 +78,6 @@ impl Requests {
         self.open.iter()
     }
 
-    /// Opens a request of the relay itself. It has a number and a receipt like any other.
-    pub(super) fn push_own(&mut self, bytes: Vec<u8>, now: Millis) {
-        self.open_bytes += bytes.len();
-        self.open.push_back(Request { bytes: bytes.into(), arrived: now, is_own: true });
-    }
-
     /// Opens the complete requests in `unparsed`, up to the limits. It counts them with the parser of the server.
     pub(super) fn parse(&mut self, now: Millis) {
         while !self.unparsed.is_empty() && !self.is_full() && self.error.is_none() {
@@ -101,7 +93,7 @@ impl Requests {
                     // The server gives `AGENT ..` no number, so the two counts would differ if a client could send it.
                     let bytes = if name == control::NAME { UNKNOWN_COMMAND } else { &self.unparsed[..consumed] };
                     self.open_bytes += bytes.len();
-                    self.open.push_back(Request { bytes: bytes.into(), arrived: now, is_own: false });
+                    self.open.push_back(Request { bytes: bytes.into(), arrived: now });
                     self.unparsed.advance(consumed);
                 }
                 Err(error) => self.error = Some(error),

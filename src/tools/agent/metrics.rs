@@ -18,7 +18,7 @@ const REASONS: [(CloseReason, &str, Option<&str>); 10] = [
     (CloseReason::NoReceipt, "no_receipt", Some("the receipts lack a reply")),
     (CloseReason::State, "state", Some("its subscriptions, login or session locks cannot be restored")),
     (CloseReason::Unrepeatable, "unrepeatable", Some("a request must not reach a further leader")),
-    (CloseReason::NoLeader, "no_leader", Some("no leader has served in time")),
+    (CloseReason::NoLeader, "no_leader", Some("no leader has replied in time")),
     (CloseReason::Unprotected, "unprotected", Some("it was only forwarded, and its link has ended")),
 ];
 

@@ -39,12 +39,12 @@ pub(super) struct AgentArguments {
     /// require a password
     #[arg(long, env = "HOLDFAST_AGENT_ALLOW_REMOTE_CLIENTS", value_parser = BoolishValueParser::new())]
     allow_remote_clients: bool,
-    /// How long a request waits for a leader. Keep it just below the client's own timeout
+    /// How long a request that has not run waits for a leader. Keep it just below the client's own timeout
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_REQUEST_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "2.5")]
     request_timeout: Duration,
-    /// How long a connection stays open without a leader. It should not exceed lock-session-timeout. The connections
-    /// of Redisson stay open for longer
+    /// How long a request that is not blocked waits for its reply, and how long a connection stays open without a
+    /// leader. Idle connections of Redisson stay open. It should not exceed lock-session-timeout
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "10")]
     connection_timeout: Duration,

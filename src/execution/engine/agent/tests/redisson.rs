@@ -1,6 +1,7 @@
-//! Redisson notices no close, and counts a lease from its reply.
+//! Replies that are late or lost. Redisson notices no close, and many clients count a lease from the reply.
 
 use super::*;
+use crate::base::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::base::time::Millis;
 
 const OWNER: &str = "8743c9c0-0795-4907-87fd-6c719a6b4586:1";
@@ -25,13 +26,11 @@ impl Setup {
         for _ in 0..ms / 1000 {
             self.pass(1000).client.now.0 += 1000;
             self.client.relay.check_time(self.client.now);
-            if self.client.link.is_some() {
-                self.client.deliver(&mut self.stage);
-            }
         }
         self
     }
 
+    /// The requests run, and their replies stay on the link.
     fn run(&mut self, request: &str) -> &mut Self {
         self.client.send(request);
         self.client.deliver(&mut self.stage);
@@ -40,7 +39,7 @@ impl Setup {
 }
 
 #[test]
-fn only_redisson_without_a_session_lock_or_a_cache_keeps_its_connection_through_a_long_outage() {
+fn only_redisson_without_a_session_lock_or_a_cache_keeps_an_idle_connection_through_a_long_outage() {
     for (state, stays) in [
         ("PING", true),
         ("lock s a SESSION", false),
@@ -48,22 +47,18 @@ fn only_redisson_without_a_session_lock_or_a_cache_keeps_its_connection_through_
         ("LOCK s a PX 1000", false),
         ("CLIENT SETINFO LIB-NAME go-redis", false),
     ] {
-        let mut setup = Setup::redisson("EVALSHA", 115_000);
+        let mut setup = Setup::redisson("EVALSHA", 2500);
         setup.ask(state);
-        setup.lose("INCR n").stall(50_000);
-        assert_eq!(setup.replies() == ":1", stays, "{state}");
+        assert_eq!(setup.cut().stall(50_000).ask("INCR n") == ":1", stays, "{state}");
         assert_eq!(setup.client.relay.phase() == Phase::Serving, stays, "{state}");
     }
-
-    let mut idle = Setup::redisson("EVAL", 2500);
-    assert_eq!(idle.cut().client.relay.deadline(), None);
 }
 
 #[test]
 fn overdue_request_gets_an_error_and_one_that_soon_times_out_gets_none() {
     let mut setup = Setup::redisson("EVAL", 2500);
-    setup.lose("INCR n").stall(11_000).client.send("INCR n");
-    assert_eq!(setup.client.relay.deadline(), Some(Millis(12_500)));
+    setup.lose("INCR n").stall(8000).client.send("INCR n");
+    assert_eq!(setup.client.relay.deadline(), Some(Millis(10_000)));
     assert_eq!(setup.stall(2000).replies(), UNKNOWN);
     assert_eq!(setup.client.relay.phase(), Phase::Closed(CloseReason::NoLeader));
 }
@@ -72,7 +67,7 @@ fn overdue_request_gets_an_error_and_one_that_soon_times_out_gets_none() {
 fn request_without_its_receipt_gets_an_error() {
     for command in ["EVAL", "EVALSHA"] {
         let mut setup = Setup::redisson(command, 115_000);
-        assert_eq!(setup.lose("INCR n").stall(80_000).replies(), UNKNOWN);
+        assert_eq!(setup.lose("INCR n").pass(80_000).replies(), UNKNOWN);
         assert_eq!(setup.client.relay.phase(), Phase::Closed(CloseReason::NoReceipt));
     }
 }
@@ -88,72 +83,57 @@ fn request_that_a_lost_state_keeps_from_running_gets_the_error_that_is_safe_for_
 }
 
 #[test]
-fn lease_runs_while_its_renewal_has_no_reply() {
-    let mut setup = Setup::redisson("EVAL", 115_000);
-    setup.ask(&script(TAKE));
-    setup.run(&script("return redis.call('pexpire', KEYS[1], ARGV[1])")).stall(90_000);
-    assert_eq!(setup.replies(), ":1");
-    assert_eq!(setup.ask("PTTL k"), ":30000");
-}
+fn request_is_overdue_after_ten_seconds_with_or_without_a_leader_and_with_any_request_timeout() {
+    for request_ms in [2500, 115_000] {
+        for (library, has_leader) in [("Redisson", true), ("Redisson", false), ("ioredis", true), ("ioredis", false)] {
+            let mut setup = Setup::redisson("EVALSHA", request_ms);
+            setup.ask(&format!("CLIENT SETINFO LIB-NAME {library}"));
+            setup.run("SET k a NX PX 300000; PING");
+            if !has_leader {
+                setup.cut();
+            }
 
-#[test]
-fn renewal_of_read_locks_also_keeps_the_keys_of_their_readers() {
-    let (mut setup, reader) = (Setup::redisson("EVAL", 115_000), format!("{{k}}:{OWNER}:rwlock_timeout"));
-    setup.ask(&format!("HSET k mode read {OWNER} 2; PEXPIRE k 9000; SET {reader}:2 1 PX 9000; SET other 1 PX 9000"));
-    setup.run(&format!("EVAL \"return {{1}}\" 4 k {{k}} other {{other}} 30000 1 {OWNER} 1 {OWNER}")).stall(45_000);
-    setup.replies();
-    assert_eq!(setup.ask(&format!("PTTL k; PTTL {reader}:2; EXISTS other")), ":30000; :30000; :0");
-}
-
-#[test]
-fn no_lease_is_extended_for_a_request_that_was_given_up_or_is_part_of_a_transaction() {
-    for (request_ms, before) in [(2500, "PING"), (115_000, "MULTI")] {
-        let mut setup = Setup::redisson("EVAL", request_ms);
-        setup.ask(&format!("{}; {before}", script(TAKE)));
-        setup.run(&script("return 1")).stall(9000).replies();
-        setup.ask("EXEC");
-        assert_eq!(setup.ask("PTTL k"), ":21000");
-    }
-}
-
-#[test]
-fn late_grant_comes_with_a_whole_lease_and_before_later_replies() {
-    let mut setup = Setup::redisson("EVAL", 115_000);
-    setup.lose(&script(TAKE)).stall(25_000);
-    setup.client.deliver(&mut setup.stage);
-    setup.client.read(usize::MAX);
-    assert_eq!(setup.ask(&format!("PTTL k; HGET k {OWNER}")), r#"nil; :30000; "1""#);
-}
-
-#[test]
-fn late_grant_of_a_lock_that_has_expired_becomes_a_refusal() {
-    for (result, refusal) in [("nil", ":0"), ("{-1, 7}", "[:0, :-1]")] {
-        let mut setup = Setup::redisson("EVAL", 115_000);
-        setup.lose(&script(&format!("{TAKE} return {result}"))).stall(45_000);
-        setup.stage.play("B: HSET k other 1\nB= :1");
-        assert_eq!(setup.replies(), refusal);
-        assert_eq!(setup.ask("PTTL k"), ":-1");
-    }
-}
-
-#[test]
-fn late_grant_that_cannot_be_confirmed_in_time_becomes_an_error() {
-    let mut pipeline = Setup::redisson("EVAL", 115_000);
-    assert_eq!(pipeline.lose(&format!("{}; PING", script(TAKE))).stall(45_000).replies(), [UNKNOWN; 2].join("; "));
-}
-
-#[test]
-fn late_confirmation_is_repeated_while_the_client_waits() {
-    for (request_ms, stall_ms, reply) in [(115_000, 15_000, "nil"), (115_000, 45_000, ":0"), (20_000, 45_000, UNKNOWN)]
-    {
-        let mut setup = Setup::redisson("EVAL", request_ms);
-        setup.lose(&script(TAKE)).stall(5000);
-        setup.client.deliver(&mut setup.stage);
-        setup.client.read(usize::MAX);
-        setup.client.deliver(&mut setup.stage);
-        assert_eq!(setup.cut().stall(stall_ms).replies(), reply);
-        if reply == "nil" {
-            assert_eq!(setup.ask("PTTL k"), ":30000");
+            assert!(setup.stall(9000).client.replies().is_empty());
+            assert_eq!(setup.stall(1000).client.replies(), [UNKNOWN; 2], "{library}, {request_ms} ms");
+            setup.assert_closes(CloseReason::NoLeader);
         }
+    }
+}
+
+#[test]
+fn overdue_reply_is_not_delivered_by_an_agent_that_has_stood_still() {
+    let mut setup = Setup::new(&[]);
+    setup.run("SET k a NX PX 5000").client.now.0 += 25_000;
+    assert_eq!(setup.replies(), UNKNOWN);
+}
+
+#[test]
+fn late_reply_is_unchanged_and_extends_no_lease() {
+    for (text, reply, left) in [(TAKE, "nil", ":21000"), ("return nil", "nil", ":-2")] {
+        let mut setup = Setup::redisson("EVAL", 115_000);
+        assert_eq!(setup.run(&script(text)).stall(9000).replies(), reply);
+        assert_eq!(setup.ask("PTTL k"), left);
+    }
+}
+
+#[test]
+fn blocked_request_and_those_behind_it_are_never_overdue() {
+    let mut setup = Setup::new(&[]);
+    assert_eq!(setup.ask("BLPOP list 0; PING"), "");
+    setup.stall(60_000).stage.play("B: RPUSH list a\nB= :1");
+    assert_eq!(setup.replies(), r#"["list", "a"]; +PONG"#);
+}
+
+#[test]
+fn request_is_not_overdue_while_its_client_reads_earlier_replies() {
+    const WHOLE: usize = AGENT_WHOLE_REPLY_BYTES_MAX;
+
+    // First the agent has two whole replies that the client does not read. Then it passes a longer one on in parts.
+    for (value_bytes, read_bytes) in [(WHOLE * 3 / 4, WHOLE * 2), (WHOLE, 1000)] {
+        let mut setup = Setup::new(&[]);
+        setup.ask(&format!("SETRANGE k {} x", value_bytes - 1));
+        setup.run("GET k; GET k; GET k; PING").client.read(read_bytes);
+        assert_eq!(setup.stall(60_000).client.relay.phase(), Phase::Serving);
+        assert!(setup.replies().ends_with("+PONG"));
     }
 }

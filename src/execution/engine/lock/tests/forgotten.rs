@@ -333,3 +333,25 @@ fn view_shows_a_hold_that_only_reentries_keep() {
     assert!(report.contains(r#""renewed-ms", :7000"#) && report.contains(r#""reentered-ms", :2000"#), "{report}");
     assert!(!server.call(Renew).ask("LOCKS GET k").contains("reentered-ms"));
 }
+
+#[test]
+fn grant_that_the_agent_has_given_up_is_in_doubt() {
+    const LONG_LEASE_MS: i64 = 300_000;
+
+    let (mut server, mut client) = (Server::new(), AgentClient::new(1));
+    client.send(&Lock.request("k", LONG_LEASE_MS));
+    while !server.is_held() {
+        client.read(usize::MAX);
+        client.deliver(&mut server.stage);
+        server.commit();
+    }
+
+    // Only the agent knows that the reply is late.
+    client.relay.check_time(client.relay.deadline().expect("it waits"));
+    assert!(client.replies()[0].ends_with("The request may have run"));
+    client.deliver(&mut server.stage);
+    client.cut().expect("a link").close(&mut server.stage);
+
+    server.pass(LONG_LEASE_MS - 1000).call(Lock).call(Unlock);
+    assert!(server.pass(2000).is_refused(Lock));
+}
