@@ -1,10 +1,10 @@
-//! The page of metrics in the manual, from the response of a running server. `src/config/reference/` has the others.
+//! The page of metrics in the manual, from a running server and an agent. `src/config/reference/` has the others.
 
 #[path = "../src/config/reference/page.rs"]
 mod page;
 
 use crate::cluster::Cluster;
-use crate::harness::{free_port, wait_for, wait_for_listener};
+use crate::harness::{Server, command, free_port, wait_for, wait_for_listener};
 use crate::http::request;
 use page::{Page, code_list};
 use std::collections::BTreeMap;
@@ -14,6 +14,10 @@ holdfast serves these metrics for Prometheus at `/metrics` on its [HTTP port](ht
 of the cluster, and the label `peer` is the client address of another member. A single server counts as one voter
 without peers.";
 
+const OF_THE_AGENT: &str = "\
+`holdfast agent` serves these metrics at `/metrics` on its `--http-port`. The guide of the agent explains
+[each `reason`](../guides/agent.md#when-a-connection-closes).";
+
 #[test]
 fn page_of_metrics_is_current() {
     let response = response_with_all_labels();
@@ -21,7 +25,27 @@ fn page_of_metrics_is_current() {
     page.block(INTRODUCTION);
     // Each metric has a line `HELP`, a line `TYPE`, and its samples.
     page.table(["metric", "type", "labels", "meaning"], response.split("# HELP ").skip(1).map(describe));
+
+    page.block("## The agent");
+    page.block(OF_THE_AGENT);
+    page.table(["metric", "type", "labels", "meaning"], metrics_of_an_agent().iter().map(|metric| describe(metric)));
     page.assert_current("metrics.md");
+}
+
+/// The lines of each metric. The agent writes its samples in a random order, so they are sorted here.
+fn metrics_of_an_agent() -> Vec<String> {
+    let (server, port) = (Server::start(&[]), free_port());
+    let [url, listen] = [server.port, free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let arguments = ["agent", "--url", &url, "--listen", &listen, "--http-port", &port.to_string()];
+    let _agent = Server::launch(port, command().args(arguments));
+    wait_for_listener(port);
+
+    let sort_samples = |metric: &str| {
+        let mut lines: Vec<_> = metric.lines().collect();
+        lines[2..].sort_unstable();
+        lines.join("\n")
+    };
+    request(port, "GET /metrics", "Host: localhost\r\n").split("# HELP ").skip(1).map(sort_samples).collect()
 }
 
 /// The response of a leader with one peer, while a lock is stuck. Otherwise some metrics have no sample.

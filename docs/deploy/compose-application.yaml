@@ -25,8 +25,6 @@ services:
     network_mode: service:network
     environment:
       HOLDFAST_URL: holdfast-1,holdfast-2,holdfast-3
-      # For Redisson, see docs/guides/redisson.md. Other clients then need a timeout above ten seconds.
-      HOLDFAST_AGENT_REQUEST_TIMEOUT: "115"
     depends_on: [network, holdfast-1, holdfast-2, holdfast-3]
     healthcheck:
       test: [CMD, curl, -fsS, "http://127.0.0.1:9121/readyz"]

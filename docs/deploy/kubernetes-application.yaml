@@ -32,8 +32,6 @@ spec:
             # Three names suffice for a larger cluster too, because the agent learns the others.
             - name: HOLDFAST_URL
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
-            # For Redisson, see docs/guides/redisson.md. Other clients then need a timeout above ten seconds.
-            - { name: HOLDFAST_AGENT_REQUEST_TIMEOUT, value: "115" }
           ports:
             - { name: agent-http, containerPort: 9121 }
           # Not /readyz: without a leader, a restart of the agent would only close all connections.

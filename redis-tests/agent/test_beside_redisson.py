@@ -1,4 +1,4 @@
-"""The agent waits longer for Redisson. Other libraries beside it leave no more locks than with the last release."""
+"""The agent treats Redisson specially. Other libraries beside it leave no more locks than with the last release."""
 
 import itertools
 import subprocess
@@ -11,7 +11,6 @@ from lib.agent import Agent
 from lib.packages import packages
 from lib.processes import dialogue
 from lib.server import Server
-from redisson import guide
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 REDISSON_SCRIPT = ("EVAL", "return 1", 1, "other", 30_000, "8743c9c0-0795-4907-87fd-6c719a6b4586:1")
@@ -45,8 +44,8 @@ def test_other_libraries_leave_no_more_locks_than_with_the_last_release(client):
     assert status == 0, out[-1500:]
     commands = {"go-redis": [client.home / "holder"], "redis-py": [packages.python(), PROGRAMS / "holder.py"],
                 "holdfast": [packages.python(), PROGRAMS / "library_holder.py"]}
-    agents = {"last": (releases.program(), ["--request-timeout", 15, "--connection-timeout", 15]),
-              "this": (BINARY, guide.AGENT_TIMEOUTS)}
+    # Each with the options that its manual recommends beside Redisson.
+    agents = {"last": (releases.program(), ["--request-timeout", 115]), "this": (BINARY, [])}
 
     cases = list(itertools.product(commands, agents, ("hold", "release"), (False, True)))
     with ThreadPoolExecutor(len(cases)) as pool:

@@ -1,166 +1,237 @@
 import io.netty.channel.nio.NioEventLoopGroup;
-import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.Scanner;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /**
- * The pods of many shops in one JVM, each with its own Redisson client, into which test_incidents.py puts the settings
- * of the guide. Answers each line with one line.
+ * The pods of many shops in one JVM, each with its own Redisson client, into which incidents.py puts the code of the
+ * guide. Each line of input names a shop and a command, and gets one line as its answer.
  */
 @SuppressWarnings("deprecation")
 class Pods {
+    static final int THREADS = 100, HOT_THREADS = 12, JOBS = 150;
     static final List<String> KINDS = List.of("plain", "fair", "write", "read");
-    static final ExecutorService pool = Executors.newCachedThreadPool();
+    /** More than 100 jobs are no readers, so Redisson renews them in two batches. */
+    static final List<String> JOB_KINDS = List.of("read", "plain", "fair", "write", "plain", "plain");
+    static final String SHARED_JOB = "job:read:0";
+
+    static final ExecutorService pool = Executors.newVirtualThreadPerTaskExecutor();
     static final NioEventLoopGroup eventLoops = new NioEventLoopGroup(2);
     static final Map<String, Shop> shops = new ConcurrentHashMap<>();
 
     static class Shop {
-        final Map<String, Pod> pods = new HashMap<>();
-        final CountDownLatch incident = new CountDownLatch(1);
+        /** `busy` has the jobs and the threads. `neighbor` reads beside one job, and competes for the hot locks. */
+        RedissonClient busy, neighbor;
+        final CountDownLatch rushBegins = new CountDownLatch(1), neighborLeaves = new CountDownLatch(1);
+        volatile boolean isRush = true, isClosed;
+
         final Queue<String> errors = new ConcurrentLinkedQueue<>();
-        final Map<String, AtomicInteger> holders = new ConcurrentHashMap<>();
-        final AtomicInteger overlaps = new AtomicInteger();
-        final List<Future<?>> trials = new ArrayList<>();
-    }
+        final Map<String, AtomicInteger> writers = new ConcurrentHashMap<>();
+        final AtomicInteger overlaps = new AtomicInteger(), orders = new AtomicInteger();
+        final AtomicLong slowestMs = new AtomicLong();
+        /** From the end of the incident until the first new lock, and until the neighbor has had each hot lock. */
+        final AtomicLong newLockMs = new AtomicLong(-1), hotLocksMs = new AtomicLong(-1);
 
-    record Pod(Shop shop, String name, RedissonClient client) {
-        RLock lock(String kind, String key) {
-            return switch (kind) {
-                case "plain" -> client.getLock(key);
-                case "fair" -> client.getFairLock(key);
-                case "write" -> client.getReadWriteLock(key).writeLock();
-                default -> client.getReadWriteLock(key).readLock();
-            };
-        }
-
-        /** Holds one lock of each kind from now on, which only the watchdog renews. */
-        void open(int threads) {
-            KINDS.forEach(kind -> lock(kind, "job:" + name + ":" + kind).lock());
-            for (int thread = 0; thread < threads; thread++) {
-                String kind = KINDS.get(thread % KINDS.size());
-                int round = thread / KINDS.size();
-                pool.submit(() -> serve(kind, round));
+        /** Holds the jobs from now on, which only the watchdog renews. */
+        void takeJobs() {
+            for (int number = 0; number < JOBS; number++) {
+                String kind = JOB_KINDS.get(number % JOB_KINDS.size());
+                lock(busy, kind, "job:" + kind + ":" + number).lock();
+            }
+            for (int number = 0; number < THREADS; number++) {
+                int own = number;
+                start(() -> serve(own));
             }
         }
 
+        /** Its release deletes the whole lock if the lease of the other reader looks overdue. */
+        void readBeside() throws InterruptedException {
+            var hasLock = new CountDownLatch(1);
+            start(() -> {
+                RLock lock = lock(neighbor, "read", SHARED_JOB);
+                lock.lock();
+                hasLock.countDown();
+                neighborLeaves.await();
+                return attempt(() -> {
+                    lock.unlock();
+                    return true;
+                });
+            });
+            hasLock.await();
+        }
+
         /**
-         * The first threads order as the incident begins, and now and then afterwards. The others order once, and
-         * most of them a product of their own.
+         * In the rush, all threads order, so an outage exhausts Redisson's pool. Afterwards only those of the hot locks
+         * continue, often enough to keep a forgotten hold alive.
          */
-        Void serve(String kind, int round) throws InterruptedException {
-            var random = ThreadLocalRandom.current();
-            shop.incident.await();
-            Thread.sleep(random.nextInt(round == 0 ? 300 : 3000));
-            order(kind, round < 2 ? 0 : round, round == 1);
-            while (round == 0) {
-                Thread.sleep(random.nextInt(30_000));
-                order(kind, 0, false);
+        Void serve(int number) throws InterruptedException {
+            String kind = KINDS.get(number % KINDS.size());
+            boolean isHot = number < HOT_THREADS;
+            rushBegins.await();
+
+            for (int round = 0; !isClosed && (isRush || isHot); round++) {
+                Thread.sleep(ThreadLocalRandom.current().nextInt(isRush ? 2000 : 15_000));
+                order(busy, kind, isHot ? hotKey(kind) : "orders:" + number + ":" + round);
             }
             return null;
         }
 
-        /** Readers and writers share a product. Like a thread of a web server, it goes on after an error. */
-        boolean order(String kind, int number, boolean waitsForever) throws InterruptedException {
-            String key = "orders:" + kind.replace("read", "write") + number;
-            RLock lock = lock(kind, key);
-            try {
-                if (waitsForever) {
-                    lock.lock();
-                } else if (!lock.tryLock(2, TimeUnit.SECONDS)) {
-                    return false;
-                }
-                work(shop.holders.computeIfAbsent(key, _ -> new AtomicInteger()), kind.equals("read") ? 0 : 1);
+        boolean order(RedissonClient client, String kind, String key) {
+            RLock lock = lock(client, kind, key);
+            long start = System.nanoTime();
+            boolean hasLock = attempt(() -> lock.tryLock(1, TimeUnit.SECONDS));
+            slowestMs.accumulateAndGet(msSince(start), Math::max);
+
+            return hasLock && attempt(() -> {
+                work(writers.computeIfAbsent(key, _ -> new AtomicInteger()), kind.equals("read") ? 0 : 1);
                 lock.unlock();
                 return true;
-            } catch (RuntimeException error) {
-                shop.errors.add(error.toString().replace('\n', ' '));
-                return false;
-            }
+            });
         }
 
         void work(AtomicInteger writers, int own) throws InterruptedException {
             if (writers.getAndAdd(own) > 0) {
-                shop.overlaps.incrementAndGet();
+                overlaps.incrementAndGet();
             }
             Thread.sleep(20);
             writers.addAndGet(-own);
+            orders.incrementAndGet();
         }
 
-        Void orderUntilSold(String kind) throws InterruptedException {
-            while (!order(kind, 0, false)) {
-                Thread.sleep(100);
+        /** Like a thread of a web server, the caller goes on after an error. */
+        boolean attempt(Callable<Boolean> call) {
+            try {
+                return call.call();
+            } catch (Exception error) {
+                errors.add(error.toString().replace('\n', ' '));
+                return false;
             }
-            return null;
         }
-    }
 
-    static Config recipe(String address) {
-        // RECIPE
-        return config;
-    }
+        /** The incident is over. New customers arrive, whether or not the calls of earlier ones have returned. */
+        void beginTrials() {
+            long start = System.nanoTime();
+            isRush = false;
 
-    static Config defaults(String address) {
-        // DEFAULTS
-        return config;
-    }
-
-    public static void main(String[] arguments) throws Exception {
-        Thread.currentThread().setUncaughtExceptionHandler((_, error) -> {
-            error.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        });
-        for (var input = new Scanner(System.in); input.hasNext();) {
-            Object answer = "ok";
-            switch (input.next()) {
-                case "connect" -> connect(input.next(), input.next(), input.next(), input.nextBoolean());
-                case "open" -> shops.get(input.next()).pods.get(input.next()).open(input.nextInt());
-                case "rush" -> shops.get(input.next()).incident.countDown();
-                case "begin-trials" -> beginTrials(shops.get(input.next()));
-                case "has-sold-all" -> answer = shops.get(input.next()).trials.stream().allMatch(Future::isDone);
-                default -> {
-                    Shop shop = shops.get(input.next());
-                    answer = shop.overlaps + " " + shop.errors.size() + " " + shop.errors.peek();
+            start(() -> {
+                for (int number = 0; newLockMs.get() < 0 && !isClosed; number++, Thread.sleep(500)) {
+                    String key = "new:" + number;
+                    start(() -> order(busy == null ? neighbor : busy, "plain", key)
+                            && newLockMs.compareAndSet(-1, msSince(start)));
                 }
-            }
-            System.out.println(answer);
+                return null;
+            });
+            start(() -> {
+                for (String kind : KINDS) {
+                    while (!order(neighbor, kind, hotKey(kind)) && !isClosed) {
+                        Thread.sleep(500);
+                    }
+                }
+                return hotLocksMs.compareAndSet(-1, msSince(start));
+            });
         }
-        Runtime.getRuntime().halt(0);
+
+        String report() {
+            return "%s %s %s %s %s %s %s".formatted(newLockMs, hotLocksMs, slowestMs, orders, overlaps, errors.size(),
+                    errors.peek());
+        }
     }
 
-    static void connect(String shopName, String name, String address, boolean hasRecipe) {
-        Config config = (hasRecipe ? recipe(address) : defaults(address)).setEventLoopGroup(eventLoops);
-        Shop shop = shops.computeIfAbsent(shopName, _ -> new Shop());
-        Pod pod = new Pod(shop, name, Redisson.create(config.setExecutor(pool)));
-        shop.pods.put(name, pod);
+    /** Readers and writers share a product. */
+    static String hotKey(String kind) {
+        return "hot:" + kind.replace("read", "write");
+    }
+
+    static RLock lock(RedissonClient client, String kind, String key) {
+        return switch (kind) {
+            case "plain" -> client.getLock(key);
+            case "fair" -> client.getFairLock(key);
+            case "write" -> client.getReadWriteLock(key).writeLock();
+            default -> client.getReadWriteLock(key).readLock();
+        };
+    }
+
+    static void start(Callable<?> work) {
+        pool.submit(work);
+    }
+
+    static long msSince(long start) {
+        return (System.nanoTime() - start) / 1_000_000;
+    }
+
+    static RedissonClient connect(String address, String settings) {
+        // ADDRESS
+        switch (settings) {
+            case "retries" -> {
+                // RETRIES
+            }
+            // Those that the manual of 0.12.0 has recommended.
+            case "long-timeouts" -> {
+                config.useSingleServer().setTimeout(120_000).setRetryAttempts(100).setPingConnectionInterval(0);
+                // SUBSCRIPTION TIMEOUT
+            }
+            default -> { }
+        }
+        RedissonClient client = Redisson.create(config.setEventLoopGroup(eventLoops).setExecutor(pool));
 
         // Loads the classes and the scripts. With a lease, it does not start the timer of the watchdog.
         for (String kind : KINDS) {
-            RLock lock = pod.lock(kind, "first:" + name);
+            RLock lock = lock(client, kind, "first:" + client.getId());
             lock.lock(30, TimeUnit.SECONDS);
             lock.unlock();
         }
+        return client;
     }
 
-    /** Each pod sells each product once more. */
-    static void beginTrials(Shop shop) {
-        for (Pod pod : shop.pods.values()) {
-            KINDS.forEach(kind -> shop.trials.add(pool.submit(() -> pod.orderUntilSold(kind))));
+    static String run(String command, Shop shop, Scanner arguments) throws InterruptedException {
+        switch (command) {
+            case "connect-busy" -> {
+                shop.busy = connect(arguments.next(), arguments.next());
+                return shop.busy.getId();
+            }
+            case "connect-neighbor" -> shop.neighbor = connect(arguments.next(), arguments.next());
+            case "take-jobs" -> shop.takeJobs();
+            case "read-beside" -> shop.readBeside();
+            case "rush" -> shop.rushBegins.countDown();
+            case "stop-reading" -> shop.neighborLeaves.countDown();
+            case "begin-trials" -> shop.beginTrials();
+            case "close" -> shop.isClosed = true;
+            default -> {
+                return shop.report();
+            }
         }
+        return "ok";
+    }
+
+    /** The commands of different shops run side by side, so an answer begins with the name of its shop. */
+    public static void main(String[] arguments) {
+        for (var input = new Scanner(System.in); input.hasNextLine();) {
+            var words = new Scanner(input.nextLine());
+            String name = words.next();
+            Thread.ofVirtual().start(() -> {
+                try {
+                    Shop shop = shops.computeIfAbsent(name, _ -> new Shop());
+                    System.out.println(name + " " + run(words.next(), shop, words));
+                } catch (Exception error) {
+                    System.out.println(name + " failed: " + error.toString().replace('\n', ' '));
+                }
+            });
+        }
+        Runtime.getRuntime().halt(0);
     }
 }

@@ -26,8 +26,6 @@ OUTAGE_S, PAUSE_S = 10, 40
 # A lock that sells nothing for longer is stuck: a forgotten hold lasts for two of Redisson's leases, and for one
 # more if the watchdog has renewed it.
 BLOCKED_S_MAX = 120
-# With the recipe, a call whose reply is lost blocks its thread for this time.
-TIMEOUT_S = 120
 
 
 class Instance(contextlib.ExitStack):
@@ -95,7 +93,7 @@ class Shop(contextlib.ExitStack):
         """Without agents, the first server is the one address of all. It never crashes in a cluster."""
         if not self.has_agents:
             return self.servers[0]
-        agent = self.enter_context(Agent(self.servers, *guide.AGENT_TIMEOUTS * self.has_recipe))
+        agent = self.enter_context(Agent(self.servers))
         agent.wait_until_ready()
         return agent
 
@@ -126,7 +124,7 @@ class Shop(contextlib.ExitStack):
                     if any(self.sellers(product)[count:].count(name) < 2 for name in names)]
 
         with contextlib.suppress(WaitedInVain):
-            wait_until("all are sold", lambda: not unsold(), BLOCKED_S_MAX + TIMEOUT_S * self.has_recipe, 0.5)
+            wait_until("all are sold", lambda: not unsold(), BLOCKED_S_MAX, 0.5)
         return unsold()
 
     def ask(self, *words):

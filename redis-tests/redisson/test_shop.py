@@ -56,19 +56,6 @@ def test_defaults(tmp_path, nodes, has_agents, version):
             survive(shop, fault)
 
 
-@pytest.mark.parametrize("nodes", [1, 3], ids=["server_and_agents", "nodes_and_agents"])
-@VERSIONS
-def test_recipe(tmp_path, nodes, version):
-    """Only with agents, because the manual forbids the long timeouts without them."""
-    with Shop(tmp_path, nodes=nodes, has_agents=True, has_recipe=True, version=version) as shop:
-        for fault in *SERVER_FAULTS[nodes], Shop.kill_jvm:
-            survive(shop, fault)
-            assert_no_errors(shop.instances)
-
-        survive(shop, Shop.kill_agent)
-        assert_no_errors(shop.instances[1:])
-
-
 @pytest.mark.gate
 def test_recipe_hides_restarts_of_a_server(tmp_path):
     with Shop(tmp_path, nodes=1, has_agents=True, has_recipe=True) as shop:

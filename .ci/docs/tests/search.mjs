@@ -14,7 +14,7 @@ const SEARCHES = {
     'MySQL': ['guides/fencing', 'guides/spring'],
     'Helm': ['operating/kubernetes'],
     'environment variable': ['operating/install'],
-    'Redisson settings for production': ['guides/redisson'],
+    'Redisson in production': ['guides/redisson'],
     'rotate a password': ['operating/security'],
     'password rotation': ['operating/security'],
     'restore': ['operating/backup'],

@@ -33,7 +33,7 @@ pub(super) const LOCKS: &[SettingSpec] = &[
         .effect(|s, v| s.lock_queue_durable = v.bool())
         .about("Waiters [keep their place](../guides/locks.md#the-queue-after-a-crash) through a crash or a restart."),
     yes_no("lock-turns", "yes").replicated().effect(|s, v| s.lock_turns = v.bool()).about(
-        "On a hot lock of Redisson, waiting callers [take turns](../guides/redisson.md#turns-on-a-hot-lock). With \
+        "On a hot lock of Redisson, waiting callers [take turns](redisson.md#turns-on-a-hot-lock). With \
          `no`, they race, as on Redis.",
     ),
     yes_no("lock-end-forgotten", "yes").replicated().effect(|s, v| s.lock_end_forgotten = v.bool()).about(
