@@ -14,6 +14,9 @@ import (
 
 const urlForm = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS"
 
+const cutPassword = "it may be the rest of a password. Write a comma in a password as %2C, and begin an address " +
+	"that has its own login with redis:// or rediss://"
+
 // anyPassword suits a user without a password. With an empty one, go-redis would not log in at all.
 const anyPassword = "nopass"
 
@@ -23,7 +26,9 @@ var (
 	optionPattern = regexp.MustCompile(`^([^:]*?)\?\w+=`)
 	escapePattern = regexp.MustCompile(`%[0-9a-fA-F]{2}`)
 	// A login that may end in the value of an option. The password would then go to the wrong host.
-	ambiguousLoginPattern = regexp.MustCompile(`(@.*|^[^:]*:\d+(/\d*)?)\?\w+=`)
+	ambiguousLoginPattern = regexp.MustCompile(`(@.*|^\[.*|^[^:]*:\d+(/\d*)?)\?\w+=`)
+	// The start of a part of a connection string of StackExchange.Redis, such as password=.
+	settingPattern = regexp.MustCompile(`^\w+=`)
 	// go-redis would ignore the first of two databases, all options beside a semicolon, and a fragment.
 	ambiguityPattern = regexp.MustCompile(`^[^/]+/\d.*[?&]db=|\?.*;|#`)
 )
@@ -33,14 +38,17 @@ type address struct{ scheme, login, location, query string }
 
 // parseURLs returns the options of each node. No error quotes a URL, which can contain a password.
 func parseURLs(urls string, config *Config) (all []*redis.Options, _ error) {
-	var first address
+	var addresses []address
 	for i, text := range strings.Split(urls, ",") {
 		given := splitURL(strings.TrimSpace(text))
-		if i == 0 {
-			first = given
+		if given.scheme == "" && given.login != "" && (i > 0 || settingPattern.MatchString(given.login)) {
+			return nil, fmt.Errorf("holdfast: URL %d: %s", i+1, cutPassword)
 		}
+		addresses = append(addresses, given)
+	}
 
-		options := given.inherit(first).options(config)
+	for i, given := range addresses {
+		options := given.inherit(addresses[0]).options(config)
 		if options == nil {
 			return nil, fmt.Errorf("holdfast: URL %d: it is invalid, or has an unknown option; write %s", i+1, urlForm)
 		}
@@ -94,7 +102,7 @@ func (a address) options(config *Config) *redis.Options {
 		return nil
 	}
 
-	if ambiguousLoginPattern.MatchString(a.login) {
+	if ambiguousLoginPattern.MatchString(a.login) || options.Network == "tcp" && strings.Contains(a.location, "=") {
 		return nil
 	}
 	options.Username, options.Password = a.credentials(config)

@@ -53,7 +53,7 @@ PLAIN = {
     "redis://app:p@{h}/s#w^o%r+d:?@{h}/2": Reads(2, "app"),
     "redis://app:{pw}@{down},{h}": Reads(user="app"),
     "redis://app:{pw}@{down},redis://{h}": Reads(user="app"),
-    "redis://nobody:wrong@{down},app:{pw}@{h}": Reads(user="app"),
+    "redis://nobody:wrong@{down},redis://app:{pw}@{h}": Reads(user="app"),
     "redis://open:@{h}": Reads(user="open"),
     "redis://app:{pw}@{h}?db=x": Refuses(),
     "redis://app:{pw}@{h}#x": Refuses(),
@@ -70,6 +70,18 @@ PLAIN = {
     "redis://app:{pw}@{h}?tls=true": Refuses("rediss://"),
     "redis://app:{pw}@{h}?sslmode=require": Refuses("rediss://"),
     "http://app:{pw}@{h}": Refuses(),
+    # No part of a password may become a host.
+    "redis://{down},{pw}@{h}": Refuses("%2C"),
+    "redis://app:{pw},x@{h}": Refuses("%2C"),
+    "redis://app:a@{down},{down},{pw}@{h}": Refuses("%2C"),
+    "redis://{down},app:{pw}@{h}": Refuses("its own login"),
+    "{h},password={pw}": Refuses(),
+    "{h},password={pw}@{down}": Refuses(),
+    "password={pw}@{down},{h}": Refuses(),
+    "redis://localhost;password={pw}": Refuses(),
+    "redis://{h}?password={pw}": Refuses("PASSWORD@"),
+    "redis://{h}?password={pw},{down}": Refuses("PASSWORD@"),
+    "redis://[::1]?password={pw}@{down}": Refuses("PASSWORD@"),
 }
 WITH_TLS = {
     "rediss://{tls}": Reads(),

@@ -21,6 +21,9 @@ export interface Address extends Login {
 }
 
 const FORM = 'redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS';
+const CUT_PASSWORD =
+    'it may be the rest of a password. Write a comma in a password as %2C, and begin an address that has its own ' +
+    'login with redis:// or rediss://';
 const DEFAULT_PORT = 6379;
 /** It suits a user without a password. With an empty one, ioredis would not log in at all. */
 const ANY_PASSWORD = 'nopass';
@@ -30,7 +33,7 @@ const ANY_PASSWORD = 'nopass';
  */
 const PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?((?!(?<=^unix:\/\/)\/)(?:(?!\?\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)$/is;
 /** A login that may end in the value of an option. The password would then go to the wrong host. */
-const AMBIGUOUS_LOGIN = /(@.*|^[^:]*:\d+(\/\d*)?)\?\w+=/;
+const AMBIGUOUS_LOGIN = /(@.*|^\[.*|^[^:]*:\d+(\/\d*)?)\?\w+=/;
 
 /** A URL without a scheme or a login takes that of the first. Throws `TypeError`. */
 export function parseAddresses(list: string, settings: Login): Address[] {
@@ -38,6 +41,10 @@ export function parseAddresses(list: string, settings: Login): Address[] {
         const [, scheme, login, location, query] = PARTS.exec(text.trim())!;
         return { scheme: scheme?.toLowerCase().replace('valkey', 'redis'), login, location, query };
     });
+    // A connection string of StackExchange.Redis can begin with `password=`.
+    const cut = urls.findIndex(({ scheme, login }, index) => login && !scheme && (index > 0 || /^\w+=/.test(login)));
+    if (cut >= 0) throw new TypeError(`URL ${cut + 1}: ${CUT_PASSWORD}`);
+
     const first = urls[0]!;
     let firstDb: number | undefined;
 
@@ -81,7 +88,7 @@ function locate(text: string): Address | undefined {
     }
 
     if (!/^rediss?:$/.test(protocol) || !hostname || port === '0' || !/^(\/\d*)?$/.test(pathname)) return undefined;
-    if (dbOption && pathname.slice(1)) return undefined;
+    if (hostname.includes('=') || (dbOption && pathname.slice(1))) return undefined;
     const socket = { host: hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(port || DEFAULT_PORT) };
     return { name: `${hostname}:${socket.port}`, socket, db: Number(dbOption || pathname.slice(1)) };
 }

@@ -23,7 +23,7 @@ from holdfast_lock.testing import Server
         ("hold_fast:7/2/", {"host": "hold_fast", "port": 7, "db": 2}),
         ("redis://[::1]:7", {"host": "::1", "port": 7}),
         ("redis://word@h", {"host": "h", "password": "word"}),
-        ("a?password=x@y,b", {"host": "b", "password": "x@y"}),
+        ("a?client_name=x@y,b", {"host": "b", "client_name": "x@y"}),
         (":p?a=b@h", {"host": "h", "password": "p?a=b"}),
         ("u:p://x@h", {"host": "h", "username": "u", "password": "p://x"}),
         ("rediss://:p@a,redis://b", {"host": "b"}),

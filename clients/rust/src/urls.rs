@@ -5,9 +5,18 @@ use percent_encoding::percent_decode_str;
 use redis::{ConnectionInfo, IntoConnectionInfo};
 
 const FORM: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS";
+const CUT_PASSWORD: &str = "it may be the rest of a password. Write a comma in a password as %2C, and begin an address \
+                            that has its own login with redis:// or rediss://";
 
 pub(crate) fn parse(urls: &str) -> Result<Vec<ConnectionInfo>, Error> {
     let addresses: Vec<_> = urls.split(',').map(str::trim).map(Address::split).collect();
+    for (address, number) in addresses.iter().zip(1..) {
+        let login = address.login.filter(|_| address.scheme.is_none());
+        if login.is_some_and(|login| number > 1 || begins_with_option(login)) {
+            return Err(Error::Invalid(format!("URL {number}: {CUT_PASSWORD}")));
+        }
+    }
+
     let mut database = None;
     let read = |(address, number): (&Address<'_>, usize)| {
         let refuse = |what| Error::Invalid(format!("URL {number}: {what}; write {FORM}"));
@@ -32,6 +41,11 @@ fn has_tls(scheme: &str) -> bool {
 
 fn is_unix(scheme: &str) -> bool {
     scheme.ends_with("unix")
+}
+
+/// Whether `text` begins like `password=`, as the parts of a connection string of StackExchange.Redis do.
+fn begins_with_option(text: &str) -> bool {
+    text.split_once('=').is_some_and(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'))
 }
 
 /// Whether `text` is an address with an option. An `@` in its value must not send the password to another host.
@@ -59,6 +73,7 @@ impl<'a> Address<'a> {
         let first_tls = first.scheme.as_deref().filter(|scheme| has_tls(scheme));
         let scheme = self.scheme.as_deref().or(first_tls).unwrap_or("redis");
         let mut url = redis::parse_redis_url(&format!("{scheme}://{}", self.location))
+            .filter(|url| !url.host_str().is_some_and(|host| host.contains('=')))
             .ok_or("the scheme, the host or the port is invalid")?;
         if self.scheme.is_none() && first.location.ends_with("#insecure") {
             url.set_fragment(Some("insecure"));
@@ -148,6 +163,14 @@ mod tests {
             ":secret,word@a",
             "a:7?pass=b@secret",
             ":secret@a?b=c@d",
+            "redis://secret,word@a",
+            "redis://u:p@secret,word@a",
+            "a:7,password=secret",
+            "a:7,password=p@secret",
+            "password=p@secret,a:7",
+            "redis://a;password=secret",
+            "redis://a?password=p,secret",
+            "redis://[::1]?password=p@secret",
         ] {
             assert!(matches!(parse(urls), Err(Error::Invalid(text)) if !text.contains("secret")), "{urls}");
         }

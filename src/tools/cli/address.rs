@@ -7,6 +7,9 @@ use url::{ParseError, Url};
 
 const DEFAULT_PORT: u16 = 6379;
 const FORMS: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH";
+const INVALID_HOST: &str = "the host is invalid";
+const CUT_PASSWORD: &str = "it may be the rest of a password. Write a comma in a password as %2C, and begin an \
+                            address that has its own login with redis:// or rediss://";
 
 /// A server, and how to log in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +27,11 @@ pub(super) struct Address {
 impl Address {
     /// Parses the addresses of one cluster. An address without a scheme or a login takes those of the first.
     pub(super) fn parse_list(urls: &[String]) -> Result<Vec<Self>, String> {
+        // Each address is checked for this first, because the start of a password is rarely a valid URL.
+        if let Some(at) = urls.iter().skip(1).position(|url| split_scheme(url).is_none() && url.contains('@')) {
+            return Err(format!("invalid URL {}: {CUT_PASSWORD}", at + 2));
+        }
+
         let mut addresses = Vec::<Self>::new();
         for (url, number) in urls.iter().zip(1..) {
             let parsed = if number == 1 { Self::parse(url) } else { Self::parse_after(url, addresses.first()) };
@@ -41,7 +49,7 @@ impl Address {
 
     fn parse_after(url: &str, first: Option<&Self>) -> Result<Self, &'static str> {
         let inherited = if first.is_some_and(Self::uses_tls) { "rediss" } else { "redis" };
-        let with_scheme = url.trim().split_once("://").filter(|(scheme, _)| !scheme.contains([':', '@', '?']));
+        let with_scheme = split_scheme(url);
         let (scheme, rest) = with_scheme.unwrap_or((inherited, url.trim()));
         let scheme = &*scheme.to_ascii_lowercase().replace("valkey", "redis");
 
@@ -56,8 +64,11 @@ impl Address {
         let (rest, db_option) = rest.split_once("?db=").map_or((rest, None), |(rest, db)| (rest, Some(db)));
         let (socket, db_in_path) = match scheme {
             _ if rest.contains('?') || may_end_in_option(login) => {
-                return Err("the only option after `?` is db: use rediss:// for TLS");
+                return Err(
+                    "the only option after `?` is db: put a password before the host, and use rediss:// for TLS",
+                );
             }
+            _ if with_scheme.is_none() && begins_with_option(login) => return Err(INVALID_HOST),
             "unix" if rest.is_empty() => return Err("the path is missing"),
             "unix" => (Socket::Unix(rest.into()), None),
             "redis" | "rediss" => parse_tcp(&format!("{scheme}://{rest}"))?,
@@ -106,6 +117,16 @@ impl Address {
     }
 }
 
+/// The scheme and the rest; `None` without a scheme.
+fn split_scheme(url: &str) -> Option<(&str, &str)> {
+    url.trim().split_once("://").filter(|(scheme, _)| !scheme.contains([':', '@', '?']))
+}
+
+/// Whether a text begins like `password=`, as the parts of a connection string of StackExchange.Redis do.
+fn begins_with_option(text: &str) -> bool {
+    text.split_once('=').is_some_and(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'))
+}
+
 /// Whether the last `@` of a URL may be in the value of an option, as in `redis://:password@a?name=b@c`. The password
 /// would then go to the wrong host.
 fn may_end_in_option(login: &str) -> bool {
@@ -120,8 +141,8 @@ fn parse_tcp(text: &str) -> Result<(Socket, Option<u32>), &'static str> {
         // An empty port is usually an environment variable that is not set.
         Ok(url) if url.port() == Some(0) || text.ends_with(':') => return Err(INVALID_PORT),
         Err(ParseError::InvalidPort) => return Err(INVALID_PORT),
-        Ok(url) if url.fragment().is_none() => url,
-        _ => return Err("the host is invalid"),
+        Ok(url) if url.fragment().is_none() && !text.contains('=') => url,
+        _ => return Err(INVALID_HOST),
     };
 
     let host = url.host_str().ok_or("the host is missing")?.trim_matches(['[', ']']).to_owned();
@@ -182,14 +203,14 @@ mod tests {
         let parse = |list: &str| Address::parse_list(&list.split(',').map(String::from).collect::<Vec<_>>());
         for (list, last) in [
             ("REDISS://u:p@a/2,b/2", "rediss://u:p@b/2"),
-            ("u:p@a,v:q@b,redis://c_1", "u:p@c_1"),
-            ("rediss://u:p@a,v@b", "rediss://v@b"),
+            ("u:p@a,redis://v:q@b,redis://c_1", "u:p@c_1"),
+            ("rediss://u:p@a,rediss://v@b", "rediss://v@b"),
             ("rediss://u:p@a,redis://b", "b"),
             ("unix://u:p@/a,b", "u:p@b"),
         ] {
             assert_eq!(parse(list).expect(list).pop(), Address::parse(last).ok(), "{list}");
         }
-        for list in ["a/2,b", "a,b/2", "a,", "a,b?ssl=true", "a,unix:///b?db=2"] {
+        for list in ["a/2,b", "a,b/2", "a,", "a,b?ssl=true", "a,unix:///b?db=2", "a,p@b", ":p,q@a", "a,password=p"] {
             assert!(parse(list).expect_err(list).starts_with("invalid URL 2: "), "{list}");
         }
     }

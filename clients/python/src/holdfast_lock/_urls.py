@@ -12,13 +12,17 @@ from redis.connection import parse_url
 from ._addresses import Address, Node, is_setting
 
 _FORM = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS"
+_CUT_PASSWORD = (
+    "it may be the rest of a password. Write a comma in a password as %2C, and begin an address that has its own login "
+    "with redis:// or rediss://"
+)
 # The login is cut off before redis-py reads the rest, because a password may contain `/`, `?`, `#` and `@`. The path of
 # a socket is no login, and an option before the first colon ends it.
 _PARTS = re.compile(r"(?is)(?:([a-z][a-z0-9+.-]*)://)?((?!(?<=^unix://)/)(?:(?!\?\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)")
 # A login that may end in the value of an option. The password would then go to the wrong host.
-_AMBIGUOUS_LOGIN = re.compile(r"(@.*|^[^:]*:[0-9]+(/[0-9]*)?)\?\w+=")
-# redis-py would replace port 0 and a database such as `/db2` with its defaults.
-_LOCATION = re.compile(r"[^\s/#]+(?<!:0)(?P<db>/[0-9]+)?/?")
+_AMBIGUOUS_LOGIN = re.compile(r"(@.*|^\[.*|^[^:]*:[0-9]+(/[0-9]*)?)\?\w+=")
+# redis-py would replace port 0 and a database such as `/db2` with its defaults. With `=`, a host is an option.
+_LOCATION = re.compile(r"[^\s/#=]+(?<!:0)(?P<db>/[0-9]+)?/?")
 
 
 class _Url(NamedTuple):
@@ -35,6 +39,11 @@ def from_urls(text: str, defaults: Mapping[str, Any]) -> list[Address]:
         raise TypeError(f"connect() has no setting {unknown[0]!r}")
 
     urls = [_split(each.strip()) for each in text.split(",")]
+    for number, url in enumerate(urls, 1):
+        # A connection string of StackExchange.Redis can begin with `password=`.
+        if url.login and not url.scheme and (number > 1 or re.match(r"\w+=", url.login)):
+            raise ValueError(f"URL {number}: {_CUT_PASSWORD}")
+
     nodes: list[Node] = []
     for number, url in enumerate(urls, 1):
         node = None
@@ -69,6 +78,10 @@ def _read(url: _Url, defaults: Mapping[str, Any]) -> Node | None:
     if not (url.location.startswith("/") if url.scheme == "unix" else location):
         return None
     if _AMBIGUOUS_LOGIN.search(url.login) or (location and location["db"] and re.search(r"[?&]db=", url.query)):
+        return None
+
+    # After a comma, the rest of a password in the query would be the next host.
+    if "password=" in unquote(url.query):
         return None
 
     settings = {**defaults, **parse_url(f"{url.scheme or 'redis'}://{url.location}{url.query}")}

@@ -18,6 +18,8 @@ import java.util.stream.Stream;
 /** Reads a list of addresses. No error quotes a part of it, because any part may be a misplaced password. */
 final class Urls {
     private static final String FORM = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], with rediss:// for TLS";
+    private static final String CUT_PASSWORD = "it may be the rest of a password. Write a comma in a password as %2C, "
+            + "and begin an address that has its own login with redis:// or rediss://";
     /** It suits a user without a password. With an empty one, Lettuce would not log in at all. */
     private static final String ANY_PASSWORD = "nopass";
     /**
@@ -27,10 +29,10 @@ final class Urls {
     private static final Pattern PARTS = Pattern.compile(
             "(?is)(?:([a-z][a-z0-9+.-]*)://)?((?!(?<=^unix://)/)(?:(?!\\?\\w+=)[^:])*(?::.*)?@)?([^?]*)(.*)");
     /** A login that may end in the value of an option. The password would then go to the wrong host. */
-    private static final Pattern AMBIGUOUS_LOGIN = Pattern.compile("(@.*|^[^:]*:\\d+(/\\d*)?)\\?\\w+=");
+    private static final Pattern AMBIGUOUS_LOGIN = Pattern.compile("(@.*|^\\[.*|^[^:]*:\\d+(/\\d*)?)\\?\\w+=");
     /** Lettuce would ignore port 0, an invalid or a second database, and an option that it does not know. */
     private static final Pattern UNDERSTOOD = Pattern.compile("(?i)(?!rediss?://[^/]*/\\d.*[?&](db|database)=)"
-            + "(rediss?://[^/?#]+(?<!:0)(/\\d*)?|unix:///[^?#]+)"
+            + "(rediss?://[^/?#=]+(?<!:0)(/\\d*)?|unix:///[^?#]+)"
             + "([?&]((db|database)=\\d+|(timeout|clientName|libraryName|libraryVersion|verifyPeer)=[^&;#]*))*");
 
     private Urls() {}
@@ -60,6 +62,14 @@ final class Urls {
     /** {@code otherPassword} is for each URL that has none, and can be empty. */
     static List<RedisURI> parse(String list, String otherPassword) {
         List<Url> urls = Stream.of(list.split(",", -1)).map(Url::split).toList();
+        for (int i = 0; i < urls.size(); i++) {
+            // A connection string of StackExchange.Redis can begin with `password=`.
+            Url url = urls.get(i);
+            if (url.scheme.isEmpty() && !url.login.isEmpty() && (i > 0 || url.login.matches("(?s)\\w+=.*"))) {
+                throw new IllegalArgumentException("URL " + (i + 1) + ": " + CUT_PASSWORD);
+            }
+        }
+
         List<RedisURI> uris = new ArrayList<>();
         for (Url given : urls) {
             Url url = given.inherit(urls.getFirst());
