@@ -74,6 +74,13 @@ def test_reads_a_capture_of_redis_cli_and_shows_no_value(redis, tmp_path):
 
 
 @gate
+def test_capture_needs_no_final_line_break():
+    capture = '1700000000.000000 [0 a:1] "GET" "a"\n1700000000.000000 [0 a:1] "SETNX" "lock:mail" "1"'
+    whole, short = run("--file", "-", input=capture + "\n"), run("--file", "-", input=capture)
+    assert (short.returncode, short.stdout) == (whole.returncode, whole.stdout) and "skipped 0" in short.stdout
+
+
+@gate
 def test_likely_lock_fails_the_audit_only_when_it_is_confirmed():
     capture = '1700000000.000000 [0 a:1] "SETNX" "job:mail" "1"\n1700000000.000000 [0 a:1] "DEL" "job:mail"\n' * 3
     for options, code, text in [([], 0, "Confirm it with --lock-names"), ([], 0, "Example: job:*,"),

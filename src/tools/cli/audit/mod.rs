@@ -200,6 +200,10 @@ impl Audit {
                 _ = ticks.tick() => Some(Vec::new()),
             };
             let Some(bytes) = chunk else {
+                // Editors and shells drop the last line break of a file.
+                if !is_live {
+                    self.read(b"\n");
+                }
                 return Ok(is_live.then_some(EarlyEnd::Disconnected));
             };
             self.read(&bytes);

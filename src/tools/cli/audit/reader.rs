@@ -30,7 +30,7 @@ impl CaptureReader {
         }
     }
 
-    /// Skips a last line without a line break. Even if it can be parsed, it may have lost arguments, such as its TTL.
+    /// Skips a line in which the audit was stopped. Even if it can be parsed, it may lack arguments, such as its TTL.
     /// Returns whether there was one.
     pub(super) fn skip_rest(&mut self) -> bool {
         let is_cut_off = !std::mem::take(&mut self.line).trim_ascii().is_empty();
