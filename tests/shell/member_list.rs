@@ -165,6 +165,18 @@ fn nodes_bootstrap_only_when_an_administrator_allows_it() {
 }
 
 #[test]
+fn bootstrap_gives_up_soon_and_names_the_node_that_has_not_started() {
+    let mut cluster = Cluster::new("list-bootstrap-missing", options("--cluster-bootstrap no"));
+    (0..2).for_each(|node| cluster.start_node(node));
+    wait_for_log(&cluster, 0, "run `holdfast members bootstrap`");
+    assert!(on(&cluster, 0, "members bootstrap --help").output.contains("[default: 30s]"));
+
+    let failed = on(&cluster, 0, "members bootstrap --timeout 2s");
+    failed.assert_failure(1, &format!("@{}: ", cluster.ports[2].1));
+    failed.assert_failure(1, "If one has not started, its log says why");
+}
+
+#[test]
 fn a_node_that_has_set_its_files_aside_does_not_bootstrap() {
     let mut cluster = start("list-no-bootstrap", options("--cluster-rejoin yes"));
     assert_eq!(on(&cluster, 1, &set(&cluster, 1..3)).code, 0);

@@ -207,7 +207,7 @@ pub(super) enum MemberAction {
     /// all clients of the earlier cluster first, and restart them only after their leases have expired.
     Bootstrap {
         /// Fail after this timeout, such as 90s or 5m
-        #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "10m")]
+        #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "30s")]
         timeout: Duration,
     },
     /// Recover from a permanent loss of quorum: continue with only the node at --url

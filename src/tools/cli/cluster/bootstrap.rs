@@ -9,6 +9,9 @@ use crate::tools::cli::outcome::{Exit, Outcome};
 use crate::tools::cli::survey::Survey;
 use std::time::Duration;
 
+const NEEDS_ALL_NODES: &str = "a new cluster needs all of its nodes. If one has not started, its log says why, as in \
+                               `journalctl -u holdfast`. Start it, and repeat this command";
+
 /// Returns false if the cluster has existed before. The permission expires, so each attempt gives it again.
 pub(super) async fn run(servers: &Servers, limit: Duration) -> Result<bool, Outcome> {
     let mut is_new = false;
@@ -18,7 +21,8 @@ pub(super) async fn run(servers: &Servers, limit: Duration) -> Result<bool, Outc
             match Sentinel::connect(&survey).await?.call(&["CLUSTER", "BOOTSTRAP"]).await {
                 Ok(obstacle) => {
                     is_new = true;
-                    return Err(Exit::NOT_DONE.because(format_args!("the cluster has not formed: {obstacle}")).into());
+                    let outcome = Exit::NOT_DONE.because(format_args!("the cluster has not formed: {obstacle}"));
+                    return Err(outcome.with_message(NEEDS_ALL_NODES).into());
                 }
                 Err(Failure::Refused(error)) if error.starts_with("EXISTS") => {}
                 Err(failure) => return Err(explain_failure(failure).into()),
