@@ -74,6 +74,42 @@ fn start_and_check_list_the_same_errors() {
 }
 
 #[test]
+fn acl_file_without_users_never_opens_the_server() {
+    let dir = Scratch::new("empty-acl");
+    for text in ["", "\u{feff}\r\n", "# user default on >secret\n"] {
+        let users = write(&dir, "users.acl", text);
+        let (status, _, errors) = check(&["--aclfile", &users]);
+        assert!(status == Some(1) && errors.contains("has no user, so the server would have no password"), "{errors}");
+        assert_eq!(check(&["--aclfile", &users, "--requirepass", "secret"]).0, Some(0));
+    }
+
+    let server = Server::start(&["--aclfile", &write(&dir, "users.acl", "user default on >secret ~* +@all")]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("AUTH secret"), "+OK");
+    write(&dir, "users.acl", "");
+    assert!(client.ask("ACL LOAD").contains("has no user"));
+    assert!(server.connect().ask("GET a").starts_with("-NOAUTH"));
+
+    write(&dir, "users.acl", "user default on nopass ~* &* +@all");
+    assert_eq!(client.ask("ACL LOAD"), "+OK");
+}
+
+#[test]
+fn image_without_a_password_says_that_it_refuses_other_containers() {
+    let dir = Scratch::new("protected-image");
+    let warns = |options: &[&str]| {
+        let mut program = command();
+        program.args(["--check-config", "--dir", dir.text()]).args(options).env("HOLDFAST_IMAGE_VOLUME", dir.text());
+        let output = program.stdout(Stdio::piped()).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).contains("refuses clients in other containers")
+    };
+    assert!(warns(&[]) && warns(&["--user", "app", "on", ">secret"]));
+    assert!(!warns(&["--requirepass", "secret"]) && !warns(&["--protected-mode", "no"]));
+    assert!(!check(&[]).1.contains("containers"));
+}
+
+#[test]
 fn requirepass_beside_an_acl_file_applies_or_is_refused() {
     let dir = Scratch::new("replaced-password");
     for users in ["user app on >a", "user default on nopass ~* +@all", "user default on >secret ~* +@all"] {

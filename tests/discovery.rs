@@ -38,11 +38,14 @@ fn the_directory_of_a_member_starts_no_single_server() {
         &["--appendonly", "yes"],
         // Each of the two files is enough.
         &["--appenddirname", "other"],
-        &["--cluster-config-file", "other.conf"],
     ] {
         let text = refusal(&[&["--dir", dir.to_str().expect("a plain name")], options].concat());
         assert!(text.contains("belongs to a node of a cluster, but `cluster-nodes` is empty"), "{text}");
     }
+    std::fs::rename(dir.join("nodes.conf"), dir.join("other.conf")).expect("renamed");
+    let text = refusal(&["--dir", dir.to_str().expect("a plain name")]);
+    assert!(text.contains("belongs to a node of a cluster, but `cluster-nodes` is empty"), "{text}");
+    std::fs::rename(dir.join("other.conf"), dir.join("nodes.conf")).expect("renamed");
     cluster.start_node(node);
     cluster.make_leader(node);
     assert_eq!(cluster.connect_to_leader().ask("SET lock b NX"), "nil");

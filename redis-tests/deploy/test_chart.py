@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 import yaml
-from lib import ROOT
+from lib import BINARY, ROOT
 from lib.image import output
 
 DEPLOY = ROOT / "docs/deploy"
@@ -117,6 +117,25 @@ def test_options_keep_their_meaning_as_environment_variables():
     found = options("config.cluster-rejoin=false,config.maxclients=2000000,config.save=")
     for name, value in {"CLUSTER_REJOIN": "no", "MAXCLIENTS": "2000000", "SAVE": '""'}.items():
         assert found[f"HOLDFAST_{name}"] == value, name
+
+
+@pytest.mark.parametrize("values", [PLAIN, "replicas=5", "cacheNames=wp:*,config.databases=20"])
+def test_node_accepts_its_variables_beside_those_of_services(values, tmp_path):
+    """A manifest of the user may lack `enableServiceLinks: false`."""
+    (tmp_path / "secret").write_text("secret")
+    environment = {"HOLDFAST_IMAGE_VOLUME": str(tmp_path)}
+    for name, value in options(values).items():
+        expanded = re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], value or "holdfast-0")
+        environment[name] = str(tmp_path / "secret") if name.endswith("_FILE") else expanded
+    for service, port_name, port in ("HOLDFAST", "REDIS", "6379"), ("HOLDFAST_METRICS", "HTTP", "9121"):
+        link, url = f"{service}_PORT_{port}_TCP", f"tcp://127.0.0.1:{port}"
+        environment |= {f"{service}_SERVICE_HOST": "127.0.0.1", f"{service}_SERVICE_PORT": port,
+                        f"{service}_SERVICE_PORT_{port_name}": port, f"{service}_PORT": url, link: url,
+                        f"{link}_PROTO": "tcp", f"{link}_PORT": port, f"{link}_ADDR": "127.0.0.1"}
+
+    done = subprocess.run([BINARY, "--check-config"], cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0 and "HOLDFAST_CLUSTER_NODES" in done.stdout, done.stderr
+    assert "HOLDFAST_PORT" not in done.stdout
 
 
 def test_objects_have_a_namespace_common_labels_and_memory_limits():

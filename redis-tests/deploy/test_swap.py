@@ -149,7 +149,7 @@ class Cell:
     def swap(self):
         """Returns the letter of the outcome."""
         container = self.run(self.image)
-        if not container.runs() and "`cluster-nodes`" in container.log().splitlines()[-1]:
+        if not container.runs() and re.search("`cluster-nodes`|_CLUSTER_NODES", container.log().splitlines()[-1]):
             assert container.process.returncode == 1
             return "C"
 

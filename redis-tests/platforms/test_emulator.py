@@ -12,7 +12,7 @@ from lib.server import Server
 from lib.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.forked]
-OPTIONS = ("--lock-session-timeout", 2, "--cluster-election-timeout", 3000)
+OPTIONS = ("--lock-session-timeout", 2)
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_emulated_server_keeps_a_session_lock_until_its_holder_vanishes(emulated
 
 def test_emulated_follower_forwards_a_session_lock_until_its_holder_vanishes(emulated):
     isolate()
-    with Cluster([emulated], OPTIONS) as cluster:
+    with Cluster([emulated], (*OPTIONS, "--cluster-election-timeout", 3000)) as cluster:
         follower, leader = cluster.nodes[:2]
         cluster.lead(leader).close()
         cluster.wait_for_followers()

@@ -139,7 +139,8 @@ impl Config {
             loader.refuse(error);
         }
 
-        loader.check_lone_server(variables);
+        loader.check_lone_server();
+        loader.check_bitnami_variables(variables);
         let mut errors = loader.finish();
         errors.extend(config.check_logfile(false).err());
         config.imply_journal();

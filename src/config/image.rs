@@ -110,6 +110,10 @@ impl Config {
         refusal.map_or(Ok(()), |why| Err(ConfigError::Other(why)))
     }
 
+    pub(crate) fn is_in_image(&self) -> bool {
+        self.image.is_some()
+    }
+
     /// A warning if the server does not use the `dir` of its settings.
     pub(crate) fn unused_dir_warning(&self) -> Option<String> {
         let (unused, volume) = (self.image.as_ref()?.unused_dir.as_ref()?.display(), self.dir.display());
@@ -144,7 +148,7 @@ impl Config {
 }
 
 /// Also true for one volume that is mounted in both places.
-fn is_same_folder(one: &Path, other: &Path) -> bool {
+pub(super) fn is_same_folder(one: &Path, other: &Path) -> bool {
     let identity = |path: &Path| path.metadata().ok().map(|folder| (folder.dev(), folder.ino()));
     identity(one) == identity(other)
 }

@@ -8,7 +8,7 @@
 
 use super::error::SourceLine;
 use super::table::SettingSpec;
-use super::text::split_list;
+use super::text::{is_blank, split_list};
 use super::value::{Kind, Reason, Value};
 use super::{Config, watchdog};
 
@@ -42,7 +42,7 @@ pub(super) fn check_items(kind: Kind, value: &Value) -> Result<(), Reason> {
     Err(format!("{why}{escape}").into())
 }
 
-fn foreign_syntax(kind: Kind, item: &str) -> Option<&'static str> {
+fn foreign_syntax(kind: Kind, item: &str) -> Option<Reason> {
     // Without escaped characters, which are meant as they are.
     let mut chars = item.chars();
     let unescaped =
@@ -58,17 +58,33 @@ fn foreign_syntax(kind: Kind, item: &str) -> Option<&'static str> {
     });
     let mut outside_classes = item.split('[').map(|part| part.split_once(']').map_or(part, |(_, after)| after));
 
-    if is_bracketed_list {
-        Some("a list has no brackets around it. Write only its items, with spaces between them")
-    } else if item.starts_with(QUOTES) || item.ends_with(QUOTES) {
-        Some("an item begins or ends with a quote. Write only the items, with spaces between them")
-    } else if item.starts_with('#') {
-        Some("an item begins with `#`. A comment needs a line of its own")
-    } else if outside_classes.any(|part| part.contains([';', '；', '，'])) {
-        Some("an item contains a semicolon or a wide comma. Separate items with spaces")
-    } else {
-        None
+    // The patterns of Java's keys have control characters, so only those beyond ASCII count.
+    if let Some(invisible) = item.chars().find(|char| is_blank(*char) && !char.is_ascii()) {
+        let code = u32::from(invisible);
+        return Some(
+            format!("an item contains the invisible character U+{code:04X}. Separate items with plain spaces").into(),
+        );
     }
+
+    let is_address = || {
+        item.contains(char::is_alphanumeric) && item.chars().all(|it| it.is_alphanumeric() || ".-_:[]@%".contains(it))
+    };
+    let why = if is_bracketed_list {
+        "a list has no brackets around it. Write only its items, with spaces between them"
+    } else if item.starts_with(QUOTES) || item.ends_with(QUOTES) {
+        "an item begins or ends with a quote. Write only the items, with spaces between them"
+    } else if item.starts_with('#') {
+        "an item begins with `#`. A comment needs a line of its own"
+    } else if item.starts_with('=') {
+        "an item begins with `=`. Write only the items, with spaces between them"
+    } else if outside_classes.any(|part| part.contains([';', '；', '，'])) {
+        "an item contains a semicolon or a wide comma. Separate items with spaces"
+    } else if matches!(kind, Kind::Nodes) && !is_address() {
+        "an item is no address of a node. Write only host[:port][@cluster-port], with commas between them"
+    } else {
+        return None;
+    };
+    Some(why.into())
 }
 
 impl Config {

@@ -6,14 +6,16 @@
 //! file, `source` reads files, `wildcards` finds included ones, `lists` combines their lines, `variables` reads the
 //! environment, `secrets` files with one secret, `eviction` has the eviction policy, `implied` chooses the persistence,
 //! `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes files, `title`
-//! makes the title of the process. `image` adapts a server to its container, and `lone_server` refuses one that was
-//! meant to be a node. In tests, `reference` generates the reference of the manual.
+//! makes the title of the process. `image` adapts a server to its container, `bitnami` checks the variables of
+//! other images, and `lone_server` refuses a server that was meant to be a node. In tests, `reference` generates the
+//! reference of the manual.
 //! A new setting needs a row in `effective/` and a field in `settings.rs`.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to read secrets, to check the directory `dir`, and to check at the end of a load that the log file can
 //! be opened.
 
+mod bitnami;
 mod cluster;
 mod command_line;
 mod discovery;

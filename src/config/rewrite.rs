@@ -11,6 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use super::error::reason;
+use super::lone_server::needs_nodes;
 use super::table::{self, SettingSpec};
 use super::text::{normalize, quoted, split_words, trim, with_line_ends_of};
 use super::value::{Kind, Value};
@@ -105,7 +106,9 @@ impl Config {
                 self.push_setting(&mut new, index, row, has_includes);
             }
         }
-        for (index, row) in table::rows().filter(|(index, _)| !is_final[*index] && !self.external.contains(index)) {
+        // A single server would refuse to start with a setting of a cluster, which has no effect on it.
+        let rows = table::rows().filter(|(_, row)| self.is_clustered() || !needs_nodes(row.name));
+        for (index, row) in rows.filter(|(index, _)| !is_final[*index] && !self.external.contains(index)) {
             // No value of `replicaof` in a file means "no master".
             let write_default = all && row.name != "replicaof";
             let differs = || row.kind.format(&self.values[index]) != row.default.as_bytes();

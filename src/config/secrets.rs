@@ -27,12 +27,7 @@ pub(super) struct SecretFile {
     place: String,
 }
 
-/// The name of the option for the file of a sensitive setting.
-pub(super) fn file_option(row: &SettingSpec) -> String {
-    format!("{}{SUFFIX}", row.name)
-}
-
-/// The opposite of [`file_option`], in any case.
+/// The sensitive setting whose file this option names, in any case.
 pub(super) fn of_file_option(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     let (index, row, _) = table::find(name.to_ascii_lowercase().strip_suffix(SUFFIX.as_bytes())?)?;
     row.sensitive.then_some((index, row))

@@ -45,8 +45,7 @@ pub(super) fn with_line_ends_of(original: &[u8], normal: Vec<u8>) -> Vec<u8> {
 
 /// What probably makes a line invalid, if its error does not show that. `words` are those of the line.
 pub(super) fn likely_cause(words: &[Vec<u8>]) -> Option<String> {
-    let is_invisible =
-        |c: &char| *c != ' ' && (c.is_whitespace() || c.is_control() || matches!(c, '\u{200b}' | '\u{feff}'));
+    let is_invisible = |c: &char| *c != ' ' && (is_blank(*c) || c.is_control());
     let text = String::from_utf8_lossy(&words.concat()).into_owned();
     if let Some(invisible) = text.chars().find(is_invisible) {
         return Some(format!("The line contains the invisible character U+{:04X}", u32::from(invisible)));
@@ -62,6 +61,11 @@ pub(super) fn likely_cause(words: &[Vec<u8>]) -> Option<String> {
         return None;
     };
     Some(cause.to_owned())
+}
+
+/// Whether a character is a space of any width.
+pub(super) fn is_blank(char: char) -> bool {
+    char.is_whitespace() || matches!(char, '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
 pub(super) fn trim(mut line: &[u8]) -> &[u8] {

@@ -1,7 +1,7 @@
 //! Settings in environment variables: `HOLDFAST_HTTP_PORT=9121` is `http-port 9121`.
 //!
-//! Other programs set variables with this prefix, too. So a name that is no setting stops the start only if it is
-//! probably the password that the server lacks, and no message shows the value of such a variable.
+//! A name that is no setting stops the start, like an unknown option, unless it is known to belong to another program.
+//! No message shows the value of such a variable, because it may be a password.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -18,9 +18,9 @@ use crate::base::logins::hide_logins;
 pub(crate) type Variable = (OsString, OsString);
 
 const PREFIX: &str = "HOLDFAST_";
-/// Variables in which images of Redis and Valkey expect the password.
-const FOREIGN_PASSWORDS: [&str; 4] =
-    ["REDIS_PASSWORD", "REDIS_PASSWORD_FILE", "VALKEY_PASSWORD", "VALKEY_PASSWORD_FILE"];
+/// Variables in which the Spring starter and images of Redis and Valkey expect the password.
+const FOREIGN_PASSWORDS: [&str; 5] =
+    ["HOLDFAST_PASSWORD", "REDIS_PASSWORD", "REDIS_PASSWORD_FILE", "VALKEY_PASSWORD", "VALKEY_PASSWORD_FILE"];
 /// Without their values the server would lack its users or its cluster, so an empty variable is an error.
 const NEVER_EMPTY: [&str; 2] = ["aclfile", "cluster-nodes"];
 
@@ -28,7 +28,6 @@ const NEVER_EMPTY: [&str; 2] = ["aclfile", "cluster-nodes"];
 #[derive(Debug, Clone, Default)]
 pub(super) struct VariableReport {
     used: Vec<String>,
-    warnings: Vec<String>,
     /// A variable that was probably meant as the password.
     ignored_password: Option<String>,
 }
@@ -38,11 +37,6 @@ impl Config {
     pub(crate) fn variables_line(&self) -> Option<String> {
         let used = &self.variables.used;
         (!used.is_empty()).then(|| format!("Settings from variables: {}", used.join(", ")))
-    }
-
-    /// A line for each variable that looks like a setting, but has no effect.
-    pub(crate) fn variable_warnings(&self) -> Vec<String> {
-        self.variables.warnings.clone()
     }
 }
 
@@ -71,11 +65,12 @@ impl Loader<'_> {
             if FOREIGN_PASSWORDS.contains(&&**variable) && !value.is_empty() {
                 self.config.variables.ignored_password = Some(variable.to_string());
             }
-            let Some(suffix) = variable.strip_prefix(PREFIX).filter(|suffix| !is_foreign(suffix, value)) else {
+            let normal = variable.to_ascii_uppercase().replace('-', "_");
+            let Some(suffix) = normal.strip_prefix(PREFIX).filter(|suffix| !is_foreign(suffix, value)) else {
                 continue;
             };
             let name = setting_name(suffix);
-            let Some((index, row)) = setting_of(name.as_bytes()) else {
+            let Some((index, row)) = setting_of(name.as_bytes()).filter(|_| variable.starts_with(PREFIX)) else {
                 self.load_unknown(variable, &name, value);
                 continue;
             };
@@ -108,7 +103,7 @@ impl Loader<'_> {
         if text.is_empty() && (row.sensitive || NEVER_EMPTY.contains(&row.name)) {
             return Err("it is empty. Give it a value, or remove it".to_owned());
         }
-        let source = format!("Variable {PREFIX}{}", name.to_ascii_uppercase().replace('-', "_"));
+        let source = format!("Variable {}", variable_name(name));
         if secrets::of_file_option(name.as_bytes()).is_some() {
             self.note_secret_file(index, row, text, source);
             return Ok(());
@@ -131,18 +126,15 @@ impl Loader<'_> {
     /// A variable that is no setting of holdfast.
     fn load_unknown(&mut self, variable: &str, name: &str, value: &[u8]) {
         match other_versions::check(name.as_bytes(), &[trim(value).to_vec()]) {
-            _ if value.is_empty() => {}
+            _ if trim(value).is_empty() => {}
             Some(Ok(ignored)) => self.config.ignored.extend(ignored),
             Some(Err(why)) => self.refuse(ConfigError::Other(format!("Variable {variable}: {why}"))),
             None => {
-                let report = &mut self.config.variables;
-                let hint = similar(name).map(|known| format!(". Did you mean {known}?")).unwrap_or_default();
-                report
-                    .warnings
-                    .push(format!("The environment variable {variable} is ignored: there is no such setting{hint}"));
-                if name.contains("pass") {
-                    report.ignored_password = Some(variable.to_owned());
-                }
+                let hint = table::nearest(name).map(|known| format!(". Did you mean {}?", variable_name(known)));
+                self.refuse(ConfigError::Other(format!(
+                    "Variable {variable}: there is no such setting. Correct its name, or unset it for the server{}",
+                    hint.unwrap_or_default()
+                )));
             }
         }
     }
@@ -154,9 +146,8 @@ fn unquoted(text: &[u8]) -> Option<&[u8]> {
     (quote == last && !inner.contains(quote)).then_some(inner)
 }
 
-/// Whether the server reads this variable as a setting.
-pub(super) fn is_setting(variable: &str) -> bool {
-    variable.strip_prefix(PREFIX).is_some_and(|suffix| setting_of(setting_name(suffix).as_bytes()).is_some())
+fn variable_name(setting: &str) -> String {
+    format!("{PREFIX}{}", setting.to_ascii_uppercase().replace('-', "_"))
 }
 
 fn setting_name(suffix: &str) -> String {
@@ -170,26 +161,25 @@ fn setting_of(name: &[u8]) -> Option<(usize, &'static SettingSpec)> {
     found.map(|(index, row, _)| (index, row)).or_else(|| secrets::of_file_option(name))
 }
 
-/// The variable that differs from this name only in the separators of its words.
-fn similar(name: &str) -> Option<String> {
-    let files = table::rows().filter(|(_, row)| row.sensitive).map(|(_, row)| secrets::file_option(row));
-    let mut names = table::rows().flat_map(|(_, row)| row.names()).map(str::to_owned).chain(files);
-    let known = names.find(|known| known.replace('-', "") == name.replace('-', ""))?;
-    Some(format!("{PREFIX}{}", known.to_ascii_uppercase().replace('-', "_")))
-}
-
 /// Whether the variable with this name after the prefix has another purpose than a setting.
 fn is_foreign(suffix: &str, value: &[u8]) -> bool {
+    /// The properties of the starter. Spring accepts their words with and without an underscore between them.
+    const OF_STARTER: [&str; 9] =
+        ["USERNAME", "PASSWORD", "SSLBUNDLE", "KEYPREFIX", "TTL", "WAITFOR", "STRICTFENCING", "ORDER", "DRAINTIMEOUT"];
     let words: Vec<&str> = suffix.split('_').collect();
     let is_number = |word: &str| word.parse::<u32>().is_ok();
     match words[..] {
-        // Of the subcommands and the image, and the paths of programs in scripts.
-        ["URL" | "KEY" | "OWNER" | "TOKEN"] | ["IMAGE", "VOLUME"] | [.., "BIN"] => true,
-        ["KEY" | "TOKEN", number] => is_number(number),
+        // Of the libraries, the subcommands and the image.
+        ["URL" | "KEY" | "OWNER" | "TOKEN"] | ["AGENT" | "MIGRATE", _, ..] | ["IMAGE", "VOLUME"] => true,
+        ["KEY" | "TOKEN", number] if is_number(number) => true,
+        _ if OF_STARTER.contains(&&*words.concat()) => true,
+        // Of scripts that build or install a version.
+        [.., "BIN" | "BUILD" | "COMMIT" | "IMAGE" | "SHA256" | "TAG" | "VERSION"] => true,
         // Kubernetes sets the others for each service whose name begins with `holdfast`. So do the links of Docker.
         [.., "PORT"] if ["tcp://", "udp://", "sctp://"].iter().any(|url| value.starts_with(url.as_bytes())) => true,
+        [.., "NAME"] if value.starts_with(b"/") => true,
         _ => words.windows(2).any(|pair| match pair {
-            ["SERVICE", "HOST" | "PORT"] => true,
+            ["SERVICE", "HOST" | "PORT"] | ["ENV", _] => true,
             ["PORT", number] => is_number(number),
             _ => false,
         }),

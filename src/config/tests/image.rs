@@ -13,7 +13,7 @@ fn options_in_a_variable_of_another_image_continue_the_config_file() {
         let variables = [IMAGE, options, ("HOLDFAST_HZ", "3")];
         let config = load("timeout 1", &variables, &["--maxclients", "4"]).expect(name);
         let values = ["requirepass", "timeout", "hz", "maxclients"].map(|name| value_of(&config, name));
-        assert_eq!((values, config.variable_warnings()), (["\"a\"", "2", "3", "4"].map(String::from), Vec::new()));
+        assert_eq!(values, ["\"a\"", "2", "3", "4"]);
         assert_eq!(load("", &[options], &[]).expect("valid").requirepass, b"", "only the image reads {name}");
     }
 }
@@ -32,41 +32,65 @@ fn invalid_option_in_a_variable_shows_no_password() {
 }
 
 #[test]
-fn node_of_redis_cluster_needs_the_list_of_nodes() {
-    for line in ["cluster-config-file nodes.conf", "cluster-node-timeout 15000", "cluster-announce-bus-port 1"] {
-        let file = format!("cluster-enabled yes\n{line}");
-        let (error, name) = (load(&file, &[], &[]).expect_err(line), line.split(' ').next().expect("a name"));
-        assert!(error.contains("Set `cluster-nodes`") && error.ends_with(&format!("remove `{name}`")), "{error}");
-        assert!(load(&file, &[], &NODES).is_ok() && load(line, &[], &[]).is_ok(), "{line}");
+fn setting_of_a_node_needs_the_list_of_nodes() {
+    for line in [
+        "cluster-bootstrap no",
+        "cluster-rejoin yes",
+        "cluster-config-file other.conf",
+        "cluster-node-timeout 5000",
+        "cluster-announce-bus-port 1",
+    ] {
+        for file in [line.to_owned(), format!("cluster-enabled yes\n{line}")] {
+            let (error, name) = (load(&file, &[], &[]).expect_err(line), line.split(' ').next().expect("a name"));
+            assert!(error.contains("Set `cluster-nodes`") && error.ends_with(&format!("remove `{name}`")), "{error}");
+            assert!(load(&file, &[], &NODES).is_ok(), "{line}");
+        }
     }
+    assert!(load("", &[("HOLDFAST_CLUSTER_BOOTSTRAP", "no")], &["--cluster-nodes", ""]).is_err());
     assert!(load("cluster-enabled yes\ncluster-announce-ip a\ncluster-announce-port 1", &[], &[]).is_ok());
+    for default in ["cluster-config-file nodes.conf", "cluster-node-timeout 15000"] {
+        assert!(load(default, &[], &[]).is_ok() && load(default, &[], &["--cluster-enabled", "yes"]).is_err());
+    }
+    assert!(load("cluster-feature-level-max 12", &[], &[]).is_ok());
 }
 
 #[test]
-fn variable_that_was_meant_to_form_a_cluster_stops_a_single_server() {
-    for (name, value, is_refused) in [
-        ("HOLDFAST_CLUSTER_NODE", "a", true),
-        ("HOLDFAST_CLUSTERNODES", "a,b,c", true),
-        ("HOLDFST_CLUSTER_NODES", "a,b,c", true),
-        ("holdfast-cluster-nodes", "a,b,c", true),
-        ("HOLDFAST_CLUSTER_NODES_FILE", "nodes", true),
-        ("HOLDFAST_NODES", "a b c", true),
-        ("HOLDFAST_CLUSTER_PEERS", "a,b,c", true),
-        ("REDIS_REPLICATION_MODE", "slave", true),
-        ("VALKEY_NODES", "a b c", true),
-        ("REDIS_REPLICATION_MODE", "master", false),
-        ("HOLDFAST_CLUSTER_NODE_TIMEOUT", "5000", false),
-        ("HOLDFAST_CLUSTER_NODE", "", false),
-        ("HOLDFAST_CLUSTER_NAME", "my locks", false),
-        ("HOLDFAST_CLUSTER", "production", false),
-        ("HOLDFAST_NODES", "redis://a,b,c", false),
-    ] {
-        let error = load("", &[IMAGE, (name, value)], &[]).err();
-        let names_remedy = |error: String| error.contains(name) && error.contains("Set HOLDFAST_CLUSTER_NODES");
-        assert_eq!(error.map(names_remedy), is_refused.then_some(true), "{name}={value}");
-        assert!(load("", &[IMAGE, (name, value)], &NODES).is_ok(), "{name}={value}");
+fn single_server_can_start_with_the_file_that_it_has_rewritten() {
+    let mut config = load("", &[], &[]).expect("valid");
+    set(&mut config, &[("cluster-node-timeout", "5000")]).expect("settable");
+    for all in [false, true] {
+        let file = String::from_utf8(config.rewritten(b"", all, &[])).expect("text");
+        load(&file, &[], &[]).expect("valid");
     }
-    assert!(load("", &[("REDIS_NODES", "a b c")], &[]).is_ok(), "outside of the image, it is for an application");
+}
+
+#[test]
+fn variable_of_another_image_is_refused_until_the_settings_satisfy_it() {
+    let disabled = ["--rename-command", "flushdb", "", "--rename-command", "FLUSHALL", ""];
+    for (name, value, remedy, options) in [
+        ("REDIS_DATA_DIR", "/dev", "set HOLDFAST_DIR=/dev", &["--dir", "/dev/"][..]),
+        ("REDIS_DISABLE_COMMANDS", "FLUSHDB,FLUSHALL", r#"FLUSHDB "" --rename-command FLUSHALL ""`"#, &disabled),
+        ("VALKEY_TLS_ENABLED", "yes", "HOLDFAST_TLS_PORT", &["--tls-port", "6380"]),
+        ("REDIS_ACLFILE", "/users.acl", "Set HOLDFAST_ACLFILE=/users.acl", &["--aclfile", "/users.acl"]),
+        ("REDIS_PORT_NUMBER", "7000", "Set HOLDFAST_PORT=7000", &["--port", "7000"]),
+        ("REDIS_REPLICATION_MODE", "slave", "Set HOLDFAST_CLUSTER_NODES", &NODES),
+        ("VALKEY_NODES", "a b c", "Set HOLDFAST_CLUSTER_NODES", &NODES),
+    ] {
+        let error = load("", &[IMAGE, (name, value)], &[]).expect_err(name);
+        assert!(error.contains(remedy) && error.ends_with(&format!("or unset {name}")), "{error}");
+        load("", &[IMAGE, (name, value)], options).expect(name);
+        load("", &[IMAGE, (name, "")], &[]).expect(name);
+        load("", &[(name, value)], &[]).expect("outside of the image, it is for an application");
+    }
+
+    let harmless = [
+        IMAGE,
+        ("REDIS_REPLICATION_MODE", "master"),
+        ("REDIS_TLS_ENABLED", "no"),
+        ("REDIS_PORT_NUMBER", "6379"),
+        ("REDIS_PORT", "tcp://10.0.0.1:6379"),
+    ];
+    load("", &harmless, &[]).expect("valid");
 }
 
 #[test]

@@ -76,6 +76,14 @@ fn list_in_another_syntax_is_refused_from_each_source() {
         ("cluster-nodes", "a:1;b:1;c:1", "a semicolon"),
         ("cluster-nodes", "[a,b,c]", "no brackets"),
         ("bind", "10.0.0.1;::1", "a semicolon"),
+        ("lock-names", "a:*\u{a0}b:*", "U+00A0"),
+        ("cache-names", "a:*,\u{200b}b:*", "U+200B"),
+        ("lock-watchdog", "a:*\u{3000}b:* 5m", "U+3000"),
+        ("lock-names", "=a*", "begins with `=`"),
+        ("cluster-nodes", "= a,b,c", "begins with `=`"),
+        ("cluster-nodes", "- a - b - c", "no address of a node"),
+        ("cluster-nodes", "a=10.0.0.1,b=10.0.0.2", "no address of a node"),
+        ("cluster-nodes", "${FIRST},b,c", "no address of a node"),
     ] {
         let variable = (format!("HOLDFAST_{}", name.to_uppercase().replace('-', "_")).into(), value.into());
         let from_variable = Config::read(&[], &mut &b""[..], &[variable], |_| Vec::new()).expect_err(value);

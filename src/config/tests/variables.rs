@@ -103,8 +103,15 @@ fn variable_that_a_script_passes_as_an_option_applies_once() {
 #[test]
 fn variables_of_kubernetes_and_of_the_subcommands_have_no_effect() {
     let mut variables = Vec::new();
-    for service in ["HOLDFAST", "HOLDFAST_HTTP", "HOLDFAST_TLS", "HOLDFAST_CLUSTER", "HOLDFAST_SENTINEL", "HOLDFAST_0"]
-    {
+    for service in [
+        "HOLDFAST",
+        "HOLDFAST_METRICS",
+        "HOLDFAST_HTTP",
+        "HOLDFAST_TLS",
+        "HOLDFAST_CLUSTER",
+        "HOLDFAST_SENTINEL",
+        "HOLDFAST_0",
+    ] {
         for (name, value) in [
             ("PORT", "tcp://10.0.0.1:6379"),
             ("SERVICE_HOST", "10.0.0.1"),
@@ -113,39 +120,47 @@ fn variables_of_kubernetes_and_of_the_subcommands_have_no_effect() {
             ("PORT_6379_TCP", "tcp://10.0.0.1:6379"),
             ("PORT_6379_TCP_PORT", "6379"),
             ("PORT_6379_TCP_ADDR", "10.0.0.1"),
+            ("PORT_6379_TCP_PROTO", "tcp"),
+            ("NAME", "/app/holdfast"),
+            ("ENV_HOLDFAST_HTTP_PORT", "9121"),
         ] {
             variables.push((format!("{service}_{name}"), value));
         }
     }
-    let own = ["URL", "KEY", "KEY_2", "OWNER", "TOKEN", "TOKEN_2", "BIN", "OLD_BIN"];
-    variables.extend(own.map(|name| (format!("HOLDFAST_{name}"), "a")));
+    let own = "URL KEY KEY_2 OWNER TOKEN TOKEN_2 BIN OLD_BIN VERSION IMAGE_TAG BUILD AGENT_LISTEN MIGRATE_FROM \
+               USERNAME SSL_BUNDLE KEYPREFIX KEY_PREFIX TTL WAIT_FOR STRICT_FENCING ORDER DRAIN_TIMEOUT";
+    variables.extend(own.split(' ').map(|name| (format!("HOLDFAST_{name}"), "a")));
+    variables.push(("HOLDFAST_DATA_DIR".to_owned(), ""));
     let config = from_variables(&variables.iter().map(|(name, value)| (&**name, *value)).collect::<Vec<_>>());
     assert_eq!(config.values, Config::default().values);
-    assert_eq!((config.variables_line(), config.variable_warnings()), (None, Vec::new()));
+    assert_eq!(config.variables_line(), None);
 }
 
 #[test]
-fn misspelt_variables_get_a_warning_without_their_value() {
-    assert_eq!(
-        load("requirepass a", &[("HOLDFAST_REQUIRE_PASS", "secret"), ("HOLDFAST_PROT", "1")], &[])
-            .expect("valid")
-            .variable_warnings(),
-        [
-            "The environment variable HOLDFAST_PROT is ignored: there is no such setting",
-            "The environment variable HOLDFAST_REQUIRE_PASS is ignored: there is no such setting. Did you mean \
-             HOLDFAST_REQUIREPASS?",
-        ]
-    );
+fn unknown_variable_stops_the_start_without_showing_its_value() {
+    for (name, hint) in [
+        ("HOLDFAST_DATA_DIR", ""),
+        ("HOLDFAST_CLUSTER_SEEDS", ""),
+        ("HOLDFAST_NODES", ""),
+        ("HOLDFAST_CLUSTER_NODES_FILE", ""),
+        ("HOLDFAST_REQUIRE_PASS", ". Did you mean HOLDFAST_REQUIREPASS?"),
+        ("HOLDFAST_CLUSTER_NODE", ". Did you mean HOLDFAST_CLUSTER_NODES?"),
+        ("holdfast-cluster-nodes", ". Did you mean HOLDFAST_CLUSTER_NODES?"),
+    ] {
+        assert_eq!(
+            load("requirepass a", &[(name, "secret")], &[]).expect_err(name),
+            format!("Variable {name}: there is no such setting. Correct its name, or unset it for the server{hint}")
+        );
+    }
 }
 
 #[test]
 fn password_in_a_variable_that_is_not_read_stops_an_open_server() {
-    for name in ["REDIS_PASSWORD", "HOLDFAST_REQUIRE_PASS"] {
+    for name in ["REDIS_PASSWORD", "HOLDFAST_PASSWORD"] {
         let error = load("", &[(name, "secret")], &[]).expect_err("no password").to_string();
         assert!(error.contains(&format!("it does not read {name}")) && !error.contains("secret"), "{error}");
+        assert!(load("requirepass a", &[(name, "secret")], &[]).is_ok(), "{name}");
     }
-    let with_own = load("requirepass a", &[("REDIS_PASSWORD", "secret")], &[]);
-    assert_eq!(with_own.expect("valid").variable_warnings(), [""; 0]);
 }
 
 #[test]

@@ -21,10 +21,8 @@ impl Users {
     /// The errors of the file, with the texts of redis-server 7.0.15.
     pub(crate) fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
         let mut loader = Loader { users: self.initial(), all_channels, names: BTreeSet::new(), errors: Vec::new() };
-        for (line, number) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..) {
-            if !line.is_empty() && !line.starts_with(b"#") {
-                loader.read_line(path, number, line);
-            }
+        for (line, number) in user_lines(text) {
+            loader.read_line(path, number, line);
             if loader.errors.len() > ERROR_BYTES_MAX {
                 loader.errors.truncate(ERROR_BYTES_MAX);
                 loader.report(&[b"... More errors follow. "]);
@@ -38,6 +36,12 @@ impl Users {
         loader.report(&[b"WARNING: ACL errors detected, no change to the previously active ACL rules was performed"]);
         Err(loader.errors)
     }
+}
+
+/// The lines of an ACL file that are neither empty nor comments, with their numbers.
+pub(crate) fn user_lines(text: &[u8]) -> impl Iterator<Item = (&[u8], usize)> {
+    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
+    lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(b"#"))
 }
 
 /// What the lines so far have produced.

@@ -23,6 +23,7 @@ mod users;
 mod wrong_word;
 
 pub(crate) use catalog::Catalog;
+pub(crate) use file::user_lines;
 pub(crate) use foreign::is_foreign_command;
 pub(crate) use log::{Log, Origin, Reason, Record};
 pub(crate) use request::AclRequest;

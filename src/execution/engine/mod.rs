@@ -80,7 +80,7 @@ pub(crate) use commands::observer::{Call, Observer};
 pub(crate) use commands::{Commands, RegisteredCommand};
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use leadership::planned_failover::{CopiedSession, Handover, IdleCopy};
-pub(crate) use local::config_check::config_errors;
+pub(crate) use local::config_check::{config_errors, lacks_password};
 pub(crate) use local::stats::Durations;
 pub(crate) use persistence::SnapshotKind;
 pub(crate) use quota::{RefusedWrites, request_bytes};

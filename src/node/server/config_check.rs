@@ -15,6 +15,9 @@ const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server 
                      with other servers. To form a cluster, set `cluster-nodes`";
 const NO_REPLICAS: &str = "`min-replicas-to-write` makes this server refuse all writes and locks with NOREPLICAS, \
                            because a single server has no replicas. Remove the option, or form a cluster";
+const PROTECTED: &str = "This server refuses clients in other containers and on the host while the user `default` has \
+                         no password. Set HOLDFAST_REQUIREPASS, or HOLDFAST_PROTECTED_MODE=no if only trusted clients \
+                         can reach it";
 /// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
 const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 
@@ -74,10 +77,12 @@ pub(crate) fn config_warnings(config: &Config) -> Vec<String> {
     });
     let no_writes = (config.requires_replicas() && !config.is_clustered()).then(|| NO_REPLICAS.to_owned());
     let warnings = [ineffective, config.eviction_warning(), config.bind_warning(), alone, no_writes, slow_release];
-    config
-        .variable_warnings()
+    // The health check of the image comes from the loopback interface, so it does not notice this.
+    let is_closed = config.is_in_image() && config.protected_mode && engine::lacks_password(config, FAMILIES);
+    warnings
         .into_iter()
-        .chain(warnings.into_iter().flatten())
+        .flatten()
+        .chain(is_closed.then(|| PROTECTED.to_owned()))
         .chain(config.unused_dir_warning())
         .chain(config.list_warnings())
         .chain(config.lock_names_warning())

@@ -16,6 +16,12 @@ pub(crate) fn config_errors(config: &Config, families: &[Family]) -> Vec<String>
     renames.into_iter().chain(of_users.into_iter().flatten()).collect()
 }
 
+/// Whether these valid settings leave the user `default` without a password.
+pub(crate) fn lacks_password(config: &Config, families: &[Family]) -> bool {
+    let users = initial_users(Commands::standard(Family::commands(families)), config);
+    users.is_ok_and(|users| users.default_user().has_no_password())
+}
+
 /// The operator may have changed `requirepass` to withdraw the other password, or the other way round.
 fn replaced_password(config: &Config, users: &Users) -> Option<String> {
     let is_required = !config.requirepass.is_empty() && users.default_user().is_enabled();

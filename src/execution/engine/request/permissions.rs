@@ -2,7 +2,7 @@
 
 use crate::config::{Config, Permission};
 use crate::database::command::{CommandError, Flags, clip_word};
-use crate::execution::acl::{AclRequest, Catalog, Denied, Log, Origin, Reason, Users};
+use crate::execution::acl::{AclRequest, Catalog, Denied, Log, Origin, Reason, Users, user_lines};
 use crate::execution::engine::commands::{Commands, RegisteredCommand};
 use crate::execution::engine::{BusyHandler, Local};
 use crate::execution::session::{Client, Session, SessionFlags};
@@ -179,8 +179,17 @@ const TWO_SOURCES: &str = "Configuring Redis with users defined in redis.conf an
 /// The complete text for the client, which lists all errors in the file.
 pub(crate) fn read_acl_file(config: &Config, users: &Users) -> Result<Users, Vec<u8>> {
     let (path, text) = config.read_acl_file().map_err(String::into_bytes)?;
-    let users = users.loaded(&path, &text, config.acl_pubsub_default_all_channels)?;
-    Ok(with_passwords(users, config))
+    let users = with_passwords(users.loaded(&path, &text, config.acl_pubsub_default_all_channels)?, config);
+
+    // A failed template or an interrupted copy leaves such a file.
+    if !users.asks_for_password() && user_lines(&text).next().is_none() {
+        let why = format!(
+            "{path} has no user, so the server would have no password. Add the users. If no password is intended, add \
+             the line `user default on nopass ~* &* +@all`"
+        );
+        return Err(why.into_bytes());
+    }
+    Ok(users)
 }
 
 /// Gives the user `default` the passwords of the settings. Redis ignores `requirepass` beside an ACL file or a line
