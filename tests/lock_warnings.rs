@@ -82,7 +82,8 @@ fn each_forced_release_is_logged_with_its_user_and_address() {
     assert_eq!(operator.ask("FLUSHALL"), "+OK");
     let log = log_with(&dir, "All locks of database 0 (1) were released by force: FLUSHALL of user \"oncall\"", 1);
     assert_eq!(log.matches("s: DEL of user \"oncall\", client 127.0.0.1:").count(), 30, "{log}");
-    assert!(log.contains("Lock \"lock:订单:29\" was released by force") && !log.contains("secret"), "{log}");
+    let last = "Lock \"lock:订单:<sha256:b107c42a>\" was released by force";
+    assert!(log.contains(last) && !log.contains("secret"), "{log}");
 }
 
 #[test]
@@ -122,7 +123,7 @@ fn session_id_in_a_key_reaches_neither_the_log_nor_a_metric() {
     log_with(&dir, "It may be stuck", 1);
     assert!(first.ask("LOCKS SLOW").contains(ID));
     let labels = first.ask("LOCKS SLOW REDACT");
-    assert!(labels.contains("PHPREDIS_SESSION:<sha256:") && !labels.contains(ID), "{labels}");
+    assert!(labels.contains(r#""key", "<sha256:"#) && !labels.contains(ID), "{labels}");
 
     // A deadlock, and then an overlap on each of two keys.
     assert!(first.ask(&format!("LOCK a:{ID} one PX 900000")).starts_with(':'));
@@ -171,7 +172,7 @@ fn addresses_and_logins_reach_neither_the_log_nor_a_metric() {
     let labels = client.ask("LOCKS SLOW REDACT");
     assert_eq!(server.connect().ask("DEL orders:42"), ":1");
 
-    for text in [labels, log_with(&dir, "Lock \"orders:42\"", 1)] {
+    for text in [labels, log_with(&dir, "Lock \"orders:<sha256:", 1)] {
         assert!(text.contains("lock:cart:<sha256:") && !text.contains("alice") && !text.contains("hunter2"), "{text}");
     }
 }

@@ -140,9 +140,9 @@ def check_stuck(server, applications, prometheus):
         assert leaking("take order:7 0") == "true"
         with watching(server) as audit:
             wait_until("two alerts fire", lambda: len(call_and_read_alerts()) >= 2, 3 * HEALTHY_S, pause_s=1)
-            assert call_and_read_alerts() == {"order:7", "lock:export"}
+            assert call_and_read_alerts() == {"order:<sha256:15e03a86>", "lock:export"}
             report = audit.finish()
-        assert server.reports_stuck("order:7") and server.reports_stuck("lock:export")
+        assert server.reports_stuck("order:<sha256:15e03a86>") and server.reports_stuck("lock:export")
 
     stuck = {it["example"]["key"] for lock in report["locks"] for it in lock["findings"]
              if (lock["certainty"], it["id"]) == ("certain", "never-released")}

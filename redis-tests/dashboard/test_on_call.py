@@ -298,7 +298,7 @@ def test_a_key_that_the_user_may_not_read_stops_no_other_row(window):
     window.lock("secret:1", "worker")
     administrator.ask("ACL", "SETUSER", "default", "resetkeys", "~marker:*")
     with refreshed(window):
-        window.open_details("secret:1").get_by_text("NOPERM").wait_for()
+        window.open_details("secret:<sha256:808d0577>").get_by_text("NOPERM").wait_for()
     assert "Not up to date" not in window.page.locator("main").inner_text()
 
     administrator.ask("ACL", "SETUSER", "default", "-locks|history")

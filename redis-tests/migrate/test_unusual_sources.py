@@ -101,7 +101,7 @@ def test_known_types_move_from_a_newer_version(imitated, version):
                                                          ("FUNCTION", "DUMP")]]
 
     imitation.replacements = {payloads[1]: sealed(b"\x40" + payloads[1][1:-10], version)}
-    refuse(move, f"the key 'orders:42': its type is from RDB version {version}")
+    refuse(move, f"the key 'orders:<sha256:8a5f217d>': its type is from RDB version {version}")
 
     imitation.replacements = {payload: sealed(payload[:-10], version) for payload in payloads}
     move.switch()

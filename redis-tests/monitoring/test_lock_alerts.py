@@ -1,7 +1,11 @@
 """The alerts about locks fire in a real Prometheus, even for events from before its first scrape of the server."""
 
+import hashlib
+import shlex
+import subprocess
 import time
 
+from lib import BINARY, ROOT
 from lib.processes import free_port
 from lib.prometheus import RULES, start_prometheus
 from lib.server import Server
@@ -36,3 +40,27 @@ def test_first_events_of_a_server_raise_their_alerts(client):
             wait_for({("LockCallersGiveUp", "import:*"), ("LockOverlap", "cart:*"), ("LockLeasesExpired", None),
                       ("LockReleasedByForce", "stock:*"), ("LockMaxHoldReached", None)}, firing, prometheus)
             assert "A lock of stock:* was taken from its holder" in prometheus.alert_texts("LockReleasedByForce")[0]
+
+
+def test_stuck_lock_raises_its_alert_with_the_user_of_the_manual(client):
+    page = (ROOT / "docs/operating/security.md").read_text()
+    (user,) = [shlex.split(line)[3:] for line in page.splitlines() if "ACL SETUSER prometheus" in line]
+    rules = RULES.read_text().replace("holdfast_stuck_lock_seconds > 60", "holdfast_stuck_lock_seconds > 1")
+    key, port = "voucher:K7QX-WXYZ", free_port()
+    logged = f"voucher:<sha256:{hashlib.sha256(key.encode()).hexdigest()[:8]}>"
+
+    server = Server("--http-port", port, "--lock-log-slower-than", 100, "--user", *user)
+    login = {"username": "prometheus", "password": "password"}
+    with server, server.connect() as holder, server.connect() as waiter:
+        assert holder.ask("CLIENT", "SETNAME", "checkout") and holder.ask("LOCK", key, "worker-7", "PX", 600_000)
+        waiter.send("LOCK", key, "worker-8", "PX", 1000, "BLOCK", 0)
+        with start_prometheus(client, [f"127.0.0.1:{port}"], rules, basic_auth=login) as prometheus:
+            wait_for({("LockHeldTooLong", None)}, firing, prometheus)
+            (text,) = prometheus.alert_texts("LockHeldTooLong")
+            assert f"Client 127.0.0.1 checkout holds the lock {logged}" in text, text
+            assert len(prometheus.values(f'holdfast_slow_lock_seconds{{key="{logged}"}}')) == 2
+            assert not any(secret in str(prometheus.alerts()) for secret in ("K7QX", "worker"))
+
+        found = subprocess.check_output([BINARY, "locks", logged, "--url", server.address], text=True)
+        assert key in found and "worker-7" in found, found
+        assert logged in server.log() and "K7QX" not in server.log()

@@ -108,7 +108,7 @@ def test_an_overlap_reaches_the_log_the_metrics_and_the_command_line():
         for part in ("(slow) had not released", "(second) acquired", "lease was 50ms"):
             assert part in report
         assert "overlap of" in locks(server, "cart:7")
-        wait_until("it is logged", lambda: 'Lock "cart:7" had an overlap' in server.log())
+        wait_until("it is logged", lambda: 'Lock "cart:<sha256:1c4e53c1>" had an overlap' in server.log())
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         metrics = opener.open(f"http://127.0.0.1:{http_port}/metrics").read().decode()
         assert 'holdfast_lock_overlaps_total{name="cart:*"} 1\n' in metrics

@@ -1,8 +1,9 @@
 //! Shows only those parts of a key that are known to be harmless, in the log and in metric labels.
 //!
 //! A key can contain anything: a session cookie, an e-mail address, or a URL with a login. No list of such forms is
-//! complete, so this module knows only what a programmer writes, which is words and small numbers. It shows a key as
-//! far as that goes, and hides all the rest, because a later part of a secret can look like a word.
+//! complete, and no test of spelling can tell an id from a secret: `482913` may be an order or a one-time password. So
+//! a key is shown only as far as it has plain words. All the rest is hidden, because a later part of a secret can look
+//! like a word.
 //!
 //! A hash of the whole key stands for the hidden part, so that an operator can still find the lock.
 //!
@@ -16,13 +17,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) const JAVA_STRING_MARK: &[u8] = b"\xac\xed\x00\x05t";
 /// How the hash in a logged key begins.
 pub(crate) const HASH_MARK: &str = "<sha256:";
-/// The digits in one segment. This is enough for a date, but not for the number of a phone or a card.
-const DIGITS_MAX: usize = 8;
 
 /// The setting `hide-user-data-from-log`. One process has one log.
 static HIDES_ALL: AtomicBool = AtomicBool::new(false);
 
-/// Makes the log hide even words and small numbers.
+/// Makes the log hide even plain words.
 pub(crate) fn hide_all_user_data(hides: bool) {
     HIDES_ALL.store(hides, Ordering::Relaxed);
 }
@@ -45,6 +44,16 @@ pub(crate) fn shown_start(key: &[u8]) -> &[u8] {
 /// Like [`hash_secrets`], for a name that stands for many keys in the metrics. It always keeps its harmless start.
 pub(crate) fn hash_secrets_of_label(name: &[u8]) -> Vec<u8> {
     hash_from(name, harmless_start(name).len())
+}
+
+/// Like [`hash_secrets`], but also keeps small numbers such as `7` and `v2`. It is for owners, which are often
+/// numbered, and for keys in the output of a subcommand. It is never for a key in the log.
+pub(crate) fn hash_secrets_except_numbers(text: &[u8]) -> Vec<u8> {
+    /// Enough for a process id, but not for the number of a phone or a card.
+    const DIGITS_MAX: usize = 8;
+    let has_few_digits = text.iter().filter(|byte| byte.is_ascii_digit()).count() <= DIGITS_MAX;
+    let is_number = |word: &str| word.strip_prefix(char::is_lowercase).unwrap_or(word).chars().all(char::is_numeric);
+    hash_after(text, start_with_words(text, |word| is_plain(word) || has_few_digits && is_number(word)).len())
 }
 
 /// Like [`hash_secrets`], for the name of a process. That often has a generated host name, such as `web-7d9f8-x2x9z`.
@@ -79,10 +88,14 @@ fn java_header_len(key: &[u8]) -> usize {
     if key.starts_with(JAVA_STRING_MARK) { key.len().min(JAVA_STRING_MARK.len() + size_of::<u16>()) } else { 0 }
 }
 
-/// The longest start of `key` that has only words and small numbers.
+/// The longest start of `key` that has only [plain](is_plain) words.
 pub(crate) fn harmless_start(key: &[u8]) -> &[u8] {
-    let header = java_header_len(key);
-    let mut at = header;
+    start_with_words(key, is_plain)
+}
+
+/// The longest start of `key` in which each word `is_harmless`.
+fn start_with_words(key: &[u8], is_harmless: impl Fn(&str) -> bool) -> &[u8] {
+    let mut at = java_header_len(key);
     while at < key.len() {
         // What follows the scheme of a URL is neither chosen by a programmer nor free of logins.
         if key[..at].ends_with(b":") && key[at..].starts_with(b"//") {
@@ -90,7 +103,7 @@ pub(crate) fn harmless_start(key: &[u8]) -> &[u8] {
         }
 
         let segment = key[at..].split(|byte| b":/|#=,{}".contains(byte)).next().unwrap_or_default();
-        if let Some(doubt) = first_doubt(segment, at == header) {
+        if let Some(doubt) = first_doubt(segment, &is_harmless) {
             return &key[..at + doubt];
         }
         at += segment.len() + 1;
@@ -99,68 +112,25 @@ pub(crate) fn harmless_start(key: &[u8]) -> &[u8] {
 }
 
 /// Where the first part of `segment` begins that is not known to be harmless.
-fn first_doubt(segment: &[u8], begins_key: bool) -> Option<usize> {
-    let ends_word = |byte: &u8| b"-_. *".contains(byte);
-    let is_known = |char: char| char.is_alphanumeric() || !char.is_ascii() || ends_word(&(char as u8));
+fn first_doubt(segment: &[u8], is_harmless: impl Fn(&str) -> bool) -> Option<usize> {
+    const WORD_ENDS: [char; 5] = ['-', '_', '.', ' ', '*'];
+    let is_known = |char: char| char.is_alphanumeric() || !char.is_ascii() || WORD_ENDS.contains(&char);
 
     // Any other symbol can make data of the words before it, as `@` does in `alice.smith@example.com`.
-    if !str::from_utf8(segment).is_ok_and(|text| text.chars().all(is_known)) {
-        return Some(0);
-    }
+    let Some(text) = str::from_utf8(segment).ok().filter(|text| text.chars().all(is_known)) else { return Some(0) };
 
-    let has_small_numbers = segment.iter().filter(|byte| byte.is_ascii_digit()).count() <= DIGITS_MAX;
-    let mut at = 0;
-    for word in segment.split(ends_word) {
-        let has_digits = word.iter().any(u8::is_ascii_digit);
-        let is_harmless =
-            if has_digits { has_small_numbers && is_numbered(word, begins_key && at == 0) } else { is_word(word) };
-        if !is_harmless {
-            return Some(at);
-        }
-        at += word.len() + 1;
-    }
-    None
+    let plain_len = text.split(WORD_ENDS).take_while(|word| is_harmless(word)).map(|word| word.len() + 1).sum();
+    (plain_len <= text.len()).then_some(plain_len)
 }
 
-/// Whether a word with digits is a number or an abbreviation such as `v2`. A longer one could be a password such as
-/// `hunter2`, unless it begins the key, as in `orderLock42` and `lock4j`.
-fn is_numbered(word: &[u8], begins_key: bool) -> bool {
-    const ABBREVIATION_BYTES_MAX: usize = 4;
-    let letters: Vec<_> = word.split(u8::is_ascii_digit).filter(|letters| !letters.is_empty()).collect();
-    match letters[..] {
-        [] => true,
-        _ if word.len() <= ABBREVIATION_BYTES_MAX => true,
-        [name] | [name, [_]] => begins_key && word.starts_with(name) && is_word(name) && !is_hex(word),
-        _ => false,
-    }
-}
-
-/// Whether a programmer has probably written these letters, such as `LOCK`, `sftp` or `syncInventory`.
-fn is_word(letters: &[u8]) -> bool {
-    const SHORT_BYTES_MAX: usize = 8;
-    const CONSONANTS_IN_A_ROW_MAX: usize = 5;
-    if letters.len() >= SHORT_BYTES_MAX && is_hex(letters) {
-        return false;
-    }
-
-    // Tokens are in ASCII, and a short one cannot be told from an abbreviation.
-    let capitals = letters.iter().filter(|byte| byte.is_ascii_uppercase()).count();
-    let is_short = letters.len() <= SHORT_BYTES_MAX && (capitals <= 2 || capitals == letters.len());
-    if is_short || !letters.is_ascii() {
-        return true;
-    }
-
-    // Random letters mix more capitals in than names do, have fewer vowels, and have more rare letters.
-    let count = |set: &[u8]| letters.iter().filter(|byte| set.contains(&byte.to_ascii_lowercase())).count();
-    let is_vowel = |byte: &u8| b"aeiouy".contains(&byte.to_ascii_lowercase());
-    (capitals == letters.len() || 4 * capitals <= letters.len())
-        && 4 * count(b"aeiouy") + 2 >= letters.len()
-        && 3 * count(b"jqxz") + count(b"bfhkvwy") <= count(b"aeio") + 3
-        && letters.split(is_vowel).all(|consonants| consonants.len() <= CONSONANTS_IN_A_ROW_MAX)
-}
-
-fn is_hex(word: &[u8]) -> bool {
-    word.iter().all(u8::is_ascii_hexdigit)
+/// Whether a word is written like `orders`, `Orders` or `nightlyReport`: it has no digit, and a few small letters
+/// follow each capital. Hardly any random token has this form.
+fn is_plain(word: &str) -> bool {
+    const SMALL_LETTERS_MAX: usize = 15;
+    let mut runs = word.split(char::is_uppercase);
+    !word.contains(char::is_numeric)
+        && runs.clone().skip(1).all(|run| !run.is_empty())
+        && runs.all(|run| run.bytes().filter(u8::is_ascii_lowercase).count() <= SMALL_LETTERS_MAX)
 }
 
 #[cfg(test)]
@@ -177,8 +147,17 @@ mod tests {
     #[test]
     fn key_ends_where_it_is_not_known_to_be_harmless() {
         for (start, rest) in [
-            ("PHPREDIS_SESSION:", "b777fcab1e8a5c0369565a0aae_LOCK"),
-            ("PHPREDIS_SESSION:Xq,3k-", "9ZtR0b,LmW2-7cVy5HdP_LOCK"),
+            ("", "PHPREDIS_SESSION:b777fcab1e8a5c0369565a0aae_LOCK"),
+            ("session:Xq,", "3k-9ZtR0b,LmW2-7cVy5HdP_LOCK"),
+            ("lock:otp:", "482913"),
+            ("lock:otp:", "٤٨٢٩١٣"),
+            ("voucher:", "K7QX-9MPA-WXYZ-2345"),
+            ("voucher:", "WXYZ-K7QX"),
+            ("voucher:", "A-B-C"),
+            ("lock_order_", "7"),
+            ("{user:", "7}:cart"),
+            ("lock:report-eu:", "2027-01-04"),
+            ("订单:库存扣减分布式锁:", "42"),
             ("lock:session-", "55018400-e29b-41d4-a716-446655440000"),
             ("{carts}:", "q3Zk+VbNw/xTfLpRjHc0uA==:lock"),
             ("lock:", "qzjxkvbwmfhgtrplcndsqw:orders"),
@@ -197,29 +176,25 @@ mod tests {
             assert_eq!(shown(&format!("{start}{rest}")), start, "{rest}");
         }
         assert_eq!(harmless_start(b"lock:a\xff"), b"lock:");
+        assert_eq!(harmless_start(b"\xac\xed\x00\x05t\x00\x0corderLock:17"), b"\xac\xed\x00\x05t\x00\x0corderLock:");
     }
 
     #[test]
-    fn words_and_small_numbers_stay() {
+    fn plain_words_stay() {
         for key in [
             "",
-            "lock:orders:42",
-            "lock_order_12345678",
-            "{user:7}:cart",
+            "job-lock:default:nightlyReport",
+            "{users}:cart",
             "lock:order-*:*",
-            "orderLock42",
-            "lock4j:pay#7",
             "lock:syncInventoryWithWarehouses",
             "lock:com.example.shop.OrderPaymentProcessingService.run",
-            "lock:nightly-report-eu-west:2027-01-04",
-            "lock:eu1_order_processing_v2",
-            "celery-task-lock-app.tasks.sync_xml_to_sftp_v2",
-            "shedlock:default:recalculatecustomerbalances",
-            "订单:库存扣减分布式锁:42",
+            "celery-task-lock-app.tasks.sync_xml_to_sftp",
+            "订单:库存扣减分布式锁",
+            "Заказы:перерасчётостатков",
         ] {
             assert_eq!(shown(key), key);
         }
-        let java = b"\xac\xed\x00\x05t\x00\x0corderLock:17";
+        let java = b"\xac\xed\x00\x05t\x00\x0corderLock:eu";
         assert_eq!(harmless_start(java), java);
         assert_eq!(harmless_start(&java[..6]), &java[..6]);
     }
@@ -247,13 +222,14 @@ mod tests {
             (format!("0123456789{letters},-"), 26, 0),
             (format!("0123456789{letters}-_"), 22, 2),
             (format!("0123456789{letters}"), 20, 2),
-            (letters.clone(), 20, 30),
-            (LOWER.to_owned(), 32, 100),
+            (letters.clone(), 20, 75),
+            (LOWER.to_owned(), 16, 0),
+            ("ABCDEFGHJKLMNPQRSTUVWXYZ23456789".to_owned(), 4, 0),
         ] {
             let token = |random: &mut SmallRng| -> String {
                 (0..len).map(|_| char::from(*alphabet.as_bytes().choose(random).expect("a letter"))).collect()
             };
-            let keys = (0..5000).map(|_| format!("lock:{}_LOCK", token(&mut random)));
+            let keys = (0..5000).map(|_| format!("lock:{}_lock", token(&mut random)));
             let missed: Vec<_> = keys.filter(|key| shown(key) == key).collect();
             assert!(missed.len() <= missed_max, "{} of {alphabet}: {:?}", missed.len(), &missed[..missed.len().min(5)]);
         }

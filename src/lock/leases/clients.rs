@@ -28,6 +28,11 @@ impl ClientLabel {
     pub(crate) fn user_name(&self) -> &[u8] {
         self.user.as_deref().unwrap_or(b"default")
     }
+
+    /// With its name as the log shows it.
+    pub(crate) fn redacted(self) -> Self {
+        Self { name: hash_unless_host_name(&self.name), ..self }
+    }
 }
 
 /// For the log.

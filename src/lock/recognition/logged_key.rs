@@ -60,7 +60,7 @@ mod tests {
     fn each_logged_key_has_as_much_as_is_known_to_be_no_secret_and_leads_back() {
         let names = LockNames::new(br"*lock* listed:* listed:eu:?* *:cart listed:job a\*[0-9]");
         for (key, declared, by_use) in [
-            (&b"orders:eu:42"[..], "orders:eu:42", "orders:#"),
+            (&b"orders:eu:42"[..], "orders:eu:#", "orders:#"),
             (b"lock:cart:alice@example.com", "lock:cart:#", "lock:cart:#"),
             (b"nightly-backup", "nightly-backup", "#"),
             (b"LISTED:alice@example.com", "LISTED:#", "LISTED:#"),
@@ -83,9 +83,9 @@ mod tests {
 
     #[test]
     fn label_with_a_hash_leads_to_all_keys_of_its_name() {
-        let label = hash_secrets_of_label(&shorten_key(b"lock:xqzjkvbwmf:1"));
+        let label = hash_secrets_of_label(&shorten_key(b"lock:EU:1"));
         let hashed = HashedKey::parse(&label).expect("a hash");
-        assert!(hashed.is_label_of(b"lock:xqzjkvbwmf:2") && !hashed.stands_for(b"lock:xqzjkvbwmf:2"));
-        assert!(!hashed.is_label_of(b"lock:xqzjkvbwmg:1"));
+        assert!(hashed.is_label_of(b"lock:EU:2") && !hashed.stands_for(b"lock:EU:2"));
+        assert!(!hashed.is_label_of(b"lock:US:1"));
     }
 }

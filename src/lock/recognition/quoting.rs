@@ -3,7 +3,7 @@
 use super::naming::readable;
 use crate::base::escape::escape;
 use crate::base::limits::SHOWN_NAME_BYTES_MAX;
-use crate::base::secrets::{hash_secrets, hash_unless_host_name};
+use crate::base::secrets::{hash_secrets_except_numbers, hash_unless_host_name};
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::format::redisson::is_redisson_owner;
 
@@ -24,7 +24,7 @@ pub(crate) fn logged_owner(owner: &[u8]) -> Vec<u8> {
         _ => false,
     };
     if !has_process_id && !is_redisson_owner(owner) {
-        return hash_secrets(owner);
+        return hash_secrets_except_numbers(owner);
     }
 
     // A nested owner or the name of a thread may follow.
@@ -56,7 +56,9 @@ mod tests {
         ] {
             assert_eq!(logged_owner(owner.as_bytes()), owner.as_bytes());
         }
-        for owner in ["alice@example.com", "b777fcab1e8a5c0369565a0aae", "alice@example.com:1:51cd821ea0dffed1"] {
+        for owner in
+            ["alice@example.com", "078-05-1120", "b777fcab1e8a5c0369565a0aae", "alice@example.com:1:51cd821ea0dffed1"]
+        {
             assert!(logged_owner(owner.as_bytes()).starts_with(b"<sha256:"), "{owner}");
         }
     }

@@ -9,8 +9,8 @@ use crate::base::limits::SLOW_LOCKS_MAX;
 use crate::base::time::Millis;
 use crate::lock::Verdict;
 use crate::lock::leases::clients::ClientLabel;
+use crate::lock::quoted;
 use crate::lock::recognition::quoting::logged_owner;
-use crate::lock::{StringOrigin, quoted};
 use std::collections::VecDeque;
 
 /// Whether a client held a lock or waited for it.
@@ -30,15 +30,18 @@ pub(crate) struct Owner {
 impl Owner {
     /// An owner that has failed to take a lock.
     pub(crate) fn waiting(name: &[u8], attempts: &Attempts) -> Self {
-        let source =
-            if attempts.owner_is_value { OwnerSource::String(StringOrigin::Unknown) } else { OwnerSource::Lock };
+        let source = if attempts.owner_is_value { OwnerSource::Value } else { OwnerSource::Lock };
         Self { name: name.to_vec(), source }
     }
 
     /// The name for the log and for metrics, which must not contain the value of a key.
     pub(crate) fn redacted(&self) -> Vec<u8> {
-        let is_value = self.source != OwnerSource::Lock && !self.name.is_empty();
-        if is_value { digest(&self.name).into_bytes() } else { logged_owner(&self.name) }
+        if self.source == OwnerSource::Lock { logged_owner(&self.name) } else { self.hidden() }
+    }
+
+    /// A digest in place of the name, unless that is unknown.
+    pub(crate) fn hidden(&self) -> Vec<u8> {
+        if self.name.is_empty() { Vec::new() } else { digest(&self.name).into_bytes() }
     }
 }
 

@@ -1,9 +1,7 @@
 //! [`Held`]: the holds of a key, without the names that a user may not see.
 
-use super::readable::ShowsOwner;
 use crate::lock::format::{Hold, Lock};
 use crate::lock::view::digest::digest;
-use crate::lock::view::owner::OwnerSource;
 use crate::lock::{is_revoked, shorten_owner};
 
 /// A key that counts as a lock, as one user may see it.
@@ -17,12 +15,9 @@ pub(super) struct Held<'a> {
 
 impl<'a> Held<'a> {
     /// `None` if the key is data.
-    pub(super) fn of(lock: Lock<'a>, shows_owner: impl ShowsOwner) -> Option<Self> {
+    pub(super) fn of(lock: Lock<'a>, may_read: bool) -> Option<Self> {
         let kind = lock.shown_format()?.name(lock.item.value);
-        let holds = lock.holds();
-        let hides_owners =
-            holds.first().is_some_and(|it| !shows_owner(lock.item.key, &it.owner, OwnerSource::of(lock)));
-        Some(Self { lock, kind, holds, hides_owners })
+        Some(Self { lock, kind, holds: lock.holds(), hides_owners: !may_read })
     }
 
     /// `None` for a revoked hold, whose placeholder has a token that no client has ever got.

@@ -7,7 +7,7 @@ use super::cursor::{ListCursor, NO_CURSOR};
 use super::fields::text;
 use super::held::Held;
 use super::metrics::with_totals;
-use super::readable::{ReadableKeys, ShowsOwner};
+use super::readable::ReadableKeys;
 use super::search::Search;
 use crate::base::time::Millis;
 use crate::database::keyspace::{HeldLock, LockCursor};
@@ -47,14 +47,24 @@ pub(super) struct ListOptions {
 }
 
 impl ListOptions {
+    /// Compares only what the user may see, like [`Self::matches_holder`].
+    fn matches_key(&self, view: LockView<'_>, db: usize, key: &[u8], may_read: impl Fn(&[u8]) -> bool) -> bool {
+        let is_whole = !self.search.needs_key() || may_read(key);
+        self.search.matches_key(&view.shown_key(db, key, is_whole))
+    }
+
     /// Compares only what the user may see. Otherwise patterns would reveal a hidden owner.
-    fn matches_holder(&self, view: LockView<'_>, lock: HeldLock<'_>, shows_owner: impl ShowsOwner) -> bool {
-        let matches = |owner: &[u8], item| self.search.matches_holder(owner, || view.client(item));
-        !self.search.needs_holder()
-            || Held::of(view.read(lock), shows_owner).is_some_and(|held| match &held.holds[..] {
-                [] => matches(b"", lock),
-                holds => holds.iter().any(|hold| matches(&held.shown_owner(hold), hold.item)),
-            })
+    fn matches_holder(&self, view: LockView<'_>, lock: HeldLock<'_>, may_read: impl Fn(&[u8]) -> bool) -> bool {
+        if !self.search.needs_holder() {
+            return true;
+        }
+
+        let may_read = may_read(lock.key);
+        let matches = |owner: &[u8], item| self.search.matches_holder(owner, || view.shown_client(item, may_read));
+        Held::of(view.read(lock), may_read).is_some_and(|held| match &held.holds[..] {
+            [] => matches(b"", lock),
+            holds => holds.iter().any(|hold| matches(&held.shown_owner(hold), hold.item)),
+        })
     }
 
     /// As in LOCKS GET, only a user who may read a key learns who waits for it.
@@ -123,7 +133,7 @@ impl ListRequest {
             }
             Stage::Describing(Rows { remaining, rows, .. }) => {
                 let Some((db, key)) = remaining.next() else { return false };
-                rows.extend(engine.view().report(db, &key, None, self.options.readable.owner_filter(engine)));
+                rows.extend(engine.view().report(db, &key, None, self.options.readable.filter(engine)(&key)));
             }
         }
         true
@@ -137,17 +147,14 @@ impl Scan {
         let count = if options.search.is_empty() { count } else { count.min(MATCH_HANDLES_PER_CLOCK_READ) };
         let count = if let Selection::Page(_) = options.selection { count.min(self.found.room()) } else { count };
 
-        let may_read = options.with_nx.then(|| options.readable.filter(engine));
-        let (view, shows_owner) = (engine.view(), options.readable.owner_filter(engine));
+        let (view, may_read) = (engine.view(), options.readable.filter(engine));
 
         // An awaited string comes after the scan.
-        let is_added =
-            |item: HeldLock<'_>| may_read.as_ref().is_some_and(|may| !view.observation.lists(item) && may(item.key));
+        let is_added = |item: HeldLock<'_>| options.with_nx && !view.observation.lists(item) && may_read(item.key);
         let visit = |lock: HeldLock<'_>| {
-            if options.search.matches_key(lock.key)
-                && (lock.lease.is_lock() || is_added(lock))
-                && (options.matches_holder(view, lock, &shows_owner)
-                    || options.matches_waiter(engine, lock.db, lock.key))
+            if (lock.lease.is_lock() || is_added(lock))
+                && options.matches_key(view, lock.db, lock.key, &may_read)
+                && (options.matches_holder(view, lock, &may_read) || options.matches_waiter(engine, lock.db, lock.key))
             {
                 let rank = match options.selection {
                     Selection::Oldest | Selection::Page(_) => view.read(lock).age_ms(),
@@ -161,15 +168,15 @@ impl Scan {
 
     /// Ends the scan, which finds no missing key, no awaited string and no other data for which owners wait.
     fn add_awaited(&mut self, engine: &Engine, options: &ListOptions) -> Rows {
-        let (view, shows_owner) = (engine.view(), options.readable.owner_filter(engine));
+        let (view, may_read) = (engine.view(), options.readable.filter(engine));
         let mut awaited: Vec<_> = view.awaited().collect();
         let waiters = view.count_once(&awaited);
 
         // The scan has ranked each lock, but has not counted its subscribers as waiters.
         let ranks_again = matches!(options.selection, Selection::MostAwaited);
         awaited.retain(|((db, key), _)| {
-            let matches = |lock| options.matches_holder(view, lock, &shows_owner);
-            options.search.matches_key(key)
+            let matches = |lock| options.matches_holder(view, lock, &may_read);
+            options.matches_key(view, *db, key, &may_read)
                 && (ranks_again || view.state.lock(*db, key).is_none())
                 && (view.state.stored(*db, key).map_or(!options.search.needs_holder(), matches)
                     || options.matches_waiter(engine, *db, key))

@@ -184,7 +184,7 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.view_mut().find_connected_processes();
 
     // The key is an argument, so the user may read it.
-    let report = cx.engine.view().report(db, key, Some((skipped, &issuer)), |_: &[u8], _: &[u8], _| true);
+    let report = cx.engine.view().report(db, key, Some((skipped, &issuer)), true);
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
 }
@@ -205,7 +205,7 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let readable = ReadableKeys::new(cx, "locks|slow");
     cx.engine.find_locks();
     let view = cx.engine.view();
-    let found = slow_reply::reply(view, max_count, &search, redacts, readable.owner_filter(cx.engine));
+    let found = slow_reply::reply(view, max_count, &search, redacts, readable.filter(cx.engine));
     let reply = if with_totals { metrics::with_totals(cx.engine, view.waiter_count(), found) } else { found };
     reply.replay(out);
     Ok(Flow::Next)

@@ -1,7 +1,13 @@
 //! [`ReadableKeys`]: which keys a subcommand without a key among its arguments may show to its caller.
+//!
+//! LIST and SLOW also have the other locks, because the user of the metrics may read no key. They show such a key as
+//! the log does, and a digest in place of its owner. A search compares only what is shown, or it would reveal the rest.
 
-use crate::execution::engine::{Engine, ServerContext};
-use crate::lock::view::owner::OwnerSource;
+use crate::database::keyspace::HeldLock;
+use crate::execution::engine::{Engine, LockView, ServerContext};
+use crate::lock::leases::clients::ClientLabel;
+use crate::lock::recognition::logged_key::logged_key;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The user of a request, and its subcommand. The default may read no key.
@@ -23,15 +29,16 @@ impl ReadableKeys {
         let id = engine.commands().by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
         move |key| user.zip(id).is_some_and(|(user, id)| user.may_read(id, key))
     }
-
-    /// Returns whether the user may see the owner of a key. It may be data.
-    pub(super) fn owner_filter<'a>(&self, engine: &'a Engine) -> impl ShowsOwner + use<'a> {
-        let (may_read, names) = (self.filter(engine), &engine.view().known.names);
-        move |key: &[u8], owner: &[u8], source: OwnerSource| source.is_public(key, owner, names) || may_read(key)
-    }
 }
 
-/// Gets a key, its owner and the source of that name. Returns false if a reply must have a digest instead.
-pub(super) trait ShowsOwner: Fn(&[u8], &[u8], OwnerSource) -> bool {}
+impl LockView<'_> {
+    /// A key that the user may not read appears as in the log.
+    pub(super) fn shown_key<'k>(self, db: usize, key: &'k [u8], may_read: bool) -> Cow<'k, [u8]> {
+        if may_read { key.into() } else { logged_key(key, self.verdict(db, key), &self.known.names).into() }
+    }
 
-impl<F: Fn(&[u8], &[u8], OwnerSource) -> bool> ShowsOwner for F {}
+    /// The client of a hold. If the user may not read the key, its name appears as in the log.
+    pub(super) fn shown_client(self, hold: HeldLock<'_>, may_read: bool) -> Option<ClientLabel> {
+        self.client(hold).map(|client| if may_read { client } else { client.redacted() })
+    }
+}

@@ -3,7 +3,6 @@
 use super::after_outage;
 use super::fields::{client_fields, map, text};
 use super::held::Held;
-use super::readable::ShowsOwner;
 use crate::base::time::Millis;
 use crate::database::keyspace::HeldLock;
 use crate::execution::engine::{Confidence, LockView, Waiter};
@@ -23,12 +22,12 @@ impl LockView<'_> {
         db: usize,
         key: &[u8],
         holders_from: Option<(usize, &Issuer)>,
-        shows_owner: impl ShowsOwner,
+        may_read: bool,
     ) -> Option<Reply> {
         let is_detailed = holders_from.is_some();
         let now = self.now;
         let lock = self.state.read_lock(db, key, now);
-        let held = lock.and_then(|lock| Held::of(lock, shows_owner));
+        let held = lock.and_then(|lock| Held::of(lock, may_read));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
@@ -47,7 +46,7 @@ impl LockView<'_> {
         let token = oldest.and_then(|(held, hold)| held.token(hold));
 
         let mut pairs = vec![
-            ("key", Reply::Bulk(key.to_vec())),
+            ("key", Reply::Bulk(self.shown_key(db, key, may_read).into_owned())),
             ("db", Reply::Int(db as i64)),
             ("kind", text(self.kind(db, key, held.as_ref()))),
             ("owner", Reply::Bulk(oldest.map_or(Vec::new(), |(held, hold)| held.shown_owner(hold)))),
@@ -58,7 +57,7 @@ impl LockView<'_> {
             ("renewed-ms", self.renewed_ms(db, key, item).map_or(Reply::Nil, Reply::Int)),
             ("left-ms", lock.map_or(Reply::Int(0), |lock| left_ms(lock.item, now))),
         ];
-        pairs.extend(client_fields(item.and_then(|item| self.client(item))));
+        pairs.extend(client_fields(item.and_then(|item| self.shown_client(item, may_read))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
         if let Some((skipped, issuer)) = holders_from {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));

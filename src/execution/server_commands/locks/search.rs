@@ -39,7 +39,11 @@ impl Search {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.key.is_none() && !self.needs_holder()
+        !self.needs_key() && !self.needs_holder()
+    }
+
+    pub(super) fn needs_key(&self) -> bool {
+        self.key.is_some()
     }
 
     /// Whether only a key with a holder can match.

@@ -1,9 +1,7 @@
 //! The reply of LOCKS SLOW, from which the metrics also take their slow and stuck locks.
 
 use super::fields::{client_fields, text};
-use super::readable::ShowsOwner;
 use super::search::Search;
-use crate::base::secrets::hash_unless_host_name;
 use crate::execution::engine::LockView;
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::view::slow::{SlowEntry, SlowKind};
@@ -17,7 +15,7 @@ pub(super) fn reply(
     count: usize,
     search: &Search,
     redacts: bool,
-    shows_owner: impl ShowsOwner,
+    may_read: impl Fn(&[u8]) -> bool,
 ) -> Reply {
     let mut ongoing: Vec<_> = view.own.slow.ongoing.iter().collect();
     ongoing.sort_by_key(|slow| match slow.kind {
@@ -30,13 +28,12 @@ pub(super) fn reply(
 
     // The search compares only what the reply may show. Otherwise patterns would reveal the rest.
     let found = entries.filter_map(|slow| {
-        let key = if redacts { slow.logged_key.clone() } else { slow.key.to_vec() };
-        let is_hidden = redacts || !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
-        let owner = if is_hidden { slow.owner.redacted() } else { slow.owner.name.clone() };
-        let mut client = slow.client.clone();
-        if let Some(client) = client.as_mut().filter(|_| redacts) {
-            client.name = hash_unless_host_name(&client.name);
-        }
+        let redacted_client = || slow.client.clone().map(ClientLabel::redacted);
+        let (key, owner, client) = match (may_read(&slow.key), redacts) {
+            (true, false) => (slow.key.to_vec(), slow.owner.name.clone(), slow.client.clone()),
+            (true, true) => (slow.logged_key.clone(), slow.owner.redacted(), redacted_client()),
+            (false, _) => (slow.logged_key.clone(), slow.owner.hidden(), redacted_client()),
+        };
 
         let matches = search.is_empty() || search.matches_key(&key) && search.matches_holder(&owner, || client.clone());
         matches.then(|| slow.reply(view, key, owner, client))

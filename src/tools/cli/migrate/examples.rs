@@ -1,6 +1,6 @@
 //! [`Examples`]: the keys that a message names. One key stands for all with its name.
 
-use crate::base::secrets::hash_secrets;
+use crate::base::secrets::hash_secrets_except_numbers;
 use crate::lock::recognition::naming::{Name, name_of};
 use crate::tools::cli::entry::shown;
 use std::collections::BTreeMap;
@@ -32,7 +32,11 @@ impl Examples {
     /// `None` without any. Other keys with the same name may move, so the name alone could mislead.
     pub(super) fn list(&self) -> Option<String> {
         let describe = |(name, key): (&Name, &Vec<u8>)| {
-            if name[..] == key[..] { shown(name) } else { format!("{} ({})", shown(name), shown(&hash_secrets(key))) }
+            if name[..] == key[..] {
+                shown(name)
+            } else {
+                format!("{} ({})", shown(name), shown(&hash_secrets_except_numbers(key)))
+            }
         };
         (!self.0.is_empty()).then(|| Vec::from_iter(self.0.iter().map(describe)).join(", "))
     }

@@ -64,6 +64,34 @@ fn key_of_a_metric_finds_its_lock_and_no_other() {
 }
 
 #[test]
+fn user_sees_other_locks_without_their_ids_and_owners() {
+    for take in ["LOCK lock:pay:4711 worker-7 PX 90000", "SET lock:pay:4711 worker-7 NX PX 90000"] {
+        let mut stage = Stage::new();
+        send(&mut stage, "B", &["CLIENT SETNAME ann@example.com", take]);
+        send(&mut stage, "C", &["LOCK orders:42 own PX 90000"]);
+        stage.play(
+            "W: LOCK lock:pay:4711 worker-8 PX 9000 BLOCK 0\nS: SUBSCRIBE redisson_lock__channel:{lock:free:4711}",
+        );
+        stage.advance(20_000);
+        send(&mut stage, "U", &["ACL SETUSER u on nopass ~orders:* +locks", "AUTH u x"]);
+
+        let logged = format!("lock:pay:{}", crate::base::secrets::hash_of(b"lock:pay:4711"));
+        for command in ["LIST", "LIST CURSOR 0", "LIST BY WAITERS", "SLOW", "SLOW REDACT"] {
+            let mut find = |options: &str| ask(&mut stage, "U", &format!("LOCKS {command} {options}"));
+            let all = find("COUNT 9");
+            assert!(all.contains(&logged) && all.contains(r#""owner", "own""#), "{command}: {all}");
+            assert!(all.contains("orders:42") || command.ends_with("REDACT"), "{command}: {all}");
+            assert!(![":4711", "worker", "ann@"].iter().any(|secret| all.contains(secret)), "{command}: {all}");
+
+            assert!(find(&format!("MATCH {logged}")).contains(&logged) && find("MATCH lock:pay:*").contains(&logged));
+            for guess in ["MATCH lock:*:47*", "OWNER worker*", "CLIENT ann*"] {
+                assert!(!find(guess).contains("lock:"), "{command} {guess}");
+            }
+        }
+    }
+}
+
+#[test]
 fn pages_have_each_lock_and_each_awaited_key_once() {
     let mut stage = Stage::new();
     for nth in 0..20 {

@@ -181,7 +181,7 @@ fn value_of_an_awaited_string_needs_the_right_to_read_it() {
     send(&mut stage, "U", &["ACL SETUSER u on nopass +locks", "AUTH u x"]);
     for request in ["LOCKS LIST", "LOCKS LIST WITHNX", "LOCKS SLOW"] {
         let reply = ask(&mut stage, "U", request);
-        assert!(!reply.contains("secret") && reply.contains("digest:") && reply.contains("holder"), "{reply}");
+        assert!(!reply.contains("secret") && reply.contains("digest:") && !reply.contains("holder"), "{reply}");
         assert!(ask(&mut stage, "A", request).contains("secret2"), "{request}");
     }
 }
