@@ -133,9 +133,8 @@ def test_node_accepts_its_variables_beside_those_of_services(values, tmp_path):
                         f"{service}_SERVICE_PORT_{port_name}": port, f"{service}_PORT": url, link: url,
                         f"{link}_PROTO": "tcp", f"{link}_PORT": port, f"{link}_ADDR": "127.0.0.1"}
 
-    done = subprocess.run([BINARY, "--check-config"], cwd=tmp_path, env=environment, capture_output=True, text=True)
-    assert done.returncode == 0 and "HOLDFAST_CLUSTER_NODES" in done.stdout, done.stderr
-    assert "HOLDFAST_PORT" not in done.stdout
+    report = subprocess.check_output([BINARY, "--check-config"], cwd=tmp_path, env=environment, text=True)
+    assert "HOLDFAST_CLUSTER_NODES" in report and "HOLDFAST_PORT" not in report, report
 
 
 def test_objects_have_a_namespace_common_labels_and_memory_limits():
