@@ -163,6 +163,18 @@ def test_a_request_for_several_locks_is_one_waiter(browser):
         window.sees("1 waiting now")
 
 
+def test_details_say_whether_a_lock_gets_time_after_an_outage(browser):
+    with open_page(browser) as window:
+        assert window.ask("SET", "settle:1", "worker-1", "NX", "PX", LEASE_MS)
+        window.search("settle:1")
+        details = window.open_details("settle:1")
+        details.get_by_text("It gets no time to renew. Add a pattern").filter(has_text="such as settle:*.").wait_for()
+        window.assert_readable("after an outage")
+
+        window.ask("CONFIG", "SET", "lock-names", "settle:*")
+        details.get_by_text("It gets time to renew.").wait_for()
+
+
 def test_a_restart_is_no_renewal(browser):
     with open_page(browser, "--appendonly", "yes") as window:
         window.show_lock("orders:42", "worker-1")

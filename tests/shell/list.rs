@@ -75,6 +75,19 @@ fn a_list_that_may_be_incomplete_says_so() {
 }
 
 #[test]
+fn string_that_gets_no_time_after_an_outage_shows_the_pattern_that_helps() {
+    let server = Server::start(&[]);
+    assert_eq!(server.connect().ask("SET orders:42 a NX PX 600000"), "+OK");
+    let advice = || run(&mut client(server.port, "locks orders:42")).output;
+    assert!(
+        advice().ends_with("no time to renew.\nAdd a pattern for it to the option lock-names, such as 'orders:*'.\n")
+    );
+
+    assert_eq!(server.connect().ask("CONFIG SET lock-names orders:*"), "+OK");
+    assert!(advice().ends_with("this lock gets time to renew.\n"));
+}
+
+#[test]
 fn one_lock_shows_its_holders_its_queue_and_its_earlier_holds() {
     let server = Server::start(&[]);
     let mut holder = server.connect();
@@ -89,6 +102,7 @@ fn one_lock_shows_its_holders_its_queue_and_its_earlier_holds() {
     let text = locks("k[1]").output;
     let places = ["Holders:", "second", "Queue:", "third:", "Earlier holds:", "first"].map(|part| text.find(part));
     assert!(places[0].is_some() && places.is_sorted() && !text.contains("other"), "{text}");
+    assert!(text.ends_with("\nAfter an outage, this lock gets time to renew.\n"), "{text}");
     let found = locks("k[1] --json").json();
     assert_eq!([&found["lock"]["holders"][0]["owner"], &found["history"][0]["owner"]], ["second", "first"]);
     let free = locks("k1");

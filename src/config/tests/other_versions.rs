@@ -46,3 +46,9 @@ fn stock_settings_of_redis_8_12_and_valkey_9_2_are_accepted() {
     assert!(invalid_line(&["--preload-file", "rdb:/backup.rdb"]).1.contains("imports only the files in `dir`"));
     assert_eq!(invalid_line(&["--tls-alt-key-file-pass", "top", "secret"]).0, "tls-alt-key-file-pass ...");
 }
+
+#[test]
+fn removed_grace_for_all_keys_stops_the_start_and_names_the_remedy() {
+    assert!(invalid_line(&["--restart-lease-grace", "1"]).1.ends_with("for your string locks to lock-names"));
+    assert!(from_text("restart-lease-grace 0").is_ok());
+}
