@@ -1,6 +1,8 @@
-"""`tls-session-caching` decides whether a client can resume a session."""
+"""`tls-session-caching` decides whether a client can resume a session, and its tickets wait for no reply."""
 
+import contextlib
 import socket
+import ssl
 
 import pytest
 from lib.processes import free_port
@@ -21,3 +23,24 @@ def test_sessions_resume_only_with_caching(tmp_path, caching):
                 assert client.recv(100) == b"+PONG\r\n"
                 session, is_resumed = client.session, client.session_reused
     assert is_resumed == (caching == "yes")
+
+
+@pytest.mark.gate
+def test_tickets_do_not_wait_for_the_first_reply(tmp_path):
+    """Otherwise a planned failover, which holds that reply, would wait for the tickets until it gives up."""
+    certificates, port, received, unsent = Certificates(tmp_path), free_port(), ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = certificates.context.wrap_bio(received, unsent, server_hostname="127.0.0.1")
+    with (Server(*certificates.options, "--tls-port", port),
+          socket.create_connection(("127.0.0.1", port), LIMIT_S) as plain):
+        def exchange_until(is_done, step):
+            while not is_done():
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    step()
+                if not is_done():
+                    plain.sendall(unsent.read())
+                    received.write(plain.recv(65536))
+
+        # The end of the handshake leaves in one packet with a request that gets no reply.
+        exchange_until(client.version, client.do_handshake)
+        client.write(b"BLPOP queue 0\r\n")
+        exchange_until(lambda: client.session.has_ticket, client.read)

@@ -164,6 +164,10 @@ impl TlsReader {
         if session.is_handshaking() && self.buffered_bytes == TLS_HANDSHAKE_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the handshake is longer than 32 KB"));
         }
+
+        // The session tickets must not wait for the reply to a request that came with the end of the handshake. A
+        // planned failover holds that reply until all output is sent. The next write reports an error of the socket.
+        let _ = drain(&mut session, self.half.as_ref());
         Ok(filled)
     }
 
