@@ -57,6 +57,30 @@ def keeps_short_leases(stage, wait_for_fault):
     driver.connect(urls(stage.entrances)).lock(stage.key(), wait_s=0.5).held().release()
 
 
+def stall(cause, seconds):
+    """A fault of a single server, and the scenario for it. A library gives a lock up when its lease has ended by its
+    own clock, so the lease is longer than the stall, and a renewal is due during that."""
+    def hit(server):
+        with server.stalled(cause):
+            server.connect().send("SET", "other", "a")
+            time.sleep(seconds)
+
+    def keeps_its_lock(stage, wait_for_fault):
+        key = stage.key()
+        holder = stage.driver.lock(key, ttl_s=2 * seconds + 5).held()
+        waiter = stage.enqueue(key)
+
+        wait_for_fault()
+
+        # Past the end of the first lease.
+        time.sleep(seconds + 6)
+        assert stage.state(key)["token"] == holder.token and holder.is_quiet() and waiter.is_quiet()
+        holder.release()
+        waiter.held().release()
+
+    return Fault(f"a stall of the {cause} of {seconds} s", True, hit), keeps_its_lock
+
+
 def holds_waits_and_observes(stage, wait_for_fault):
     key, driver = stage.key(), stage.driver
     holder = driver.begin("campaign", key, 1000 * TTL_S, "first").held()

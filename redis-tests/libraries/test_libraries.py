@@ -4,7 +4,8 @@ import os
 import shutil
 
 import pytest
-from lib import ROOT, jvm, releases
+from crash.test_stalls import Stalling
+from lib import IS_SHORT, ROOT, jvm, releases
 from lib.agent import Agent
 from lib.harness import Client
 from lib.packages import BUILT, SOURCES
@@ -70,6 +71,15 @@ def test_faults(suite):
     for fault in [faults.FROZEN_LEADER] if suite.is_short else faults.ALL:
         with started() as cluster:
             assert suite.strike(fault, fault.line_up(cluster), "URLs"), f"no library has met {fault.name}"
+
+
+@pytest.mark.parametrize("cause", ["disk", "process"])
+@pytest.mark.parametrize("seconds", [5] if IS_SHORT else [5, 45, 90])
+def test_stalls(suite, tmp_path, cause, seconds):
+    fault, scenario = faults.stall(cause, seconds)
+    with Stalling(tmp_path) as server:
+        assert suite.strike(fault, [server], "URL", scenario=scenario), f"no library has met {fault.name}"
+        assert server.logged_stalls("")
 
 
 @pytest.mark.gate
