@@ -114,6 +114,8 @@ pub(crate) struct ClientRelay {
     ending: Option<CloseReason>,
     /// See [`ClientRelay::drain`].
     is_drained: bool,
+    /// See [`ClientRelay::expects_latecomers`].
+    expects_latecomers: bool,
 }
 
 /// What ends with a link.
@@ -161,6 +163,7 @@ impl ClientRelay {
             moved: None,
             was_fixed: false,
             is_drained: false,
+            expects_latecomers: false,
         }
     }
 

@@ -6,12 +6,14 @@
 //!
 //! Most libraries notice a close, and then repeat their request or fail. Redisson does not: it waits for its whole
 //! timeout, and its watchdog sends no further renewal meanwhile. So the agent keeps its idle connections open through
-//! an outage of any length. If one must close, each request gets an error.
+//! an outage of any length. If one must close, each request gets an error. Redisson then passes the connection to its
+//! next caller before it notices the close, so after an overdue request those *latecomers* get an error too.
 //!
 //! An error for a request that may have run can leave a forgotten hold. The link then ends without `AGENT BYE`, which
 //! the leader counts as a break.
 
 use super::full_server::Admission;
+use super::requests::Request;
 use super::{ClientRelay, Phase};
 use crate::agent_protocol::frame::{CloseReason, ReplyFlags};
 use crate::agent_protocol::newcomer::MAXCLIENTS_REACHED;
@@ -119,17 +121,41 @@ impl ClientRelay {
         }
 
         // Replies come in order, so no refusal can follow a request with an unknown outcome.
-        let requests = self.requests.iter();
+        let is_overdue = self.overdue_at().is_some_and(|at| at <= now);
+        let mut requests = self.requests.iter().peekable();
         if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
             let may_write = self.may_write;
-            requests.for_each(|it| self.to_client.push(if it.read(may_write) { errors.write } else { errors.other }));
+            let error = |it: &Request| if it.read(may_write) { errors.write } else { errors.other };
+            requests.by_ref().for_each(|it| self.to_client.push(error(it)));
         } else if self.requests.library.may_miss_close() && self.blocked_at.is_none() {
             // Redisson repeats only a blocked request when it reconnects.
             let would_wait = |arrived| (now.since(arrived) - self.timeouts.request_ms).abs() > OWN_TIMEOUT_MS;
-            requests.take_while(|it| would_wait(it.arrived)).for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
-        } else if self.overdue_at().is_some_and(|at| at <= now) {
+            while requests.next_if(|it| would_wait(it.arrived)).is_some() {
+                self.to_client.push(UNKNOWN_OUTCOME);
+            }
+        } else if is_overdue {
             // After a bare close, many libraries would send the request again, although it has probably run.
-            requests.for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
+            requests.by_ref().for_each(|_| self.to_client.push(UNKNOWN_OUTCOME));
         }
+
+        // Otherwise the client would take the error of a latecomer for that of a request that may have run.
+        let has_answered_all = requests.next().is_none() && self.requests.unparsed.is_empty();
+        self.expects_latecomers = is_overdue && has_answered_all && self.requests.library.retries_once();
+    }
+
+    /// Whether the caller should pass the client's input to [`ClientRelay::refuse_latecomers`], and close the
+    /// connection in a pause.
+    pub(crate) fn expects_latecomers(&self) -> bool {
+        self.expects_latecomers
+    }
+
+    pub(crate) fn refuse_latecomers(&mut self, bytes: &[u8], now: Millis) {
+        debug_assert!(self.expects_latecomers);
+        while self.requests.take_oldest().is_some() {}
+
+        self.requests.unparsed.push(bytes);
+        self.requests.parse(now);
+        self.requests.iter().for_each(|_| self.to_client.push(CLOSES.other));
+        self.expects_latecomers = self.requests.unparsed.is_empty();
     }
 }

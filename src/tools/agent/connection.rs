@@ -34,6 +34,8 @@ use tokio::time::{Sleep, sleep, timeout};
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a client may take to close its side. A close with unread input could destroy its last reply.
 pub(super) const LINGER: Duration = Duration::from_millis(100);
+/// How long a closing connection refuses the requests of a client that never pauses.
+const LATECOMERS_TIME_MAX: Duration = Duration::from_secs(2);
 
 const NEEDS_PASSWORD: &[u8] =
     b"-DENIED This agent serves other machines only if the servers need a password, and they need none\r\n";
@@ -130,8 +132,25 @@ impl Connection {
 
     async fn close(&mut self) -> io::Result<()> {
         timeout(self.agent.options.connection_timeout, self.client.write_all(&self.relay.to_client)).await??;
+        if let Ok(refused) = timeout(LATECOMERS_TIME_MAX, self.refuse_latecomers()).await {
+            refused?;
+        }
+
         self.client.shutdown().await?;
         timeout(LINGER, tokio::io::copy(&mut self.client, &mut tokio::io::sink())).await?.map(drop)
+    }
+
+    /// Ends when the client pauses, because it is then unlikely to send a request before it notices the close.
+    async fn refuse_latecomers(&mut self) -> io::Result<()> {
+        while self.relay.expects_latecomers() {
+            self.relay.to_client.clear();
+            let now = self.agent.clock.now();
+            let read = poll_fn(|cx| poll_read(&mut self.client, cx, |bytes| self.relay.refuse_latecomers(bytes, now)));
+            let Ok(read) = timeout(LINGER, read).await else { break };
+            read?;
+            self.client.write_all(&self.relay.to_client).await?;
+        }
+        Ok(())
     }
 
     /// Applies the decisions about the nodes.
