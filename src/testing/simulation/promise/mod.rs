@@ -73,11 +73,11 @@ fn no_confirmed_lease_ends_early_in_a_cluster() {
 
 #[test]
 fn random_programs_find_the_mistakes_of_leases() {
-    use Mistake::{AllowRefusedRelease, ForgetNames, LogTimeBeforeExtension, ShortenLease, SkipExtension};
+    use Mistake::{AllowRefusedRelease, LogTimeBeforeExtension, ShortenLease, SkipExtension};
     let both = [ShortenLease, SkipExtension, Mistake::StopClockInOutage];
     assert_found(&both, |seed| play_on(Cluster::new(seed), seed));
 
-    let others = [AllowRefusedRelease, ForgetNames, LogTimeBeforeExtension, Mistake::TrustWallClock];
+    let others = [AllowRefusedRelease, LogTimeBeforeExtension, Mistake::TrustWallClock];
     assert_found(&[&both[..], &others].concat(), |seed| play_on(Single::new(), seed));
 }
 

@@ -305,7 +305,7 @@ fn a_lock_that_the_journal_lost_is_free_again() {
 fn a_session_lock_survives_acl_load_unless_its_user_is_removed_or_disabled() {
     let dir = Scratch::new();
     let file = dir.path().join("users.acl");
-    for later_users in ["", "user app off nopass ~* +@all\n"] {
+    for later_users in ["user default on nopass ~* &* +@all\n", "user app off nopass ~* +@all\n"] {
         std::fs::write(&file, "user app on nopass ~* +@all\n").expect("a directory");
         let mut stage = Stage::with_options(&["--aclfile", file.to_str().expect("text")]);
         stage.play("C: AUTH app x\nC= +OK\nC: LOCK lock c SESSION\nC~ :\nC: UNLOCK lock c\nC= :1");
