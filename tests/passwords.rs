@@ -119,7 +119,7 @@ fn file_that_acl_save_has_written_stops_no_node() {
         cluster.start_node(node);
     };
     for node in 0..3 {
-        std::fs::write(file(&cluster, node), "").expect("a file");
+        std::fs::write(file(&cluster, node), "user default on nopass ~* &* +@all\n").expect("a file");
         start_node(&mut cluster, node);
     }
 
