@@ -62,13 +62,7 @@ final class Urls {
     /** {@code otherPassword} is for each URL that has none, and can be empty. */
     static List<RedisURI> parse(String list, String otherPassword) {
         List<Url> urls = Stream.of(list.split(",", -1)).map(Url::split).toList();
-        for (int i = 0; i < urls.size(); i++) {
-            // A connection string of StackExchange.Redis can begin with `password=`.
-            Url url = urls.get(i);
-            if (url.scheme.isEmpty() && !url.login.isEmpty() && (i > 0 || url.login.matches("(?s)\\w+=.*"))) {
-                throw new IllegalArgumentException("URL " + (i + 1) + ": " + CUT_PASSWORD);
-            }
-        }
+        refuseCutPassword(urls);
 
         List<RedisURI> uris = new ArrayList<>();
         for (Url given : urls) {
@@ -86,6 +80,16 @@ final class Urls {
             uris.add(withLogin(uri, url.login.replaceFirst("@\\z", ""), otherPassword));
         }
         return uris;
+    }
+
+    private static void refuseCutPassword(List<Url> urls) {
+        for (int i = 0; i < urls.size(); i++) {
+            // A connection string of StackExchange.Redis can begin with `password=`.
+            Url url = urls.get(i);
+            if (url.scheme.isEmpty() && !url.login.isEmpty() && (i > 0 || url.login.matches("(?s)\\w+=.*"))) {
+                throw new IllegalArgumentException("URL " + (i + 1) + ": " + CUT_PASSWORD);
+            }
+        }
     }
 
     /** Reads a URL without a login. Returns null if it is invalid. */
