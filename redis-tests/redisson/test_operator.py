@@ -1,6 +1,7 @@
 """An operator finds and releases each kind of Redisson's locks with `holdfast locks` and `holdfast unlock`."""
 
 import contextlib
+import hashlib
 import json
 import subprocess
 import time
@@ -75,7 +76,9 @@ class Scene:
         return sorted(key.replace(name, "NAME") for key in keys if not key.startswith("redisson_unlock_latch:"))
 
     def logged(self, key, text):
-        return [line for line in self.leader.log_file.read_text().splitlines() if f'"{key}"' in line and text in line]
+        """The log has a hash instead of the number at the end of the key."""
+        name = f'"{key.removesuffix("1")}<sha256:{hashlib.sha256(key.encode()).hexdigest()[:8]}>"'
+        return [line for line in self.leader.log_file.read_text().splitlines() if name in line and text in line]
 
 
 @pytest.fixture(params=[pytest.param(False, id="server", marks=pytest.mark.gate), pytest.param(True, id="failover")])
