@@ -1,10 +1,11 @@
-"""Shops that each meet one incident, on servers of their own. All run side by side in one JVM, and mostly wait.
+"""Shops that each meet one incident, on servers of their own. A few run side by side in one JVM.
 
 A shop has a busy pod with 100 threads and 150 job locks, and a neighbor that shares one of its read locks. The incident
 begins just before the renewals of the jobs, when their leases are shortest.
 """
 
 import contextlib
+import itertools
 import queue
 import shutil
 import subprocess
@@ -32,6 +33,8 @@ WATCHED_S = LEASE_S + 10
 HOT_LOCKS_S_MAX = 120
 # The shops begin one after the other, so that a small machine delays none of them.
 GAP_S = 4
+# Many more would overload two cores, and Redisson would time out for that reason.
+SHOPS_AT_ONCE = 4
 
 
 @dataclass(frozen=True)
@@ -291,11 +294,17 @@ def run(shops, folder, version, upgrades_agent=True):
     """Returns the outcome of each shop, and prints them."""
     build(folder, "hung_disk")
     class_path = compile_pods(folder, version)
-    shops = sorted(shops, key=lambda shop: -shop.seconds)
 
+    outcomes = {}
+    for group in itertools.batched(sorted(shops, key=lambda shop: -shop.seconds), SHOPS_AT_ONCE, strict=False):
+        outcomes |= run_side_by_side(group, folder, version, class_path, upgrades_agent)
+    return outcomes
+
+
+def run_side_by_side(shops, folder, version, class_path, upgrades_agent):
     # A process ends with the thread that has started it, so the pool outlives the shops.
     with ThreadPoolExecutor(len(shops)) as pool, contextlib.ExitStack() as stack:
-        jvm = stack.enter_context(Jvm(class_path, folder / "jvm.log"))
+        jvm = stack.enter_context(Jvm(class_path, folder / f"jvm-{shops[0].name}.log"))
         for shop in shops:
             is_killed = shop.incident == "killed_pod"
             busy_jvm = stack.enter_context(Jvm(class_path, folder / f"{shop.name}.log")) if is_killed else jvm
