@@ -140,7 +140,11 @@ impl ClientRelay {
 
         // Otherwise the client would take the error of a latecomer for that of a request that may have run.
         let has_answered_all = requests.next().is_none() && self.requests.unparsed.is_empty();
-        self.expects_latecomers = is_overdue && has_answered_all && self.requests.library.retries_once();
+
+        // Before 3.44, an error stops the watchdog. So an older Redisson gets one only if it has a long timeout.
+        let (library, Timeouts { request_ms, connection_ms }) = (&self.requests.library, self.timeouts);
+        let needs_error = library.retries_once() || library.may_miss_close() && request_ms > connection_ms;
+        self.expects_latecomers = is_overdue && has_answered_all && needs_error;
     }
 
     /// Whether the caller should pass the client's input to [`ClientRelay::refuse_latecomers`], and close the
@@ -155,7 +159,8 @@ impl ClientRelay {
 
         self.requests.unparsed.push(bytes);
         self.requests.parse(now);
-        self.requests.iter().for_each(|_| self.to_client.push(CLOSES.other));
+        let error = if self.requests.library.retries_once() { CLOSES.other } else { UNKNOWN_OUTCOME };
+        self.requests.iter().for_each(|_| self.to_client.push(error));
         self.expects_latecomers = self.requests.unparsed.is_empty();
     }
 }

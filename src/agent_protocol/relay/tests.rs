@@ -51,24 +51,24 @@ fn only_a_client_that_expects_nothing_is_idle() {
 }
 
 #[test]
-fn a_new_redisson_gets_errors_for_requests_that_follow_an_overdue_one() {
-    for (command, request_ms, expects_latecomers) in
-        [("EVALSHA", 115_000, true), ("EVAL", 115_000, false), ("EVALSHA", 2500, false)]
-    {
+fn redisson_gets_errors_for_requests_that_follow_an_overdue_one() {
+    for (command, request_ms, error) in [
+        ("EVALSHA", 115_000, Some("-LOADING")),
+        ("EVAL", 115_000, Some("-ERR")),
+        ("EVALSHA", 2500, None),
+        ("EVAL", 2500, None),
+    ] {
         let mut client = AgentClient::with_request_timeout(1, request_ms);
         client.send(&format!("{command} s 1 k 30000 1743c9c0-0795-4907-87fd-6c719a6b4586:1"));
-        let now = client.relay.deadline().unwrap();
+        let now = client.relay.deadline().expect("a request is open");
         client.relay.check_time(now);
-        assert_eq!(client.relay.expects_latecomers(), expects_latecomers, "{command} with {request_ms} ms");
+        assert_eq!(client.relay.expects_latecomers(), error.is_some(), "{command} with {request_ms} ms");
 
-        if expects_latecomers {
+        if let Some(error) = error {
             assert_eq!(client.replies().len(), 1);
             client.relay.refuse_latecomers(b"INCR n\r\nINCR n\r\n", now);
             let replies = client.replies();
-            assert!(
-                replies.len() == 2 && replies.iter().all(|reply| reply.contains("has not executed")),
-                "{replies:?}"
-            );
+            assert!(replies.len() == 2 && replies.iter().all(|reply| reply.starts_with(error)), "{replies:?}");
         }
     }
 }
