@@ -46,8 +46,8 @@ jobs:
       packages: write
     steps:
       - uses: actions/checkout@v6
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
       # A release that somebody has created by hand lacks these files, and has not passed the gate.
       - name: Unpack the binaries
         working-directory: ${{ runner.temp }}
