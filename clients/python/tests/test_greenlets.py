@@ -64,3 +64,16 @@ def test_interrupt_in_the_greenlet_of_the_library_leaves_no_lock(run_program):
                 locks.lock("inner", ttl=600).acquire()
         locks.lock(["outer", "inner"], wait=30).acquire().release()"""
     assert "KeyboardInterrupt" in run_program(STEPS["gevent"], STEPS["import"], program)
+
+
+def test_interrupt_before_the_wakeup_of_the_library_does_not_hang_later_calls(run_program):
+    program = """
+        import contextlib
+        from unittest import mock
+        locks.close()  # starts the greenlet, which then sleeps without a timeout
+        time.sleep(0.1)
+        with contextlib.suppress(KeyboardInterrupt), mock.patch("socket.socket.send", side_effect=KeyboardInterrupt):
+            locks.close()
+            sys.exit("nothing was sent")
+        holdfast_lock.connect(URL).lock("job").acquire().release()"""
+    assert run_program(STEPS["gevent"], STEPS["import"], program) == ""

@@ -6,9 +6,12 @@ import gc
 import itertools
 import socket
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import LIMIT_S, wait_until
+
+from holdfast_lock._resumer import Resumer
 
 
 class TimeLimit(Exception):
@@ -135,6 +138,38 @@ def test_cancelled_tasks_leave_no_lock(locks, admin):
     asyncio.run(main())
     assert locks.drain(LIMIT_S)
     wait_until(lambda: admin.dbsize() == 0)
+
+
+def test_event_loops_that_share_a_client_resume_all_their_tasks(locks, admin):
+    async def hold(key):
+        async with locks.lock(key, wait=LIMIT_S) as lock:
+            return lock.key
+
+    async def main(name):
+        keys = [f"{name}:{number}" for number in range(100)]
+        assert await asyncio.wait_for(asyncio.gather(*map(hold, keys)), LIMIT_S) == keys
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(asyncio.run, map(main, "abcd")))
+    assert admin.dbsize() == 0
+
+
+def test_exception_while_tasks_are_resumed_leaves_none_waiting():
+    class Interrupted(asyncio.Future):
+        def set_result(self, result):
+            super().set_result(result)
+            raise TimeLimit
+
+    async def main():
+        calls, futures = [], [Interrupted(), asyncio.Future()]
+        resumer = Resumer(calls.append)
+        for future in futures:
+            resumer.resume(future)
+        for call in calls:
+            call()
+        assert await asyncio.wait_for(asyncio.gather(*futures), LIMIT_S) == [None, None]
+
+    asyncio.run(main())
 
 
 def test_release_at_exit_reaches_the_server(run_program, admin):

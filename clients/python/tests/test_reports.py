@@ -57,5 +57,18 @@ def test_internal_error_fails_the_call_with_its_cause(locks, monkeypatch):
     locks.lock("job", wait=LIMIT_S).acquire().release()
 
 
+def test_internal_error_in_the_timer_of_a_hold_does_not_end_its_renewals(locks, admin, monkeypatch, caplog):
+    def fail_once(_hold):
+        monkeypatch.undo()
+        raise ZeroDivisionError
+
+    monkeypatch.setattr("holdfast_lock._hold.Hold._renew", fail_once)
+    lock = locks.lock("job", ttl=6).acquire()
+    admin.delete("job")
+    assert lock.lost.wait(LIMIT_S)
+    assert lock.reason == LossReason.DELETED
+    wait_until(lambda: "internal error" in caplog.text)
+
+
 def test_loss_keeps_its_reason_between_processes():
     assert pickle.loads(pickle.dumps(LockLost("job", reason=LossReason.DELETED))).reason == "deleted"

@@ -5,14 +5,13 @@ closed event loop never continues. No `finally` covers these cases, so the dispa
 """
 
 import asyncio
-import inspect
 import math
+import sys
 import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
 from opcode import opmap
-from types import FrameType
 from typing import Any, cast
 
 from ._dispatcher import now
@@ -20,19 +19,14 @@ from ._dispatcher import now
 type Statement = weakref.ref[Any]
 """Alive while a `with` statement runs."""
 
+# The instruction with which `with` and `async with` look up their methods.
+_LOAD_SPECIAL = opmap.get("LOAD_SPECIAL")
+
 
 def current_task() -> object:
-    try:
-        return asyncio.current_task() or threading.current_thread()
-    except RuntimeError:
-        return threading.current_thread()
-
-
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
+    # Unlike `get_running_loop`, this raises no exception in a plain thread.
+    loop = asyncio._get_running_loop()
+    return (loop and asyncio.current_task(loop)) or threading.current_thread()
 
 
 class Caller:
@@ -41,7 +35,7 @@ class Caller:
     def __init__(self, statement: Statement | None, loop: asyncio.AbstractEventLoop | None) -> None:
         """`loop` is `None` for a wait that blocks its thread."""
         self.task = weakref.ref(current_task())
-        self.blocked_loop = None if loop else _running_loop()
+        self.blocked_loop = None if loop else asyncio._get_running_loop()
         self.is_in_block = False
         self.handle: weakref.ref[Any] | None = None  # once the caller has seen the grant
         self.has_left = False  # it has asked for the release, or has given up its wait
@@ -99,15 +93,10 @@ class _TrackedExit:
             return self._method
         bound = partial(self._method, scope)
         # `ExitStack` makes the same lookup, but a program may drop its stack and still rely on the lock.
-        if _is_called_by_statement(inspect.currentframe()):
+        caller = sys._getframe().f_back
+        if caller and caller.f_code.co_code[caller.f_lasti] == _LOAD_SPECIAL:
             scope._statements[threading.get_ident()] = weakref.ref(bound)
         return bound
-
-
-def _is_called_by_statement(frame: FrameType | None) -> bool:
-    """Whether the caller of `frame` is at the instruction with which `with` and `async with` look up their methods."""
-    caller = frame.f_back if frame else None
-    return caller is not None and caller.f_code.co_code[caller.f_lasti] == opmap.get("LOAD_SPECIAL")
 
 
 def tracks_statement[F: Callable[..., Any]](method: F) -> F:

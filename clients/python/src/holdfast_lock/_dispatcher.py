@@ -14,37 +14,40 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from ._reporter import Reporter, log
+from ._resumer import Resumer
 
 # A sleep does not count a suspension of the machine, so the thread reads the clock this often.
 _LONGEST_SLEEP_S = 0.1
 # Then sockets and timers get their turn.
 _MAX_CALLS_IN_A_ROW = 1000
 
+_CLOCK: int | None = None
+if sys.platform == "linux":
+    _CLOCK = time.CLOCK_BOOTTIME
+elif sys.platform == "darwin":
+    _CLOCK = time.CLOCK_MONOTONIC
+
 
 def now() -> float:
     """Seconds on a monotonic clock that counts a suspension."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    if sys.platform == "darwin":
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
-    return time.monotonic()
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
 class Dispatcher:
-    """Any thread may call `post` and read the properties. The rest is for the dispatcher's thread."""
+    """Any thread may use `post`, `resumer` and the properties. The rest is for the dispatcher's thread."""
 
     def __init__(self) -> None:
-        self.reporter = Reporter()
+        self.reporter, self.resumer = Reporter(), Resumer(self.post)
         self.selector = selectors.DefaultSelector()  # the data of each socket is its callback
         self.failure_handlers: set[Callable[[BaseException], None]] = set()  # get the error of a callback
         self.numbers = itertools.count()
         self.timers: dict[int, Callable[[], object]] = {}
         self.deadlines: list[tuple[float, int]] = []
-        self._calls: deque[Callable[[], object]] = deque()
+        self._calls: deque[tuple[Any, ...]] = deque()  # each is a callback and its arguments
         self._wakeups, self._waker = socket.socketpair()
         self._wakeups.setblocking(False)
         self._waker.setblocking(False)
@@ -52,7 +55,7 @@ class Dispatcher:
         self._start_thread, self._identify_thread = _thread.start_new_thread, _thread.get_ident
         self._running = _thread.allocate_lock()
         self._pid, self._thread_id = os.getpid(), 0
-        self._is_started = self._is_asleep = False
+        self._is_started = self._needs_wakeup = False
 
     @property
     def is_inherited(self) -> bool:
@@ -64,15 +67,23 @@ class Dispatcher:
         """False in a finalizer that runs in the dispatcher's thread, or after the interpreter has stopped that."""
         return not sys.is_finalizing() and self._identify_thread() != self._thread_id
 
-    def post[**P](self, callback: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    def post[*Args](self, callback: Callable[[*Args], object], *args: *Args) -> None:
         """Makes the call after those that were posted before."""
         if not self._is_started:
             self._start_thread(self._run, ())
             self._is_started = True
-        self._calls.append(partial(callback, *args, **kwargs))
-        if self._is_asleep and not self.is_inherited:
-            with suppress(BlockingIOError):
+        self._calls.append((callback, *args))
+
+        # Only the first caller wakes the thread, because each system call passes the GIL on.
+        if self._needs_wakeup and not self.is_inherited:
+            try:
+                self._needs_wakeup = False
                 self._waker.send(b"\0")
+            except BlockingIOError:
+                pass
+            except BaseException:  # a signal handler can raise before gevent's `send` has sent anything
+                self._needs_wakeup = True
+                raise
 
     def run_blocking(self, work: Callable[[], None]) -> None:
         """Runs `work` in a new thread; in this one if the process can start none, as during its shutdown."""
@@ -121,14 +132,16 @@ class Dispatcher:
             for _ in range(_MAX_CALLS_IN_A_ROW):
                 if not self._calls:
                     break
-                self.call(self._calls.popleft())
+                self.call(*self._calls.popleft())
 
     def _clear_wakeups(self, _events: int) -> None:
-        with suppress(BlockingIOError):
-            self._wakeups.recv(4096)
+        try:
+            self._wakeups.recv(256)
+        except BlockingIOError:
+            pass
 
     def _sleep(self) -> list[tuple[selectors.SelectorKey, int]]:
-        self._is_asleep = True
+        self._needs_wakeup = True
         try:
             return self.selector.select(self._sleep_s())
         except (OSError, ValueError) as error:  # other code has closed a descriptor; timers must still signal losses
@@ -136,16 +149,16 @@ class Dispatcher:
             time.sleep(_LONGEST_SLEEP_S)
             return []
         finally:
-            self._is_asleep = False
+            self._needs_wakeup = False
 
     def _sleep_s(self) -> float | None:
         if self._calls:
             return 0
-        return min(max(self.deadlines[0][0] - now(), 0), _LONGEST_SLEEP_S) if self.timers else None
+        return min(self.deadlines[0][0] - now(), _LONGEST_SLEEP_S) if self.timers else None
 
     def _run_timers(self) -> None:
         if len(self.deadlines) > 2 * len(self.timers) + 100:  # most are cancelled
-            self.deadlines = sorted(entry for entry in self.deadlines if entry[1] in self.timers)
+            self.deadlines = sorted([entry for entry in self.deadlines if entry[1] in self.timers])
         moment = now()
         while self.deadlines and self.deadlines[0][0] < moment:
             if callback := self.timers.pop(heapq.heappop(self.deadlines)[1], None):
@@ -155,10 +168,10 @@ class Dispatcher:
 class Timer:
     """Makes one call later. Only the dispatcher's thread may set or cancel it."""
 
-    __slots__ = "_dispatcher", "_number"
+    __slots__ = "_deadline", "_dispatcher", "_number"
 
     def __init__(self, dispatcher: Dispatcher) -> None:
-        self._dispatcher, self._number = dispatcher, -1
+        self._dispatcher, self._number, self._deadline = dispatcher, -1, 0.0
 
     @property
     def is_set(self) -> bool:
@@ -166,10 +179,17 @@ class Timer:
 
     def set(self, deadline: float, callback: Callable[[], object]) -> None:
         """Replaces the earlier call."""
-        self.cancel()
-        self._number = next(self._dispatcher.numbers)
-        self._dispatcher.timers[self._number] = callback
-        heapq.heappush(self._dispatcher.deadlines, (deadline, self._number))
+        dispatcher = self._dispatcher
+        dispatcher.timers.pop(self._number, None)
+        self._number = number = next(dispatcher.numbers)
+        self._deadline = deadline
+        dispatcher.timers[number] = callback
+        heapq.heappush(dispatcher.deadlines, (deadline, number))
+
+    def set_by(self, deadline: float, callback: Callable[[], object]) -> None:
+        """Like `set`, but keeps a call that is due sooner."""
+        if deadline < self._deadline or not self.is_set:
+            self.set(deadline, callback)
 
     def cancel(self) -> None:
         self._dispatcher.timers.pop(self._number, None)

@@ -42,7 +42,7 @@ class Observer:
         watch = _Watch(self._nodes, self._key)
         try:
             while not self._nodes.is_closed:
-                if watch.update(await watch.ask().result_async()):
+                if watch.update(await watch.ask().result_async(self._nodes.dispatcher)):
                     yield watch.leader
         finally:
             self._nodes.dispatcher.post(watch.pipeline.close)
@@ -56,7 +56,7 @@ class _Watch:
 
     def ask(self) -> Outcome[Reply]:
         reply: Outcome[Reply] = Outcome()
-        words = "LOCKWATCH", self._key, self._token, "BLOCK", BLOCK_MS
+        words = b"LOCKWATCH", self._key, b"%d" % self._token, b"BLOCK", b"%d" % BLOCK_MS
         self._nodes.dispatcher.post(self.pipeline.send, Request(words, reply.resolve, blocks=BLOCK_MS / 1000))
         return reply
 

@@ -6,9 +6,10 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from functools import partial
 from types import BuiltinFunctionType
 
+from ._dispatcher import Dispatcher
 from ._errors import LockError
 
 _GRACE_S = 10.0
@@ -80,18 +81,9 @@ class Flag(threading.Event):
         if not (self.wait(limit + _GRACE_S) or self.wait(_GRACE_S)):
             raise LockError("internal error: the thread of the library does not respond")
 
-    async def wait_async(self) -> None:
-        loop = asyncio.get_running_loop()
-        future = loop.create_future()
-
-        def resume() -> None:
-            if not future.done():
-                future.set_result(None)
-
-        def wake() -> None:
-            with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(resume)
-
+    async def wait_async(self, dispatcher: Dispatcher) -> None:
+        future = asyncio.get_running_loop().create_future()
+        wake = partial(dispatcher.resumer.resume, future)
         try:
             self._wakers[wake] = None
             if not self._is_set:
@@ -115,6 +107,6 @@ class Outcome[T](Flag):
         self.expect(limit)
         return self.value
 
-    async def result_async(self) -> T:
-        await self.wait_async()
+    async def result_async(self, dispatcher: Dispatcher) -> T:
+        await self.wait_async(dispatcher)
         return self.value

@@ -76,9 +76,9 @@ class AsyncHeldLock(_Held):
 
     async def release(self) -> None:
         """Like `HeldLock.release`. A cancellation of the task does not stop the release."""
-        if (released := self._begin_release()) and (error := await released.result_async()):
+        if (released := self._begin_release()) and (error := await released.result_async(self._session.dispatcher)):
             raise error
 
     async def wait_lost(self) -> None:
         """Returns when the lock is lost."""
-        await self._hold.lost.wait_async()
+        await self._hold.lost.wait_async(self._session.dispatcher)

@@ -1,9 +1,10 @@
 """The lease of a granted lock: its renewals, its loss and its release."""
 
+import math
 from typing import TYPE_CHECKING
 
 from ._caller import Caller
-from ._claim import Claim
+from ._claim import Claim, Words
 from ._dispatcher import Timer, now
 from ._errors import LockError, LockLost, LossReason, is_denial, is_wrong_type, loss, translate
 from ._flag import Flag, Outcome
@@ -25,13 +26,14 @@ class Hold:
         self.lost = Flag()
         self.reason: LossReason | None = None
         self.released: Outcome[LockError | None] = Outcome()
-        self._session, self._granted = session, now()
+        self._session, self._granted = session, grant.received
         self._lease = claim.ttl  # of the latest request
         # Whether that lease lasts to the longest hold. After a BLOCK it does not, because it counts from the request.
         self._reaches_end = self._granted + claim.hold_at_most <= grant.sent + claim.ttl + claim.ttl / 50
         self._renewal: Request | None = None
         self._confirmation: Flag | None = None
-        self._renewal_timer, self._limit = Timer(session.dispatcher), Timer(session.dispatcher)
+        # For the next renewal, for the deadline while a renewal is under way, and at last for the release.
+        self._timer = Timer(session.dispatcher)
         self._is_releasing = False
         self._confirm(grant.sent)
 
@@ -64,7 +66,6 @@ class Hold:
     def renew_now(self) -> None:
         """Renews the lease before that is due, unless a renewal is under way."""
         if not self._renewal:
-            self._renewal_timer.cancel()
             self._renew()
 
     def lose(self, reason: LossReason) -> None:
@@ -78,17 +79,18 @@ class Hold:
         """`released` gets its result within `RELEASE_S`. The attempts continue for one lease."""
         if self._is_releasing:
             return
-        self._is_releasing, self._ended = True, now()
-        if self._ended >= self.deadline:
+        self._is_releasing = True
+        self._ended = moment = now()
+        if moment >= self.deadline:
             self._expire()
-        stays = self.is_active and self.caller.handle and self._rest_of_shortest_hold() >= 0.001
+        stays = self.is_active and self.caller.handle and self._granted + self.claim.hold_at_least - moment >= 0.001
         if self.is_active:
             self._stop()
-        self._limit.set(now() + RELEASE_S, lambda: self._report(self._session.nodes.unavailable(str(self.claim))))
+        self._timer.set(moment + RELEASE_S, self._on_release_timeout)
         if stays:
             self._keep()
         else:
-            self._session.urgent.send(Request(self.claim.unlock(), self._on_unlock, expires=now() + self.claim.ttl))
+            self._session.urgent.send(Request(self.claim.unlock(), self._on_unlock, expires=moment + self.claim.ttl))
             self._session.waits.anticipate_turn(self.claim)
 
     def _confirm(self, sent: float) -> None:
@@ -96,11 +98,15 @@ class Hold:
         self._confirmed, self.deadline = sent, sent + self._lease - self.claim.ttl / 10
         self._is_last_lease = self._reaches_end
         self._was_denied = self._began_in_time = False
-        self._limit.set(self.deadline, self._expire)
-        if not self._is_last_lease:
-            self._renewal_timer.set(sent + self.claim.ttl / 3, self._renew)
+        self._renew_at(math.inf if self._is_last_lease else sent + self.claim.ttl / 3)
         if self._confirmation:
             self._confirmation.set()
+
+    def _renew_at(self, moment: float) -> None:
+        if moment < self.deadline:
+            self._timer.set(moment, self._renew)
+        else:
+            self._timer.set(self.deadline, self._expire)
 
     def _is_late(self) -> bool:
         return now() > self._confirmed + 2 * self.claim.ttl / 3
@@ -108,16 +114,17 @@ class Hold:
     def _renew(self) -> None:
         if not self.caller.handle and not (self._confirmation and not self._confirmation.is_set()):
             # The caller has not seen the grant, and may never run again. Unless it comes, the lease ends the lock.
-            self._renewal_timer.set(now() + min(_RENEWAL_PAUSE_S, self.claim.ttl / 30), self._renew)
+            self._renew_at(now() + min(_RENEWAL_PAUSE_S, self.claim.ttl / 30))
             return
+        self._timer.set(self.deadline, self._expire)
         self._began_in_time |= not self._is_late()
         self._renewal = Request(self._renewal_words, self._on_renewal)
         self._session.urgent.send(self._renewal)
 
-    def _renewal_words(self) -> tuple[object, ...]:
+    def _renewal_words(self) -> Words:
         rest = self._granted + self.claim.hold_at_most - now()
         self._lease, self._reaches_end = min(self.claim.ttl, rest), rest <= self.claim.ttl
-        return self.claim.lock("XX", ttl=self._lease)
+        return self.claim.lock((b"XX",), self._lease)
 
     def _on_renewal(self, reply: Reply) -> None:
         self._renewal = None
@@ -130,15 +137,14 @@ class Hold:
             self.lose(LossReason.DELETED if self.is_valid else self.expiry_reason)
         else:
             self._was_denied = is_denial(reply.error)
-            self._renewal_timer.set(now() + _RENEWAL_PAUSE_S, self._renew)
+            self._renew_at(now() + _RENEWAL_PAUSE_S)
 
     def _expire(self) -> None:
         self.lose(self.expiry_reason)
 
     def _stop(self) -> None:
         self.is_active = False
-        self._renewal_timer.cancel()
-        self._limit.cancel()
+        self._timer.cancel()
         if self._renewal:
             self._renewal.is_withdrawn = True
         if self._confirmation:
@@ -155,8 +161,8 @@ class Hold:
     def _keep(self) -> None:
         """Lets the lease end with the shortest hold. In the pipeline of the renewals, it overtakes none of them."""
 
-        def words() -> tuple[object, ...]:
-            return self.claim.lock("XX", ttl=self._rest_of_shortest_hold()) + ("FINAL",)
+        def words() -> Words:
+            return self.claim.lock((b"XX",), self._rest_of_shortest_hold()) + (b"FINAL",)
 
         self._session.urgent.send(Request(words, self._on_kept, expires=now() + self.claim.ttl))
 
@@ -174,8 +180,11 @@ class Hold:
         else:
             self._report(None if was_held and not error else loss(self.claim, LossReason.DELETED))
 
+    def _on_release_timeout(self) -> None:
+        self._report(self._session.nodes.unavailable(str(self.claim)))
+
     def _report(self, error: LockError | None) -> None:
-        self._limit.cancel()
+        self._timer.cancel()
         if self.released.is_set():
             return
         if self.reason:

@@ -8,7 +8,7 @@ from typing import Any, Self
 
 from . import _addresses, _urls
 from ._addresses import Address, RedisClient
-from ._claim import Claim, Key
+from ._claim import Claim, Key, Words
 from ._decorator import KeyFunction, synchronize
 from ._dispatcher import Dispatcher, current_dispatcher
 from ._election import Observer
@@ -96,7 +96,7 @@ class Locks:
             hold_at_least: The seconds for which the lock stays taken, also after an earlier release.
             name: Says which code asks. Its first 64 bytes become the end of the owner, which the dashboard shows.
         """
-        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
+        claim = self._claim(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
         return LockRequest(self._session, claim, _seconds("wait", wait))
 
     def try_lock(
@@ -111,7 +111,7 @@ class Locks:
         name: str = "",
     ) -> LockAttempt:
         """Like `lock` with `wait=0`, but a busy lock gives `None`. The block runs in both cases, so test the result."""
-        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
+        claim = self._claim(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
         return LockAttempt(self._session, claim, 0)
 
     def synchronized[Function: Callable[..., Any]](
@@ -136,17 +136,18 @@ class Locks:
         """
         if not isinstance(key, str) and not callable(key):
             raise TypeError("the key of synchronized() must be a format string or a function")
-        terms, wait_s = _terms((), ttl, shared, limit, hold_at_most, hold_at_least, name or ""), _seconds("wait", wait)
+        terms, wait_s = (ttl, shared, limit, hold_at_most, hold_at_least), _seconds("wait", wait)
+        self._claim((), *terms, name or "")  # raises now, instead of at the first call
 
         def lock(keys: Key | Iterable[Key], function_name: str) -> LockRequest:
-            claim = terms._replace(keys=self._keys(keys), name=function_name if name is None else name)
+            claim = self._claim(self._keys(keys), *terms, function_name if name is None else name)
             return LockRequest(self._session, claim, wait_s)
 
         return lambda function: synchronize(function, key, lock)
 
     def campaign(self, key: Key, name: str | None = None, *, ttl: float = 30, wait: float | None = None) -> LockRequest:
         """Like `lock`: the holder leads the election on `key`. Observers see `name`, by default the host name."""
-        claim = _terms((self._key(key),), ttl)._replace(candidate=socket.gethostname() if name is None else f"{name}")
+        claim = self._claim((self._key(key),), ttl, candidate=socket.gethostname() if name is None else f"{name}")
         return LockRequest(self._session, claim, _seconds("wait", wait))
 
     def observe(self, key: Key) -> Observer:
@@ -159,7 +160,7 @@ class Locks:
 
     async def holders_async(self, key: Key) -> list[Holder]:
         """Like `holders`."""
-        return read_holders(await self._ask_for_holders(key).result_async())
+        return read_holders(await self._ask_for_holders(key).result_async(self._session.dispatcher))
 
     def drain(self, limit: float | None) -> bool:
         """Ends all waits, refuses new requests, waits up to `limit` seconds for the open holds, and closes the client.
@@ -169,11 +170,12 @@ class Locks:
 
         Returns whether all holds have ended. The others are lost, as after `close`.
         """
-        return False not in [outcome.result() for outcome in self._begin_drain(limit)]
+        return False not in [outcome.result() for outcome in self._begin_drain(limit).values()]
 
     async def drain_async(self, limit: float | None) -> bool:
         """Like `drain`."""
-        return False not in [await outcome.result_async() for outcome in self._begin_drain(limit)]
+        outcomes = self._begin_drain(limit)
+        return False not in [await outcome.result_async(dispatcher) for dispatcher, outcome in outcomes.items()]
 
     def close(self) -> None:
         """Ends all waits, observers and connections, and does not block. A program can also end without it.
@@ -211,55 +213,64 @@ class Locks:
         """There are two if gevent has patched this process after its first lock."""
         return [each for each in {self._session, *self._sessions.values()} if not each.dispatcher.is_inherited]
 
-    def _begin_drain(self, limit: float | None) -> list[Outcome[bool]]:
-        outcomes: list[Outcome[bool]] = []
+    def _begin_drain(self, limit: float | None) -> dict[Dispatcher, Outcome[bool]]:
+        outcomes: dict[Dispatcher, Outcome[bool]] = {}
         for session in self._own_sessions():
-            outcomes.append(Outcome())
-            session.dispatcher.post(session.drain, _seconds("limit", limit), outcomes[-1])
+            outcomes[session.dispatcher] = Outcome()
+            session.dispatcher.post(session.drain, _seconds("limit", limit), outcomes[session.dispatcher])
         return outcomes
 
     def _ask_for_holders(self, key: Key) -> Outcome[Reply | LockError]:
         session, key = self._session, self._key(key)
         outcome: Outcome[Reply | LockError] = Outcome()
-        session.dispatcher.post(session.query, ("LOCKS", "GET", self._encode(key)), str(key), outcome)
+        session.dispatcher.post(session.query, (b"LOCKS", b"GET", self._encode(key)), str(key), outcome)
         return outcome
 
     def _keys(self, keys: Key | Iterable[Key]) -> tuple[Key, ...]:
-        if not (names := tuple(map(self._key, (keys,) if isinstance(keys, str | bytes) else keys))):
+        if isinstance(keys, (str, bytes)):
+            return (self._key(keys),)
+        if not (names := tuple(map(self._key, keys))):
             raise ValueError("a lock needs a key")
         return names
 
     def _key(self, key: Key) -> Key:
-        if not isinstance(key, str | bytes):
+        if not isinstance(key, (str, bytes)):
             raise TypeError("a key must be str or bytes")
         if not self._key_prefix:
             return key
         return self._key_prefix + key if isinstance(key, str) else self._encode(self._key_prefix) + key
 
+    def _claim(
+        self,
+        keys: tuple[Key, ...],
+        ttl: float,
+        shared: bool = False,
+        limit: int | None = None,
+        hold_at_most: float | None = None,
+        hold_at_least: float = 0,
+        name: str = "",
+        candidate: str | None = None,
+    ) -> Claim:
+        """Checks the options of a request, and encodes them here, so that the caller gets the error."""
+        mode: Words = (b"SHARED",) if shared else ()
+        if limit is not None:
+            if limit < 1:
+                raise ValueError(f"limit must be at least 1, not {limit}")
+            mode = b"SHARED", b"LIMIT", self._encode(limit)
 
-def _terms(
-    keys: tuple[Key, ...],
-    ttl: float,
-    shared: bool = False,
-    limit: int | None = None,
-    hold_at_most: float | None = None,
-    hold_at_least: float = 0,
-    name: str = "",
-) -> Claim:
-    """Checks the options of a request."""
-    mode: tuple[str | int, ...] = ("SHARED",) if shared else ()
-    if limit is not None:
-        if limit < 1:
-            raise ValueError(f"limit must be at least 1, not {limit}")
-        mode = "SHARED", "LIMIT", limit
-    if not float(ttl) >= _MIN_TTL_S or math.isinf(1000 * float(ttl)):
-        raise ValueError(f"ttl must be finite and at least {_MIN_TTL_S} seconds, not {ttl}")
-    longest = _seconds("hold_at_most", hold_at_most, _MIN_TTL_S)
-    if not 0 <= hold_at_least <= longest or math.isinf(1000 * hold_at_least):
-        raise ValueError(f"hold_at_least must be finite and from 0 to hold_at_most, not {hold_at_least}")
-    if not isinstance(name, str):
-        raise TypeError("name must be str")
-    return Claim(keys, mode, min(float(ttl), longest), longest, float(hold_at_least), name=name)
+        if not (lease := float(ttl)) >= _MIN_TTL_S or 1000 * lease == math.inf:
+            raise ValueError(f"ttl must be finite and at least {_MIN_TTL_S} seconds, not {ttl}")
+        longest = _seconds("hold_at_most", hold_at_most, _MIN_TTL_S)
+        if not 0 <= hold_at_least <= longest or 1000 * hold_at_least == math.inf:
+            raise ValueError(f"hold_at_least must be finite and from 0 to hold_at_most, not {hold_at_least}")
+
+        if not isinstance(name, str):
+            raise TypeError("name must be str")
+        if text := candidate or name:
+            self._encode(text)  # it becomes a part of the owner
+
+        encoded_keys = tuple([self._encode(key) for key in keys])
+        return Claim(keys, encoded_keys, mode, min(lease, longest), longest, float(hold_at_least), candidate, name)
 
 
 def _seconds(name: str, limit: float | None, least: float = 0) -> float:

@@ -1,8 +1,8 @@
 """Chooses the node that all connections of a client use, and how long they wait for it."""
 
 import math
-from collections.abc import Callable, Collection, Sequence
-from typing import Any, Protocol
+from collections.abc import Collection, Sequence
+from typing import Protocol
 
 import redis
 
@@ -37,14 +37,9 @@ class Renewable(Protocol):
 
 class Nodes:
     def __init__(
-        self,
-        dispatcher: Dispatcher,
-        addresses: Sequence[Address],
-        timeout: float,
-        encode: Callable[[Any], bytes],
-        holds: Collection[Renewable],
+        self, dispatcher: Dispatcher, addresses: Sequence[Address], timeout: float, holds: Collection[Renewable]
     ) -> None:
-        self.dispatcher, self.addresses, self.encode = dispatcher, addresses, encode
+        self.dispatcher, self.addresses = dispatcher, addresses
         self.membership = Membership(dispatcher.reporter, addresses)
         self.users: set[User] = set()
         self.holds = holds

@@ -2,13 +2,14 @@
 
 import math
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 import redis
 
 from . import _resp
+from ._claim import Words
 from ._dispatcher import Timer, now
 from ._errors import ends_connection
 from ._link import Link
@@ -19,24 +20,27 @@ _IDLE_S = 30.0
 _MAX_DEFERRED_IN_FLIGHT = 256
 
 
-class Reply(NamedTuple):
+@dataclass(slots=True)
+class Reply:
     value: Any
     error: Exception | None
     sent: float  # the server ran the request after this time
+    received: float
     is_repeated: bool  # the request may have run before
 
     @property
     def tokens(self) -> tuple[int, ...]:
         """Those that LOCK or MLOCK has granted; none unless the reply consists of integers."""
-        values = self.value if isinstance(self.value, list) else [self.value]
-        return tuple(values) if all(isinstance(value, int) for value in values) else ()
+        if isinstance(value := self.value, list):
+            return tuple(value) if all(isinstance(item, int) for item in value) else ()
+        return (value,) if isinstance(value, int) else ()
 
 
 @dataclass(slots=True)
 class Request:
     """A command that is safe to repeat."""
 
-    words: Sequence[object] | Callable[[], Sequence[object]]  # a function is called for each attempt
+    words: Words | Callable[[], Words]  # a function is called for each attempt
     on_reply: Callable[[Reply], None]
     blocks: float = 0  # how long a healthy server may delay the reply
     expires: float = math.inf  # no attempt begins later; only releases expire
@@ -51,10 +55,10 @@ class Request:
     def is_wanted(self) -> bool:
         return not self.is_withdrawn and now() < self.expires
 
-    def answer(self, value: Any, error: Exception | None) -> None:
+    def answer(self, value: Any, error: Exception | None, moment: float) -> None:
         self.is_in_flight = False
         if not self.is_withdrawn:
-            self.on_reply(Reply(value, error, self.sent, self.attempts > 1))
+            self.on_reply(Reply(value, error, self.sent, moment, self.attempts > 1))
 
 
 class Pipeline:
@@ -111,7 +115,7 @@ class Pipeline:
             self._queue.clear()
             self._deferred.clear()
             for request in failed:
-                request.answer(None, error)
+                request.answer(None, error, now())
             self._flush_soon()
 
     def close(self) -> None:
@@ -133,15 +137,16 @@ class Pipeline:
         self._is_flush_posted = False
         if not (link := self._link or self._connect()):
             return
-        moment, encode = now(), self._nodes.encode
+        moment = now()
         if not self._in_flight:
             self._silent_since = moment
-            self._watchdog.set(moment + self._nodes.patience, self._watch)
+            # `_watch` sets its timer again if it comes too early, so a busy pipeline rarely sets it here.
+            self._watchdog.set_by(moment + self._nodes.patience, self._watch)
 
         while self._queue or (self._deferred and self._deferred_in_flight < _MAX_DEFERRED_IN_FLIGHT):
             if (request := (self._queue or self._deferred).popleft()).is_wanted:
                 words = request.words() if callable(request.words) else request.words
-                link.output += _resp.pack([encode(word) for word in words])
+                link.output += _resp.pack(words)
                 request.attempts += 1
                 request.sent, request.is_in_flight = moment, True
                 self._in_flight.append(request)
@@ -162,7 +167,7 @@ class Pipeline:
             membership = nodes.membership if nodes.has_choice else None  # a single address is its own majority
             self._link = Link(nodes.dispatcher, node, nodes.timeout, membership, self._on_reply, self._on_failure)
         elif self._queue and self._queue[-1].is_optional:
-            self._queue.pop().answer(None, None)  # a search can last for as long as the nodes are full
+            self._queue.pop().answer(None, None, now())  # a search can last for as long as the nodes are full
         return self._link
 
     def _disconnect(self) -> None:
@@ -189,13 +194,13 @@ class Pipeline:
 
         request = self._in_flight.popleft()
         self._deferred_in_flight -= request.is_deferred
-        self._silent_since = now()
+        self._silent_since = moment = now()
         self._has_replied = True
-        self._nodes.succeeded(None if request.blocks else self._silent_since - request.sent)
+        self._nodes.succeeded(None if request.blocks else moment - request.sent)
 
         if self._queue or self._deferred or self._nodes.is_closed:
             self._flush_soon()
-        request.answer(None if error else value, error)
+        request.answer(None if error else value, error, moment)
 
     def _on_failure(self, error: Exception) -> None:
         failed, self._in_flight = self._in_flight, deque()
@@ -210,7 +215,7 @@ class Pipeline:
             (self._in_flight if may_repeat else hopeless).append(request)
         self.reconnect()
         for request in hopeless:
-            request.answer(None, None if request.is_optional else error)
+            request.answer(None, None if request.is_optional else error, now())
 
     def _watch(self) -> None:
         assert self._link

@@ -22,8 +22,6 @@ class _Request[Sync: HeldLock | None, Async: AsyncHeldLock | None](Scope):
 
     def __init__(self, session: Session, claim: Claim, wait: float) -> None:
         super().__init__()
-        for word in (*claim.keys, *claim.mode, claim.candidate or "", claim.name):
-            session.nodes.encode(word)  # raises here, instead of in the dispatcher
         self._session, self._claim, self._wait = session, claim, wait
         self._waiter: Waiter | None = None
         self._lock: HeldLock | AsyncHeldLock | None = None  # of the block
@@ -67,7 +65,7 @@ class _Request[Sync: HeldLock | None, Async: AsyncHeldLock | None](Scope):
 
         async def finish() -> None:
             if released:
-                _end_block(await released.result_async(), error)
+                _end_block(await released.result_async(self._session.dispatcher), error)
 
         return finish()
 
@@ -91,7 +89,7 @@ class _Request[Sync: HeldLock | None, Async: AsyncHeldLock | None](Scope):
         caller = self._new_caller(statement, asyncio.get_running_loop())
         try:
             for step in self._steps(caller):
-                await step.wait_async()
+                await step.wait_async(self._session.dispatcher)
             return self._result(AsyncHeldLock)
         except BaseException:
             self._abandon(caller)
@@ -128,9 +126,10 @@ class _Request[Sync: HeldLock | None, Async: AsyncHeldLock | None](Scope):
         enclosing = _nesting.enclosing(session)
         conflicts = [hold for hold in enclosing if hold.claim.excludes(claim)]
         # A task that has only inherited a block may outlive it. So its wait is no deadlock, also not for the server.
-        claim = claim.with_new_owner(enclosing[-1].claim.owner if enclosing and not conflicts else None)
-        self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, enclosing)
-        if wait and any(hold.caller.task() is caller.task() for hold in conflicts):
+        outer = enclosing[-1].claim.owner if enclosing and not conflicts else None
+        claim = claim.with_new_owner(session.process, outer, session.encode)
+        self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, enclosing, conflicts)
+        if wait and conflicts and any(hold.caller.task() is caller.task() for hold in conflicts):
             error = Deadlock(f"{claim}: this thread or task already holds the lock")
             session.dispatcher.post(session.refuse, waiter, error)
         else:

@@ -2,12 +2,12 @@
 
 import atexit
 import os
-from collections import Counter
+import socket
 from collections.abc import Callable, Sequence
 from functools import partial
 
 from ._addresses import Address, encoder_of
-from ._claim import Claim, Key
+from ._claim import Claim, Key, Words
 from ._dispatcher import Dispatcher, Timer, now
 from ._errors import LockError, LockLost, LossReason, WaitCancelled, translate
 from ._events import EventKind, Listener, LockEvent
@@ -35,8 +35,10 @@ class Session:
     ) -> None:
         self.dispatcher, self.warn, self._listener = dispatcher, dispatcher.reporter.warn, listener
         self.holds: set[Hold] = set()  # the active ones
-        self.held_keys: Counter[tuple[Key, ...]] = Counter()
-        self.nodes = Nodes(dispatcher, addresses, timeout, encoder_of(addresses[0]), self.holds)
+        self.held_keys: dict[tuple[Key, ...], int] = {}  # how many of them have these keys
+        self.nodes = Nodes(dispatcher, addresses, timeout, self.holds)
+        self.encode = encoder_of(addresses[0])
+        self.process = f"{socket.gethostname()}:{os.getpid()}"  # the start of each owner
 
         # Both use one connection, so a client that could ask for a lock can also renew it.
         self.urgent = Pipeline(self.nodes)  # for renewals, releases, and the requests whose turn has come
@@ -56,11 +58,12 @@ class Session:
             self.refuse(waiter, WaitCancelled(f"{waiter.claim}: the client is closed"))
 
     def grant(self, waiter: Waiter, reply: Reply) -> None:
-        waiter.hold = Hold(self, waiter.claim, waiter.caller, reply)
-        self.holds.add(waiter.hold)
-        self.held_keys[waiter.claim.keys] += 1
-        self.tell("granted", waiter.claim, now() - waiter.since)
-        waiter.outcome.resolve(waiter.hold)
+        claim = waiter.claim
+        waiter.hold = hold = Hold(self, claim, waiter.caller, reply)
+        self.holds.add(hold)
+        self.held_keys[claim.keys] = self.held_keys.get(claim.keys, 0) + 1
+        self.tell("granted", claim, reply.received - waiter.since)
+        waiter.outcome.resolve(hold)
 
     def refuse(self, waiter: Waiter, error: LockError) -> None:
         if not waiter.outcome.is_set():
@@ -69,9 +72,8 @@ class Session:
 
     def remove(self, hold: Hold) -> None:
         self.holds.remove(hold)
-        self.held_keys[hold.claim.keys] -= 1
-        if not self.held_keys[hold.claim.keys]:
-            self.held_keys.pop(hold.claim.keys)
+        if others := self.held_keys.pop(hold.claim.keys) - 1:
+            self.held_keys[hold.claim.keys] = others
 
     def abandon(self, waiter: Waiter) -> None:
         """Ends a wait whose caller has left, or releases the lock that was granted meanwhile."""
@@ -80,7 +82,7 @@ class Session:
         else:
             self.waits.cancel(waiter)
 
-    def query(self, words: Sequence[object], subject: str, outcome: Outcome[Reply | LockError]) -> None:
+    def query(self, words: Words, subject: str, outcome: Outcome[Reply | LockError]) -> None:
         """Sends a command that changes nothing."""
 
         def finish(result: Reply | LockError) -> None:
@@ -163,6 +165,7 @@ class Session:
         """Fails the waits, which their callers then abandon. Holds continue."""
         for user in list(self.nodes.users):
             user.reconnect()  # if a reply was dropped, the later ones would reach the wrong requests
+        self.nodes.check_holds()  # the failed callback may have been the timer of a hold, and this sets it again
         for waiter in self.waits.by_owner.values():
             error = LockError(f"{waiter.claim}: internal error: {cause!r}")
             error.__cause__ = cause

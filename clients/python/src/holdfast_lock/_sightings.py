@@ -33,11 +33,12 @@ class Sightings:
         self._is_denied = False  # each refusal would add to the ACL LOG of the server
 
     def of(self, claim: Claim) -> list[Sighting]:
-        return [] if self._is_denied else [self._recent.get(key) or self._ask(key) for key in claim.keys[:_MAX_KEYS]]
+        keys = zip(claim.keys[:_MAX_KEYS], claim.encoded_keys, strict=False)
+        return [] if self._is_denied else [self._recent.get(key) or self._ask(key, encoded) for key, encoded in keys]
 
-    def _ask(self, key: Key) -> Sighting:
+    def _ask(self, key: Key, encoded_key: bytes) -> Sighting:
         self._recent[key] = sighting = Sighting(key)
-        request = Request(("LOCKS", "GET", key), partial(self._on_reply, sighting))
+        request = Request((b"LOCKS", b"GET", encoded_key), partial(self._on_reply, sighting))
 
         def forget() -> None:
             request.is_withdrawn = not request.is_in_flight

@@ -26,7 +26,7 @@ class Subscriber(Pipeline):
         on_refusal: Callable[[], None],
     ) -> None:
         super().__init__(nodes)
-        self.channel = f"holdfast_queue:{secrets.token_hex(12)}"
+        self.channel = f"holdfast_queue:{secrets.token_hex(12)}".encode()
         self.is_subscribed = False
         self._is_needed, self._on_hint, self._on_refusal = is_needed, on_hint, on_refusal
         self._was_needed = False  # since the last ping
@@ -46,7 +46,7 @@ class Subscriber(Pipeline):
         super().close()
 
     def _subscribe(self) -> None:
-        self.send(Request(("SUBSCRIBE", self.channel), self._on_subscription))
+        self.send(Request((b"SUBSCRIBE", self.channel), self._on_subscription))
 
     def _on_subscription(self, reply: Reply) -> None:
         if not reply.error:
@@ -64,7 +64,7 @@ class Subscriber(Pipeline):
         self._was_needed = False
         self._pings.set(now() + _PING_INTERVAL_S, self._ping)
         if not self.needs_server:
-            self.send(Request(("PING",), lambda _: None))  # a refused PING is a sign of life, too
+            self.send(Request((b"PING",), lambda _: None))  # a refused PING is a sign of life, too
 
     def _on_reply(self, value: Any) -> None:
         match value:

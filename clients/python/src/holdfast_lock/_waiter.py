@@ -33,11 +33,18 @@ class Waiter:
     """One call, from its start until its grant or its error.
 
     `wait` is its timeout in seconds, and 0 means a single attempt. `enclosing` are the locks of the `with` blocks
-    around the call. The caller waits for `outcome`, and only the dispatcher's thread changes a waiter.
+    around the call, and `conflicts` those of them that exclude it. The caller waits for `outcome`, and only the
+    dispatcher's thread changes a waiter.
     """
 
     def __init__(
-        self, dispatcher: Dispatcher, claim: Claim, wait: float, caller: Caller, enclosing: Sequence[Hold]
+        self,
+        dispatcher: Dispatcher,
+        claim: Claim,
+        wait: float,
+        caller: Caller,
+        enclosing: Sequence[Hold],
+        conflicts: Sequence[Hold],
     ) -> None:
         self.claim = claim
         self.wait = wait
@@ -72,7 +79,7 @@ class Waiter:
         self.timeout_timer = Timer(dispatcher)
 
         self._enclosing = enclosing
-        self._conflicting_holds = [hold for hold in enclosing if hold.claim.excludes(claim)]
+        self._conflicting_holds = conflicts
         # A candidate in an election is expected to wait for as long as another one leads.
         self._warns_of_long_wait = claim.candidate is None
 

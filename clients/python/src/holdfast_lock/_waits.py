@@ -14,7 +14,7 @@ from collections import OrderedDict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ._claim import Claim
+from ._claim import Claim, Words
 from ._dispatcher import now
 from ._errors import LockError, WaitCancelled, refuses_queue, translate
 from ._pipeline import Backlog, Pipeline, Reply, Request, Route
@@ -47,14 +47,16 @@ class Waits:
         self._urgent, self._ordinary = session.urgent, session.ordinary
         self._polls = Backlog(Pipeline(self._nodes))  # even the shortest BLOCK would delay renewals
         self._spare: list[Route] = [Pipeline(self._nodes) for _ in range(_MAX_BLOCKED)]
-        self._lines: dict[object, OrderedDict[Waiter, None]] = {}
+        self._lines: dict[tuple[Words, Words], OrderedDict[Waiter, None]] = {}  # by keys and mode
         self._fallback_until = -math.inf
         self._sightings = Sightings(session.dispatcher, self._ordinary)
         self._subscriber = Subscriber(self._nodes, self._needs_hints, self._on_hint, self._fall_back)
+        self._queue_option = b"QUEUE", b"%d" % (1000 * _PLACE_TTL_S), self._subscriber.channel
 
     def add(self, waiter: Waiter) -> None:
-        self.by_owner[waiter.claim.owner] = waiter
-        self._lines.setdefault(waiter.claim.line, OrderedDict())[waiter] = None
+        claim = waiter.claim
+        self.by_owner[claim.owner] = waiter
+        self._lines.setdefault((claim.encoded_keys, claim.mode), OrderedDict())[waiter] = None
         if waiter.wait == 0:
             self._set_limit(waiter, waiter.since + ATTEMPT_S)
         elif waiter.wait < math.inf:
@@ -90,24 +92,24 @@ class Waits:
             return
         self._settle(waiter)
         if waiter.wait == 0:
-            self._send(waiter, via, Method.TRY)
+            self._send(waiter, via, Method.TRY, ())
         elif not self._is_falling_back():
-            self._send(waiter, via, Method.QUEUE, "QUEUE", 1000 * _PLACE_TTL_S, self._subscriber.channel)
+            self._send(waiter, via, Method.QUEUE, self._queue_option)
         elif waiter is not self._first(waiter.claim):
             self._repeat_after(waiter, _REPEAT_S)
         elif self._spare:
             self._block(waiter, BLOCK_MS)
         else:
-            self._send(waiter, self._polls, Method.POLL, "BLOCK", 1)
+            self._send(waiter, self._polls, Method.POLL, (b"BLOCK", b"1"))
 
     def _block(self, waiter: Waiter, block_ms: int) -> None:
         waiter.has_blocked = True
-        self._send(waiter, self._spare.pop(), Method.BLOCK, "BLOCK", block_ms, blocks=block_ms / 1000)
+        self._send(waiter, self._spare.pop(), Method.BLOCK, (b"BLOCK", b"%d" % block_ms), blocks=block_ms / 1000)
 
-    def _send(self, waiter: Waiter, via: Route, method: Method, *how: str | int, blocks: float = 0) -> None:
+    def _send(self, waiter: Waiter, via: Route, method: Method, how: Words, blocks: float = 0) -> None:
         waiter.route = via
         waiter.method = method
-        waiter.pending = Request(waiter.claim.lock(*how), partial(self._on_reply, waiter), blocks)
+        waiter.pending = Request(waiter.claim.lock(how, waiter.claim.ttl), partial(self._on_reply, waiter), blocks)
         # If a full server refuses the spare connection, the waiter continues with QUEUE.
         waiter.pending.is_optional = method is Method.BLOCK and not self._is_falling_back()
         via.send(waiter.pending)
@@ -124,7 +126,7 @@ class Waits:
         claim = waiter.claim
         retry_route = waiter.retry_route
         self._settle(waiter)
-        if waiter.method is Method.QUEUE and refuses_queue(reply.error):
+        if reply.error and waiter.method is Method.QUEUE and refuses_queue(reply.error):
             self._fallback_until = now() + _FALLBACK_S
             self._ask(waiter, self._ordinary)
         elif reply.error:
@@ -133,7 +135,7 @@ class Waits:
             self._on_refusal(waiter, retry_route)
         elif len(reply.tokens) != len(claim.keys):
             self._fail(waiter, LockError(f"{claim}: unexpected reply {reply.value!r}"))
-        elif now() - reply.sent < claim.ttl / 3:
+        elif reply.received - reply.sent < claim.ttl / 3:
             self._session.grant(waiter, reply)
             self._remove(waiter)
         else:
@@ -188,17 +190,21 @@ class Waits:
                 self._urgent.send(Request(words, lambda _: None, expires=expires))  # ends the blocked request
             # In the same pipeline, UNLOCK cannot overtake the last LOCK.
             waiter.route.send(Request(words, lambda _: None, expires=expires))
+        self._settle(waiter)
         self._remove(waiter)
         self._nodes.dispatcher.post(self._session.refuse, waiter, error)  # after the pipeline has written UNLOCK
 
     def _remove(self, waiter: Waiter) -> None:
-        claim, was_first = waiter.claim, waiter is self._first(waiter.claim)
-        self._settle(waiter)
+        """Call `_settle` first."""
+        claim = waiter.claim
         waiter.timeout_timer.cancel()
-        del self.by_owner[claim.owner], self._lines[claim.line][waiter]
-        if not (successor := self._first(claim)):
-            del self._lines[claim.line]
-        elif was_first and (successor.method is not Method.QUEUE or self._is_falling_back()):
+        line = self._lines[claim.encoded_keys, claim.mode]
+        was_first = waiter is next(iter(line))
+        del self.by_owner[claim.owner], line[waiter]
+
+        if not line:
+            del self._lines[claim.encoded_keys, claim.mode]
+        elif was_first and ((successor := next(iter(line))).method is not Method.QUEUE or self._is_falling_back()):
             self._ask(successor, self._ordinary)
 
     def _settle(self, waiter: Waiter) -> None:
@@ -219,7 +225,7 @@ class Waits:
         return min(_REPEAT_S * max(len(self.by_owner) / 1000, 1), _PLACE_TTL_S / 2)
 
     def _first(self, claim: Claim) -> Waiter | None:
-        return next(iter(self._lines.get(claim.line, ())), None)
+        return next(iter(self._lines.get((claim.encoded_keys, claim.mode), ())), None)
 
     def _fall_back(self) -> None:
         self._fallback_until = now() + _FALLBACK_S
