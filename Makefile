@@ -7,20 +7,24 @@ run:
 	@mkdir -p target/data
 	cargo run --profile quick -- $(ARGS) $(if $(filter --dir% %.conf,$(ARGS)),,--dir target/data)
 
-# Three nodes on this machine, with their data in target/cluster. Kill one: it starts again after a second. Ctrl-C stops
-# all.
+CLUSTER_NODES = 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+CLUSTER_READY = The cluster is ready: redis-cli -p 7000. Dashboards: http://localhost:9001, 9002 and 9003.
+
+# Three nodes and an agent on this machine, with their data in target/cluster. Kill a node: it starts again after a
+# second. Ctrl-C stops all.
 cluster:
 	cargo build --profile quick --target-dir target
-	@echo 'Connect to the agent: redis-cli -p 7000. The nodes have the ports 7001 to 7003; the log says which one leads.'
-	@echo 'Each node has a dashboard: http://localhost:9001, 9002 and 9003.'
 	@trap 'kill 0' INT; \
-	target/quick/holdfast agent --listen 127.0.0.1:7000 --url 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 2>&1 | \
-		while IFS= read -r line; do printf 'agent: %s\n' "$$line"; done & \
+	target/quick/holdfast agent --listen 127.0.0.1:7000 --url $(CLUSTER_NODES) 2>&1 | \
+		while IFS= read -r line; do \
+			printf 'agent: %s\n' "$$line"; \
+			case $$line in *'The leader of term'*) printf '\n%s\n\n' '$(CLUSTER_READY)';; esac; \
+		done & \
 	for port in 7001 7002 7003; do \
 		mkdir -p target/cluster/$$port; \
 		while true; do \
 			target/quick/holdfast --port $$port --dir target/cluster/$$port $(ARGS) --http-port $$((port + 2000)) \
-				--cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 2>&1 | \
+				--cluster-nodes $(CLUSTER_NODES) 2>&1 | \
 				while IFS= read -r line; do printf '%s: %s\n' $$port "$$line"; done; \
 			sleep 1; \
 		done & \

@@ -10,7 +10,7 @@ PATH=$(dirname "$HOLDFAST_BIN"):$PATH
 # launch NAME PROGRAM ARGUMENT...: starts a server in the background, with the files NAME.log and NAME.pid.
 launch() {
     : >"$1.log" # Here, so that `await` does not find the line of the last server.
-    "${@:2}" >>"$1.log" 2>&1 &
+    env --default-signal=INT "${@:2}" >>"$1.log" 2>&1 & # A command in the background would ignore Ctrl-C.
     echo $! >"$1.pid"
 }
 
@@ -30,13 +30,14 @@ start() {
     await server grep "Ready to accept connections" server.log
 }
 
-# stop [NAME]: ends one server, or all.
+# stop [NAME]: ends one server, or all, with Ctrl-C. If it leads a process group, waits for the whole group.
 stop() {
-    local file
+    local file pid
     for file in ${1:-*}.pid; do
         [ -e "$file" ] || continue
-        kill "$(cat "$file")" 2>/dev/null || true
-        while kill -0 "$(cat "$file")" 2>/dev/null; do sleep 0.05; done
+        pid=$(cat "$file")
+        kill -INT "$pid" 2>/dev/null || true
+        while kill -0 "$pid" 2>/dev/null || kill -0 -- "-$pid" 2>/dev/null; do sleep 0.05; done
         rm "$file"
     done
 }
@@ -44,7 +45,7 @@ stop() {
 # Ends all servers, and removes the data of those that had no directory of their own.
 start_over() {
     stop
-    rm -rf appendonlydir target/data
+    rm -rf appendonlydir target/data target/cluster
 }
 
 # is_served OPTION...: whether a leader answers the node that these options of redis-cli name.
@@ -85,18 +86,6 @@ start_agent() {
     await agent grep "The leader" agent.log
 }
 
-# The nodes and the agent of `make cluster`.
-start_ports() {
-    local port
-    stop
-    for port in 7001 7002 7003; do
-        launch node-$port "$HOLDFAST_BIN" --port $port --dir "$(mktemp -d node.XXXXXX)" \
-            --cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
-    done
-    for port in 7001 7002 7003; do await node-$port is_served -p $port; done
-    start_agent agent --listen 127.0.0.1:7000 --url 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
-}
-
 holdfast() {
     case $* in
     export-aof* | lock* | status* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
@@ -117,15 +106,23 @@ redis-cli() {
     esac
 }
 
+# The real recipes of `run` and `cluster`, with the stand-in for Cargo from this folder. Other targets must only exist.
 make() {
-    command make --dry-run "$@" >make.log || { cat make.log; return 1; }
+    # `timeout` gives the recipe a process group of its own and passes a signal to all of it, as a terminal does.
+    local recipe=(env "PATH=${BASH_SOURCE[0]%/*}:$PATH" timeout 300 make "$@")
     case $1 in
-    run)
-        local options
-        read -ra options < <(sed -n 's/^cargo run .* -- //p' make.log)
-        mkdir -p target/data
-        start "$HOLDFAST_BIN" "${options[@]}"
+    run) start "${recipe[@]}" ;;
+    cluster)
+        stop
+        launch cluster "${recipe[@]}"
+        await cluster grep "The cluster is ready" cluster.log
         ;;
-    cluster) start_ports ;;
+    *) command make --dry-run "$@" >make.log || { cat make.log; return 1; } ;;
     esac
+}
+
+# Whoever has only cloned the repository has no command `holdfast`.
+forget_installation() {
+    unset -f holdfast
+    PATH=${PATH#*:}
 }

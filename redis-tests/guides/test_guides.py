@@ -26,6 +26,8 @@ EXCERPTS = {"docs/guides/languages.md", "docs/guides/spring.md"}
 GUIDES = ["README.md", "clients/README.md", "lua/README.md",
     *sorted({str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md")} - EXCERPTS),
     *(f"clients/{language}/README.md" for language in ("python", "go", "node"))]
+# Users read these pages before they have built anything.
+FIRST_PAGES = {"README.md", "docs/start.md"}
 JAVA = """
 import java.util.concurrent.*;
 import org.redisson.*;
@@ -91,6 +93,8 @@ BEFORE["docs/operating/security.md"] = "".join(
 class Reader:
     """Follows one guide, in a directory that looks like the top directory."""
 
+    prelude = f". {HERE}/shell.sh"
+
     def __init__(self, client, guide, python, node, jar, promtool):
         self.client, self.guide, self.interpreter, self.jar, self.promtool = client, guide, python, jar, promtool
         self.folder = client.folder(guide.replace("/", "-"))
@@ -99,13 +103,16 @@ class Reader:
                 (self.folder / entry.name).symlink_to(entry)
         (self.folder / "node_modules").symlink_to(node / "node_modules")
 
-    def follow(self):
+    def begin_section(self, title):
         """Each section starts with a new, empty server."""
+        self.shell(f"start_over\n{SERVER.get(self.guide, 'holdfast')}\n{EVENTS.get(title, '')}")
+
+    def follow(self):
         try:
             self.shell(BEFORE.get(self.guide, ""))
             for title, blocks in sections(self.guide):
                 if blocks:
-                    self.shell(f"start_over\n{SERVER.get(self.guide, 'holdfast')}\n{EVENTS.get(title, '')}")
+                    self.begin_section(title)
                 for language, text in blocks:
                     with self.client.check(f"{self.guide}: {title}: {text.splitlines()[0]}"):
                         getattr(self, language)(text)
@@ -122,7 +129,7 @@ class Reader:
         return done.stdout
 
     def shell(self, text):
-        return self.run("bash", "-e", "-c", f". {HERE}/shell.sh\n{text}")
+        return self.run("bash", "-e", "-c", f"{self.prelude}\n{text}")
 
     sh = shell
 
@@ -161,6 +168,16 @@ class Reader:
         self.run("java", "-cp", self.jar, "Example.java")
 
 
+class Newcomer(Reader):
+    """Follows a page from top to bottom in a fresh clone: no server runs and nothing is installed, unless the page
+    says so."""
+
+    prelude = f"{Reader.prelude}\nforget_installation"
+
+    def begin_section(self, title):
+        """What the earlier sections have started keeps running."""
+
+
 @pytest.fixture(scope="module")
 def tools():
     client = Client("guides")
@@ -176,4 +193,5 @@ def tools():
 @pytest.mark.parametrize("guide", [guide for guide in GUIDES if any(blocks for _, blocks in sections(guide))])
 def test_examples(client, tools, guide):
     isolate()
-    Reader(client, guide, *tools).follow()
+    reader = Newcomer if guide in FIRST_PAGES else Reader
+    reader(client, guide, *tools).follow()
