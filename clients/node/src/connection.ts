@@ -37,6 +37,8 @@ export interface Connection {
     readonly isClosed?: boolean;
     /** Grows when a client of the user reconnects by itself. */
     readonly reconnects?: number;
+    /** That of ioredis, which makes a system call for each request unless the socket is corked. */
+    readonly socket?: Socket;
     send(words: Words): Promise<unknown>;
     /** Missing if the connection cannot subscribe. */
     subscribe?(channel: string, onMessage: (payload: string) => void, onFailure: () => void): Promise<void>;
@@ -47,22 +49,12 @@ function isIoRedis(client: AnyClient): client is IoRedis {
     return 'call' in client;
 }
 
-/** ioredis makes a system call for each request. With this, the requests of one microtask share a call. */
-function joinWrites(socket: Socket): void {
-    if (socket.writableCorked) return;
-    socket.cork();
-    void Promise.resolve().then(() => socket.uncork());
+function socketOf(client: AnyClient | undefined): Socket | undefined {
+    return client && isIoRedis(client) && client.status === 'ready' ? client.stream : undefined;
 }
 
-async function send(client: AnyClient, words: Words): Promise<unknown> {
-    if (isIoRedis(client)) {
-        const socket = client.status === 'ready' && client.stream;
-        if (socket) joinWrites(socket);
-        const reply = await client.call(words[0].toLowerCase(), words.slice(1));
-        // ioredis repeats requests on a new socket. An UNLOCK that was repeated unnoticed would look like a lost lock.
-        if (socket && socket !== client.stream) throw new Error('the connection was replaced');
-        return reply;
-    }
+function send(client: AnyClient, words: Words): Promise<unknown> {
+    if (isIoRedis(client)) return client.call(words[0].toLowerCase(), words.slice(1));
     // A cluster client wants a key to find the shard, and holdfast has only one shard.
     if ('masters' in client) return client.sendCommand('any', false, words);
     if ('getMasterNode' in client) return client.sendCommand(false, words);
@@ -84,11 +76,21 @@ export function borrow(client: AnyClient): Connection {
         get reconnects() {
             return reconnects.get(client);
         },
-        send: (words) =>
-            send(client, words).catch((cause: unknown) => {
+        get socket() {
+            return socketOf(client);
+        },
+        async send(words) {
+            const socket = socketOf(client);
+            try {
+                const reply = await send(client, words);
+                // ioredis repeats requests on a new socket. An UNLOCK that was repeated unnoticed would look like a loss.
+                if (socket && socket !== (client as IoRedis).stream) throw new Error('the connection was replaced');
+                return reply;
+            } catch (cause) {
                 const isOpen = isIoRedis(client) ? client.status !== 'end' : client.isOpen;
                 throw isOpen ? cause : new ClientClosed('the Redis client is not open', { cause });
-            }),
+            }
+        },
         close() {},
     };
 }
@@ -112,6 +114,10 @@ export class OwnConnection implements Connection {
 
     get isClosed(): boolean {
         return this.#failure !== undefined;
+    }
+
+    get socket(): Socket | undefined {
+        return socketOf(this.#client);
     }
 
     async send(words: Words): Promise<unknown> {

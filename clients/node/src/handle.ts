@@ -37,10 +37,10 @@ export class Handle implements HeldLock {
     readonly #hold: Hold;
 
     constructor(hold: Hold) {
-        this.keys = hold.claim.keys;
+        this.keys = Object.freeze(hold.claim.keys.slice());
         this.owner = hold.claim.owner;
         this.token = hold.tokens[0]!;
-        this.tokens = hold.tokens;
+        this.tokens = Object.freeze(hold.tokens.slice());
         this.signal = hold.signal;
         this.#hold = hold;
     }

@@ -1,6 +1,7 @@
 import type { Claim } from './claim.js';
 import type { Words } from './connection.js';
 import { LockLost, type LossReason, isWrongType, lacksRight, lossOf, refusesLogin, translate } from './errors.js';
+import type { Entry } from './list.js';
 import type { Parent } from './nesting.js';
 import { type Reply, type Request, errorOf, tokensOf } from './request.js';
 import type { Session } from './session.js';
@@ -34,6 +35,7 @@ export class Hold {
 
     readonly #lost = new AbortController();
     readonly #granted = new Moment();
+    readonly #entry: Entry<Hold>;
     #lease: Lease;
     #timer: NodeJS.Timeout | undefined;
     #renewal: Request | undefined;
@@ -45,10 +47,11 @@ export class Hold {
         grant: Reply,
         public parent: Parent | undefined,
     ) {
-        this.tokens = Object.freeze(tokensOf(grant, claim));
+        this.tokens = tokensOf(grant, claim);
         // After a BLOCK the lease ends well before the longest hold, because it counts from the request.
         const isLast = grant.sent.elapsedMs() + claim.holdAtMostMs <= claim.ttlMs + claim.ttlMs / 50;
         this.#lease = { sent: grant.sent, lengthMs: claim.ttlMs, isLast };
+        this.#entry = session.holds.add(this);
     }
 
     get signal(): AbortSignal {
@@ -163,15 +166,14 @@ export class Hold {
             this.#granted,
             loss && { reason: loss.reason, error: loss },
         );
-        holds.delete(this);
+        holds.delete(this.#entry);
     }
 
     async #release(): Promise<void> {
         const { claim, session } = this;
         const isKept = this.isActive && claim.holdAtLeastMs > 0 && this.#shortestHoldRestMs() >= 1;
         if (this.isActive) this.#stop();
-        const replied = isKept ? this.#keep() : this.#unlock();
-        const reply = await within(RELEASE_MS, replied);
+        const reply = await within<Reply>(RELEASE_MS, (finish) => (isKept ? this.#keep(finish) : this.#unlock(finish)));
 
         if (!this.loss)
             this.#end(reply && this.#wasDeleted(reply, isKept) ? lossOf(claim.subject, 'deleted') : undefined);
@@ -180,19 +182,18 @@ export class Hold {
         if (reply.error) throw translate(reply.error, claim.subject);
     }
 
-    #unlock(): Promise<Reply> {
+    #unlock(onReply: (reply: Reply) => void): void {
         const { claim, session } = this;
-        const replied = session.urgent.call(claim.unlock(), { lifetimeMs: Math.max(claim.ttlMs, RELEASE_MS) });
+        session.urgent.send(claim.unlock(), onReply, { lifetimeMs: Math.max(claim.ttlMs, RELEASE_MS) });
         session.waits.anticipateTurn(claim);
-        return replied;
     }
 
     /** Lets the lease end with the shortest hold. */
-    #keep(): Promise<Reply> {
+    #keep(onReply: (reply: Reply) => void): void {
         const { claim, session } = this;
         const command = (): Words => claim.renew(Math.max(this.#shortestHoldRestMs(), 1), 'FINAL');
         const lifetimeMs = Math.max(claim.ttlMs, RELEASE_MS);
-        return session.urgent.call(command, { lifetimeMs, after: this.#renewal });
+        session.urgent.send(command, onReply, { lifetimeMs, after: this.#renewal });
     }
 
     #shortestHoldRestMs(): number {

@@ -1,6 +1,6 @@
 import { fieldsOf } from './connection.js';
 import { translate } from './errors.js';
-import { ATTEMPT_MS } from './request.js';
+import { ATTEMPT_MS, type Reply } from './request.js';
 import type { Session } from './session.js';
 import { within } from './time.js';
 
@@ -18,7 +18,9 @@ export interface Holder {
 
 export async function holders(session: Session, key: string): Promise<Holder[]> {
     session.closed.throwIfAborted();
-    const reply = await within(ATTEMPT_MS, session.urgent.call(['LOCKS', 'GET', key], { lifetimeMs: ATTEMPT_MS }));
+    const reply = await within<Reply>(ATTEMPT_MS, (finish) =>
+        session.urgent.send(['LOCKS', 'GET', key], finish, { lifetimeMs: ATTEMPT_MS }),
+    );
     if (!reply) throw session.nodes.unavailable(key);
     if (reply.error) throw translate(reply.error, key);
     return readHolders(reply.value);

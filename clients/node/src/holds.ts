@@ -1,13 +1,14 @@
 import type { Claim } from './claim.js';
 import type { Hold } from './hold.js';
-import { Moment, sleep } from './time.js';
+import { type Entry, List } from './list.js';
+import { Moment, sleep, within } from './time.js';
 
 const CLOCK_INTERVAL_MS = 100;
 const CLOCK_TOLERANCE_MS = 10;
 
 /** The holds of a client, from their grant until their loss or the end of their release. */
 export class Holds {
-    readonly #all = new Set<Hold>();
+    readonly #all = new List<Hold>();
     readonly #countByKey = new Map<string, number>();
     readonly #onEmpty: (() => void)[] = [];
     #watchesClocks = false;
@@ -16,10 +17,12 @@ export class Holds {
         return this.#all.size;
     }
 
-    add(hold: Hold): void {
-        this.#all.add(hold);
+    /** Returns the entry for `delete`. */
+    add(hold: Hold): Entry<Hold> {
+        const entry = this.#all.add(hold);
         for (const key of hold.claim.keys) this.#countByKey.set(key, (this.#countByKey.get(key) ?? 0) + 1);
         if (!this.#watchesClocks) void this.#watchClocks();
+        return entry;
     }
 
     /** The hold is lost, or its release has begun. */
@@ -31,8 +34,8 @@ export class Holds {
         }
     }
 
-    delete(hold: Hold): void {
-        this.#all.delete(hold);
+    delete(entry: Entry<Hold>): void {
+        this.#all.remove(entry);
         if (this.#all.size === 0) for (const resolve of this.#onEmpty.splice(0)) resolve();
     }
 
@@ -42,15 +45,16 @@ export class Holds {
     }
 
     active(): Hold[] {
-        return [...this.#all].filter(({ isActive }) => isActive);
+        return this.#all.toArray().filter(({ isActive }) => isActive);
     }
 
     renewNow(): void {
-        for (const hold of this.#all) hold.renewNow();
+        for (const hold of this.active()) hold.renewNow();
     }
 
-    async emptied(): Promise<void> {
-        if (this.#all.size > 0) await new Promise<void>((resolve) => this.#onEmpty.push(resolve));
+    /** Returns when no hold is left, or after `limitMs`. */
+    async emptied(limitMs: number): Promise<void> {
+        if (this.#all.size > 0) await within<void>(limitMs, (finish) => this.#onEmpty.push(finish));
     }
 
     /** Corrects the timers of the holds, which do not count a suspension of the machine. */
@@ -59,7 +63,8 @@ export class Holds {
         while (this.#all.size > 0) {
             const last = new Moment();
             await sleep(CLOCK_INTERVAL_MS);
-            if (last.elapsedMs() - last.monotonicMs() > CLOCK_TOLERANCE_MS) this.#all.forEach((hold) => hold.tend());
+            if (last.elapsedMs() - last.monotonicMs() > CLOCK_TOLERANCE_MS)
+                this.active().forEach((hold) => hold.tend());
         }
         this.#watchesClocks = false;
     }

@@ -171,14 +171,13 @@ function plainHandle(hold: Hold): HeldLock {
 }
 
 async function runAndRelease<T>(hold: Hold, work: Work<T>): Promise<T> {
-    const warn = (failure: unknown) => hold.session.reporter.warn(`a release has failed: ${asError(failure).message}`);
     let result: T;
     try {
-        result = await runInside(hold, () => work(new Handle(hold)));
+        result = await runInside(hold, work);
     } catch (error) {
         await hold.release().catch((failure) => {
             // The loss is the likely reason of the error, such as an AbortError. No other failure may replace it.
-            if (!(failure instanceof LockLost)) warn(failure);
+            if (!(failure instanceof LockLost)) warnOfRelease(hold, failure);
             else if (failure !== error) throw new LockLost(failure.message, { cause: error, reason: failure.reason });
         });
         throw error;
@@ -187,7 +186,11 @@ async function runAndRelease<T>(hold: Hold, work: Work<T>): Promise<T> {
         await hold.release();
     } catch (failure) {
         if (!(failure instanceof Unavailable)) throw failure;
-        warn(failure);
+        warnOfRelease(hold, failure);
     }
     return result;
+}
+
+function warnOfRelease({ session }: Hold, failure: unknown): void {
+    session.reporter.warn(`a release has failed: ${asError(failure).message}`);
 }

@@ -13,23 +13,12 @@ export interface Parent {
     readonly isGuessed: boolean;
 }
 
-/** The innermost hold of each client. All clients share one storage, because each storage slows down every `await`. */
+/** The innermost hold of each client. */
 const scopes = new AsyncLocalStorage<readonly Hold[]>();
-let openScopes = 0;
 
-export async function runInside<T>(hold: Hold, work: () => T | Promise<T>): Promise<T> {
+export function runInside<T>(hold: Hold, work: (lock: HeldLock) => T): T {
     const others = scopes.getStore()?.filter((each) => each.isActive && each.session !== hold.session) ?? [];
-    openScopes++;
-    try {
-        return await scopes.run([hold, ...others], work);
-    } finally {
-        openScopes--;
-    }
-}
-
-/** Ends the cost of the storage until the next `runInside`. */
-export function disableUnusedScopes(): void {
-    if (openScopes === 0) scopes.disable();
+    return scopes.run([hold, ...others], work, new Handle(hold));
 }
 
 /** `given` is the option `parent`. */

@@ -96,7 +96,7 @@ export function claimOf(keys: string[], mode: string[], owner: string, options: 
     checkAtLeast('holdAtLeastMs', holdAtLeastMs, 0);
     if (holdAtLeastMs > Number.MAX_SAFE_INTEGER) throw new RangeError('holdAtLeastMs is too large');
     checkAtLeast('holdAtMostMs', holdAtMostMs, Math.max(MIN_TTL_MS, holdAtLeastMs));
-    return new Claim(Object.freeze(keys), mode, Math.min(ttlMs, holdAtMostMs), owner, holdAtLeastMs, holdAtMostMs);
+    return new Claim(keys, mode, Math.min(ttlMs, holdAtMostMs), owner, holdAtLeastMs, holdAtMostMs);
 }
 
 export function waitMsOf({ waitMs = Infinity }: WaitOptions): number {

@@ -10,6 +10,8 @@ const NESTING_SEPARATOR = '~~';
 const MAX_NESTED_OWNER_BYTES = 1024;
 const MAX_NAME_BYTES = 64;
 
+const PROCESS = `${hostname()}:${process.pid}:`;
+
 const bytes = Buffer.alloc(12);
 /** The open /dev/urandom, or `null` if the system has none for this process. */
 let device: number | null | undefined;
@@ -22,7 +24,7 @@ export function newOwner(name = '', enclosing?: string): string {
     const own = randomWord() + label;
     const nested = enclosing && enclosing + NESTING_SEPARATOR + own;
     if (nested && Buffer.byteLength(nested) <= MAX_NESTED_OWNER_BYTES) return nested;
-    return `${hostname()}:${process.pid}:${own}`;
+    return PROCESS + own;
 }
 
 /** Asks the system each time. The generator of `node:crypto` is in memory, and so equal in all copies of a snapshot. */

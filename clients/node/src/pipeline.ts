@@ -2,6 +2,7 @@ import type { Connection } from './connection.js';
 import type { Endpoint, Purpose } from './endpoints.js';
 import { asError, isSilence, silence } from './errors.js';
 import type { Holds } from './holds.js';
+import { type Entry, List } from './list.js';
 import type { Nodes, Renewer, Visitor } from './nodes.js';
 import { type Command, type Reply, Request, type RequestOptions } from './request.js';
 import { Moment, later, setImmediate } from './time.js';
@@ -14,13 +15,12 @@ const DUPLICATE_IDLE_MS = 1000;
 const MAX_DEFERRED_IN_FLIGHT = 256;
 
 /** A way to send requests in their order. */
-export type Route = Pick<Pipeline, 'send' | 'call'>;
+export type Route = Pick<Pipeline, 'send'>;
 
 /** One use of a connection. Replies that arrive after its end are ignored. */
 interface Link {
     readonly connection: Connection;
-    /** Oldest first. */
-    readonly inFlight: Set<Request>;
+    readonly inFlight: List<Request>;
     readonly idleTimer: NodeJS.Timeout;
     epoch: number;
     deferredInFlight: number;
@@ -35,8 +35,7 @@ interface Link {
 export class Pipeline implements Visitor, Renewer {
     /** Sends requests on the same connection, but so few at a time that they hardly delay the other ones. */
     readonly backlog: Route = {
-        send: (command, onReply, options) => this.send(command, onReply, { ...options, isDeferred: true }),
-        call: (command, options) => this.call(command, { ...options, isDeferred: true }),
+        send: (command, onReply, options) => this.#submit(new Request(command, onReply, true, options)),
     };
 
     readonly #nodes: Nodes;
@@ -67,16 +66,8 @@ export class Pipeline implements Visitor, Renewer {
     }
 
     /** Never calls `onReply` before it returns. */
-    send(command: Command, onReply: (reply: Reply) => void, options: RequestOptions = {}): Request {
-        const request = new Request(command, onReply, options);
-        if (options.after?.isInFlight) options.after.next = request;
-        else this.#enqueue(request);
-        return request;
-    }
-
-    /** Does not settle if the lifetime ends without a reply. */
-    call(command: Command, options: RequestOptions): Promise<Reply> {
-        return new Promise((resolve) => this.send(command, resolve, options));
+    send(command: Command, onReply: (reply: Reply) => void, options?: RequestOptions): Request {
+        return this.#submit(new Request(command, onReply, false, options));
     }
 
     /** Closes the connection. Requests that are still wanted open the next one. */
@@ -88,11 +79,12 @@ export class Pipeline implements Visitor, Renewer {
         this.#watchdog.rest();
         clearTimeout(link.idleTimer);
         link.connection.close();
-        for (const request of link.inFlight) request.isInFlight = false;
-        const unanswered = [...link.inFlight].map((request) => request.next ?? request);
+        const inFlight = link.inFlight.toArray();
+        for (const request of inFlight) request.isInFlight = false;
+        const unanswered = inFlight.map((request) => request.next ?? request);
         const wanted = [...unanswered, ...this.#queue, ...this.#deferred].filter(({ isWanted }) => isWanted);
-        this.#queue = wanted.filter(({ options }) => !options.isDeferred);
-        this.#deferred = wanted.filter(({ options }) => options.isDeferred);
+        this.#queue = wanted.filter(({ isDeferred }) => !isDeferred);
+        this.#deferred = wanted.filter(({ isDeferred }) => isDeferred);
         this.#planFlush();
 
         // If the server has restarted without its data, the holders must learn it.
@@ -117,8 +109,15 @@ export class Pipeline implements Visitor, Renewer {
         return this.#queue.length > 0 || this.#deferred.length > 0;
     }
 
+    #submit(request: Request): Request {
+        const { after } = request.options;
+        if (after?.isInFlight) after.next = request;
+        else this.#enqueue(request);
+        return request;
+    }
+
     #enqueue(request: Request): void {
-        (request.options.isDeferred ? this.#deferred : this.#queue).push(request);
+        (request.isDeferred ? this.#deferred : this.#queue).push(request);
         this.#planFlush();
     }
 
@@ -149,9 +148,11 @@ export class Pipeline implements Visitor, Renewer {
 
         const sent = new Moment();
         const deferred = this.#deferred.splice(0, MAX_DEFERRED_IN_FLIGHT - link.deferredInFlight);
-        for (const request of this.#queue.splice(0).concat(deferred)) {
-            if (request.isWanted) this.#write(link, request, sent);
-        }
+        const { socket } = link.connection;
+        socket?.cork();
+        for (const request of this.#queue.splice(0)) this.#write(link, request, sent);
+        for (const request of deferred) this.#write(link, request, sent);
+        socket?.uncork();
         if (link.inFlight.size === 0) this.#proceed();
     }
 
@@ -160,7 +161,7 @@ export class Pipeline implements Visitor, Renewer {
         const link: Link = {
             connection: endpoint.open(this.#purpose),
             epoch: this.#nodes.epoch,
-            inFlight: new Set(),
+            inFlight: new List(),
             idleTimer: later(isDuplicate ? DUPLICATE_IDLE_MS : IDLE_MS, () => this.#onIdleTime(link)),
             deferredInFlight: 0,
             isReady: false,
@@ -192,29 +193,33 @@ export class Pipeline implements Visitor, Renewer {
     }
 
     #write(link: Link, request: Request, sent: Moment): void {
+        if (!request.isWanted) return;
         const { command, options } = request;
         if (link.inFlight.size === 0) this.#watchdog.expectReply(options.blockMs);
-        link.inFlight.add(request);
-        if (options.isDeferred) link.deferredInFlight++;
+        const entry = link.inFlight.add(request);
+        if (request.isDeferred) link.deferredInFlight++;
         request.isInFlight = true;
         request.attempts++;
         link.connection.send(typeof command === 'function' ? command() : command).then(
-            (value) => this.#onReply(link, request, sent, value),
-            (error) => this.#onReply(link, request, sent, undefined, asError(error)),
+            (value) => this.#onReply(link, entry, sent, value),
+            (error) => this.#onReply(link, entry, sent, undefined, asError(error)),
         );
     }
 
-    #onReply(link: Link, request: Request, sent: Moment, value: unknown, error?: Error): void {
+    #onReply(link: Link, entry: Entry<Request>, sent: Moment, value: unknown, error?: Error): void {
         if (link !== this.#link) return;
         if (error && this.#nodes.canRecoverFrom(error)) return this.#fail(link, error);
-        const [oldest, second] = link.inFlight;
-        // In a pool, the replies to later requests say nothing about the connection of the oldest.
-        if (!second) this.#watchdog.rest();
-        else if (request === oldest) this.#watchdog.expectReply(second.options.blockMs);
 
-        link.inFlight.delete(request);
-        if (request.options.isDeferred) link.deferredInFlight--;
+        const request = entry.item!;
+        const wasOldest = request === link.inFlight.first;
+        link.inFlight.remove(entry);
+        if (request.isDeferred) link.deferredInFlight--;
         request.isInFlight = false;
+
+        // In a pool, the replies to later requests say nothing about the connection of the oldest.
+        const oldest = link.inFlight.first;
+        if (!oldest) this.#watchdog.rest();
+        else if (wasOldest) this.#watchdog.expectReply(oldest.options.blockMs);
 
         if (link.hasReplied && link.reconnects !== link.connection.reconnects) this.#holds?.renewNow();
         link.reconnects = link.connection.reconnects;

@@ -45,7 +45,8 @@ export class Reporter {
 
     emit(kind: LockEvent['kind'], claim: Claim, since: Moment, details?: Pick<LockEvent, 'reason' | 'error'>): void {
         if (!this.#listener) return;
-        Promise.resolve({ kind, keys: claim.keys, owner: claim.owner, durationMs: since.monotonicMs(), ...details })
+        const keys = Object.freeze(claim.keys.slice());
+        Promise.resolve({ kind, keys, owner: claim.owner, durationMs: since.monotonicMs(), ...details })
             .then(this.#listener)
             .catch((error) => this.warn(`the listener has failed: ${asError(error).message}`));
     }

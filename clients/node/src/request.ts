@@ -26,8 +26,6 @@ export interface RequestOptions {
     readonly blockMs?: number;
     /** The first failure of a connection is its reply. */
     readonly isOptional?: boolean;
-    /** Other requests go first, and only few such requests are in flight at a time. */
-    readonly isDeferred?: boolean;
     /** A withdrawn request of the same pipeline, which it must not overtake. A pool keeps no order by itself. */
     readonly after?: Request;
 }
@@ -50,7 +48,9 @@ export class Request {
     constructor(
         readonly command: Command,
         readonly onReply: (reply: Reply) => void,
-        readonly options: RequestOptions,
+        /** Other requests go first, and only few such requests are in flight at a time. */
+        readonly isDeferred: boolean,
+        readonly options: RequestOptions = {},
     ) {
         this.#expires = options.lifetimeMs === undefined ? Infinity : performance.now() + options.lifetimeMs;
     }
@@ -67,10 +67,12 @@ export class Request {
 /** The tokens that LOCK or MLOCK has granted; none unless the reply has an integer for each key. */
 export function tokensOf({ value }: Reply, { keys }: Claim): number[] {
     const values: unknown[] = Array.isArray(value) ? value : [value];
-    // A client of the user may return integers as strings or as BigInts.
-    const isInteger = (each: unknown) =>
-        typeof each === 'string' ? /^\d+$/.test(each) : typeof each === 'bigint' || Number.isInteger(each);
     return values.length === keys.length && values.every(isInteger) ? values.map(Number) : [];
+}
+
+/** A client of the user may return integers as strings or as BigInts. */
+function isInteger(value: unknown): boolean {
+    return typeof value === 'string' ? /^\d+$/.test(value) : typeof value === 'bigint' || Number.isInteger(value);
 }
 
 /** The error of a reply to LOCK or MLOCK that has no tokens. Only null says that the owner lacks the lock. */

@@ -3,15 +3,15 @@ import type { Claim } from './claim.js';
 import { ClientClosed, LockBusy } from './errors.js';
 import { Hold } from './hold.js';
 import { Holds } from './holds.js';
-import { type Parent, conflictOf, deadlockOf, disableUnusedScopes } from './nesting.js';
+import { type Parent, conflictOf, deadlockOf } from './nesting.js';
 import type { Nodes } from './nodes.js';
 import { Pipeline } from './pipeline.js';
 import type { Reporter } from './reporter.js';
 import type { Reply } from './request.js';
-import { Moment, later, within } from './time.js';
+import { Moment, later } from './time.js';
+import { LONG_WAIT_MS } from './waiter.js';
 import { CLEAN_UP_MS, Waits } from './waits.js';
 
-const LONG_WAIT_MS = 60_000;
 const DEADLOCK_WARNING_MS = 1000;
 
 /** How a caller waits for its claim. */
@@ -51,21 +51,19 @@ export class Session {
     }
 
     async acquire(claim: Claim, wait: Wait): Promise<Hold> {
-        const { waitMs, signal, parent } = wait;
+        const { waitMs, signal, parent, isCampaign } = wait;
         const since = new Moment();
         const cancel = () => this.waits.cancel(claim, signal?.reason);
         signal?.addEventListener('abort', cancel);
-        const timer = this.#watchLongWait(claim, wait);
         if (parent) this.#parents.set(claim, parent);
         try {
             signal?.throwIfAborted();
             if (!this.#isSpared(claim)) this.closed.throwIfAborted();
             const conflict = waitMs > 0 && conflictOf(claim, parent);
             if (conflict === 'certain') throw deadlockOf(claim);
-            const granted = this.waits.add(claim, waitMs, since);
+            const granted = this.waits.add(claim, waitMs, since, isCampaign ? undefined : this.#warnOfLongWait);
             const grant = await (conflict ? this.#watchDeadlock(claim, parent, granted) : granted);
             const hold = new Hold(this, claim, grant, parent);
-            this.holds.add(hold);
             this.reporter.emit('granted', claim, since);
             hold.tend();
             return hold;
@@ -73,7 +71,6 @@ export class Session {
             this.reporter.emit('refused', claim, since, { error });
             throw error;
         } finally {
-            clearInterval(timer);
             this.#parents.delete(claim);
             signal?.removeEventListener('abort', cancel);
         }
@@ -82,7 +79,7 @@ export class Session {
     /** Returns whether all holds had ended before the client closed. */
     async drain(limitMs: number): Promise<boolean> {
         this.#refuseRequests();
-        await within(limitMs, this.holds.emptied());
+        await this.holds.emptied(limitMs);
         await this.close();
         return !this.#hasAbandonedHolds;
     }
@@ -96,9 +93,8 @@ export class Session {
             this.#hasAbandonedHolds = true;
             hold.lose('closed');
         }
-        await within(CLEAN_UP_MS - start.monotonicMs(), this.holds.emptied()); // releases that are under way
+        await this.holds.emptied(CLEAN_UP_MS - start.monotonicMs()); // releases that are under way
         this.nodes.close();
-        disableUnusedScopes();
     }
 
     #refuseRequests(): void {
@@ -112,15 +108,9 @@ export class Session {
         return !this.#isClosed && this.#parents.get(claim)?.hold.isActive === true;
     }
 
-    /** Warns once. The timer also keeps the process alive during the wait. */
-    #watchLongWait(claim: Claim, { isCampaign }: Wait): NodeJS.Timeout {
-        let isQuiet = isCampaign;
-        return setInterval(() => {
-            if (!isQuiet)
-                this.reporter.warn(`${claim.subject}: still waiting for the lock after ${LONG_WAIT_MS / 1000} s`);
-            isQuiet = true;
-        }, LONG_WAIT_MS);
-    }
+    readonly #warnOfLongWait = ({ subject }: Claim): void => {
+        this.reporter.warn(`${subject}: still waiting for the lock after ${LONG_WAIT_MS / 1000} s`);
+    };
 
     /** Waits for a key of a guessed parent. That is a deadlock only if the parent stays open. */
     async #watchDeadlock(claim: Claim, parent: Parent | undefined, granted: Promise<Reply>): Promise<Reply> {

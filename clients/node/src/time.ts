@@ -42,12 +42,15 @@ export function sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => later(delayMs, resolve));
 }
 
-/** Keeps the process alive until `promise` settles. After `limitMs`, it returns `undefined`. */
-export function within<T>(limitMs: number, promise: Promise<T>): Promise<T | undefined> {
-    return new Promise((resolve, reject) => {
+/** Keeps the process alive until `begin` has a result, and returns that. After `limitMs`, it returns `undefined`. */
+export function within<T>(limitMs: number, begin: (finish: (result: T) => void) => void): Promise<T | undefined> {
+    return new Promise((resolve) => {
         // If the event loop was blocked, a reply may have arrived. Node.js reads sockets before it runs immediates.
         const timer = later(limitMs, () => setImmediate(resolve, undefined)).ref();
-        void promise.then(resolve, reject).then(() => clearTimeout(timer));
+        begin((result) => {
+            clearTimeout(timer);
+            resolve(result);
+        });
     });
 }
 

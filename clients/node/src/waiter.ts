@@ -6,6 +6,7 @@ import { type Moment, clearImmediate, countDown, later } from './time.js';
 
 /** A shorter wait is extended until its first reply, so that it gets a free lock. */
 const FIRST_REPLY_MS = 1000;
+export const LONG_WAIT_MS = 60_000;
 
 /**
  * How a request waits. `try` takes no place. `queue` takes one, and `head` is the one BLOCK between two of those.
@@ -25,7 +26,8 @@ export class Waiter {
     hasBlocked = false;
     wasRefused = false;
     sightings: Sighting[] = [];
-    #limit: NodeJS.Timeout | undefined;
+    /** Also keeps the process alive during the wait. */
+    #timer = countDown(FIRST_REPLY_MS, () => this.#setTimer()).ref();
     #lastLook: NodeJS.Timeout | undefined;
 
     constructor(
@@ -35,9 +37,9 @@ export class Waiter {
         readonly resolve: (grant: Reply) => void,
         readonly reject: (error: unknown) => void,
         readonly onLimit: (waiter: Waiter) => void,
-    ) {
-        if (waitMs < Infinity) this.#limit = countDown(FIRST_REPLY_MS, () => this.#watchLimit());
-    }
+        /** Is called once, after `LONG_WAIT_MS`. */
+        private onLongWait?: (claim: Claim) => void,
+    ) {}
 
     /** The BLOCK of `head`. It ends well before the limit, and its grant is too young to need a confirmation. */
     get headBlockMs(): number {
@@ -46,11 +48,12 @@ export class Waiter {
 
     /** The lock is busy, so the limit applies from now on. */
     markRefused(sightings: Sightings): void {
-        if (!this.wasRefused && this.#limit) {
+        if (!this.wasRefused) {
             const restMs = this.#restMs();
             const look = () => (this.sightings = sightings.of(this.claim));
-            if (restMs > 0) this.#lastLook = later(restMs - Math.min(SIGHTING_MS, restMs / 2), look);
-            this.#watchLimit();
+            if (restMs > 0 && restMs < Infinity)
+                this.#lastLook = later(restMs - Math.min(SIGHTING_MS, restMs / 2), look);
+            this.#setTimer();
         }
         this.wasRefused = true;
     }
@@ -65,13 +68,23 @@ export class Waiter {
 
     end(): void {
         this.withdraw();
-        clearTimeout(this.#limit);
+        clearTimeout(this.#timer);
         clearTimeout(this.#lastLook);
     }
 
-    #watchLimit(): void {
-        clearTimeout(this.#limit);
-        this.#limit = later(this.#restMs(), () => (this.#restMs() > 0 ? this.#watchLimit() : this.onLimit(this)));
+    #setTimer(): void {
+        const untilLongMs = this.onLongWait ? LONG_WAIT_MS - this.since.monotonicMs() : Infinity;
+        clearTimeout(this.#timer);
+        this.#timer = later(Math.min(this.#restMs(), untilLongMs), () => this.#onTimer()).ref();
+    }
+
+    #onTimer(): void {
+        if (this.#restMs() <= 0) return this.onLimit(this);
+        if (this.since.monotonicMs() >= LONG_WAIT_MS) {
+            this.onLongWait?.(this.claim);
+            this.onLongWait = undefined;
+        }
+        this.#setTimer();
     }
 
     #restMs(): number {

@@ -1,6 +1,7 @@
 import type { Claim } from './claim.js';
 import { type ClientClosed, LockBusy, refusesQueue, translate } from './errors.js';
 import type { Holds } from './holds.js';
+import { type Entry, List } from './list.js';
 import type { Nodes } from './nodes.js';
 import { Pipeline, type Route } from './pipeline.js';
 import { BLOCK_MS, POLL_MS, type Reply, errorOf, tokensOf } from './request.js';
@@ -36,9 +37,9 @@ export class Waits implements Audience {
     readonly #spares: Pipeline[];
     readonly #subscriber: Subscriber;
     readonly #sightings: Sightings;
-    /** Oldest first, as is each line. */
-    readonly #byOwner = new Map<string, Waiter>();
-    readonly #lines = new Map<string, Set<Waiter>>();
+    /** The entry of each waiter in its line, oldest first. */
+    readonly #byOwner = new Map<string, Entry<Waiter>>();
+    readonly #lines = new Map<string, List<Waiter>>();
     readonly #cleanUps = new Set<Promise<unknown>>();
     #fallbackUntil = 0;
 
@@ -54,23 +55,23 @@ export class Waits implements Audience {
     }
 
     /** Returns the reply that grants the claim. If it rejects, the owner leaves the queue in the background. */
-    add(claim: Claim, waitMs: number, since: Moment): Promise<Reply> {
+    add(claim: Claim, waitMs: number, since: Moment, onLongWait?: (claim: Claim) => void): Promise<Reply> {
         return new Promise((resolve, reject) => {
-            const waiter = new Waiter(claim, waitMs, since, resolve, reject, this.#onLimit);
-            this.#byOwner.set(claim.owner, waiter);
-            this.#lines.set(claim.line, (this.#lines.get(claim.line) ?? new Set<Waiter>()).add(waiter));
+            const waiter = new Waiter(claim, waitMs, since, resolve, reject, this.#onLimit, onLongWait);
+            const line = this.#lines.get(claim.line) ?? new List<Waiter>();
+            this.#lines.set(claim.line, line);
+            this.#byOwner.set(claim.owner, line.add(waiter));
             this.#ask(waiter, this.#ordinary);
         });
     }
 
     cancel(claim: Claim, reason: unknown): void {
-        const waiter = this.#byOwner.get(claim.owner);
+        const waiter = this.#byOwner.get(claim.owner)?.item;
         if (waiter) this.#fail(waiter, reason);
     }
 
     cancelAll(reason: ClientClosed, isSpared: (claim: Claim) => boolean): void {
-        for (const waiter of [...this.#byOwner.values()].reverse())
-            if (!isSpared(waiter.claim)) this.#fail(waiter, reason);
+        for (const waiter of this.#all().reverse()) if (!isSpared(waiter.claim)) this.#fail(waiter, reason);
     }
 
     /** Returns when the owners that have given up have left their queues, or after `CLEAN_UP_MS`. */
@@ -90,9 +91,9 @@ export class Waits implements Audience {
     }
 
     onHint(owner: string): void {
-        const waiter = this.#byOwner.get(owner);
+        const waiter = this.#byOwner.get(owner)?.item;
         if (waiter) this.#ask(waiter, this.#urgent);
-        else if (owner === '') this.#byOwner.forEach((each) => this.#ask(each, this.#ordinary));
+        else if (owner === '') this.#all().forEach((each) => this.#ask(each, this.#ordinary));
     }
 
     onRefusedSubscription(): void {
@@ -208,8 +209,9 @@ export class Waits implements Audience {
             const lifetimeMs = Math.max(PLACE_TTL_MS, claim.ttlMs);
             // This one ends the BLOCK, for whose reply the other one waits.
             if (pending?.options.blockMs) this.#urgent.send(claim.unlock(), () => {}, { lifetimeMs });
-            const left = last.via.call(claim.unlock(), { lifetimeMs, after: pending });
-            const cleanUp = within(this.#nodes.failure ? 0 : CLEAN_UP_MS, left);
+            const cleanUp = within<Reply>(this.#nodes.failure ? 0 : CLEAN_UP_MS, (finish) =>
+                last.via.send(claim.unlock(), finish, { lifetimeMs, after: pending }),
+            );
             this.#cleanUps.add(cleanUp);
             void cleanUp.then(() => this.#cleanUps.delete(cleanUp));
         }
@@ -219,11 +221,12 @@ export class Waits implements Audience {
 
     #remove(waiter: Waiter): void {
         const { claim } = waiter;
-        const wasFirst = waiter === this.#first(claim);
+        const line = this.#lines.get(claim.line)!;
+        const wasFirst = waiter === line.first;
         waiter.end();
+        line.remove(this.#byOwner.get(claim.owner)!);
         this.#byOwner.delete(claim.owner);
-        this.#lines.get(claim.line)?.delete(waiter);
-        const successor = this.#first(claim);
+        const successor = line.first;
         if (!successor) this.#lines.delete(claim.line);
         else if (wasFirst && (successor.last?.method !== 'queue' || !this.#usesHints()))
             this.#ask(successor, this.#ordinary);
@@ -238,8 +241,12 @@ export class Waits implements Audience {
         return Math.min(REPEAT_MS * Math.max(this.#byOwner.size / 1000, 1), PLACE_TTL_MS / 2);
     }
 
+    #all(): Waiter[] {
+        return Array.from(this.#byOwner.values(), ({ item }) => item!);
+    }
+
     #first(claim: Claim): Waiter | undefined {
-        return this.#lines.get(claim.line)?.values().next().value;
+        return this.#lines.get(claim.line)?.first;
     }
 
     #usesHints(): boolean {

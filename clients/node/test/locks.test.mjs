@@ -219,6 +219,19 @@ test('a listener that fails is logged', async ({ name }) => {
     }
 });
 
+test('a long wait gets one warning, unless it is a campaign', async (t) => {
+    const [own, log] = connectWithLog(url);
+    const holder = await own.lock(t.name, { ttlMs: 600_000 });
+    const waits = [own.lock(t.name), own.campaign(t.name, 'me')].map(async (lock) => (await lock).release());
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() + 60_000);
+    await until(() => log.length > 0);
+    await sleep(100);
+    await holder.release();
+    await Promise.all(waits);
+    assert.deepEqual(log, [`${t.name}: still waiting for the lock after 60 s`]);
+});
+
 test('a dropped lock gets a warning and stays held', async ({ name }) => {
     setFlagsFromString('--expose-gc');
     const collect = runInNewContext('gc');

@@ -84,6 +84,11 @@ test('a peer that cannot load is reported with its own error', async () => {
     await assert.rejects(node(bundle), /cannot load the package redis or ioredis: Dynamic require/);
 });
 
+test('a wait keeps the process alive', async () => {
+    await imported.connect(process.env.HOLDFAST_URL).withLock('project', { holdAtLeastMs: 3000 }, () => {});
+    await serves(write('main.mjs', IMPORT + USE));
+});
+
 test('the scheduled job of the manual runs once', async () => {
     write('shop.mjs', "export const sendReport = () => console.log('sent');");
     assert.equal((await node(recipe('report.mjs'))).stdout, 'sent\n');
