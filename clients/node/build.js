@@ -4,9 +4,10 @@
 
 import { execFileSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { fileURLToPath } from 'node:url';
 
-const compiler = createRequire(import.meta.url).resolve('typescript/bin/tsc');
+// The package `typescript` is version 6, because typescript-eslint needs its API.
+const compiler = fileURLToPath(new URL('bin/tsc', import.meta.resolve('@typescript/native/package.json')));
 const compile = (flags) => execFileSync(process.execPath, [compiler, ...flags.split(' ')], { stdio: 'inherit' });
 
 rmSync('dist', { recursive: true, force: true });
