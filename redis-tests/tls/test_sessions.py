@@ -27,7 +27,6 @@ def test_sessions_resume_only_with_caching(tmp_path, caching):
 
 @pytest.mark.gate
 def test_tickets_do_not_wait_for_the_first_reply(tmp_path):
-    """Otherwise a planned failover, which holds that reply, would wait for the tickets until it gives up."""
     certificates, port, received, unsent = Certificates(tmp_path), free_port(), ssl.MemoryBIO(), ssl.MemoryBIO()
     client = certificates.context.wrap_bio(received, unsent, server_hostname="127.0.0.1")
     with (Server(*certificates.options, "--tls-port", port),

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// may lose their connections.
 pub(crate) const ANNOUNCEMENT_MS_MAX: i64 = 1000;
 /// Until it resigns, the leader holds new requests for at most this long, in all attempts together. Meanwhile it
-/// commits and answers the earlier ones, and sends the state of the connections to the successor. Otherwise the change
+/// commits the earlier ones, and sends the state of the connections to the successor. Otherwise the change
 /// fails, and the old leader runs the requests.
 pub(crate) const HOLD_MS_MAX: i64 = 1000;
 /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor that is
@@ -106,7 +106,7 @@ pub(crate) const FAILOVER_COOLDOWN_MS: i64 = 600_000;
 
 /// The pause between two looks at the other nodes, at a slow script, or at a leader that changes again.
 pub(crate) const RETRY_PAUSE_MS: i64 = 20;
-/// The pause between two checks whether the last replies are sent. Clients wait meanwhile.
+/// The pause between two checks whether the last replies are confirmed. Clients wait meanwhile.
 pub(crate) const REPLY_PAUSE_MS: i64 = 1;
 /// The pause between two looks at the connections of a node that stops.
 pub(crate) const DRAIN_PAUSE_MS: i64 = 10;

@@ -5,7 +5,7 @@
 //! Announcing  it tells all nodes, so that they keep their connections open, and copies idle clients to the successor
 //! Committing  it holds all requests, and waits until its entries are committed
 //! HandingOver it sends its clients to the successor
-//! Replying    it sends its last replies, and then resigns
+//! Confirming  it waits until a quorum has confirmed its last replies, and then resigns
 //! Electing    the successor is elected within a few round trips
 //! ```
 //!
@@ -32,8 +32,6 @@ pub(crate) trait Host {
     fn hold_requests(&mut self) -> bool;
     /// Whether all entries of this node are committed.
     fn has_committed_all(&self) -> bool;
-    /// Whether some output is not sent yet to a client that reads. The links of agents do not count.
-    fn owes_output(&self) -> bool;
     /// Ends the leadership in favour of `successor`. False while a reply waits for the log.
     fn resign(&mut self, successor: NodeId) -> bool;
     /// Ends [`Host::hold_requests`]. Returns whether this node leads and runs them. Otherwise its connections leave.
@@ -100,7 +98,7 @@ enum State {
         successor: NodeId,
         deadline: Millis,
     },
-    Replying {
+    Confirming {
         successor: NodeId,
         deadline: Millis,
     },
@@ -141,7 +139,7 @@ impl Transfer {
     pub(crate) fn next(&mut self, host: &mut impl Host, outcome: Outcome, now: Millis) -> Step {
         if let State::Committing { deadline, .. }
         | State::HandingOver { deadline, .. }
-        | State::Replying { deadline, .. } = self.state
+        | State::Confirming { deadline, .. } = self.state
         {
             self.hold_ms_left = deadline.since(now);
         }
@@ -155,7 +153,7 @@ impl Transfer {
             (State::Busy(successor), _) => self.enter(State::Announcing(successor), Step::Announce(successor)),
             (State::Committing { successor, deadline }, _) => self.hand_over(host, successor, deadline, now),
             (State::HandingOver { successor, deadline }, Outcome::Done)
-            | (State::Replying { successor, deadline }, _) => self.resign(host, successor, deadline, now),
+            | (State::Confirming { successor, deadline }, _) => self.resign(host, successor, deadline, now),
             (State::HandingOver { successor, .. } | State::Electing(successor), _) => self.release(host, successor),
         };
         let may_take_long = matches!(step, Step::AskReadiness(_) | Step::Announce(_) | Step::End(_));
@@ -229,13 +227,13 @@ impl Transfer {
         }
     }
 
-    /// All output must be sent first, because a node that notices the new leader waits only briefly for the last bytes
-    /// of the connections that it forwards.
+    /// Waits only for the other nodes, and never for a client. Output that is confirmed stays safe to send, and each
+    /// connection gets the rest of it before it leaves.
     fn resign(&mut self, host: &mut impl Host, successor: NodeId, deadline: Millis, now: Millis) -> Step {
-        if !host.owes_output() && host.resign(successor) {
+        if host.resign(successor) {
             self.enter(State::Electing(successor), Step::AwaitElection)
         } else if now < deadline {
-            self.enter(State::Replying { successor, deadline }, Step::Sleep(REPLY_PAUSE_MS))
+            self.enter(State::Confirming { successor, deadline }, Step::Sleep(REPLY_PAUSE_MS))
         } else {
             self.release(host, successor)
         }

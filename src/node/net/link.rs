@@ -146,11 +146,6 @@ impl Link {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// Whether the client can receive output that is not sent yet. False for a client that does not read.
-    pub(crate) fn owes_output(&self) -> bool {
-        !self.is_full() && !self.session.has(SessionFlags::KILLED) && self.has_output()
-    }
-
     /// Whether the connection would be closed if its last replies did not wait for the journal.
     pub(crate) fn only_waits_for_journal(&self) -> bool {
         self.has_input_ended.load(Ordering::Relaxed) && self.session.outbox.lock().has_delayed()

@@ -228,12 +228,6 @@ impl SharedServer {
         self.links.get(&id).map(|link| Arc::clone(&link))
     }
 
-    /// Whether replies or messages are not sent yet to clients that can receive them. The links of agents do not count,
-    /// because they get all their output before they end.
-    pub(crate) fn owes_output(&self) -> bool {
-        self.links.iter().any(|link| !link.session.is_link() && link.owes_output())
-    }
-
     /// Whether there are connections that close as soon as their replies are sent.
     pub(crate) fn sends_last_replies(&self) -> bool {
         self.links.iter().any(|link| link.session.has(SessionFlags::CLOSE_AFTER_REPLY))

@@ -27,9 +27,13 @@ pub(super) struct ForwardedConnection {
 
 impl ForwardedConnection {
     /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection.
-    /// It does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns if
-    /// the future of `give_up` completes while the leader sends nothing. Drops `moving` after the delay. Returns a
-    /// departure if the connection must continue on another leader.
+    /// It does so after the last reply, when the client has closed it, or when `closes` becomes true. After a planned
+    /// failover, it ends with a [`Departure`] instead: the result, with which the connection continues on the next
+    /// leader.
+    ///
+    /// The leader's machine may vanish without a close, so the copy also ends if the future of `give_up` completes
+    /// while the leader sends nothing. A node that stops waits for `moving`, which is dropped once the client's
+    /// requests are on their way to this leader.
     ///
     /// After an error, this function closes the connection to the leader normally only if the client [`has_left`].
     /// Otherwise the leader gets a reset, and keeps the session locks of the client. It also gets one if the client is

@@ -23,6 +23,7 @@ use crate::storage::journal::NodeId;
 use crate::storage::replication::NodeHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +40,8 @@ pub(in crate::node::cluster) struct Announcements {
     clock: Clock,
     /// How long an announcement is valid.
     release_ms: i64,
-    /// The node that has made the last one, and when.
-    last: Mutex<(NodeId, Millis)>,
+    /// When each node has made its last one. A node may still release connections during the next failover.
+    last: Mutex<BTreeMap<NodeId, Millis>>,
     /// When the clients of the Sentinel ports will have switched to this node.
     switched_at: Mutex<Millis>,
 }
@@ -52,17 +53,16 @@ impl Announcements {
 
     /// How long `node` may still take to release a connection after a planned failover.
     pub(in crate::node::cluster) fn release_time(&self, node: NodeId) -> Duration {
-        let (leader, at) = *self.last.lock();
-        if leader == node { self.time_until(after(at, self.release_ms)) } else { Duration::ZERO }
+        self.last.lock().get(&node).map_or(Duration::ZERO, |at| self.time_until(after(*at, self.release_ms)))
     }
 
     /// Whether a planned failover may still be under way.
     pub(super) fn is_recent(&self) -> bool {
-        self.clock.now().since(self.last.lock().1) < self.release_ms
+        self.last.lock().values().any(|at| self.clock.now().since(*at) < self.release_ms)
     }
 
     fn note(&self, leader: NodeId) {
-        *self.last.lock() = (leader, self.clock.now());
+        self.last.lock().insert(leader, self.clock.now());
     }
 
     /// How long clients may still take to switch to this node. If the leader changed again meanwhile, they would switch
@@ -227,5 +227,24 @@ impl Announcement {
         };
         send(&mut successor, &clients).await?;
         receive(&mut successor).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_leader_keeps_its_time_through_the_next_failover() {
+        let known = Announcements { clock: Clock::manual(Millis(1)), ..Announcements::new(5000) };
+        known.note(1);
+        known.clock.advance_us(600_000);
+        known.note(2);
+        assert_eq!([1, 2, 3].map(|node| known.release_time(node).as_millis()), [4400, 5000, 0]);
+
+        known.clock.advance_us(4_999_000);
+        assert!(known.is_recent());
+        known.clock.advance_us(1000);
+        assert!(!known.is_recent());
     }
 }

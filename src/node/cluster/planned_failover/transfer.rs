@@ -143,10 +143,6 @@ impl Host for OldLeader<'_> {
         self.with_engine(|engine| engine.has_committed_all())
     }
 
-    fn owes_output(&self) -> bool {
-        self.shared.owes_output()
-    }
-
     fn resign(&mut self, successor: NodeId) -> bool {
         self.with_engine(|engine| engine.transfer_leadership(successor))
     }

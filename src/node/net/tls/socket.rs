@@ -165,8 +165,8 @@ impl TlsReader {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the handshake is longer than 32 KB"));
         }
 
-        // The session tickets must not wait for the reply to a request that came with the end of the handshake. A
-        // planned failover holds that reply until all output is sent. The next write reports an error of the socket.
+        // The session tickets must not wait for the reply to a request that came with the end of the handshake, because
+        // they would count as unsent output for as long. The next write reports an error of the socket.
         let _ = drain(&mut session, self.half.as_ref());
         Ok(filled)
     }

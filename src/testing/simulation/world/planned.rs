@@ -258,12 +258,6 @@ impl transfer::Host for OldLeader<'_> {
         self.0.running(self.1).stage.engine.has_committed_all()
     }
 
-    fn owes_output(&self) -> bool {
-        let server = self.0.running(self.1);
-        let sessions = server.stage.sessions();
-        sessions.iter().any(|(name, session)| server.waiting.contains(name) && !session.outbox.lock().is_empty())
-    }
-
     fn resign(&mut self, successor: NodeId) -> bool {
         self.0.server(self.1).stage.engine.transfer_leadership(successor)
     }
