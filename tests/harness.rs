@@ -272,14 +272,7 @@ impl Connection {
 
     /// Sends one request. Its words are quoted as in redis-cli.
     pub(crate) fn send(&mut self, request: &str) {
-        let argv = text::split(request);
-        let mut bytes = format!("*{}\r\n", argv.len()).into_bytes();
-        for arg in argv {
-            bytes.extend(format!("${}\r\n", arg.len()).into_bytes());
-            bytes.extend(arg);
-            bytes.extend(b"\r\n");
-        }
-        self.send_raw(&bytes);
+        self.send_raw(&encode(request));
     }
 
     /// The next reply or message as text; `None` after a time-out or if the server has closed the connection.
@@ -314,10 +307,9 @@ impl Connection {
         self.reply()
     }
 
-    /// Sends a request and returns its reply; `None` after a time-out.
+    /// Sends a request and returns its reply; `None` after a time-out, or if the connection has closed.
     pub(crate) fn ask_within(&mut self, request: &str, wait: Duration) -> Option<String> {
-        self.send(request);
-        self.reply_within(wait)
+        if self.try_send_raw(&encode(request)) { self.reply_within(wait) } else { None }
     }
 
     /// Whether the server closes this connection within `wait`.
@@ -369,4 +361,15 @@ pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(5));
     }
+}
+
+fn encode(request: &str) -> Vec<u8> {
+    let argv = text::split(request);
+    let mut bytes = format!("*{}\r\n", argv.len()).into_bytes();
+    for arg in argv {
+        bytes.extend(format!("${}\r\n", arg.len()).into_bytes());
+        bytes.extend(arg);
+        bytes.extend(b"\r\n");
+    }
+    bytes
 }
