@@ -5,7 +5,6 @@ from pathlib import Path
 
 from lib.nodes import Cluster, Node
 from lib.processes import free_port
-from lib.waiting import wait_until
 
 
 class FiveNodes(Cluster):
@@ -15,9 +14,6 @@ class FiveNodes(Cluster):
 
 @contextlib.contextmanager
 def started(*options, kind=Cluster, binaries=()):
-    """A cluster that has reached the feature level of QUEUE."""
     with kind(binaries, options) as cluster:
-        request = ("LOCK", "probe", "probe", "PX", 1, "QUEUE", 1, "holdfast_queue:probe")
-        wait_until("QUEUE works", lambda: cluster.leader().ask(*request))
         cluster.wait_for_followers()
         yield cluster

@@ -120,9 +120,10 @@ impl ClientRelay {
             return;
         }
 
-        // Replies come in order, so no refusal can follow a request with an unknown outcome.
         let is_overdue = self.overdue_at().is_some_and(|at| at <= now);
         let mut requests = self.requests.iter().peekable();
+
+        // Replies come in order, so no refusal can follow a request with an unknown outcome.
         if let Some(errors) = not_run.filter(|_| self.sent == self.answered) {
             let may_write = self.may_write;
             let error = |it: &Request| if it.read(may_write) { errors.write } else { errors.other };

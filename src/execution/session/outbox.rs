@@ -293,7 +293,7 @@ impl Outbox {
 
     /// Applies `limit` as Redis applies client-output-buffer-limit.
     #[inline]
-    pub(crate) fn verdict(&mut self, limit: OutputLimit, now: Millis) -> OutputLevel {
+    pub(crate) fn check_limit(&mut self, limit: OutputLimit, now: Millis) -> OutputLevel {
         let used = self.len() as u64;
         let image_bytes = self.image_end.saturating_sub(self.total_sent);
         if limit.hard_bytes > 0 && used - image_bytes >= limit.hard_bytes {
@@ -329,7 +329,7 @@ mod tests {
         let mut outbox = Outbox::default();
         outbox.push(b"reply", None);
         let limit = OutputLimit { hard_bytes: 0, soft_bytes: 1, soft_s: i64::MAX as u64 };
-        assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [OutputLevel::Fine; 2]);
+        assert_eq!([0, 1 << 40].map(|now| outbox.check_limit(limit, Millis(now))), [OutputLevel::Fine; 2]);
     }
 
     #[test]
@@ -338,9 +338,9 @@ mod tests {
         let mut outbox = Outbox::default();
         outbox.push_image(vec![vec![0; 1 << 20]], None);
         outbox.push(b"123456789", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Fine);
+        assert_eq!(outbox.check_limit(limit, Millis(0)), OutputLevel::Fine);
         outbox.push(b"0", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Overrun);
+        assert_eq!(outbox.check_limit(limit, Millis(0)), OutputLevel::Overrun);
     }
 
     #[test]
@@ -351,9 +351,9 @@ mod tests {
         for second in 0..=20 {
             assert!(!outbox.ready(Ticket::MAX).is_empty());
             outbox.advance(1);
-            assert_eq!(outbox.verdict(limit, Millis(second * 1000)), OutputLevel::Fine);
+            assert_eq!(outbox.check_limit(limit, Millis(second * 1000)), OutputLevel::Fine);
         }
-        assert_eq!(outbox.verdict(limit, Millis(23_000)), OutputLevel::Overrun);
+        assert_eq!(outbox.check_limit(limit, Millis(23_000)), OutputLevel::Overrun);
     }
 
     fn at(index: u64) -> Ticket {
@@ -452,13 +452,13 @@ mod tests {
         let limit = OutputLimit { hard_bytes: 10, soft_bytes: 4, soft_s: 2 };
         let mut outbox = Outbox::default();
         outbox.push(b"12345", None);
-        assert_eq!(outbox.verdict(limit, Millis(0)), OutputLevel::Fine);
-        assert_eq!(outbox.verdict(limit, Millis(2_001)), OutputLevel::Fine);
-        assert_eq!(outbox.verdict(limit, Millis(2_101)), OutputLevel::Overrun);
+        assert_eq!(outbox.check_limit(limit, Millis(0)), OutputLevel::Fine);
+        assert_eq!(outbox.check_limit(limit, Millis(2_001)), OutputLevel::Fine);
+        assert_eq!(outbox.check_limit(limit, Millis(2_101)), OutputLevel::Overrun);
         outbox.advance(4);
-        assert_eq!(outbox.verdict(limit, Millis(3_000)), OutputLevel::Fine);
+        assert_eq!(outbox.check_limit(limit, Millis(3_000)), OutputLevel::Fine);
         outbox.push(b"123456789", None);
-        assert_eq!(outbox.verdict(limit, Millis(3_000)), OutputLevel::Overrun);
-        assert_eq!(outbox.verdict(OutputLimit::default(), Millis(9_000)), OutputLevel::Fine);
+        assert_eq!(outbox.check_limit(limit, Millis(3_000)), OutputLevel::Overrun);
+        assert_eq!(outbox.check_limit(OutputLimit::default(), Millis(9_000)), OutputLevel::Fine);
     }
 }

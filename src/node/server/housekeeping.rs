@@ -171,7 +171,7 @@ async fn check_connections(shared: Arc<SharedServer>, cluster: Option<Arc<Cluste
 /// False for a connection that is closing already, so that it is counted only once.
 fn exceeds_output_limit(session: &Session, limits: &OutputLimits, now: Millis) -> bool {
     let limit = session.output_limit(limits);
-    !session.has(SessionFlags::KILLED) && session.outbox.lock().verdict(limit, now) == OutputLevel::Overrun
+    !session.has(SessionFlags::KILLED) && session.outbox.lock().check_limit(limit, now) == OutputLevel::Overrun
 }
 
 /// Whether a connection must close because of `timeout`, or has not finished its TLS handshake. Logs the reason.

@@ -1,6 +1,9 @@
 //! Tells the rule for [forgotten holds](crate::lock::leases::forgotten) what happens to the items, and carries it out.
 //!
-//! Followers and a restart learn the same from the entries, and from the [hints](Hint) among them.
+//! Read that module first: it defines *break*, *doubt* and *own lease*. The methods of [`DbHandle`] are its events. The
+//! `note_` methods are called by the commands that change a hash or its TTL, [`DbHandle::refuse_recount`] is the one
+//! place that refuses a script, and the others apply a [hint](Hint) of the journal. So followers and a restart learn the
+//! same from the entries as the leader has from the commands.
 
 use super::Renewer;
 use crate::base::mistake::{Mistake, is_made};
@@ -38,7 +41,7 @@ impl Db {
         Some((self.deadline(handle)?, count_of(&self.items[handle].value)?))
     }
 
-    /// A break ends that concerns this item.
+    /// Puts the hold of this item in doubt, with its present deadline and count as its own lease.
     fn doubt(&mut self, handle: u32) {
         if let Some((deadline, count)) = self.reentrant_lease(handle) {
             self.locks.reentrant.doubt(handle, deadline, count);
@@ -261,7 +264,7 @@ impl DbHandle<'_> {
         }
     }
 
-    /// A script ends that has changed the count of a hold.
+    /// Must be called at the end of a script that has changed the count of a hold.
     #[cold]
     pub(super) fn end_recount(&mut self) {
         let Some(Recount { hold, .. }) = self.recorder.locks.recount.take() else { return };

@@ -97,7 +97,7 @@ impl Clients {
             outbox_bytes = outbox.len();
             let limit = client.session.output_limit(&self.output_limits);
             if (must_log_in && outbox_bytes > LOGIN_OUTPUT_BYTES_MAX)
-                || outbox.verdict(limit, now) == OutputLevel::Overrun
+                || outbox.check_limit(limit, now) == OutputLevel::Overrun
             {
                 self.close_for_output(&client.session);
             }
@@ -241,7 +241,7 @@ impl Clients {
             }
             outbox.push(text, ticket.filter(|_| departure == Departure::AfterCommit));
             let mut scheduled = std::mem::replace(&mut outbox.flush_scheduled, true);
-            if outbox.verdict(limit, now) == OutputLevel::Overrun {
+            if outbox.check_limit(limit, now) == OutputLevel::Overrun {
                 outbox.drop_all();
                 self.close_for_output(&session);
                 // The scheduled flush may wait for the journal, but the connection must close now.

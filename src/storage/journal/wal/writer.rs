@@ -243,7 +243,9 @@ impl Writer {
         if self.driver.is_none() {
             self.shared.report_progress();
         }
-        // After the callback, so that no reply waits for it.
+
+        // After the callback, so that another thread can send the replies meanwhile. If an I/O thread has done the sync
+        // itself, its replies wait for this.
         self.log.fill().or_else(unless_full)
     }
 

@@ -10,7 +10,7 @@ fn node_with_an_older_copy_of_its_log_stops() {
     let mut heartbeat = Message { to: 1, from: 2, term: 5, commit: 7, ..Message::default() };
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
     let (_, bytes) = Outgoing(heartbeat).encode().expect("a type that is sent");
-    assert!(core.receive(2, bytes.into(), false).is_err());
+    assert!(matches!(core.receive(2, bytes.into(), false), Err(LostEntries)));
 }
 
 #[test]

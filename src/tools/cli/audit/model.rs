@@ -36,7 +36,7 @@ pub(super) struct Model {
     /// How long the audit has waited for its first line. Nobody can have taken a lock in that time.
     pub(super) idle_start_ms: i64,
     /// The table was too small for all held locks, so the report may miss findings.
-    pub(super) has_forgotten_holds: bool,
+    pub(super) has_overflowed: bool,
 }
 
 impl Model {
@@ -66,7 +66,7 @@ impl Model {
                 return;
             }
             if self.keys.make_room(|key| key.is_held() && self.names.rows[key.row].is_listed()) {
-                self.has_forgotten_holds = true;
+                self.has_overflowed = true;
                 self.complete_since = Some(event.time);
             }
         }

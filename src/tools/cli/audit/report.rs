@@ -46,7 +46,7 @@ impl<'a> Report<'a> {
             let worst = lock.findings.first().map(|finding| (!finding.is_certain, finding.rule));
             (worst.is_none(), worst, Reverse(lock.row.holds), lock.name.clone())
         });
-        if model.has_forgotten_holds || model.names.is_full() {
+        if model.has_overflowed || model.names.is_full() {
             let text = "There were too many keys or names to follow all of them, so findings may be missing.";
             warnings.push(("too-many-keys", text.to_owned()));
         }

@@ -119,7 +119,7 @@ impl<'a> Attempt<'a> {
 
     async fn wait_for_confirmation(&mut self) -> Result<()> {
         loop {
-            self.watch.as_ref().map_or(Ok(()), Watch::verdict)?;
+            self.watch.as_ref().map_or(Ok(()), Watch::check_writers)?;
             let record = Record::read(&mut self.holdfast, self.request.direction).await?;
             if record.attempt() != Some(self.id) {
                 return Err(Error::Interrupted);
@@ -171,7 +171,7 @@ impl<'a> Attempt<'a> {
     pub(super) async fn catch_up(&mut self) -> Result<()> {
         let Some(watch) = &self.watch else { return Ok(()) };
         watch.catch_up(&mut self.source).await?;
-        watch.verdict()
+        watch.check_writers()
     }
 
     /// Scans for the keys that move, and begins a new [`Listing`] if others stay.

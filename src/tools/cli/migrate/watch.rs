@@ -108,7 +108,7 @@ impl Watch {
     }
 
     /// Fails if another client has written a key that is to move.
-    pub(super) fn verdict(&self) -> Result<()> {
+    pub(super) fn check_writers(&self) -> Result<()> {
         self.check_monitor()?;
         self.objections().into_iter().next().map_or(Ok(()), Err)
     }

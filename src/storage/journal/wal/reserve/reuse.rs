@@ -3,10 +3,13 @@
 //! The log may never get freed space back: another program can keep writing, and ext4 first refills the blocks that it
 //! keeps for root. Two segments and two files for snapshots let the log continue without any new space.
 //!
+//! A *reserve* is a file that holds the space for the next snapshot, which is written into it.
+//!
 //! 1. While the disk has much space, the log keeps [`SECOND_RESERVE`] and a second segment.
-//! 2. On a nearly full disk, a new snapshot keeps *padding*: unused space after its end. The second reserve becomes the
-//!    reserve.
-//! 3. After each later compaction the old snapshot becomes the reserve, and an old segment becomes the next one.
+//! 2. On a nearly full disk, a new snapshot is not cut to its length. It keeps the rest of its file as *padding*. That
+//!    has used up the reserve, so the log renames the second one to take its place.
+//! 3. From then on, the two files alternate: after each compaction, the old snapshot is renamed to be the reserve. In
+//!    the same way, an old segment is erased and used as the next one.
 //!
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
@@ -108,7 +111,8 @@ impl SnapshotFiles<'_> {
         }
     }
 
-    /// Makes the second reserve the reserve, if that is missing, unless the log still needs both. Ignores errors.
+    /// If the reserve is missing, renames the second one to take its place, unless the log still needs both files.
+    /// Ignores errors, because the caller then creates a reserve.
     pub(super) fn use_second_reserve(&self) {
         let (Err(_), Ok(len)) = (self.disk.len(RESERVE), self.disk.len(SECOND_RESERVE)) else { return };
         if self.padded_bytes().is_some() || self.is_nearly_full(len) || len < self.newest_bytes {

@@ -148,7 +148,7 @@ async fn start_watch(attempt: &mut Attempt<'_>, clock: UnixClock, remarks: &mut 
 
 /// Only a dry run continues after the first objection, to find the others.
 async fn wait_for_others(watch: &Watch, end: Uptime, is_dry_run: bool) {
-    while now() < end && watch.verdict().err().is_none_or(|why| is_dry_run && !why.ends_checks()) {
+    while now() < end && watch.check_writers().err().is_none_or(|why| is_dry_run && !why.ends_checks()) {
         sleep(POLL_PAUSE).await;
     }
 }
