@@ -15,3 +15,4 @@ jobs:
       - run: cargo audit
       - run: cargo audit --file clients/rust/Cargo.lock
       - run: cargo audit --file benches/load/Cargo.lock
+      - run: cargo audit --file benches/libraries/rust/Cargo.lock

@@ -20,6 +20,7 @@ import contention
 import eviction
 import failover
 import flash_sale
+import lock_libraries
 import memory
 import one_server
 import redis_benchmark
@@ -40,6 +41,7 @@ PUBLISHED: dict[str, Callable[[Setup], str]] = {
     "redisson": flash_sale.measure,
     "read-write": contention.measure_read_write,
     "contention": contention.measure_others,
+    "libraries": lock_libraries.measure,
     "one-server": one_server.measure,
     "redis-benchmark": redis_benchmark.measure,
     "three-nodes": three_nodes.measure,

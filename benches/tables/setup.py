@@ -32,13 +32,12 @@ def from_conda(name: str) -> Path:
     return Path(folder, f"{name}-server")
 
 
-class RedissonSetup:
-    """Downloads what a comparison with Redisson needs."""
+class RedisSetup:
+    """Downloads what a comparison with the newest Redis needs."""
 
     def __init__(self, is_short: bool) -> None:
         self.is_short = is_short
         self.new_redis = from_conda("redis")
-        self.redissons = {release: redisson_class_path(release) for release in (REDISSON, OLD_REDISSON)}
 
     def rounds(self, count: int) -> range:
         return range(1 if self.is_short else count)
@@ -48,6 +47,14 @@ class RedissonSetup:
 
     def seconds(self, seconds: float) -> float:
         return seconds / 5 if self.is_short else seconds
+
+
+class RedissonSetup(RedisSetup):
+    """Downloads what a comparison with Redisson needs."""
+
+    def __init__(self, is_short: bool) -> None:
+        super().__init__(is_short)
+        self.redissons = {release: redisson_class_path(release) for release in (REDISSON, OLD_REDISSON)}
 
 
 class Setup(RedissonSetup):

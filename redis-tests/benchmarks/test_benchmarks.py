@@ -20,6 +20,7 @@ RUNS = [
     ("migration.py --short", "locks beside"),
     ("tables/agents.py 200 1", "200 | "),
     ("tables/flash_sale.py holdfast --rounds 1 --seconds 1", "[] holdfast"),
+    ("tables/lock_libraries.py --short go", "| Go: redsync | 32, one key |"),
 ]
 
 
