@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from lib import ROOT, crashes, evidence
 from lib.harness import Client
-from lib.jvm import redisson_class_path
+from lib.jvm import OPTIONS, redisson_class_path
 from lib.network import isolate
 from lib.packages import SOURCES, packages
 from lib.prometheus import RULES
@@ -165,7 +165,7 @@ class Reader:
 
     def java(self, text):
         (self.folder / "Example.java").write_text(JAVA % text)
-        self.run("java", "-cp", self.jar, "Example.java")
+        self.run("java", *OPTIONS, "-cp", self.jar, "Example.java")
 
 
 class Newcomer(Reader):
