@@ -54,7 +54,8 @@ until has_cluster; do
         check_restored
         pause "Waiting for the cluster that was bootstrapped earlier, according to the ConfigMap $record. If all its" \
             "volumes are lost, stop the clients, because they may still hold locks. Then restore a backup, or run" \
-            "'holdfast members bootstrap' in a pod."
+            "'holdfast members bootstrap' in a pod. In an empty cluster, the tokens of Redisson's RFencedLock" \
+            "begin at 1 again, unless lock-shared-tokens is set."
     elif ! write_record '&dryRun=All'; then
         pause "The bootstrap waits until it can be recorded in the ConfigMap $record. Let this pod reach the API" \
             "server (see networkPolicy.egress), or run 'holdfast members bootstrap' in a pod. The reply was: $reply"

@@ -37,7 +37,7 @@
 {{- fail (printf "A restore needs new volumes, but these claims exist: %s. To keep their data, remove restore.claim or choose another release name. Otherwise delete them." (join " " $claims)) }}
 {{- end }}
 {{- if and $record .Values.replicas (not $claims) }}
-{{- fail (printf "A cluster of this name was bootstrapped at %s, and its volumes are gone. A new one would grant locks that clients may still hold. Stop the clients, run `kubectl --namespace %s delete configmap %s-cluster`, and try again." $record.bootstrapped .Release.Namespace $name) }}
+{{- fail (printf "A cluster of this name was bootstrapped at %s, and its volumes are gone. A new one would grant locks that clients may still hold. Stop the clients, run `kubectl --namespace %s delete configmap %s-cluster`, and try again. The tokens of Redisson's RFencedLock then begin at 1 again, unless `lock-shared-tokens` is set." $record.bootstrapped .Release.Namespace $name) }}
 {{- end }}
 {{- end }}
 {{- if and $record .Values.restore.claim .Values.replicas (ne (include "holdfast.restore" .) ($record.restored | default "")) }}
