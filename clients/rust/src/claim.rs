@@ -116,19 +116,28 @@ impl Claim {
 
 /// `HOST:PID:RANDOM NAME`. Host, process id and name are only for people who read it.
 pub(crate) fn new_owner(name: &str) -> String {
-    static HOST: LazyLock<String> = LazyLock::new(|| {
+    static PROCESS: LazyLock<String> = LazyLock::new(|| {
         let from_environment = |_| env::var("HOSTNAME").or_else(|_| env::var("COMPUTERNAME"));
-        fs::read_to_string("/proc/sys/kernel/hostname").or_else(from_environment).unwrap_or_else(|_| "host".into())
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").or_else(from_environment);
+        format!("{}:{}:", host.as_deref().unwrap_or("host").trim(), process::id())
     });
-    format!("{}:{}:{}", HOST.trim(), process::id(), unique_part(name))
+    unique_name(&PROCESS, name)
 }
 
-/// `RANDOM NAME`, or only `RANDOM` for an empty name.
-pub(crate) fn unique_part(name: &str) -> String {
+/// `prefix`, followed by `RANDOM NAME`, or only by `RANDOM` for an empty name.
+pub(crate) fn unique_name(prefix: &str, name: &str) -> String {
     // A generator in memory would give the same bytes in all copies of a snapshot.
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes[4..]).expect("the system has a source of randomness");
-    let random = u128::from_be_bytes(bytes);
-    let end = (0..=NAME_BYTES_MAX).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
-    if end == 0 { format!("{random:024x}") } else { format!("{random:024x} {}", &name[..end]) }
+    let mut random = [0; 12];
+    getrandom::fill(&mut random).expect("the system has a source of randomness");
+    let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+
+    let mut text = String::with_capacity(prefix.len() + 2 * random.len() + 1 + name.len());
+    text += prefix;
+    for byte in random {
+        text.extend([byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    }
+    if !name.is_empty() {
+        text.extend([" ", name]);
+    }
+    text
 }

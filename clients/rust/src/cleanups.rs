@@ -4,7 +4,8 @@ use crate::client::Shared;
 use crate::enter;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::pipeline::{Command, Pipeline, Reply};
+use crate::pipeline::{Command, Pipeline, Reply, Request};
+use futures_util::future::BoxFuture;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -22,38 +23,6 @@ pub(crate) struct Cleanups {
 }
 
 impl Cleanups {
-    /// Sends `command` now, and passes its reply to `then`. Both together take at most `limit`. If the runtime ends
-    /// first, as after a return from `main`, a blocking connection sends the command.
-    pub(crate) fn spawn<F: Future<Output: Send + 'static> + Send>(
-        client: &Arc<Shared>,
-        via: &Pipeline,
-        command: Command,
-        limit: Duration,
-        then: impl FnOnce(Reply) -> F + Send + 'static,
-    ) -> JoinHandle<Option<F::Output>> {
-        let (send, reply) = via.prepare(Arc::clone(&command), Duration::ZERO);
-        let work = async move {
-            // Without a reply the runtime is ending, and must drop this task unfinished to send the command.
-            let Some(reply) = reply.await else { return std::future::pending().await };
-            then(reply).await
-        };
-
-        client.cleanups.running.fetch_add(1, Ordering::SeqCst);
-        let unsent = Arc::new(OnceLock::new());
-        let cleanup = Cleanup { client: Arc::clone(client), unsent: Some(Arc::clone(&unsent)) };
-        let task = client.runtime.spawn(async move {
-            let result = timeout(limit, work).await.ok();
-            cleanup.finish();
-            result
-        });
-
-        // A runtime that is ending has dropped the task by now, so neither connection sends the command. A guard that
-        // this end has dropped thus keeps its lock, which matters because the `spawn_blocking` of its task runs on.
-        send();
-        let _ = unsent.set(command);
-        task
-    }
-
     pub(crate) fn are_done(&self) -> bool {
         self.running.load(Ordering::SeqCst) == 0
     }
@@ -73,21 +42,119 @@ impl Cleanups {
     }
 }
 
-struct Cleanup {
-    client: Arc<Shared>,
-    unsent: Option<Arc<OnceLock<Command>>>,
+/// A request that continues without its caller. If the runtime ends first, as after a return from `main`, a blocking
+/// connection sends it.
+pub(crate) struct Cleanup<T> {
+    outgoing: Outgoing,
+    job: Job<T>,
 }
 
-impl Cleanup {
-    fn finish(mut self) {
-        self.unsent = None;
+impl<T: Send + 'static> Cleanup<T> {
+    /// The reply to `command` goes to `then`. In the background, both together take at most `limit`.
+    pub(crate) fn new<F: Future<Output = T> + Send>(
+        client: &Arc<Shared>,
+        via: &Pipeline,
+        command: Command,
+        limit: Duration,
+        then: impl FnOnce(Reply) -> F + Send + 'static,
+    ) -> Self {
+        let (request, reply) = Request::with_reply(Arc::clone(&command), Duration::ZERO);
+        let work = Box::pin(async move { Some(then(reply.await?).await) });
+
+        client.cleanups.running.fetch_add(1, Ordering::SeqCst);
+        let unanswered = Arc::new(OnceLock::new());
+        let running = Running { client: Arc::clone(client), unanswered: Some(Arc::clone(&unanswered)) };
+        Self {
+            outgoing: Outgoing { via: via.clone(), request, command, unanswered },
+            job: Job { work, limit, running },
+        }
+    }
+
+    /// Sends the request now, and awaits its reply in the background.
+    pub(crate) fn spawn(self) -> JoinHandle<Option<T>> {
+        let task = self.job.spawn();
+        // A runtime that is ending has dropped the task by now, so neither connection sends the command. A guard that
+        // this end has dropped thus keeps its lock, which matters because the `spawn_blocking` of its task runs on.
+        self.outgoing.send();
+        task
+    }
+
+    /// Sends the request now. The caller awaits its reply, which saves a task and the wake-up of another thread.
+    pub(crate) fn send(self) -> Awaited<T> {
+        self.outgoing.send();
+        Awaited(Some(self.job))
     }
 }
 
-impl Drop for Cleanup {
+struct Outgoing {
+    via: Pipeline,
+    request: Request,
+    command: Command,
+    unanswered: Arc<OnceLock<Command>>,
+}
+
+impl Outgoing {
+    fn send(self) {
+        if self.via.submit(self.request) {
+            let _ = self.unanswered.set(self.command);
+        }
+    }
+}
+
+struct Job<T> {
+    /// Its result is `None` if the runtime is ending.
+    work: BoxFuture<'static, Option<T>>,
+    limit: Duration,
+    running: Running,
+}
+
+impl<T: Send + 'static> Job<T> {
+    fn spawn(self) -> JoinHandle<Option<T>> {
+        let Self { work, limit, running } = self;
+        running.client.runtime.clone().spawn(async move {
+            let result = timeout(limit, work).await;
+            running.end(matches!(result, Ok(None)));
+            result.ok()?
+        })
+    }
+}
+
+/// A cleanup that its caller awaits. If it is dropped before the reply, it continues in the background.
+pub(crate) struct Awaited<T: Send + 'static>(Option<Job<T>>);
+
+impl<T: Send + 'static> Awaited<T> {
+    /// Returns `None` after `patience`, or if the runtime is ending.
+    pub(crate) async fn result(mut self, patience: Duration) -> Option<T> {
+        let result = timeout(patience, &mut self.0.as_mut()?.work).await.ok()?;
+        self.0.take()?.running.end(result.is_none());
+        result
+    }
+}
+
+impl<T: Send + 'static> Drop for Awaited<T> {
+    fn drop(&mut self) {
+        self.0.take().map(Job::spawn);
+    }
+}
+
+/// Counts a cleanup as running. If it is dropped before its end, a blocking connection sends the command.
+struct Running {
+    client: Arc<Shared>,
+    unanswered: Option<Arc<OnceLock<Command>>>,
+}
+
+impl Running {
+    fn end(mut self, is_runtime_ending: bool) {
+        if !is_runtime_ending {
+            self.unanswered = None;
+        }
+    }
+}
+
+impl Drop for Running {
     fn drop(&mut self) {
         let Shared { cleanups, nodes, .. } = &*self.client;
-        if let Some(command) = self.unsent.as_ref().and_then(|unsent| unsent.get()) {
+        if let Some(command) = self.unanswered.as_ref().and_then(|unanswered| unanswered.get()) {
             cleanups.send_blocking(nodes, command);
         }
         cleanups.running.fetch_sub(1, Ordering::SeqCst);

@@ -1,10 +1,11 @@
 //! [`Locks`]: the client, and what its locks share.
 
 use crate::claim::Claim;
-use crate::cleanups::{CLEANUP_LIMIT, Cleanups};
+use crate::cleanups::{CLEANUP_LIMIT, Cleanup, Cleanups};
 use crate::clock::Moment;
 use crate::error::timed_out;
 use crate::events::Listener;
+use crate::keepers::Keepers;
 use crate::nesting::TaskHolds;
 use crate::node::Node;
 use crate::nodes::{Nodes, Purpose};
@@ -20,7 +21,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
-const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(10);
 
 /// Takes locks. One is enough for a process: any number of holds and waits share seven connections, also among clones.
@@ -134,6 +135,7 @@ impl Locks {
         let is_drained = wait_until(limit, || client.waits().is_unused()).await;
         client.waits().restrict(client, Admission::Nothing);
         client.has_ended.send_replace(true);
+        client.keepers.close();
         client.wake_sleepers.notify_waiters();
         wait_until(CLEANUP_LIMIT, || client.cleanups.are_done()).await;
         is_drained
@@ -183,6 +185,7 @@ pub(crate) struct Shared {
     /// A connection of their own, because even the shortest `BLOCK` would delay renewals.
     pub(crate) polls: Pipeline,
     pub(crate) task_holds: Mutex<TaskHolds>,
+    pub(crate) keepers: Keepers,
     pub(crate) cleanups: Cleanups,
     waits: Mutex<Waits>,
     has_ended: watch::Sender<bool>,
@@ -197,6 +200,7 @@ impl Shared {
             main: Pipeline::new(&nodes, &runtime, Purpose::Main),
             polls: Pipeline::new(&nodes, &runtime, Purpose::Waiting),
             task_holds: Mutex::default(),
+            keepers: Keepers::default(),
             cleanups: Cleanups::default(),
             has_ended: watch::Sender::new(false),
             waits: Mutex::new(Waits::new()),
@@ -204,7 +208,7 @@ impl Shared {
             runtime,
             nodes,
         });
-        shared.runtime.spawn(tick(Arc::downgrade(&shared)));
+        shared.runtime.spawn(Ticker(Arc::downgrade(&shared)).run());
         shared
     }
 
@@ -227,7 +231,7 @@ impl Shared {
         via: &Pipeline,
         limit: Duration,
     ) -> JoinHandle<Option<Reply>> {
-        Cleanups::spawn(self, via, claim.unlock(), limit, std::future::ready)
+        Cleanup::new(self, via, claim.unlock(), limit, std::future::ready).spawn()
     }
 
     pub(crate) fn unavailable(&self) -> Error {
@@ -246,18 +250,33 @@ impl Shared {
     }
 }
 
-async fn tick(shared: Weak<Shared>) {
-    let mut last = Moment::now();
-    let mut known_breaks = 0;
-    loop {
-        sleep(TICK).await;
-        let Some(shared) = shared.upgrade() else { return };
+/// The periodic work of a client. It ends with the client, or with its runtime.
+struct Ticker(Weak<Shared>);
 
-        let breaks = shared.nodes.breaks();
-        if std::mem::replace(&mut last, Moment::now()).suspended() > CLOCK_TOLERANCE || breaks != known_breaks {
-            known_breaks = breaks;
-            shared.wake_sleepers.notify_waiters();
+impl Ticker {
+    async fn run(self) {
+        let mut last = Moment::now();
+        let mut known_breaks = 0;
+        loop {
+            sleep(TICK).await;
+            let Some(shared) = self.0.upgrade() else { return };
+
+            let breaks = shared.nodes.breaks();
+            if std::mem::replace(&mut last, Moment::now()).suspended() > CLOCK_TOLERANCE || breaks != known_breaks {
+                known_breaks = breaks;
+                shared.wake_sleepers.notify_waiters();
+            }
+            shared.keepers.start_all();
+            shared.waits().repeat_due(&shared);
         }
-        shared.waits().repeat_due(&shared);
+    }
+}
+
+impl Drop for Ticker {
+    /// A runtime that is ending drops each new task, so these holds are lost like the others.
+    fn drop(&mut self) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.keepers.close();
+        }
     }
 }

@@ -1,15 +1,15 @@
 //! [`LockGuard`]: a held lock.
 
 use crate::claim::{Claim, Grant};
+use crate::cleanups::Cleanup;
 use crate::client::Shared;
 use crate::hold::Hold;
+use crate::keepers::KeeperId;
 use crate::nesting::{Entry, Scope};
 use crate::release::{self, RELEASE_LIMIT};
 use crate::{Error, LossReason, enter};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, Weak};
-use tokio::task::{AbortHandle, JoinHandle};
-use tokio::time::timeout;
 
 /// A held lock. Its client renews the lease until [`LockGuard::release`].
 ///
@@ -18,10 +18,10 @@ use tokio::time::timeout;
 #[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard {
     hold: Arc<Hold>,
-    /// `None` after the release.
-    renewals: Option<AbortHandle>,
+    keeper: Option<KeeperId>,
     scope: Arc<Scope>,
     entry: Option<Entry>,
+    is_released: bool,
 }
 
 impl LockGuard {
@@ -30,8 +30,8 @@ impl LockGuard {
         let claim = Arc::clone(&scope.claim);
         let entry = encloses.then(|| enter(&client.task_holds).add(Arc::clone(&claim)));
         let hold = Arc::new(Hold::new(client, claim, grant));
-        let renewals = hold.client.runtime.spawn(Arc::clone(&hold).keep()).abort_handle();
-        Self { hold, renewals: Some(renewals), scope: Arc::new(scope), entry }
+        let keeper = hold.client.keepers.add(Arc::clone(&hold));
+        Self { hold, keeper, scope: Arc::new(scope), entry, is_released: false }
     }
 
     pub(crate) fn scope(&self) -> Weak<Scope> {
@@ -83,7 +83,8 @@ impl LockGuard {
 
     /// Completes when the lock is lost. Stop the work then, within a tenth of the lease.
     pub async fn lost(&self) {
-        self.hold.lost().await;
+        // The release takes the guard, so it cannot begin meanwhile.
+        self.hold.ended().await;
     }
 
     /// Releases the lock.
@@ -92,26 +93,30 @@ impl LockGuard {
     /// [`Error::Lost`] if the lock was lost. [`Error::Unavailable`] if no server answers for five seconds; the client
     /// then keeps trying until the lease ends.
     pub async fn release(mut self) -> Result<(), Error> {
-        let Some(release) = self.unlock() else { unreachable!("only this call and the drop release") };
-        let release = timeout(RELEASE_LIMIT, release).await;
+        let result = self.unlock(Cleanup::send).result(RELEASE_LIMIT).await;
         self.check()?;
-        if let Ok(Ok(Some(result))) = release { result } else { Err(self.hold.client.unavailable()) }
+        result.unwrap_or_else(|| Err(self.hold.client.unavailable()))
     }
 
-    fn unlock(&mut self) -> Option<JoinHandle<Option<Result<(), Error>>>> {
-        let renewals = self.renewals.take()?;
+    fn unlock<T>(&mut self, send: impl FnOnce(Cleanup<Result<(), Error>>) -> T) -> T {
+        self.is_released = true;
         if let Some(entry) = self.entry {
             enter(&self.hold.client.task_holds).remove(entry);
         }
-        let release = release::begin(&self.hold);
-        renewals.abort();
-        Some(release)
+        let reply = release::begin(&self.hold, send);
+        // The hold has ended by now, so the end of its keeper is no loss.
+        if let Some(keeper) = self.keeper {
+            self.hold.client.keepers.remove(keeper);
+        }
+        reply
     }
 }
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
-        self.unlock();
+        if !self.is_released {
+            self.unlock(Cleanup::spawn);
+        }
     }
 }
 

@@ -5,11 +5,11 @@ use crate::client::Shared;
 use crate::clock::Moment;
 use crate::events::warn_about;
 use crate::pipeline::Reply;
-use crate::{Error, EventKind, LossReason};
-use std::sync::Arc;
+use crate::{Error, EventKind, LossReason, enter};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
@@ -21,7 +21,8 @@ pub(crate) struct Hold {
     pub(crate) granted: Moment,
     /// The [breaks](crate::nodes::Nodes::breaks) of the client at the grant or the latest renewal.
     known_breaks: AtomicUsize,
-    state: watch::Sender<State>,
+    state: Mutex<State>,
+    ended: Notify,
 }
 
 enum State {
@@ -50,37 +51,43 @@ impl Lease {
 
 impl Hold {
     pub(crate) fn new(client: Arc<Shared>, claim: Arc<Claim>, Grant { tokens, sent, granted }: Grant) -> Self {
-        let state = watch::Sender::new(State::Held(Lease::new(&claim, granted, sent)));
+        let state = Mutex::new(State::Held(Lease::new(&claim, granted, sent)));
         let known_breaks = client.nodes.breaks().into();
-        Self { client, claim, tokens, granted, known_breaks, state }
+        Self { client, claim, tokens, granted, known_breaks, state, ended: Notify::new() }
     }
 
-    /// The task that keeps the hold. If it is dropped before the release, as with its runtime, the lock is lost.
-    pub(crate) fn keep(self: Arc<Self>) -> impl Future<Output = ()> {
-        self.client.nodes.holds.fetch_add(1, Ordering::Relaxed);
-        let keeper = Keeper(self);
-        async move {
-            let hold = &*keeper.0;
-            hold.client.sleep(|| hold.until_renewal().min(hold.until_loss())).await;
+    /// Renews the lease and signals its loss, until the hold ends.
+    pub(crate) async fn keep(&self) {
+        let work = async {
+            self.client.sleep(|| self.until_due()).await;
             // Most holds end before this, and so need only a small task.
             Box::pin(async {
                 tokio::select! {
-                    () = hold.renew() => {}
-                    () = hold.client.sleep(|| hold.until_loss()) => {}
+                    () = self.renew() => {}
+                    () = self.client.sleep(|| self.until_loss()) => {}
                 }
             })
             .await;
+        };
+        tokio::select! {
+            biased;
+            () = self.ended() => {}
+            () = work => {}
         }
     }
 
     /// Signals the loss if it is due.
     pub(crate) fn loss_reason(&self) -> Option<LossReason> {
         self.until_loss();
-        if let State::Lost(reason) = *self.state.borrow() { Some(reason) } else { None }
+        if let State::Lost(reason) = *enter(&self.state) { Some(reason) } else { None }
     }
 
-    pub(crate) async fn lost(&self) {
-        let _ = self.state.subscribe().wait_for(|state| matches!(state, State::Lost(_))).await;
+    /// Completes at the loss, or when the release begins.
+    pub(crate) async fn ended(&self) {
+        let ended = self.ended.notified();
+        if self.with_lease(|_| ()).is_some() {
+            ended.await;
+        }
     }
 
     /// Prevents further renewals. Returns whether the lock was held until now.
@@ -93,7 +100,7 @@ impl Hold {
         self.claim.tell(EventKind::Lost(reason), || self.granted.elapsed());
     }
 
-    fn lose(&self, reason: LossReason) {
+    pub(crate) fn lose(&self, reason: LossReason) {
         if let Some(State::Held(lease)) = self.end(State::Lost(reason)) {
             let outage = (reason == LossReason::NoServer).then(|| self.client.unavailable());
             self.report_loss(reason, lease.renewal_error.map(|error| *error).or(outage));
@@ -103,24 +110,21 @@ impl Hold {
 
     /// Returns the previous state, or `None` if the hold has ended before.
     fn end(&self, end: State) -> Option<State> {
-        let (mut previous, is_loss) = (None, matches!(end, State::Lost(_)));
-        self.state.send_if_modified(|state| {
-            previous = matches!(state, State::Held(_)).then(|| std::mem::replace(state, end));
-            is_loss && previous.is_some()
-        });
-        previous
+        let mut state = enter(&self.state);
+        let previous = matches!(*state, State::Held(_)).then(|| std::mem::replace(&mut *state, end))?;
+        drop(state);
+        self.ended.notify_waiters();
+        Some(previous)
     }
 
     /// Returns `None` after the end. The hold cannot end during `action`.
     fn with_lease<T>(&self, action: impl FnOnce(&mut Lease) -> T) -> Option<T> {
-        let mut result = None;
-        self.state.send_if_modified(|state| {
-            if let State::Held(lease) = state {
-                result = Some(action(lease));
-            }
-            false
-        });
-        result
+        if let State::Held(lease) = &mut *enter(&self.state) { Some(action(lease)) } else { None }
+    }
+
+    /// The time until a renewal or the loss. Signals the loss if it is due.
+    pub(crate) fn until_due(&self) -> Duration {
+        self.until_renewal().min(self.until_loss())
     }
 
     fn until_renewal(&self) -> Duration {
@@ -182,7 +186,7 @@ impl Hold {
     }
 
     async fn next_renewal(&self) -> Option<Reply> {
-        self.client.sleep(|| self.until_renewal().min(self.until_loss())).await;
+        self.client.sleep(|| self.until_due()).await;
         self.known_breaks.store(self.client.nodes.breaks(), Ordering::Relaxed);
 
         let (claim, granted) = (Arc::clone(&self.claim), self.granted);
@@ -196,14 +200,5 @@ impl Hold {
 
     fn is_late(&self, lease: &Lease) -> bool {
         lease.confirmed.elapsed() > self.claim.ttl / 3 * 2
-    }
-}
-
-struct Keeper(Arc<Hold>);
-
-impl Drop for Keeper {
-    fn drop(&mut self) {
-        self.0.client.nodes.holds.fetch_sub(1, Ordering::Relaxed);
-        self.0.lose(LossReason::Closed);
     }
 }

@@ -14,6 +14,7 @@ mod events;
 mod guard;
 mod hold;
 mod holders;
+mod keepers;
 mod nesting;
 mod node;
 mod nodes;

@@ -1,7 +1,7 @@
 //! Names an owner after the lock that encloses it, so that the server can report a deadlock. A wrong guess cannot make
 //! two holders.
 
-use crate::claim::{Claim, Target, new_owner, unique_part};
+use crate::claim::{Claim, Target, new_owner, unique_name};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
@@ -13,7 +13,7 @@ const OWNER_BYTES_MAX: usize = 1024;
 const COMPARED_MAX: usize = 32;
 
 pub(crate) fn owner_inside(enclosing: Option<&Claim>, name: &str) -> String {
-    let nested = enclosing.map(|claim| format!("{}~~{}", claim.owner, unique_part(name)));
+    let nested = enclosing.map(|claim| unique_name(&format!("{}~~", claim.owner), name));
     nested.filter(|owner| owner.len() <= OWNER_BYTES_MAX).unwrap_or_else(|| new_owner(name))
 }
 

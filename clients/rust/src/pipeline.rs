@@ -49,7 +49,7 @@ impl Reply {
     }
 }
 
-struct Request {
+pub(crate) struct Request {
     command: Command,
     /// How long a healthy server may delay the reply.
     blocks: Duration,
@@ -70,6 +70,18 @@ impl Request {
         let interest = Interest(Arc::new(()));
         let (weak, on_reply) = (Arc::downgrade(&interest.0), Box::new(on_reply));
         (Self { command, blocks, is_optional, attempts: 0, interest: weak, on_reply }, interest)
+    }
+
+    /// The reply is `None` if the runtime has ended. Dropping its future withdraws the request, also before it is sent.
+    pub(crate) fn with_reply(command: Command, blocks: Duration) -> (Self, impl Future<Output = Option<Reply>>) {
+        let (sender, reply) = oneshot::channel();
+        let (request, interest) = Self::new(command, blocks, false, |reply| drop(sender.send(reply)));
+        let reply = async move {
+            let reply = reply.await;
+            drop(interest);
+            reply.ok()
+        };
+        (request, reply)
     }
 }
 
@@ -110,31 +122,19 @@ impl Pipeline {
         on_reply: impl FnOnce(Reply) + Send + 'static,
     ) -> Interest {
         let (request, interest) = Request::new(command, blocks, is_optional, on_reply);
-        let _ = self.requests.send(request);
+        self.submit(request);
         interest
     }
 
-    /// Returns a function that sends the request, and its reply, which is `None` if the runtime has ended. Dropping the
-    /// future withdraws the request, also before it is sent.
-    pub(crate) fn prepare(
-        &self,
-        command: Command,
-        blocks: Duration,
-    ) -> (impl FnOnce(), impl Future<Output = Option<Reply>> + use<>) {
-        let (sender, reply) = oneshot::channel();
-        let (request, interest) = Request::new(command, blocks, false, |reply| drop(sender.send(reply)));
-        let reply = async move {
-            let reply = reply.await;
-            drop(interest);
-            reply.ok()
-        };
-        (move || drop(self.requests.send(request)), reply)
+    /// Returns `false` if its runtime has ended.
+    pub(crate) fn submit(&self, request: Request) -> bool {
+        self.requests.send(request).is_ok()
     }
 
     /// Sends a request now. Dropping the future withdraws it.
     pub(crate) fn call(&self, command: Command, blocks: Duration) -> impl Future<Output = Reply> + use<> {
-        let (send, reply) = self.prepare(command, blocks);
-        send();
+        let (request, reply) = Request::with_reply(command, blocks);
+        self.submit(request);
         let ended = || Reply { result: Err(runtime_ended()), sent: Moment::now(), is_repeated: false };
         reply.map(move |reply| reply.unwrap_or_else(ended))
     }

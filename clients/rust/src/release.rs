@@ -1,32 +1,33 @@
 //! Ends a hold on the server.
 
-use crate::cleanups::Cleanups;
+use crate::cleanups::Cleanup;
 use crate::hold::Hold;
 use crate::pipeline::{Command, Reply};
 use crate::{Error, EventKind, LossReason};
 use redis::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
 pub(crate) const RELEASE_LIMIT: Duration = Duration::from_secs(5);
 
-/// Sends the request now. The task continues for a lease, also if no caller waits for it.
-pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
+/// `send` must send the request at once. It is repeated for a lease, also if no caller waits for it.
+pub(crate) fn begin<T>(hold: &Arc<Hold>, send: impl FnOnce(Cleanup<Result<(), Error>>) -> T) -> T {
     let Hold { client, claim, granted, .. } = &**hold;
     let duration = hold.begin_release().then(|| granted.steady_elapsed());
     let is_early = duration.is_some_and(|duration| claim.shortest_hold.saturating_sub(duration).as_millis() > 0);
     let command = if is_early { last_renewal(hold) } else { claim.unlock() };
     let release = Release { hold: Arc::clone(hold), duration };
-    let task = Cleanups::spawn(client, &client.main, command, claim.ttl.max(RELEASE_LIMIT), move |reply| async move {
+    let cleanup = Cleanup::new(client, &client.main, command, claim.ttl.max(RELEASE_LIMIT), move |reply| async move {
         let hold = &release.hold;
         let result = if is_early { Box::pin(check_last_renewal(hold, reply)).await } else { check_unlock(hold, reply) };
         release.finish(result)
     });
+
+    let reply = send(cleanup);
     if duration.is_some() {
         client.waits().vacate(client, &claim.target);
     }
-    task
+    reply
 }
 
 /// Makes the lease end with the shortest hold.

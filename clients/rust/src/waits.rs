@@ -6,7 +6,7 @@
 //! That hand-over costs two commits, and one with `BLOCK` only one. So the first waiter for a target asks once with
 //! `BLOCK`. If the server refuses `QUEUE`, it always does, and the others do not ask.
 
-use crate::claim::{Claim, Grant, Target, unique_part};
+use crate::claim::{Claim, Grant, Target, unique_name};
 use crate::client::Shared;
 use crate::clock::Moment;
 use crate::error::{Error, refuses_queue};
@@ -74,7 +74,7 @@ pub(crate) struct Waits {
 
 impl Waits {
     pub(crate) fn new() -> Self {
-        Self { channel: format!("holdfast_queue:{}", unique_part("")).into(), ..Self::default() }
+        Self { channel: unique_name("holdfast_queue:", "").into(), ..Self::default() }
     }
 
     /// The caller must end the wait with [`Waits::admit`] or [`Waits::leave`], also after its outcome. The new waiter

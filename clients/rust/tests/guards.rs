@@ -96,6 +96,26 @@ fn only_a_guard_that_is_dropped_before_the_end_of_its_runtime_releases() -> Resu
     Ok(())
 }
 
+#[test]
+fn a_release_that_is_dropped_unfinished_still_releases() -> Result<(), Box<dyn std::error::Error>> {
+    for ends_runtime in [false, true] {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            let locks = Locks::connect(&url())?;
+            let lock = locks.lock("rust:unfinished").ttl(TTL).await?;
+            // The only thread has not run the task that sends the request.
+            assert!(futures_util::FutureExt::now_or_never(lock.release()).is_none());
+            if !ends_runtime {
+                assert_eq!(locks.holders("rust:unfinished").await?, []);
+            }
+            Ok::<_, Error>(())
+        })?;
+        drop(runtime);
+        assert_eq!(redis::cmd("DEL").arg("rust:unfinished").query::<u8>(&mut redis::Client::open(url())?)?, 0);
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_scoped_call_releases_after_panics_of_its_work_and_its_listener() -> Result<(), Error> {
     let locks = Locks::connect(&url())?.with_listener(|_| panic!("listener"));
