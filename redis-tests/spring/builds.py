@@ -13,7 +13,7 @@ HERE = Path(__file__).resolve().parent
 SHOP = ROOT / "docs/examples/shop"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # The oldest and the newest Boot, each with a ShedLock, a Redisson, a MyBatis and a MyBatis-Spring of its time.
-BOOTS = {"4.0.11": ("7.5.0", "4.1.0", "3.5.19", "4.0.0"), "4.2.1": ("7.12.0", "4.9.0", "3.6.0", "4.1.0")}
+BOOTS = {"4.0.11": ("7.5.0", "4.1.0", "3.5.19", "4.0.0"), "4.2.1": ("7.13.0", "4.9.0", "3.6.0", "4.1.0")}
 
 
 def state(project):
