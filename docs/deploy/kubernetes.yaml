@@ -290,7 +290,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: holdfast-members-77d8aa
+  name: holdfast-members-d7f37e
   labels:
     app.kubernetes.io/name: holdfast
   annotations:
