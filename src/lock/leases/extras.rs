@@ -26,4 +26,6 @@ pub(crate) struct HoldNote {
     pub(crate) refused_at: Millis,
     /// Whether one of several holds of the key has ended, so that the others may be younger than the key.
     pub(crate) has_lost_a_holder: bool,
+    /// Whether this is the placeholder of a hold that `lock-max-hold` has revoked.
+    pub(crate) replaces_overdue_hold: bool,
 }

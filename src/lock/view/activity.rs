@@ -3,7 +3,7 @@
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
-use super::history::EndedHold;
+use super::history::{EndedHold, Outcome};
 use super::owner::OwnerSource;
 use crate::base::histogram::Histogram;
 use crate::lock::Verdict;
@@ -60,6 +60,18 @@ pub(crate) struct EndDetails {
     pub(crate) is_awaited_string: bool,
 }
 
+impl EndDetails {
+    /// Whether the key was only created like a lock, as an idempotency record is too.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.was_unknown() && !self.verdict.is_listed()
+    }
+
+    /// Whether the key did not count as a lock when it was taken, so that its grant was not counted.
+    pub(super) fn was_unknown(&self) -> bool {
+        self.stored == Stored::UnlistedString || self.is_awaited_string
+    }
+}
+
 /// What has happened to locks since the server started.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
@@ -81,8 +93,9 @@ pub(crate) struct Totals {
 
 impl Totals {
     /// Only the expiry of a hold that `has_lease` counts. A client may let a string expire on purpose.
-    pub(super) fn count_end(&mut self, held_ms: i64, end: HoldEnd, has_lease: bool) {
+    pub(super) fn count_end(&mut self, held_ms: i64, outcome: Outcome, has_lease: bool) {
         self.holds.record(held_ms);
-        self.expired += u64::from(end == HoldEnd::Expired && has_lease);
+        self.expired += u64::from(outcome.is_expiry() && has_lease);
+        self.forgotten += u64::from(outcome == Outcome::Forgotten);
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct Attempts {
     pub(crate) client: ClientId,
     pub(crate) first: Millis,
     pub(crate) last: Millis,
+    /// The time between the last two attempts.
+    interval_ms: i64,
     retries: Retries,
     /// Whether the owner is a value that the client tries to store in a string.
     pub(crate) owner_is_value: bool,
@@ -88,6 +90,7 @@ impl Attempts {
             client,
             first,
             last,
+            interval_ms: 0,
             retries,
             owner_is_value: true,
             caller: Caller::Identified,
@@ -145,6 +148,17 @@ impl Attempts {
             Retries::Queued => return false,
         };
         now.since(self.last) <= timeout_ms
+    }
+
+    /// Whether an owner that polls has missed its next attempt, and the `newest` wait for its lock has begun since its
+    /// last one. Then its caller has probably given up, and has come back under a new owner.
+    pub(crate) fn is_replaced(&self, newest: Millis, now: Millis) -> bool {
+        /// Attempts that come closer together say nothing about when the next one is due.
+        const INTERVAL_MS_MIN: i64 = 50;
+        self.retries == Retries::Soon
+            && newest > self.first
+            && newest >= self.last
+            && now.since(self.last) >= self.interval_ms.max(INTERVAL_MS_MIN)
     }
 
     /// Whether the owner tries again when it gets a message.
@@ -213,7 +227,8 @@ impl FailedAttempts {
             }
             Some(known) => {
                 let first = if known.caller == Caller::Anonymous { attempt.first } else { known.first };
-                *known = Attempts { first, progress: Progress::Retrying, ..attempt };
+                let interval_ms = attempt.last.since(known.last);
+                *known = Attempts { first, interval_ms, progress: Progress::Retrying, ..attempt };
             }
             None if full => return dropped,
             None => {

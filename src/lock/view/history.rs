@@ -6,6 +6,7 @@ use crate::base::limits::LONG_HOLD_MS_MIN;
 use crate::base::time::Millis;
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::leases::extras::HoldNote;
+use crate::lock::leases::hold_end::{EndReason, HoldEnd};
 use crate::lock::leases::overlap::LateHolder;
 use crate::lock::leases::watchdog::ExpiryReason;
 use crate::lock::native::revocation::placeholder;
@@ -13,9 +14,10 @@ use crate::protocol::request::ClientId;
 use std::cmp::Reverse;
 
 /// How a hold ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Released,
+    #[default]
     Expired,
     /// It has expired although it was reentered, because its thread had [forgotten](crate::lock::leases::forgotten) it.
     Forgotten,
@@ -30,6 +32,22 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
+    /// What the keyspace knows of an end. Only the clients tell a forced or revoked hold from a released one.
+    pub(crate) fn of(end: HoldEnd, note: Option<HoldNote>) -> Self {
+        match (end, note.and_then(|note| note.end_reason)) {
+            (_, Some(EndReason::MaxHold)) => Self::MaxHold,
+            (HoldEnd::Expired, Some(EndReason::Forgotten)) => Self::Forgotten,
+            (HoldEnd::Expired, _) => Self::Expired,
+            (HoldEnd::Released, Some(EndReason::SessionClosed)) => Self::SessionClosed,
+            (HoldEnd::Released, _) => Self::Released,
+        }
+    }
+
+    /// Whether the counters and the alerts call it an expired lease. `lock-max-hold` has its own.
+    pub(crate) fn is_expiry(self) -> bool {
+        matches!(self, Self::Expired | Self::Forgotten)
+    }
+
     /// The name in LOCKS HISTORY, in LOCKS SLOW and in the log.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -81,6 +99,8 @@ pub(crate) struct Grantee {
     pub(crate) deadline: Millis,
     /// Why the watchdog has not kept that key.
     pub(crate) watchdog: ExpiryReason,
+    /// How it has lost that key.
+    pub(crate) outcome: Outcome,
 }
 
 /// A late holder with the clients that the server knew when it returned.
@@ -107,13 +127,20 @@ pub(crate) struct Details {
     pub(crate) late: Option<Box<LateReport>>,
     /// For a revoked hold, until when its placeholder keeps the lock taken.
     pub(crate) blocked_until: Option<Millis>,
+    /// [`EndDetails::is_unconfirmed`](super::activity::EndDetails::is_unconfirmed).
+    pub(crate) is_unconfirmed: bool,
+}
+
+impl Details {
+    const fn new(outcome: Outcome, waited_ms: i64) -> Self {
+        Self { outcome, waited_ms, participants: None, late: None, blocked_until: None, is_unconfirmed: false }
+    }
 }
 
 /// A hold in the history.
 pub(crate) type PastHold<'a> = Remembered<'a, Details>;
 
-const OF_FAST_HOLD: &Details =
-    &Details { outcome: Outcome::Released, waited_ms: 0, participants: None, late: None, blocked_until: None };
+const OF_FAST_HOLD: &Details = &Details::new(Outcome::Released, 0);
 
 /// A hold for [`History::add`].
 pub(crate) struct NewEntry<'a> {
@@ -122,6 +149,7 @@ pub(crate) struct NewEntry<'a> {
     pub(crate) hold: EndedHold,
     pub(crate) note: Option<HoldNote>,
     pub(crate) outcome: Outcome,
+    pub(crate) is_unconfirmed: bool,
 }
 
 impl NewEntry<'_> {
@@ -157,7 +185,7 @@ impl History {
     }
 
     pub(crate) fn add(&mut self, entry: NewEntry<'_>, participants: Option<Box<Participants>>) {
-        let NewEntry { key, owner, hold, note, outcome } = entry;
+        let NewEntry { key, owner, hold, note, outcome, is_unconfirmed } = entry;
         let ring = match outcome {
             Outcome::Forced | Outcome::Revoked | Outcome::MaxHold => &mut self.forced,
             Outcome::Expired | Outcome::Forgotten | Outcome::SessionClosed => &mut self.abandoned,
@@ -165,8 +193,12 @@ impl History {
             Outcome::Released if note.is_some() => &mut self.contended,
             Outcome::Released => return self.add_fast(key, owner, hold),
         };
-        let waited_ms = entry.waited_ms();
-        ring.add(key, owner, hold, Details { outcome, waited_ms, participants, late: None, blocked_until: None });
+        ring.add(
+            key,
+            owner,
+            hold,
+            Details { participants, is_unconfirmed, ..Details::new(outcome, entry.waited_ms()) },
+        );
     }
 
     /// `owner` is that of a revoked hold, or of its placeholder.
@@ -186,13 +218,14 @@ impl History {
         let (grant, ended) = (report.late.hold.grant.clone(), report.late.hold.lost_at);
         let is_same =
             |it: PastHold<'_>| (it.hold.ended, it.hold.db, it.key, it.owner) == (ended, db, key, &*grant.owner);
-        let ending = self.abandoned.remove(is_same).map(|(hold, it)| (hold.order, it.waited_ms, it.outcome));
-        let (order, waited_ms, outcome) = ending.unwrap_or((0, 0, Outcome::Expired));
+        let outcome = grant.client.outcome;
+        let earlier = if outcome == Outcome::MaxHold { &mut self.forced } else { &mut self.abandoned };
+        let (order, waited_ms) = earlier.remove(is_same).map_or((0, 0), |(hold, it)| (hold.order, it.waited_ms));
+
         let hold = EndedHold { order, db, ended, held_ms: ended.since(grant.at), client: grant.client.id, ended_by: 0 };
         let ring = if report.late.successor.is_some() { &mut self.overlaps } else { &mut self.outlived };
         let late = Some(Box::new(report));
-        let details = Details { outcome, waited_ms, participants: None, late, blocked_until: None };
-        ring.add(key, &grant.owner, hold, details);
+        ring.add(key, &grant.owner, hold, Details { late, ..Details::new(outcome, waited_ms) });
     }
 
     pub(super) fn without_fast_holds(self) -> Self {

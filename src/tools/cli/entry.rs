@@ -78,6 +78,8 @@ fn json_value(frame: &OwnedFrame) -> Value {
     match frame {
         OwnedFrame::BulkString(bytes) | OwnedFrame::SimpleString(bytes) => json_text(bytes).into(),
         OwnedFrame::Integer(number) => (*number).into(),
+        // A list has entries, and an entry begins with the name of a field.
+        OwnedFrame::Array(fields) if matches!(fields[..], [OwnedFrame::BulkString(_), ..]) => Entry(fields).to_json(),
         OwnedFrame::Array(entries) => Entry::all(entries).into_iter().map(Entry::to_json).collect(),
         OwnedFrame::Null | OwnedFrame::Error(_) => Value::Null,
     }

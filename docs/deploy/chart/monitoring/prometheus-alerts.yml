@@ -55,8 +55,8 @@ groups:
         annotations:
           summary: '{{ printf "%.0f" $value }} callers gave up waiting for {{ $labels.name }} in five minutes'
           description: >-
-            That is more than 5% of its callers. `holdfast locks --stats` shows the hottest key. The holdfast dashboard
-            also shows when the problem began, and who held the lock longest.
+            That is more than 5% of its callers. `holdfast locks --stats` names the key at which they wait, and the
+            holder that blocks it. The holdfast dashboard also shows when the problem began.
 
       - alert: LockOverlap
         expr: >-
@@ -68,8 +68,8 @@ groups:
         annotations:
           summary: 'A lock {{ if ne $labels.name "other" }}of {{ $labels.name }} {{ end }}had two holders'
           description: >-
-            A lease expired, and another client acquired the lock before the first one had released it.
-            `holdfast locks --overlaps` shows both clients, the lease, and how long the first holder took.
+            A lease expired or lock-max-hold ended a hold, and another client acquired the lock before the first one had
+            released it. `holdfast locks --overlaps` shows both clients, the cause, and how long the first holder took.
 
       - alert: LockReleasedByForce
         expr: >-

@@ -6,8 +6,17 @@
 use super::clients::Renewer;
 use crate::base::time::Deadline;
 use crate::data_types::value::Value;
+use crate::database::keyspace::db::Db;
 use crate::database::keyspace::{DbHandle, HoldEnd};
 use crate::lock::leases::hold_end::EndReason;
+
+impl Db {
+    /// Why the present deadline of an item is meant to be its last one; `None` if it is not.
+    pub(super) fn final_reason(&self, handle: u32) -> Option<EndReason> {
+        let (last, reason) = self.locks.unusual.get(handle)?.final_deadline?;
+        (Some(last) == self.deadline(handle)).then_some(reason)
+    }
+}
 
 impl DbHandle<'_> {
     /// Notes that the present deadline of `key` is planned. A later renewal sets another one, which is not.
@@ -45,10 +54,7 @@ impl DbHandle<'_> {
             db.locks.unusual.note(handle).end_reason = Some(EndReason::Forgotten);
         }
 
-        let last = db.locks.unusual.get(handle).and_then(|extras| extras.final_deadline);
-        let Some((_, reason)) = last.filter(|(last, _)| Some(*last) == db.deadline(handle)) else {
-            return HoldEnd::Expired;
-        };
+        let Some(reason) = db.final_reason(handle) else { return HoldEnd::Expired };
         db.locks.unusual.note(handle).end_reason.get_or_insert(reason);
         if reason == EndReason::Planned { HoldEnd::Released } else { HoldEnd::Expired }
     }

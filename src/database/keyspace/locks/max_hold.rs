@@ -1,10 +1,21 @@
 //! Carries out [`lock-max-hold`](crate::lock::leases::max_hold) for the scripts of Redisson.
 
 use crate::base::time::Deadline;
-use crate::database::keyspace::DbHandle;
+use crate::database::keyspace::{DbHandle, State};
 use crate::lock::leases::forgotten::count_of;
 use crate::lock::leases::hold_end::EndReason;
 use crate::lock::leases::max_hold::is_overdue;
+
+impl State {
+    /// Whether `lock-max-hold` has refused more time to the hold with its lease in `item`, or has revoked it.
+    pub(crate) fn ends_by_max_hold(&self, db: usize, item: &[u8]) -> bool {
+        self.handle_of(db, item).is_some_and(|handle| {
+            let db = &self.dbs[db];
+            db.final_reason(handle) == Some(EndReason::MaxHold)
+                || db.locks.unusual.find_note(handle).is_some_and(|note| note.replaces_overdue_hold)
+        })
+    }
+}
 
 impl DbHandle<'_> {
     /// Whether a hold of the lock `key` is overdue. `item` is the key that has the lease of this hold.

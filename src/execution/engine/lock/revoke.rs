@@ -130,6 +130,9 @@ fn revoke_hold(
     for (key, lease) in leases.into_iter().filter_map(|(key, lease)| Some((key, lease?))) {
         state.inherit_hold(db, key, lease);
     }
+    if reason == Some(EndReason::MaxHold) {
+        state.note_hold(db, &longest.item(key, &placeholder), |note| note.replaces_overdue_hold = true);
+    }
     note_final_leases(cx, &request);
     Ok(Some(left_ms))
 }

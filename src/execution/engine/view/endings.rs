@@ -84,13 +84,7 @@ impl ViewMut<'_> {
             ending.owner = argument().unwrap_or_default();
         }
         let reason = note.and_then(|note| note.end_reason);
-        let mut outcome = match (ending.end, reason) {
-            (_, Some(EndReason::MaxHold)) => Outcome::MaxHold,
-            (HoldEnd::Expired, Some(EndReason::Forgotten)) => Outcome::Forgotten,
-            (HoldEnd::Expired, _) => Outcome::Expired,
-            (HoldEnd::Released, Some(EndReason::SessionClosed)) => Outcome::SessionClosed,
-            (HoldEnd::Released, _) => Outcome::Released,
-        };
+        let mut outcome = Outcome::of(ending.end, note);
         match call.filter(|_| outcome == Outcome::Released && reason != Some(EndReason::Planned)) {
             None => hold.ended_by = 0,
             Some(call) if call.row.spec.name == "lockrevoke" => {
@@ -120,16 +114,19 @@ impl ViewMut<'_> {
         } else {
             self.note_slow_ending(&ending, outcome);
         }
+        let is_unconfirmed = ending.details.is_unconfirmed();
         let is_awaited = || self.observation.attempts.of(hold.db, key).next().is_some();
         let note = match stored {
             // The reader gets its entry when its hold key ends. But an operator must find the intervention.
             Stored::SharedLock if outcome != Outcome::Forced => return,
             // The waiters of a reader are noted at the hash of its lock.
             Stored::Lock => note.or_else(|| is_awaited().then(HoldNote::default)),
+            // Nobody has waited for it, so nothing suggests that it was a lock.
+            _ if is_unconfirmed && note.is_none() => return,
             _ => note,
         };
 
-        let entry = NewEntry { key, owner, hold, note, outcome };
+        let entry = NewEntry { key, owner, hold, note, outcome, is_unconfirmed };
         let participants = (!entry.is_routine()).then(|| Box::new(self.read().participants(&hold)));
         self.observation.history.add(entry, participants);
         if outcome.may_leave_placeholder()
@@ -143,7 +140,10 @@ impl ViewMut<'_> {
     /// purpose.
     fn note_slow_ending(&mut self, ending: &Ending<'_>, outcome: Outcome) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, self.observation.slow_ms);
-        let is_confirmed = ending.end == HoldEnd::Released || !ending.details.is_awaited_string;
+        let is_confirmed = match ending.end {
+            HoldEnd::Released => !ending.details.is_unconfirmed(),
+            HoldEnd::Expired => !ending.details.is_awaited_string,
+        };
         let is_lock = is_confirmed && !matches!(stored, Stored::SharedLock | Stored::UnlistedString);
         let has_lease = stored == Stored::Lock;
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
@@ -213,7 +213,13 @@ impl ViewMut<'_> {
         let owner = quoted(&ending.owner().redacted());
         let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
         let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
-        tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
+        if ending.details.is_unconfirmed() {
+            tracing::warn!(
+                "Key {key}, which is not known to be a lock, was deleted: {culprit}. Its value was {owner}{holder}"
+            );
+        } else {
+            tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
+        }
     }
 }
 

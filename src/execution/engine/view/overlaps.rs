@@ -3,14 +3,32 @@
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::leases::watchdog::{COSTS, ExpiryReason, Rules};
 use crate::lock::recognition::logged_key::logged_key;
-use crate::lock::view::history::LateReport;
+use crate::lock::view::history::{LateReport, Outcome};
 use crate::lock::{LockNames, Verdict, quoted};
 
 impl LateReport {
+    /// The advice if a rule of the server has ended the hold. A renewal or the watchdog would not have helped.
+    fn rule_remedy(&self) -> Option<String> {
+        let hold = &self.late.hold;
+        let held = seconds(hold.lost_at.since(hold.grant.at));
+        match hold.grant.client.outcome {
+            Outcome::MaxHold => Some(format!(
+                "lock-max-hold ended this hold after {held}, and its holder was not told. Find out why the work took \
+                 so long. If it was healthy, raise the time in the rule"
+            )),
+            Outcome::Forgotten => Some(format!(
+                "The server ended it as a forgotten hold after {held}, because its thread had only reentered it since \
+                 an outage or a stall. Give the first lock() a lease that covers the whole work"
+            )),
+            _ => None,
+        }
+    }
+
     /// The command that adds the lock to the present `rules`, if the watchdog would have prevented an overlap.
     pub(crate) fn watchdog_command(&self, key: &[u8], rules: &Rules) -> Option<String> {
         let is_covered = self.late.hold.grant.client.watchdog != ExpiryReason::NotCovered;
-        rules.command_to_add(key, self.late.took_ms()).filter(|_| is_covered && self.late.successor.is_some())
+        let would_help = is_covered && self.late.successor.is_some() && self.rule_remedy().is_none();
+        rules.command_to_add(key, self.late.took_ms()).filter(|_| would_help)
     }
 
     /// Why the watchdog has let the lock expire although a rule matched it: a word for programs, and the advice.
@@ -18,6 +36,7 @@ impl LateReport {
         let hold = &self.late.hold;
         let extended = seconds(hold.lost_at.since(hold.grant.client.deadline));
         let (word, why) = match hold.grant.client.watchdog {
+            _ if self.rule_remedy().is_some() => return None,
             ExpiryReason::NotCovered | ExpiryReason::NoRule => return None,
             ExpiryReason::RuleRemoved => ("rule-removed", "its rule was removed. Renew the lease while the work runs"),
             ExpiryReason::MaximumReached => (
@@ -38,7 +57,7 @@ impl LateReport {
     }
 
     pub(crate) fn remedy(&self) -> String {
-        if let Some((_, advice)) = self.watchdog_end() {
+        if let Some(advice) = self.rule_remedy().or_else(|| Some(self.watchdog_end()?.1)) {
             return advice;
         }
 

@@ -1,6 +1,9 @@
 //! Finds the owners that wait for a key, and the keys for which owners wait. Such a key may be missing, or no lock.
 //!
 //! The sources are the queue of LOCK, the queue of Redisson's fair lock, failed attempts, and subscriptions.
+//!
+//! The server remembers a silent owner for a second, because it may return. A caller that retries under a new owner
+//! would count twice for that time, so an owner stops counting once it is silent and a newer one waits.
 
 use super::LockView;
 use crate::base::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
@@ -11,8 +14,9 @@ use crate::execution::session::Session;
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::fair_queue::FairQueue;
-use crate::lock::native::claim::Claim;
+use crate::lock::native::claim::{Claim, Order};
 use crate::lock::native::deadlock::Wait;
+use crate::lock::native::queue::Place;
 use crate::lock::native::request::Mode;
 use crate::lock::view::attempts::{Attempts, Caller, FailedAttempts};
 use crate::lock::view::waiting::has_subscribers;
@@ -77,8 +81,9 @@ impl<'a> LockView<'a> {
     pub(crate) fn count_once(self, awaited: &[(LockName, usize)]) -> usize {
         let (mut requests, mut others) = (AHashSet::new(), 0);
         for ((db, key), waiters) in awaited {
-            requests.extend(self.queues.orders(*db, key));
-            others += waiters.saturating_sub(self.queues.owner_count(*db, key));
+            let orders: Vec<_> = self.queued(*db, key).map(|(order, _)| order).collect();
+            others += waiters.saturating_sub(orders.len());
+            requests.extend(orders);
         }
         requests.len() + others
     }
@@ -116,6 +121,16 @@ impl<'a> LockView<'a> {
         found
     }
 
+    /// The places in the queue of LOCK whose owners count as waiters, unsorted.
+    fn queued(self, db: usize, key: &[u8]) -> impl Iterator<Item = (Order, &'a Place)> {
+        let places = self.queues.places_of(db, key);
+        let newest = places.max_by_key(|(order, _)| *order).map(|(order, place)| (order, place.claim.since));
+        self.queues.places_of(db, key).filter(move |(order, place)| {
+            let is_replaced = |(idle_since, (last, since))| last != *order && since >= idle_since;
+            !place.idle_since().zip(newest).is_some_and(is_replaced)
+        })
+    }
+
     /// The owners that have failed to take a lock more than once, and may try again. If it is free, those that poll
     /// have probably given up.
     fn trying_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
@@ -123,17 +138,20 @@ impl<'a> LockView<'a> {
         let value = owners.peek().and_then(|_| self.value(db, key));
         let is_string = matches!(value, Some(Value::String(_)));
         let subscribed = owners.peek().is_some() && has_subscribers(self.clients.pubsub(), key, is_string);
+        let waits = self.attempts().of(db, key).map(|(_, attempts)| attempts).filter(|attempts| attempts.is_wait());
+        let newest = waits.map(|attempts| attempts.first).max().unwrap_or_default();
         owners.filter(move |(_, attempts)| {
             attempts.is_wait()
+                && !attempts.is_replaced(newest, self.now)
                 && attempts.is_trying(self.now, subscribed)
                 && (value.is_some() || subscribed && attempts.awaits_message())
         })
     }
 
     /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock,
-    /// and assumes that the owners which try again and again are in it. O(number of these owners).
+    /// and assumes that the owners which try again and again are in it. O(number of owners).
     pub(crate) fn count_named_waiters(self, db: usize, key: &[u8]) -> usize {
-        self.queues.owner_count(db, key) + self.count_unqueued(db, key)
+        self.queued(db, key).count() + self.count_unqueued(db, key)
     }
 
     fn count_unqueued(self, db: usize, key: &[u8]) -> usize {
@@ -146,12 +164,12 @@ impl<'a> LockView<'a> {
     /// semaphore or a latch, and all after a change of the leader.
     pub(crate) fn count_waiters(self, db: usize, key: &[u8]) -> usize {
         let unqueued = Some(self.count_unqueued(db, key)).filter(|count| *count > 0);
-        self.queues.owner_count(db, key) + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
+        self.queued(db, key).count() + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
     }
 
     /// The number of owners in the queues that [`LockView::waiters`] leaves out.
     pub(crate) fn unread_waiters(self, db: usize, key: &[u8]) -> usize {
-        let queues = [self.queues.owner_count(db, key), self.fair_queue(db, key).len()];
+        let queues = [self.queued(db, key).count(), self.fair_queue(db, key).len()];
         queues.iter().map(|len| len.saturating_sub(LOCK_OWNERS_MAX)).sum()
     }
 
@@ -181,9 +199,13 @@ impl<'a> LockView<'a> {
         let seen =
             |attempts: &Attempts| ((attempts.caller != Caller::Anonymous).then_some(attempts.first), attempts.client);
         let queues = self.queues;
-        let queue = queues.owners(db, key).take(LOCK_OWNERS_MAX);
-        let mut owners: WaitsByOwner =
-            queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((Some(since), client)))).collect();
+        let mut queue: Vec<_> = self.queued(db, key).collect();
+        queue.sort_unstable_by_key(|(order, _)| *order);
+        let queue = queue.into_iter().take(LOCK_OWNERS_MAX).map(|(_, Place { claim, client, .. })| {
+            (lock::shorten_owner(&claim.owner), Some((Some(claim.since), *client)))
+        });
+
+        let mut owners: WaitsByOwner = queue.collect();
         for owner in self.fair_queue(db, key).owners() {
             let owner = lock::shorten_owner(&owner);
             let known = self.attempts().get(db, key, &owner).map(seen);

@@ -26,6 +26,7 @@ pub(super) fn reply(view: LockView<'_>, options: &HistoryOptions, may_read: impl
         cursor.is_none_or(|cursor| found.hold.position() < cursor.0)
             && search.matches_key(found.key)
             && may_read(found.key)
+            && search.matches_name(view, found.key)
             && search.matches_holder(found.owner, || participants(found, view).holder)
     });
     let entries = Reply::Array(found.iter().map(|found| describe(found, view)).collect());
@@ -72,12 +73,13 @@ fn describe(found: &PastHold<'_>, view: LockView<'_>) -> Reply {
     let ClientLabel { addr, name, .. } = ended_by.unwrap_or_default();
     fields.extend([("by-user", Reply::Bulk(user)), ("by-addr", text(&addr)), ("by-name", Reply::Bulk(name))]);
     fields.extend(data.blocked_until.map(|until| ("blocked-until", unix_time(until, view))));
+    fields.extend(data.is_unconfirmed.then_some(("unconfirmed", Reply::Int(1))));
     fields.extend(data.late.iter().flat_map(|report| report.fields(key, view)));
     map(fields)
 }
 
 impl LateReport {
-    /// The fields that LOCKS HISTORY adds to the expired hold.
+    /// The fields that LOCKS HISTORY adds to a hold whose holder has returned.
     fn fields(&self, key: &[u8], view: LockView<'_>) -> Vec<(&'static str, Reply)> {
         let late = &self.late;
         let mut fields = vec![

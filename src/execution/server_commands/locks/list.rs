@@ -50,7 +50,8 @@ impl ListOptions {
     /// Compares only what the user may see, like [`Self::matches_holder`].
     fn matches_key(&self, view: LockView<'_>, db: usize, key: &[u8], may_read: impl Fn(&[u8]) -> bool) -> bool {
         let is_whole = !self.search.needs_key() || may_read(key);
-        self.search.matches_key(&view.shown_key(db, key, is_whole))
+        let has_name = if is_whole { self.search.matches_name(view, key) } else { self.search.name.is_none() };
+        has_name && self.search.matches_key(&view.shown_key(db, key, is_whole))
     }
 
     /// Compares only what the user may see. Otherwise patterns would reveal a hidden owner.

@@ -2,6 +2,7 @@
 //! the replies from what the [view](crate::execution::engine::LockView) knows.
 
 mod after_outage;
+mod blocker;
 mod cursor;
 mod deadlocks;
 mod fields;
@@ -63,10 +64,10 @@ const LOCKS: ServerCommand = Command {
                 since: "7.0.0",
                 summary: "Lists the locks that are held longest, or that have the most waiters, or with CURSOR all \
                           in pages. OWNER and CLIENT select them by a holder, or with WITHWAITERS by a waiter too. \
-                          WITHNX adds all strings that SET NX created, and WITHTOTALS the numbers of all locks and \
-                          waiters.",
-                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] [CURSOR cursor] \
-                         [COUNT count] [WITHNX] [WITHTOTALS] [WITHWAITERS]",
+                          NAME selects the keys of one name of LOCKS STATS. WITHNX adds all strings that SET NX \
+                          created, and WITHTOTALS the numbers of all locks and waiters.",
+                syntax: "[MATCH pattern] [NAME name] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] \
+                         [CURSOR cursor] [COUNT count] [WITHNX] [WITHTOTALS] [WITHWAITERS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("list", -2, Group::Server, ADMIN_BLOCKING)
             },
@@ -78,7 +79,8 @@ const LOCKS: ServerCommand = Command {
                 since: "7.2.4",
                 summary: "Lists the holds that have ended, newest first, of the keys that the user may read. \
                           OVERLAPS selects those that had not been released when the next holder entered.",
-                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [CURSOR cursor] [COUNT count] [OVERLAPS]",
+                syntax: "[MATCH pattern] [NAME name] [OWNER pattern] [CLIENT pattern] [CURSOR cursor] [COUNT count] \
+                         [OVERLAPS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("history", -2, Group::Server, ADMIN)
             },
@@ -150,6 +152,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
                 _ => return Err(CommandError::Syntax),
             },
             _ if is(word, "count") => max_count = count(value()?)?,
+            _ if is(word, "name") => options.search.name = Some(value()?.to_vec()),
             _ if is(word, "withnx") => options.with_nx = true,
             _ if is(word, "withtotals") => options.with_totals = true,
             _ if is(word, "withwaiters") => options.with_waiters = true,
@@ -219,6 +222,7 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         match word {
             _ if is(word, "count") => options.count = count(value()?)?,
             _ if is(word, "cursor") => options.cursor = Some(HistoryCursor::parse(value()?)?),
+            _ if is(word, "name") => options.search.name = Some(value()?.to_vec()),
             _ if is(word, "overlaps") => options.only_overlaps = true,
             _ => options.search.set(word, value()?)?,
         }

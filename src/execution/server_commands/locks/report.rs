@@ -73,6 +73,8 @@ impl LockView<'_> {
         // What one reader is says nothing about the lease of the whole lock, unless all are alike.
         let common = holds.iter().map(|hold| self.mark(hold)).reduce(|one, other| one.filter(|_| one == other));
         pairs.extend(common.flatten().map(|mark| (mark, Reply::Int(1))));
+        let is_overdue = !holds.is_empty() && holds.iter().all(|hold| self.state.ends_by_max_hold(db, hold.item.key));
+        pairs.extend(is_overdue.then_some(("max-hold", Reply::Int(1))));
 
         match self.confidence(db, key) {
             Confidence::Unconfirmed => pairs.push(("unconfirmed", Reply::Int(1))),
@@ -141,6 +143,7 @@ impl LockView<'_> {
         pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
         pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
         pairs.extend(self.mark(hold).map(|mark| (mark, Reply::Int(1))));
+        pairs.extend(state.ends_by_max_hold(db, hold.item.key).then_some(("max-hold", Reply::Int(1))));
         pairs.extend(self.absence(hold.item).filter(|_| hold.is_exact));
         map(pairs)
     }

@@ -1,9 +1,10 @@
-//! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST, HISTORY and SLOW.
+//! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST, HISTORY and SLOW, and NAME of the first two.
 
 use crate::base::glob;
 use crate::base::secrets::{HASH_MARK, hash_unless_host_name};
 use crate::database::command::CommandError;
 use crate::database::command::args::is;
+use crate::execution::engine::LockView;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::leases::clients::ClientLabel;
 use crate::lock::recognition::logged_key::HashedKey;
@@ -20,6 +21,8 @@ pub(super) struct Search {
     hashed_key: Option<HashedKey>,
     owner: Option<Vec<u8>>,
     client: Option<Vec<u8>>,
+    /// A name of the statistics, which is no pattern here.
+    pub(super) name: Option<Vec<u8>>,
 }
 
 impl Search {
@@ -43,7 +46,7 @@ impl Search {
     }
 
     pub(super) fn needs_key(&self) -> bool {
-        self.key.is_some()
+        self.key.is_some() || self.name.is_some()
     }
 
     /// Whether only a key with a holder can match.
@@ -60,6 +63,11 @@ impl Search {
                 || self.hashed_key.as_ref().is_some_and(|hashed| hashed.stands_for(key) || hashed.is_label_of(key))
         };
         key.len() <= NAME_BYTES_MAX && self.key.as_ref().is_none_or(matches)
+    }
+
+    /// A name says something about its key, so the user must be able to read that.
+    pub(super) fn matches_name(&self, view: LockView<'_>, key: &[u8]) -> bool {
+        self.name.as_ref().is_none_or(|name| view.observation.stats.has_name(key, name))
     }
 
     /// A client matches by its name or by its address. An unknown one matches no pattern. As with keys, names also

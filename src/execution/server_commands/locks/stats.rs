@@ -1,5 +1,6 @@
 //! LOCKS STATS: what has happened to the locks of each name in the last hour.
 
+use super::blocker;
 use super::readable::ReadableKeys;
 use super::search::Search;
 use super::{DEFAULT_COUNT, count};
@@ -57,6 +58,7 @@ pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRes
     cx.engine.depend_on_all_keys();
     let readable = ReadableKeys::new(cx, "locks|stats");
     cx.engine.find_locks();
+    cx.engine.view_mut().find_connected_processes();
     let running = running_by_name(cx.engine);
     write_stats(out, cx.engine.view(), &options, &running, readable.filter(cx.engine));
     Ok(Flow::Next)
@@ -94,12 +96,14 @@ fn write_stats(
     out.array(found.len());
     for (name, running, sum, minutes, is_guess) in found {
         // The callers of the busiest key may all have given up, although its hold goes on.
+        let last_waits = minutes.clone().map(|(_, period)| period).filter(|period| period.counts.wait_ms > 0).last();
+        let blocker = blocker::report(view, &running.awaited, last_waits.map(|period| &*period.busiest_key), &may_read);
         let busiest = (0..view.state.databases()).filter_map(|db| RunningHold::of(view, db, &sum.busiest_key));
         let longest = busiest.chain(running.longest).max();
         let holder = longest.as_ref().filter(|hold| may_read(&hold.lock.1)).and_then(|hold| hold.fields(view));
 
         let optional = usize::from(options.with_minutes) + usize::from(is_guess) + holder.iter().flatten().count();
-        out.map(5 + PERIOD_FIELDS + FINDING_FIELDS + optional);
+        out.map(6 + PERIOD_FIELDS + FINDING_FIELDS + optional + usize::from(blocker.is_some()));
         out.bulk(b"name");
         out.bulk(name);
         write_number(out, "waiters", running.waiters as i64);
@@ -118,12 +122,17 @@ fn write_stats(
         write_number(out, "waiting-ms", running.waiting_ms);
         write_number(out, "holding-ms", longest.map_or(0, |hold| hold.ms));
         write_number(out, "forced", sum.counts.forced as i64);
+        write_number(out, "max-hold", sum.counts.overdue as i64);
         if is_guess {
             write_number(out, "likely", 1);
         }
         for (field, text) in holder.into_iter().flatten() {
             out.bulk(field.as_bytes());
             out.bulk(&text);
+        }
+        if let Some(report) = blocker {
+            out.bulk(b"blocker");
+            report.replay(out);
         }
     }
 }
@@ -136,6 +145,8 @@ struct Running {
     waiting_ms: i64,
     /// The longest of the holds that are slow or have waiters. Finding the others would take a scan.
     longest: Option<RunningHold>,
+    /// The keys that have waiters, each with their number.
+    awaited: Vec<(LockName, usize)>,
 }
 
 /// The greater one has lasted longer.
@@ -164,7 +175,8 @@ fn running_by_name(engine: &mut Engine) -> AHashMap<Vec<u8>, Running> {
 impl Running {
     /// For these keys, each with the number of its waiters.
     fn of(view: LockView<'_>, locks: &[(LockName, usize)]) -> Self {
-        let mut running = Self { waiters: view.count_once(locks), ..Self::default() };
+        let awaited = locks.iter().filter(|(_, waiters)| *waiters > 0).cloned().collect();
+        let mut running = Self { waiters: view.count_once(locks), awaited, ..Self::default() };
         for ((db, key), waiters) in locks {
             let waits = view.attempts().of(*db, key).filter(|(_, attempts)| attempts.is_measured_wait());
             running.waiting_ms += waits.take(*waiters).map(|(_, attempts)| view.now.since(attempts.first)).sum::<i64>();

@@ -221,16 +221,9 @@ impl Queues {
     }
 
     /// The places in the queue of a lock, unsorted. A request for several locks has the same one in each queue.
-    pub(crate) fn orders(&self, db: usize, key: &[u8]) -> impl Iterator<Item = Order> + use<'_> {
-        self.table.queue(db, key).into_iter().flat_map(|queue| queue.orders())
-    }
-
-    /// The owners in the queue of a lock, first to last, each with its latest client and the start of its wait.
-    pub(crate) fn owners(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (&[u8], ClientId, Millis)> + use<'_> {
-        let mut orders: Vec<_> = self.orders(db, key).collect();
-        orders.sort_unstable();
-        let places = orders.into_iter().filter_map(|order| self.table.place(order));
-        places.map(|place| (&*place.claim.owner, place.client, place.claim.since))
+    pub(crate) fn places_of(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (Order, &Place)> + use<'_> {
+        let orders = self.table.queue(db, key).into_iter().flat_map(|queue| queue.orders());
+        orders.filter_map(|order| Some((order, self.table.place(order)?)))
     }
 
     /// The number of owners in the queue of a lock.

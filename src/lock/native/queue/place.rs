@@ -164,6 +164,12 @@ impl Place {
         self.presence == Presence::Calling
     }
 
+    /// When the last call ended, if the place is only kept for the next one.
+    pub(crate) fn idle_since(&self) -> Option<Millis> {
+        let Presence::BetweenCalls { until } = self.presence else { return None };
+        Some(Millis(until.0 - LOCK_PLACE_KEPT_MS))
+    }
+
     /// Whether the owner has asked this server for the locks, and has not given up as far as the server knows.
     pub(crate) fn is_waiting(&self) -> bool {
         self.is_reachable() || matches!(self.presence, Presence::BetweenCalls { .. })

@@ -92,7 +92,8 @@ impl Locks {
     }
 
     fn order(&self) -> String {
-        self.queues.owners(0, b"1").map(|(owner, ..)| char::from(owner[0])).collect()
+        let places: std::collections::BTreeMap<_, _> = self.queues.places_of(0, b"1").collect();
+        places.values().map(|place| char::from(place.claim.owner[0])).collect()
     }
 }
 

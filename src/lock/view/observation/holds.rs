@@ -4,7 +4,8 @@
 //!
 //! - A *lock*, which LOCKS lists: its format, its name or the use of its name says so.
 //! - A *candidate*: a string that `SET .. NX` or a script has created. It becomes a lock if clients release the keys of
-//!   its name ([`usage`](crate::lock::recognition::usage)), and it is listed for as long as clients wait for it.
+//!   its name ([`usage`](crate::lock::recognition::usage)), and it is listed for as long as clients wait for it. Until
+//!   then it may be data, so the statistics omit it, and the history has it only if a client has waited.
 //! - A *hold key*, which stores the lease of one [reader](crate::lock::format::readers).
 
 use super::Events;
@@ -24,7 +25,7 @@ use crate::lock::leases::watchdog::ExpiryReason;
 use crate::lock::recognition::judge::is_lock_if_awaited;
 use crate::lock::recognition::naming::ANY;
 use crate::lock::view::activity::{EndDetails, LockEvent, Stored};
-use crate::lock::view::history::EndedHold;
+use crate::lock::view::history::{EndedHold, Outcome};
 use crate::lock::view::owner::OwnerSource;
 use crate::lock::{HoldId, StringOrigin, is_revoked, shorten_owner};
 
@@ -92,13 +93,18 @@ impl Events<'_> {
         if (end == HoldEnd::Expired || was_shortened)
             && note.map_or(is_lock || lease.is_candidate(), |note| !note.has_common_value)
         {
-            self.note_loss(item, if is_lock { KeyClass::Lock } else { KeyClass::Candidate }, watchdog());
+            let class = if is_lock { KeyClass::Lock } else { KeyClass::Candidate };
+            self.note_loss(item, class, Outcome::of(HoldEnd::Expired, note), watchdog());
         }
 
-        // A candidate that a client has deleted may have been a lock, whatever its name. But if its value is too long
-        // for an owner and nobody has waited, it was a cache entry.
-        let is_released = end == HoldEnd::Released && lease.is_given_back(self.is_scripted);
-        if is_lock || note.is_some() || is_released && item.value.len() <= STRING_LOCK_OWNER_BYTES_MAX {
+        // The log must show that an operator has deleted a candidate, because it may have been a lock.
+        let is_deleted_by_other = || {
+            end == HoldEnd::Released
+                && lease.is_given_back(self.is_scripted)
+                && !lease.is_client(self.client)
+                && item.value.len() <= STRING_LOCK_OWNER_BYTES_MAX
+        };
+        if is_lock || note.is_some() || is_deleted_by_other() {
             self.count_end(item, end, note);
         }
     }
@@ -118,18 +124,13 @@ impl Events<'_> {
             && is_by_holder
             && note.is_none()
             && hold.held_ms < LONG_HOLD_MS_MIN.min(self.tables.slow_ms)
-            && (lease.is_lock() || lease.is_candidate())
+            && lease.is_lock()
             && let Some((owner, _)) = sole
         {
             let mut buffer = IntBuffer::new();
             let owner = owner.bytes(&mut buffer);
-            if lease.is_lock() {
-                self.tables.totals.holds.record(hold.held_ms);
-            } else {
-                // The grant of a candidate was not counted.
-                self.tables.stats.count_grant(key, true, self.now);
-            }
-            self.tables.stats.count_hold(key, owner, &hold, false);
+            self.tables.totals.holds.record(hold.held_ms);
+            self.tables.stats.count_hold(key, owner, &hold, Outcome::Released);
             return self.tables.history.add_fast(key, owner, hold);
         }
 
@@ -152,14 +153,14 @@ impl Events<'_> {
     /// Finds out whose hold has ended, and how it was stored.
     #[cold]
     fn describe_end(&mut self, item: HeldLock<'_>, end: HoldEnd, mut details: EndDetails) {
-        self.tables.totals.overdue +=
-            u64::from(details.note.is_some_and(|note| note.end_reason == Some(EndReason::MaxHold)));
+        let outcome = Outcome::of(end, details.note);
+        self.tables.totals.overdue += u64::from(outcome == Outcome::MaxHold);
 
         // A hold key stands for the hold of its reader on the shared lock.
         if is_hold_key(item.key) && !item.lease.is_lock() {
             let reader = SharedHolder::of(self.keys, self.db, item.key);
             if let Some(reader) = reader.filter(|reader| !self.known.names.excludes(reader.key)) {
-                self.tables.totals.count_end(details.hold.held_ms, end, true);
+                self.tables.totals.count_end(details.hold.held_ms, outcome, true);
                 self.report_end(reader.key, reader.owner, end, details);
             }
             return;
@@ -178,9 +179,7 @@ impl Events<'_> {
 
         let is_listed = self.tables.lists(item);
         if is_listed {
-            self.tables.totals.count_end(details.hold.held_ms, end, Format::if_hash(item.value).is_some());
-            self.tables.totals.forgotten +=
-                u64::from(details.note.is_some_and(|note| note.end_reason == Some(EndReason::Forgotten)));
+            self.tables.totals.count_end(details.hold.held_ms, outcome, Format::if_hash(item.value).is_some());
         }
         details.stored = stored_as(lock, is_listed);
         details.is_awaited_string = is_listed && !item.lease.is_lock();
@@ -202,17 +201,17 @@ impl Events<'_> {
 
     /// Counts the hold in the statistics, and passes it on to the view, which knows the clients.
     fn report_end(&mut self, key: &[u8], owner: &[u8], end: HoldEnd, details: EndDetails) {
-        let EndDetails { hold, stored, verdict, .. } = details;
+        let EndDetails { hold, note, stored, verdict, .. } = details;
         let owner = shorten_owner(owner);
 
         // The grant of a candidate was not counted. If it expires, it was probably a throttle, and counts nowhere.
-        let was_unknown = stored == Stored::UnlistedString || details.is_awaited_string;
-        let is_hold = stored != Stored::SharedLock && !is_revoked(&owner);
+        let was_unknown = details.was_unknown();
+        let is_hold = stored != Stored::SharedLock && !is_revoked(&owner) && !details.is_unconfirmed();
         if is_hold && !(was_unknown && end == HoldEnd::Expired) {
             if was_unknown {
                 self.tables.stats.count_grant(key, !verdict.is_certain(), self.now);
             }
-            self.tables.stats.count_hold(key, &owner, &hold, end == HoldEnd::Expired);
+            self.tables.stats.count_hold(key, &owner, &hold, Outcome::of(end, note));
         }
 
         self.tables.report(key, &owner, LockEvent::Ended(end, details));

@@ -13,7 +13,7 @@ use crate::lock::leases::overlap::{Grant, KeyClass, LostHold};
 use crate::lock::leases::watchdog::ExpiryReason;
 use crate::lock::recognition::usage::Use;
 use crate::lock::recognition::values::may_identify_holder;
-use crate::lock::view::history::Grantee;
+use crate::lock::view::history::{Grantee, Outcome};
 
 /// Calls `visit` with the lock and the owner of the hold that a key stands for, and with whether it is shared. The hash
 /// of readers stands for none, because each has a hold key.
@@ -50,7 +50,7 @@ impl Events<'_> {
 
     /// The lease of such a key has expired.
     #[inline(never)]
-    pub(super) fn note_loss(&mut self, item: HeldLock<'_>, class: KeyClass, watchdog: ExpiryReason) {
+    pub(super) fn note_loss(&mut self, item: HeldLock<'_>, class: KeyClass, outcome: Outcome, watchdog: ExpiryReason) {
         let Self { keys, db, now, .. } = *self;
         let at = Millis(now.0 - item.lease.age_ms(now));
         let is_string = matches!(item.value, Value::String(_));
@@ -68,7 +68,7 @@ impl Events<'_> {
 
             if !is_excused {
                 let deadline = item.deadline.at.min(now);
-                let client = Grantee { id: item.lease.client(), has_lock_format, deadline, watchdog };
+                let client = Grantee { id: item.lease.client(), has_lock_format, deadline, watchdog, outcome };
                 let grant = Grant { owner: owner.into(), client, at };
                 let hold = LostHold { grant, is_shared, lease_ms: item.lease.lease_ms(), lost_at: now };
                 self.tables.lost_holds.lost(db, key, hold, class);

@@ -15,7 +15,7 @@ mod tests;
 pub(crate) use labels::label_text;
 pub(crate) use row::{Counts, NameStats, Period};
 
-use super::history::EndedHold;
+use super::history::{EndedHold, Outcome};
 use crate::base::glob;
 use crate::base::limits::STATS_NAMES_MAX;
 use crate::base::time::Millis;
@@ -90,11 +90,12 @@ impl LockStats {
     }
 
     #[inline(never)]
-    pub(crate) fn count_hold(&mut self, key: &[u8], owner: &[u8], hold: &EndedHold, has_expired: bool) {
+    pub(crate) fn count_hold(&mut self, key: &[u8], owner: &[u8], hold: &EndedHold, outcome: Outcome) {
         let (Period { counts, longest, .. }, held_ms) = (&mut self.row(key, hold.ended).current, hold.held_ms as u64);
         counts.holds += 1;
         counts.hold_ms += held_ms;
-        counts.expired += u64::from(has_expired);
+        counts.expired += u64::from(outcome.is_expiry());
+        counts.overdue += u64::from(outcome == Outcome::MaxHold);
         if held_ms > longest.ms {
             *longest = LongestHold::new(held_ms, key, owner, hold.client);
         }
@@ -193,10 +194,8 @@ impl LockStats {
 
     #[inline(never)]
     fn find_and_cache(&mut self, key: &[u8], pattern: Option<usize>, hash: u64) -> usize {
-        let name = pattern.map_or_else(|| name_of(key), |nth| Name::from(&*self.patterns[nth]));
-        let find = |stats: &Self| {
-            stats.rows.get_index_of(&*name).or_else(|| pattern.is_none().then(|| stats.family_of(&name))?)
-        };
+        let name = self.own_name(key, pattern);
+        let find = |stats: &Self| stats.find_row(&name, pattern.is_some());
         let index = find(self).unwrap_or_else(|| {
             let name = if self.make_room() { &*name } else { ANY };
             // The name may belong to a new family.
@@ -212,6 +211,15 @@ impl LockStats {
         }
         self.cache.insert(hash, key, &name, index);
         index
+    }
+
+    fn own_name(&self, key: &[u8], pattern: Option<usize>) -> Name {
+        pattern.map_or_else(|| name_of(key), |nth| Name::from(&*self.patterns[nth]))
+    }
+
+    /// The row of a name, or else that of its family. A pattern has no family.
+    fn find_row(&self, name: &[u8], is_pattern: bool) -> Option<usize> {
+        self.rows.get_index_of(name).or_else(|| (!is_pattern).then(|| self.family_of(name))?)
     }
 
     fn family_of(&self, name: &[u8]) -> Option<usize> {
@@ -245,6 +253,17 @@ impl LockStats {
     pub(crate) fn name(&mut self, key: &[u8], now: Millis) -> &[u8] {
         let index = self.index(key, now);
         self.rows.get_index(index).map_or(ANY, |(name, _)| name)
+    }
+
+    /// Whether a key counts under this name now. As a pattern, a name also matches the keys of more specific ones.
+    pub(crate) fn has_name(&self, key: &[u8], name: &[u8]) -> bool {
+        let pattern = self.first_pattern(key);
+        let own = self.own_name(key, pattern);
+        match self.find_row(&own, pattern.is_some()).and_then(|index| self.rows.get_index(index)) {
+            Some((row, _)) => **row == *name,
+            None if self.is_jammed => name == ANY,
+            None => *own == *name,
+        }
     }
 
     /// All names, as of the last event.

@@ -14,6 +14,8 @@ pub(crate) struct Counts {
     /// Holds that have ended, those that expired included.
     pub(crate) holds: u64,
     pub(crate) expired: u64,
+    /// Holds that `lock-max-hold` has ended. They do not count as expired.
+    pub(crate) overdue: u64,
     /// Of all waits that have ended, with or without the lock.
     pub(crate) wait_ms: u64,
     pub(crate) hold_ms: u64,
@@ -35,6 +37,7 @@ impl Counts {
             refused: combine(self.refused, other.refused),
             holds: combine(self.holds, other.holds),
             expired: combine(self.expired, other.expired),
+            overdue: combine(self.overdue, other.overdue),
             wait_ms: combine(self.wait_ms, other.wait_ms),
             hold_ms: combine(self.hold_ms, other.hold_ms),
             overlaps: combine(self.overlaps, other.overlaps),

@@ -13,7 +13,8 @@ use serde_json::Value;
 
 /// The fields of a query that are options of the same name, if they are given.
 const SEARCH: &[&str] = &["match", "owner", "client"];
-const HISTORY_SEARCH: &[&str] = &["match", "owner", "client", "cursor"];
+const LIST_SEARCH: &[&str] = &["match", "name", "owner", "client"];
+const HISTORY_SEARCH: &[&str] = &["match", "name", "owner", "client", "cursor"];
 /// The fields of `/locks` that add an option if they are 1.
 const LIST_FLAGS: [(&str, &[u8]); 2] = [("nx", b"WITHNX"), ("waiters", b"WITHWAITERS")];
 
@@ -38,7 +39,7 @@ async fn read(path: &str, query: Query<'_>, client: &mut CommandClient) -> Resul
     let (order, minutes) = (query.get("by", b"age"), query.get("minutes", b"60"));
 
     let (words, optional): (&[&[u8]], &[&str]) = match path {
-        "/locks" => (&[b"LIST", b"BY", &order, b"COUNT", &count, b"WITHTOTALS"], SEARCH),
+        "/locks" => (&[b"LIST", b"BY", &order, b"COUNT", &count, b"WITHTOTALS"], LIST_SEARCH),
         "/slow" => (&[b"SLOW", b"COUNT", &count, b"WITHTOTALS"], SEARCH),
         "/stats" => (&[b"STATS", b"MINUTES", &minutes, b"COUNT", &count, b"WITHMINUTES"], &["match"]),
         "/history" => (&[b"HISTORY", b"COUNT", &count], HISTORY_SEARCH),

@@ -241,8 +241,9 @@ impl Writer<'_> {
             }
         }
         let mut family = self.0.encode_descriptor("lock_holds", "Holds that have ended", None, MetricType::Counter)?;
-        for (name, Counts { holds, expired, .. }) in totals {
-            for (end, count) in [("released", holds - expired), ("expired", *expired)] {
+        for (name, Counts { holds, expired, overdue, .. }) in totals {
+            for (end, count) in [("released", holds - expired - overdue), ("expired", *expired), ("max_hold", *overdue)]
+            {
                 ConstCounter::new(count).encode(family.encode_family(&[("name", &**name), ("end", end)])?)?;
             }
         }
@@ -329,7 +330,7 @@ impl Collector for Metrics {
         }
         out.durations("lock_wait_seconds", "How long callers waited before they acquired a lock", &server.waits)?;
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
-        let help = "Expired leases of locks acquired with LOCK or Redisson";
+        let help = "Expired leases of locks acquired with LOCK or Redisson, except those that lock-max-hold has ended";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
         let help = "Holds that expired because the server refused a reentry after an outage or a stall";
         out.write("lock_holds_forgotten", help, &ConstCounter::new(server.forgotten))?;

@@ -14,7 +14,7 @@ use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::agent_protocol::newcomer::LOCKS_CLIENT_NAME;
 use crate::base::limits::LOCKS_COUNT_MAX;
-use crate::lock::recognition::naming::{JAVA_REMARK, name_of};
+use crate::lock::recognition::naming::{JAVA_REMARK, has_own_word, name_of};
 use indexmap::IndexSet;
 use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
@@ -85,8 +85,8 @@ fn blind_spots(arguments: &LocksArguments) -> &'static str {
     }
 }
 
-/// Says which of these locks or names may be stuck, have lost their client, are past their lease, or may be data. These
-/// are messages, so that the columns stay the same for scripts.
+/// Says which of these locks or names may be stuck, are ended by a rule, have lost their client, are past their lease,
+/// or may be data. These are messages, so that the columns stay the same for scripts.
 fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     const LISTED_MAX: usize = 5;
     let list = |mark: &str, describe: fn(&Entry<'_>) -> Option<String>| {
@@ -98,6 +98,12 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     if let Some(keys) = list("stuck", |row| row.text("key")) {
         outcome = outcome.with_message(format_args!("possibly stuck: {keys}"));
     }
+    if let Some(keys) = list("max-hold", with_last_lease) {
+        outcome = outcome.with_message(format_args!("past lock-max-hold, so the server ends the hold: {keys}"));
+    }
+    if let Some(names) = list("max-hold", |row| Some(format!("{} of {}", row.number("max-hold")?, row.text("name")?))) {
+        outcome = outcome.with_message(format_args!("holds that lock-max-hold has ended: {names}"));
+    }
     if let Some(keys) = list("disconnected-ms", with_absence) {
         outcome = outcome.with_message(format_args!("the holder's client has no connection: {keys}"));
     }
@@ -107,7 +113,7 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
     if rows.iter().filter_map(|row| row.bytes("watchdog-command")).collect::<IndexSet<_>>().len() > 1 {
         outcome = outcome.with_message("each command sets all rules, so get a new report after you have run one");
     }
-    if let Some(names) = list("likely", |row| row.bytes("key").map(|key| shown(&name_of(key))).or(row.text("name"))) {
+    if let Some(names) = list("likely", |row| row.bytes("key").map(name_to_confirm).or(row.text("name"))) {
         outcome = outcome.with_message(format_args!(
             "only likely locks, which raise no alert: {names}; to confirm one, add it to the option lock-names"
         ));
@@ -116,6 +122,17 @@ fn with_remarks(mut outcome: Outcome, rows: &[Entry<'_>]) -> Outcome {
         outcome = outcome.with_message(format_args!("not known to be locks, and may be data: {keys}"));
     }
     outcome
+}
+
+/// The pattern for `lock-names`. A name such as `*` would confirm all keys.
+fn name_to_confirm(key: &[u8]) -> String {
+    let name = name_of(key);
+    shown(if has_own_word(&name) { &name } else { key })
+}
+
+fn with_last_lease(lock: &Entry<'_>) -> Option<String> {
+    let left_ms = lock.number("watchdog-left-ms").or(lock.number("left-ms"))?;
+    Some(format!("{} (within {})", lock.text("key")?, duration(left_ms)))
 }
 
 fn with_absence(lock: &Entry<'_>) -> Option<String> {

@@ -141,3 +141,37 @@ fn rule_needs_a_time_with_a_unit_and_nothing_else() {
     }
     assert!(server.ask("CONFIG GET lock-max-hold").contains("job* 2s"));
 }
+
+/// How often the list and the details of `job` say that the rule ends a hold.
+fn marks(server: &mut Server) -> [usize; 2] {
+    ["LOCKS LIST", "LOCKS GET job"].map(|request| server.ask(request).matches(r#""max-hold", :1"#).count())
+}
+
+#[test]
+fn lock_of_redisson_is_marked_from_its_ignored_renewal_until_it_gets_more_time() {
+    for take in [Lock, Write] {
+        let mut server = bounded();
+        call(&mut server, take);
+        assert_eq!(marks(server.pass(2500)), [0, 0], "its holder may have crashed");
+        assert!(call(&mut server, take).starts_with("-ERR lock-max-hold"));
+        assert_eq!(marks(&mut server), [1, 2]);
+        assert_eq!(marks(server.send("PEXPIRE job 3000")), [0, 0]);
+    }
+
+    let mut server = bounded();
+    call(&mut server, Lock);
+    call(server.pass(2500), Renew);
+    assert_eq!(marks(&mut server), [1, 2]);
+}
+
+#[test]
+fn placeholder_is_marked_only_if_the_rule_has_revoked_its_hold() {
+    for mode in ["", "SHARED"] {
+        for (end, expected) in [(format!("LOCK job a PX 3000 {mode} XX"), [1, 2]), ("LOCKREVOKE job a".into(), [0, 0])]
+        {
+            let mut server = bounded();
+            server.send(&format!("LOCK job a PX 3000 {mode}")).pass(2500).ask(&end);
+            assert_eq!(marks(&mut server), expected, "{end}");
+        }
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::stats::stock;
 use super::{OTHER, OWNER, RELEASE, TEST_AND_SET, ask, listed, redisson_lock, send};
+use crate::execution::server_commands::lock_metrics;
 use crate::testing::transcript::Stage;
 
 const LOCK: &str = "LOCK stock:7 @ PX 30000";
@@ -120,4 +121,26 @@ fn a_new_leader_reports_no_hold_whose_release_the_failover_may_have_delayed() {
     super::stats::pass(&mut stage, 9000);
     send(&mut stage, "A", &["MLOCK 3 before during after b PX 9000", "MUNLOCK 3 before during after a"]);
     assert_eq!(listed(&mut stage, "LOCKS HISTORY OVERLAPS"), ["after"]);
+}
+
+#[test]
+fn hold_that_lock_max_hold_has_ended_is_blamed_on_that_rule() {
+    let renew = "EVAL \"return redis.call('pexpire', KEYS[1], 30000)\" 1 stock:7";
+    for watchdog in ["off", "stock:* 1s"] {
+        let mut stage = Stage::with_options(&["--lock-max-hold", "stock:* 5s", "--lock-watchdog", watchdog]);
+        send(&mut stage, "A", &[&redisson_lock("stock:7", OWNER)]);
+        stage.advance(10_000);
+        send(&mut stage, "A", &[renew]);
+        super::stats::pass(&mut stage, 22_000);
+        send(&mut stage, "B", &[&redisson_lock("stock:7", OTHER)]);
+        send(&mut stage, "A", &[&format!("HEXISTS stock:7 {OWNER}")]);
+
+        assert_eq!(listed(&mut stage, "LOCKS HISTORY"), ["stock:7"]);
+        let report = ask(&mut stage, "A", "LOCKS HISTORY OVERLAPS");
+        assert!(report.contains(r#""end", "max-hold""#) && report.contains("lock-max-hold ended this"), "{report}");
+        assert!(!report.contains("watchdog") && !report.contains("No renewal"), "{report}");
+
+        assert_eq!(stock(&mut stage, ["holds", "max-hold", "expired", "overlaps"]), [1, 1, 0, 1]);
+        assert_eq!(lock_metrics(&mut stage.engine).expired, 0);
+    }
 }

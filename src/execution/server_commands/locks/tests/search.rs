@@ -150,3 +150,24 @@ fn owner_and_client_of_a_metric_find_their_lock_and_no_other() {
         }
     }
 }
+
+#[test]
+fn name_selects_only_the_keys_that_count_under_it() {
+    let mut stage = Stage::with_options(&["--lock-names", "user:*:cart"]);
+    for key in ["4711", "12:34", "orders:1", "orders:1:items", "user:ann:cart"] {
+        let take = format!("LOCK {key} a PX 9000");
+        send(&mut stage, "A", &[&take, &format!("UNLOCK {key} a"), &take]);
+    }
+
+    for command in ["LIST", "HISTORY"] {
+        for (name, key) in [("*", "4711"), ("*:*", "12:34"), ("orders:*", "orders:1"), ("user:*:cart", "user:ann:cart")]
+        {
+            assert_eq!(listed(&mut stage, &format!("LOCKS {command} NAME {name}")), [key]);
+        }
+    }
+
+    send(&mut stage, "A", &["ACL SETUSER u on nopass ~4711 +locks", "AUTH u x"]);
+    for command in ["LIST", "HISTORY"] {
+        assert!(listed(&mut stage, &format!("LOCKS {command} NAME orders:*:items")).is_empty(), "{command}");
+    }
+}

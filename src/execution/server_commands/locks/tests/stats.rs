@@ -25,7 +25,7 @@ fn redisson_tries(stage: &mut Stage, owner: &str, times: usize) {
 
 #[test]
 fn holds_of_all_kinds_count_under_one_name() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::with_options(&["--lock-names", "stock:*"]);
     let takes = [
         "LOCK stock:1 a PX 9000",
         "LOCK stock:1 a PX 9000",
@@ -34,7 +34,7 @@ fn holds_of_all_kinds_count_under_one_name() {
         "LOCK stock:4 a PX 9000 SHARED",
         "LOCK stock:4 b PX 9000 SHARED",
         "LOCK stock:5 crashed PX 1599",
-        "SET stock:6 duplicate NX PX 100",
+        "SET seen:6 duplicate NX PX 100",
     ];
     send(&mut stage, "A", &takes);
     stage.advance(160);
@@ -43,7 +43,7 @@ fn holds_of_all_kinds_count_under_one_name() {
     stage.play(
         r#"
         A: LOCKS STATS
-        A~ ["since", :1700000000000, "now", :1700000001600, "found", [["name", "stock:*", "waiters", :0, "granted", :6, "gave-up", :0, "refused", :0, "expired", :1, "wait-ms", :0, "holds", :6, "mean-hold-ms", :400, "longest-hold-ms", :1600, "longest-hold-key", "stock:5", "longest-hold-owner", "crashed", "busiest-key", "stock:4", "overlaps", :0, "outlived", :0, "unknown-waits", :0, "longest-hold-client-addr", "127.0.0.1:.*", "longest-hold-client-name", "", "waiting-ms", :0, "holding-ms", :0, "forced", :0]]]
+        A~ ["since", :1700000000000, "now", :1700000001600, "found", [["name", "stock:*", "waiters", :0, "granted", :6, "gave-up", :0, "refused", :0, "expired", :1, "wait-ms", :0, "holds", :6, "mean-hold-ms", :400, "longest-hold-ms", :1600, "longest-hold-key", "stock:5", "longest-hold-owner", "crashed", "busiest-key", "stock:4", "overlaps", :0, "outlived", :0, "unknown-waits", :0, "longest-hold-client-addr", "127.0.0.1:.*", "longest-hold-client-name", "", "waiting-ms", :0, "holding-ms", :0, "forced", :0, "max-hold", :0]]]
         "#,
     );
 }
@@ -85,7 +85,9 @@ fn a_client_that_polls_has_waited_until_its_last_attempt() {
     }
     pass(&mut stage, 2000);
     send(&mut stage, "A", &["DEL stock:7"]);
-    assert_eq!(stock(&mut stage, ["granted", "holds", "gave-up", "wait-ms"]), [3, 3, 1, 1200]);
+
+    // The first two holds have only taught the server that this name is a lock.
+    assert_eq!(stock(&mut stage, ["granted", "holds", "gave-up", "wait-ms"]), [1, 1, 1, 1200]);
 }
 
 #[test]
@@ -246,7 +248,7 @@ fn running_hold_is_named_also_after_its_callers_have_given_up() {
         stage.play(
             r#"
             Z: LOCKS STATS
-            Z~ .*"holding-key", "stock:7", "holding-owner", "a", "holding-client-addr", "127.*", "holding-client-name", "billing"]]]
+            Z~ .*"holding-key", "stock:7", "holding-owner", "a", "holding-client-addr", "127.*", "holding-client-name", "billing", "blocker", ["key", "stock:7", "db", :2, .*"owner", "a", .*"billing", .*]]]]
             "#,
         );
     }
@@ -283,5 +285,75 @@ fn lease_that_its_holder_has_shortened_did_not_expire() {
         pass(&mut stage, 1000);
         send(&mut stage, "A", &["DELIFEQ stock:7 a"]);
         assert_eq!(stock(&mut stage, ["overlaps"]), [1], "{requests:?}");
+    }
+}
+
+/// The key and the owner of the blocker of `stock:*`.
+fn blocker(stage: &mut Stage) -> Option<String> {
+    let reply = ask(stage, "Z", "LOCKS STATS MATCH stock:*");
+    let (_, lock) = reply.split_once(r#""blocker", "#)?;
+    let field = |name: &str| lock.split(&format!("\"{name}\", \"")).nth(1)?.split('"').next();
+    Some(format!("{} by {}", field("key")?, field("owner")?))
+}
+
+#[test]
+fn blocker_is_the_present_holder_of_the_key_at_which_callers_wait() {
+    for mode in ["", "SHARED"] {
+        let mut stage = Stage::new();
+        send(&mut stage, "A", &["LOCK stock:1 healthy PX 900000"]);
+        pass(&mut stage, 20_000);
+        send(&mut stage, "A", &[&format!("LOCK stock:7 slow PX 900000 {mode}")]);
+        assert_eq!(blocker(&mut stage), None, "a long hold alone blocks nobody");
+
+        stage.play("B: LOCK stock:7 b PX 9 BLOCK 500");
+        for waiters in [1, 0] {
+            assert_eq!(stock(&mut stage, ["waiters"]), [waiters]);
+            assert_eq!(blocker(&mut stage).as_deref(), Some("stock:7 by slow"));
+            pass(&mut stage, 3000);
+        }
+
+        for request in ["UNLOCK stock:7 slow", "LOCK stock:7 next PX 900000"] {
+            send(&mut stage, "A", &[request]);
+            assert_eq!(blocker(&mut stage), None, "after {request}");
+        }
+    }
+}
+
+#[test]
+fn key_with_the_most_waiters_has_the_blocker() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["LOCK stock:1 leader PX 900000"]);
+    stage.play("B: LOCK stock:1 standby PX 9 BLOCK 0\nadvance 20000");
+    send(&mut stage, "A", &["LOCK stock:7 slow PX 900000"]);
+    stage.play("C: LOCK stock:7 c PX 9 BLOCK 0\nD: LOCK stock:7 d PX 9 BLOCK 0");
+    assert_eq!(blocker(&mut stage).as_deref(), Some("stock:7 by slow"));
+}
+
+#[test]
+fn caller_that_queues_under_new_owners_is_one_waiter() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["LOCK stock:7 a PX 900000"]);
+    for call in 0..5 {
+        (0..6).for_each(|caller| stage.play(&format!("B{caller}: LOCK stock:7 {caller}-{call} PX 9 BLOCK 300")));
+        assert_eq!(stock(&mut stage, ["waiters"]), [6]);
+        assert_eq!(ask(&mut stage, "A", "LOCKS GET stock:7").matches("waited-ms").count(), 6);
+
+        pass(&mut stage, 350);
+        (0..6).for_each(|caller| stage.play(&format!("B{caller}= nil")));
+        assert_eq!(stock(&mut stage, ["waiters"]), [6], "the next call may have the same owner");
+    }
+}
+
+#[test]
+fn caller_that_polls_under_new_owners_is_one_waiter() {
+    let mut stage = Stage::with_options(&["--lock-names", "stock:*"]);
+    send(&mut stage, "A", &["SET stock:7 a NX PX 900000"]);
+    for tick in 0..30 {
+        // Each call makes five attempts. The patient caller keeps its owner.
+        (0..6).for_each(|caller| send(&mut stage, "B", &[&format!("SET stock:7 {caller}-{} NX", tick / 5)]));
+        send(&mut stage, "B", &["SET stock:7 patient NX"]);
+        stage.advance(50);
+        assert_eq!(stock(&mut stage, ["waiters"]), [if tick == 0 { 0 } else { 7 }], "at tick {tick}");
+        stage.advance(50);
     }
 }

@@ -185,3 +185,29 @@ fn value_of_an_awaited_string_needs_the_right_to_read_it() {
         assert!(ask(&mut stage, "A", request).contains("secret2"), "{request}");
     }
 }
+
+#[test]
+fn deleted_data_reach_neither_the_history_nor_the_statistics() {
+    for (client, name, deletion) in
+        [("A", "shop", "DEL paid:1"), ("B", "shop", "DEL paid:1"), ("B", "holdfast-unlock", "UNLOCK paid:1 record")]
+    {
+        let mut stage = Stage::new();
+        send(&mut stage, "A", &["SET paid:1 record NX EX 900"]);
+        send(&mut stage, client, &[&format!("CLIENT SETNAME {name}"), deletion]);
+        stage.play("A: EXISTS paid:1\nA= :0\nA: LOCKS HISTORY\nA= []\nA: LOCKS STATS\nA~ .*\"found\", []]");
+    }
+}
+
+#[test]
+fn data_with_duplicates_are_marked_in_the_history_and_have_no_name() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET paid:1 record NX EX 900"]);
+    send(&mut stage, "B", &["SET paid:1 duplicate NX EX 900"; 5]);
+    super::stats::pass(&mut stage, 11_000);
+    send(&mut stage, "B", &["SET paid:1 duplicate NX EX 900"; 5]);
+    send(&mut stage, "A", &["DEL paid:1"]);
+    super::stats::pass(&mut stage, 2000);
+
+    stage.play("A: LOCKS HISTORY\nA~ [[\"key\", \"paid:1\", .*\"unconfirmed\", :1]]");
+    stage.play("A: LOCKS STATS\nA~ .*\"found\", []]\nA: LOCKS SLOW\nA= []");
+}
