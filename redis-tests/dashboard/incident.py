@@ -160,8 +160,10 @@ def check_first_screen(window, seen, is_redisson):
     assert rows[0].startswith("stock:* busiest: stock:7"), rows
     during = sum(minute["gave-up"] for minute in stock["minutes"] if seen.deploy <= minute["at"] < seen.rollback)
     assert rows[1].startswith(f"{deploy} to {rollback}: {during} of ") and abs(during - gave_up) <= slack, rows
-    owner = r".*127\.0\.0\.1:\d" if is_redisson else "web-3:.*… restock"
-    assert re.search(f"The longest hold took .*: stock:7 by {owner}", rows[1]), rows
+    assert rows[1].endswith("Nobody is waiting now."), rows
     orders = next(nth for nth, row in enumerate(rows) if row.startswith("orders:*"))
     assert re.search(r"Holds took .* instead of ", rows[orders + 1]), rows
     assert window.page.locator("tbody tr:first-child .chart").first.locator(".failing").count() == MINUTES.count("bad")
+
+    owner = r".*127\.0\.0\.1:\d" if is_redisson else "web-3:.*… restock"
+    window.open_details("busiest: stock:7").get_by_text(re.compile(f"hold took .*: stock:7 by {owner}")).wait_for()

@@ -39,7 +39,7 @@ def test_an_empty_view_says_which_locks_it_cannot_see(browser):
         window.sees("The search covers known locks")
         window.select("History")
         for text in ("No known hold with the key “settle:1”", "for the known locks that you may read",
-                     "a string of SET NX that expired while nobody waited"):
+                     "a string of SET NX that ended while nobody waited"):
             window.sees(text)
 
         hold_briefly(window, ["orders:42"])
@@ -79,21 +79,6 @@ def test_data_are_labelled_and_the_question_says_that_they_will_be_deleted(brows
         assert not window.ask("EXISTS", "idempotency:8841")
 
 
-def test_the_card_of_a_hot_lock_names_the_hold_that_still_blocks_it(browser):
-    with open_page(browser) as window:
-        hold_briefly(window, ["stock:7"])
-        window.lock("stock:7", "blocker", client="export")
-        callers = [window.client("shop") for _ in range(5)]
-        for nth, caller in enumerate(callers):
-            caller.socket.sendall(encode("LOCK", "stock:7", f"caller-{nth}", "PX", 1000, "BLOCK", 1000))
-        assert not any(caller.reply() for caller in callers)
-
-        card = window.page.locator(".hot")
-        card.get_by_text(re.compile(r"has lasted .* so far: stock:7 by blocker \(export")).wait_for()
-        window.ask("UNLOCK", "stock:7", "blocker")
-        card.get_by_text(re.compile(r"hold took .*: stock:7 by blocker \(export")).wait_for()
-
-
 def test_each_lock_that_the_metrics_call_stuck_is_on_the_card(browser):
     stuck = [f"lock:{name}" for name in ("backup", "export", "import", "invoices", "mail", "report")]
     with open_page(browser, "--lock-log-slower-than", "500") as window:
@@ -117,7 +102,7 @@ def test_a_hold_that_a_colleague_has_revoked_is_not_said_to_have_ended(browser):
         window.ask_to_release("orders:42")
         assert window.ask("LOCKREVOKE", "orders:42", "worker-1")
         outcome = window.answer("Release now", "The lock stays taken for 59 min")
-        assert "Somebody has revoked this hold" in outcome and "has ended" not in outcome, outcome
+        assert "This hold was revoked in the meantime" in outcome and "has ended" not in outcome, outcome
         assert "token" not in window.row("orders:42").filter(has_text="cannot be renewed").inner_text()
 
         # This time the list is out of date when the user clicks.

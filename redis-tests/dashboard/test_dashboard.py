@@ -507,6 +507,7 @@ def test_a_user_needs_the_right_to_release(browser):
         administrator.ask("ACL", "SETUSER", *viewer.split())
         # Now the browser must log in.
         administrator.ask("CONFIG", "SET", "requirepass", "other")
+        window.page.reload()
         window.ask_to_release("orders:42")
         window.answer("Release now", "Nothing was released. NOPERM")
         assert administrator.ask("EXISTS", "orders:42")

@@ -80,12 +80,14 @@ def test_a_node_that_hangs_is_not_called_healthy(browser, viewport):
             window.sees(text)
 
         # From here on, exactly five seconds pass for the page, however busy the machine is.
+        place = window.row("orders:42").bounding_box()
         node.stop()
         window.page.clock.pause_at(window.page.evaluate("Date.now()") / 1000 + 1)
         window.page.clock.run_for(4000)
         assert is_in_view(window.page.get_by_text("Not up to date"))
         text = window.page.locator("main").inner_text()
         assert "healthy" not in text.lower() and "cluster unknown" in text and "orders:42" in text, text
+        assert window.row("orders:42").bounding_box() == place, "no row has moved"
         window.assert_readable(f"hung {viewport['width']}")
 
         window.page.clock.resume()

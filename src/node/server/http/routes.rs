@@ -37,12 +37,17 @@ pub(super) async fn respond(
     if lacks_certificate && !(reads && matches!(request.uri().path(), "/healthz" | "/readyz" | "/writablez")) {
         return Ok(plain(StatusCode::FORBIDDEN, "Only the health checks work without a client certificate"));
     }
+    let is_from_script = request.headers().contains_key("x-requested-with");
     let result = tokio::time::timeout(HTTP_COMMAND_TIMEOUT, route(request, peer, &acceptor)).await;
     let mut response = match result {
         Ok(Ok(response) | Err(response)) => response,
         Err(_) => plain(StatusCode::SERVICE_UNAVAILABLE, "The server did not reply in time"),
     };
     let headers = response.headers_mut();
+    if is_from_script {
+        // The browser would ask for a password, and keep the response from the dashboard until it gets one.
+        headers.remove(header::WWW_AUTHENTICATE);
+    }
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(dashboard::CONTENT_SECURITY_POLICY));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));

@@ -52,7 +52,9 @@ export class RequestError extends Error {
 async function request(path, options) {
     // A relative URL would inherit a password from that of the page, and fetch refuses such URLs.
     const url = new URL(path, location.origin + location.pathname);
-    const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    // With this header, a refused login is reported at once, instead of waiting behind the browser's password dialog.
+    const headers = { ...options?.headers, 'x-requested-with': 'dashboard' };
+    const response = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (response.ok) return response.json();
     if (response.status === 401) throw new RequestError(LOG_IN_AGAIN, response.status);
 
@@ -74,21 +76,22 @@ function query(route, parameters) {
 }
 
 /**
- * Asks again without the `newer` parameters if the leader does not know them, as during a rolling upgrade.
- * @param {string} route
+ * The keys of one name. A leader of the previous release, as in a rolling upgrade, takes a name only as a pattern.
+ * @template T
+ * @param {(parameters: Parameters) => Query<T>} list
+ * @param {Bytes} name
  * @param {Parameters} parameters
- * @param {Parameters} newer
- * @returns {Query<any>}
+ * @returns {Query<T>}
  */
-function queryOfAnyLeader(route, parameters, newer) {
-    const { id, load } = query(route, { ...parameters, ...newer });
+export function ofName(list, name, parameters) {
+    const { id, load } = list({ ...parameters, name });
     const askAgain = (/** @type {Error} */ error) =>
-        error.message === 'ERR syntax error' ? query(route, parameters).load() : Promise.reject(error);
+        error.message === 'ERR syntax error' ? list({ ...parameters, match: name }).load() : Promise.reject(error);
     return { id, load: () => load().catch(askAgain) };
 }
 
 /** @type {(parameters: Parameters) => Query<Replies.WithTotals<Replies.Lock>>} */
-export const locks = parameters => queryOfAnyLeader('locks', parameters, { waiters: 1 });
+export const locks = parameters => query('locks', { ...parameters, waiters: 1 });
 
 /**
  * The server returns the holders of a lock in pages, and this loads as many as the caller needs.
@@ -126,14 +129,13 @@ export const slow = parameters => query('slow', parameters);
 function pastHolds(route, parameters) {
     const count = Number(parameters.count);
     /** @param {string} cursor */
-    const page = cursor => queryOfAnyLeader(route, { ...parameters, count: Math.min(count, COUNT_MAX) }, { cursor });
+    const page = cursor => query(route, { ...parameters, count: Math.min(count, COUNT_MAX), cursor });
 
     async function load() {
         /** @type {Replies.PastHold[]} */
         const found = [];
         for (let cursor = '0'; ;) {
             const reply = await page(cursor).load();
-            if (Array.isArray(reply)) return { found: reply };
             found.push(...reply.found);
             cursor = reply.cursor;
             if (cursor === '0' || found.length >= count) return { found, since: reply.since };

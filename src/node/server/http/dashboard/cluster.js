@@ -43,7 +43,8 @@ export function clusterView({ value: cluster, isStale, loadedAt }, stale) {
         // A single server has no nodes to show.
         ownId !== null && h('section', { class: 'cluster', 'aria-label': 'Nodes' },
             h('h2', className, state),
-            !isStale && h('ul', '', cluster.nodes.map(node => nodeCard(node, ownId)))),
+            // Hidden cards keep their place, so that the rows below them do not move.
+            h('ul', `${cluster.state}${isStale ? ' outdated' : ''}`, cluster.nodes.map(node => nodeCard(node, ownId)))),
     ];
 }
 

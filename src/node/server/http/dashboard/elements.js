@@ -12,6 +12,7 @@ import { searchHref } from './route.js';
 
 export const LIKELY = 'likely a lock';
 export const UNCONFIRMED = 'not known to be a lock';
+export const PAST_MAX_HOLD = 'past lock-max-hold';
 
 /**
  * How sure the server is that a key is a lock; empty if it is certain.

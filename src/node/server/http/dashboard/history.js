@@ -5,7 +5,7 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { client, database, ending, name, note, owner, ownerAndClient, whenLoaded } from './elements.js';
+import { client, database, doubt, ending, name, note, owner, ownerAndClient, whenLoaded } from './elements.js';
 import { commas, duration, number, timeOfDay } from './format.js';
 import { shortened } from './names.js';
 import { isLate, isOverlap, lateReport, secondHolder } from './overlap.js';
@@ -26,7 +26,7 @@ const PAGE_ROWS = api.COUNT_MAX;
 const WHY_INCOMPLETE = 'Earlier holds may be missing, because the server keeps only a few thousand of each kind, and '
     + 'none from before a restart or from another leader.';
 const NOT_RECORDED = 'The history lacks the keys that you may not read, and those that the server did not know to be '
-    + 'locks, such as a string of SET NX that expired while nobody waited for it.';
+    + 'locks, such as a string of SET NX that ended while nobody waited for it.';
 /** @type {Record<string, string | undefined>} */
 const LATE = { overlap: 'overlap', 'outlived-lease': 'outlived its lease' };
 
@@ -39,7 +39,7 @@ let firstPage = { href: '', holds: /** @type {PastHold[]} */ ([]) };
 const identify = hold => JSON.stringify([hold.db, hold.key, hold.owner, hold['ended-at']]);
 
 /** @param {History} history */
-const sinceText = ({ since }) => since === undefined ? '' : ` since ${timeOfDay(since)}`;
+const sinceText = ({ since }) => ` since ${timeOfDay(since)}`;
 
 /** @param {History} history */
 const completeness = history => `Complete${sinceText(history)} for the known locks that you may read.`;
@@ -56,8 +56,7 @@ export function historyView(route) {
         h('label', 'footnote', h('input', { type: 'checkbox', checked: Boolean(route.overlaps), onchange }),
             'Only overlaps'),
         whenLoaded(part, history => [
-            history.since !== undefined &&
-                h('p', 'footnote', h('b', '', completeness(history)), ' ', WHY_INCOMPLETE),
+            h('p', 'footnote', h('b', '', completeness(history)), ' ', WHY_INCOMPLETE),
             route.page ? olderPage(route, history, part.loadedAt) : newestPage(route, history, part.isCurrent),
         ]),
     ];
@@ -143,8 +142,8 @@ function layoutOf(holds) {
             h('tr', { key: id },
                 isLate(hold)
                     ? openingCell(hold.key, database(hold), opened.has(id), () => toggle(opened, id))
-                    : cell('', 'key wide', name(hold.key), note(database(hold))),
-                cell('Owner', 'owner wide', owner(hold.owner)),
+                    : cell('', 'key wide', name(hold.key), note(commas(database(hold), doubt(hold)))),
+                cell(hold.unconfirmed ? 'Value' : 'Owner', 'owner wide', owner(hold.owner)),
                 clientCell(hold),
                 cell('Taken at', '', timeOfDay(hold['taken-at'])),
                 cell('Held for', '', duration(hold['held-ms']), note(waited(hold))),
@@ -168,15 +167,16 @@ export function earlierHolds(history, showsKeys) {
     const times = timeline(holds);
     const items = holds.map(hold => h('li', { key: identify(hold) },
         h('span', '', timeOfDay(hold['taken-at'])),
-        h('span', '', showsKeys && [h('b', '', name(hold.key)), ' '], ownerAndClient(hold)),
+        h('span', '', showsKeys && [h('b', '', name(hold.key)), ' '], ownerAndClient(hold),
+            note(doubt(hold))),
         h('span', 'end', commas(waited(hold), `held ${duration(hold['held-ms'])}`), ', ', endOf(hold), ' ',
             aboutEnd(hold)),
         times.track(hold)));
 
-    const hasGaps = holds.some(hold => hold['ended-at'] < (history.since ?? 0)) || holds.length < EARLIER_HOLDS;
+    const hasGaps = holds.some(hold => hold['ended-at'] < history.since) || holds.length < EARLIER_HOLDS;
     return [
         h('ul', 'holds', items, h('li', '', times.axis())),
-        hasGaps && history.since !== undefined && h('p', 'quiet', completeness(history)),
+        hasGaps && h('p', 'quiet', completeness(history)),
     ];
 }
 
@@ -197,7 +197,8 @@ function aboutEnd(hold) {
     if (hold.end === 'forgotten') return 'by its thread in a crash or a stall, so it ended with its own lease';
 
     const { 'by-user': user, 'blocked-until': blockedUntil } = hold;
-    return ['forced', 'revoked'].includes(hold.end) && commas(
-        user && `by the user ${shortened(user)} (${client(hold['by-name'], hold['by-addr'])})`,
+    return ['forced', 'revoked', 'max-hold'].includes(hold.end) && commas(
+        hold.end === 'max-hold' ? 'by the rule lock-max-hold'
+            : user && `by the user ${shortened(user)} (${client(hold['by-name'], hold['by-addr'])})`,
         blockedUntil && `still taken until ${timeOfDay(blockedUntil)}`);
 }

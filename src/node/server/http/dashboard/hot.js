@@ -2,12 +2,12 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { name, ownerAndClient } from './elements.js';
-import { MINUTE_MS, clockMinute, duration, number, plural, share } from './format.js';
+import { PAST_MAX_HOLD, database, otherOwners, ownerAndClient, searchLink } from './elements.js';
+import { MINUTE_MS, clockMinute, commas, duration, number, plural, share } from './format.js';
 import { poll } from './polling.js';
 
 /** @import { Content } from './dom.js' */
-/** @import { Minute, NameStats, Period, Stats } from './replies.js' */
+/** @import { Minute, NameStats, Stats } from './replies.js' */
 /**
  * `weight` is greater for worse trouble, and 0 if the server cannot tell.
  * @typedef {{ weight: number, text: Content }} Finding
@@ -45,34 +45,18 @@ export function judge(minutes) {
 }
 
 /**
- * Names the longest hold of a period. One that has not ended counts too, unless it began after the period.
- * @param {Period} period
+ * Names only the hold that keeps callers out now, because a reader may release the one that is named here.
  * @param {NameStats} stats
- * @param {number} endedAgoMs The time since the end of the period.
  * @returns {Content}
  */
-export function longestHold(period, stats, endedAgoMs = 0) {
-    const { 'holding-ms': runningMs, 'holding-key': runningKey } = stats;
-    if (runningMs > Math.max(period['longest-hold-ms'], endedAgoMs)) {
-        const running = {
-            owner: stats['holding-owner'] ?? '',
-            'client-name': stats['holding-client-name'] ?? '',
-            'client-addr': stats['holding-client-addr'] ?? '',
-        };
-        return [
-            `The longest hold has lasted ${duration(runningMs)} so far`,
-            runningKey !== undefined && [': ', name(runningKey), ' by ', ownerAndClient(running)], '.',
-        ];
-    }
+function blockedBy({ blocker: lock, waiters }) {
+    if (!lock) return waiters === 0 && 'Nobody is waiting now.';
 
-    const holder = {
-        owner: period['longest-hold-owner'],
-        'client-name': period['longest-hold-client-name'],
-        'client-addr': period['longest-hold-client-addr'],
-    };
-    return period['longest-hold-key'] !== '' && [
-        `The longest hold took ${duration(period['longest-hold-ms'])}: `,
-        name(period['longest-hold-key']), ' by ', ownerAndClient(holder), '.',
+    const state = commas(`held for ${duration(lock['held-ms'])}`, lock['max-hold'] && PAST_MAX_HOLD,
+        `${number(lock.waiters)} waiting`);
+    return [
+        searchLink('age', lock.key), lock.db > 0 && ` in ${database(lock)}`,
+        ' is blocked by ', ownerAndClient(lock), otherOwners(lock), `, ${state}.`,
     ];
 }
 
@@ -118,7 +102,7 @@ function worstRun(stats, now) {
         h('b', '', end > now ? `Since ${clockMinute(start)}: ` : `${clockMinute(start)} to ${clockMinute(end)}: `),
         gaveUp > 0 && `${number(gaveUp)} of ${plural(callers, 'caller')} gave up (${share(gaveUp, callers)}). `,
         slowMs >= 1.5 * usualMs + 20 && `Holds took ${duration(slowMs)} instead of ${duration(usualMs)}. `,
-        longestHold(during.reduce((a, b) => b['longest-hold-ms'] > a['longest-hold-ms'] ? b : a), stats, now - end),
+        blockedBy(stats),
     ];
     return { weight: 1 + gaveUp, text };
 }

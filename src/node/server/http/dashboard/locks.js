@@ -3,7 +3,7 @@
 import * as api from './api.js';
 import { h } from './dom.js';
 import {
-    database, doubt, note, otherOwners, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName,
+    PAST_MAX_HOLD, database, doubt, note, otherOwners, owner, ownerAndClient, panel, timeLeft, whenLoaded, wholeName,
 } from './elements.js';
 import { commas, duration, number } from './format.js';
 import { earlierHolds } from './history.js';
@@ -104,6 +104,11 @@ function row(lock, slowMs) {
 
 /** @param {Lock} lock @returns {Content} */
 function lease(lock) {
+    if (lock['max-hold']) {
+        const left = duration(lock['watchdog-left-ms'] ?? lock['left-ms']);
+        return [h('span', 'warning', PAST_MAX_HOLD), note(`the server ends this hold within ${left}`)];
+    }
+
     if (lock['past-lease-ms']) {
         return [
             h('span', 'warning', `${duration(lock['past-lease-ms'])} past its lease`),
@@ -158,7 +163,8 @@ function holdersAndQueue(lock, count) {
             : [extensionMs ? `up to ${duration(extensionMs)}` : timeLeft(leftMs), leftMs >= 0 && ' left'];
         return h('li', { key: JSON.stringify(holder.owner) },
             h('span', '', ownerAndClient(holder, bytes => bytes ? wholeName(bytes) : owner(bytes)),
-                token !== null && `, token ${token}`, ', ', left),
+                token !== null && `, token ${token}`, ', ', left,
+                holder['max-hold'] && [', ', h('span', 'warning', PAST_MAX_HOLD)]),
             lock.owners > 1 && releaseButton(lock, holder));
     }
 

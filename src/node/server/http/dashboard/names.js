@@ -77,8 +77,24 @@ export function shortenedOwner(owner) {
     return shortened(readable(owner).replace(/(:\d+:|~~)([\da-z]{4})[\da-z-]{12,}(?= |~~|$)/gi, '$1$2…'));
 }
 
+/** Whether a name has more than ids and separators. As patterns, * and *:* match any key. @param {Bytes} name */
+export const hasOwnWord = name => /[a-z\x80-\xff]/i.test(name);
+
 /**
- * Whether a key belongs to a name of the statistics, such as orders:*.
+ * Returns a function that finds the most specific of these names that matches a key.
+ * @template {{ name: Name }} T
+ * @param {T[]} names
+ * @returns {(key: Bytes) => T | undefined}
+ */
+export function nameFinder(names) {
+    const patterns = names.map(one => ({ one, bytes: bytesOf(one.name) }));
+    const weight = (/** @type {Bytes} */ bytes) => (hasOwnWord(bytes) ? 1000 : 0) + bytes.replaceAll('*', '').length;
+    patterns.sort((a, b) => weight(b.bytes) - weight(a.bytes));
+    return key => patterns.find(({ bytes }) => hasName(key, bytes))?.one;
+}
+
+/**
+ * Whether a name of the statistics, such as orders:*, matches a key.
  * @param {Bytes} key
  * @param {Bytes} name
  */

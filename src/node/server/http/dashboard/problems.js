@@ -2,11 +2,11 @@
 
 import * as api from './api.js';
 import { h } from './dom.js';
-import { client, database, doubt, name, owner, ownerAndClient, searchLink } from './elements.js';
+import { PAST_MAX_HOLD, client, database, doubt, name, owner, ownerAndClient, searchLink } from './elements.js';
 import { MINUTE_MS, commas, duration, number, plural } from './format.js';
 import { hottestFirst, pollStats } from './hot.js';
 import { holdCount, pollLocks } from './locks.js';
-import { bytesOf, hasName, idOf, readable } from './names.js';
+import { bytesOf, idOf, nameFinder, readable } from './names.js';
 import { isOverlap, lateReport } from './overlap.js';
 import { poll } from './polling.js';
 import { hrefOf } from './route.js';
@@ -73,14 +73,13 @@ const neverExpires = lock => lock['left-ms'] === -1;
  * @param {NameStats[]} names
  */
 function byName(items, names) {
-    const patterns = names.map(stats => ({ stats, bytes: bytesOf(stats.name) }));
-    patterns.sort((a, b) => b.bytes.length - a.bytes.length);
+    const nameOf = nameFinder(names);
 
     /** @type {Map<string, Group<T>>} */
     const groups = new Map();
     for (const item of items) {
-        const key = bytesOf(item.key);
-        const { stats, bytes = key } = patterns.find(pattern => hasName(key, pattern.bytes)) ?? {};
+        const stats = nameOf(bytesOf(item.key));
+        const bytes = bytesOf(stats?.name ?? item.key);
         const group = groups.get(bytes) ?? { name: stats?.name ?? item.key, stats, items: [] };
         group.items.push(item);
         groups.set(bytes, group);
@@ -171,7 +170,7 @@ function lockLine(group, state, signs) {
 function stuckCard(groups) {
     const lines = groups.map(group => {
         const [lock] = group.items;
-        const signs = commas(doubt(lock), neverExpires(lock) && 'never expires',
+        const signs = commas(doubt(lock), neverExpires(lock) && 'never expires', lock['max-hold'] && PAST_MAX_HOLD,
             'reentered-ms' in lock && 'only reentered', holdCount(lock));
         return lockLine(group, `held for ${duration(lock['held-ms'] ?? 0)}`, signs);
     });

@@ -64,7 +64,8 @@ function advice({ lock, holder, seenAt }) {
     if (holder.revoked) {
         const left = countdown(seenAt + holder['left-ms']);
         return [
-            ['This hold is already revoked, and its lease ', left ? ['ends in ', left] : 'has ended', '.'],
+            [holder['max-hold'] ? 'lock-max-hold has revoked this hold' : 'This hold is already revoked',
+                ', and its lease ', left ? ['ends in ', left] : 'has ended', '.'],
             `“Release now” ${effect}, possibly before its holder finds out. ${OVERLAP}`,
         ];
     }
@@ -94,7 +95,7 @@ function advice({ lock, holder, seenAt }) {
 
 /** @param {RequestError} error */
 export function refusal({ message }) {
-    if (/^NOTHELD .*revoked/.test(message)) return 'Somebody has revoked this hold in the meantime.';
+    if (/^NOTHELD .*revoked/.test(message)) return 'This hold was revoked in the meantime.';
     if (message.startsWith('NOTHELD')) return 'This hold has ended in the meantime.';
     if (message.startsWith('UNKNOWNHOLD')) return 'The server has restarted or the leader has changed, so look again.';
     return message;

@@ -17,13 +17,13 @@
  *     kind: string, owners: number, holds: number, token: number | null, waiters: number,
  *     'held-ms': number, 'renewed-ms': number | null, 'left-ms': number,
  *     'past-lease-ms'?: number, 'watchdog-left-ms'?: number, likely?: 1, stuck?: 1, session?: 1, revoked?: 1,
- *     unconfirmed?: 1, 'reentered-ms'?: number, 'next-from'?: number,
+ *     unconfirmed?: 1, 'max-hold'?: 1, 'reentered-ms'?: number, 'next-from'?: number,
  * }} Lock
  */
 /**
  * @typedef {Party & {
  *     hold: string, token: number | null, 'held-ms': number | null, 'left-ms': number, 'watchdog-left-ms'?: number,
- *     revocable: 0 | 1, revoked?: 1, session?: 1,
+ *     revocable: 0 | 1, revoked?: 1, session?: 1, 'max-hold'?: 1,
  * }} Holder
  */
 /** @typedef {Party & { 'waited-ms': number | null, absent?: 1 }} Waiter */
@@ -43,7 +43,7 @@
 /**
  * @typedef {Place & Party & {
  *     'taken-at': number, 'ended-at': number, 'held-ms': number, 'waited-ms': number, end: string,
- *     'by-user': Name, 'by-name': Name, 'by-addr': string, late?: string, 'blocked-until'?: number,
+ *     'by-user': Name, 'by-name': Name, 'by-addr': string, late?: string, 'blocked-until'?: number, unconfirmed?: 1,
  * }} PastHold
  */
 /**
@@ -57,7 +57,7 @@
  *     'overlap-ms': number, 'next-owner': Name, 'next-client-name': Name, 'next-client-addr': string,
  * }} Overlap
  */
-/** No hold that has ended after `since` is missing. @typedef {{ found: PastHold[], since?: number }} History */
+/** No hold that has ended after `since` is missing. @typedef {{ found: PastHold[], since: number }} History */
 
 /**
  * The names are null if the user may not read the key.
@@ -80,8 +80,7 @@
 /**
  * @typedef {Period & {
  *     name: Name, minutes: Minute[], waiters: number, 'waiting-ms': number, 'holding-ms': number,
- *     forced: number, likely?: 1, 'holding-key'?: Name, 'holding-owner'?: Name, 'holding-client-name'?: Name,
- *     'holding-client-addr'?: string,
+ *     forced: number, likely?: 1, 'max-hold'?: number, blocker?: Lock,
  * }} NameStats
  */
 /** @typedef {{ since: number, now: number, found: NameStats[] }} Stats */

@@ -5,15 +5,15 @@ import { h } from './dom.js';
 import { doubt, name, note, ownerAndClient, panel, searchLink, whenLoaded } from './elements.js';
 import { MINUTE_MS, clockMinute, commas, duration, number, plural, share, timeOfDay } from './format.js';
 import { EARLIER_HOLDS, earlierHolds } from './history.js';
-import { hottestFirst, judge, longestHold, pollStats } from './hot.js';
-import { HASH_MARK, bytesOf, hasName, idOf } from './names.js';
+import { hottestFirst, judge, pollStats } from './hot.js';
+import { HASH_MARK, bytesOf, hasName, hasOwnWord, idOf, literal, nameFinder } from './names.js';
 import { poll } from './polling.js';
 import { toggle } from './screen.js';
 import { spellingsOf, withoutCapital } from './search.js';
 import { cell, openingCell, table, wideRow } from './table.js';
 import { axis } from './timeline.js';
 
-/** @import { Bytes } from './names.js' */
+/** @import { Content } from './dom.js' */
 /** @import { Lock, NameStats, Stats } from './replies.js' */
 /** @import { Route } from './route.js' */
 /** @import { Column } from './table.js' */
@@ -32,11 +32,12 @@ const opened = new Set();
 
 /** @param {Route} route */
 export function statisticsView(route) {
-    const { isSought, isCurrent } = searchOfNames(route.text.trim());
-    return whenLoaded(pollStats(), stats => [
+    const part = pollStats();
+    const { isSought, isCurrent } = searchOfNames(route.text.trim(), part.value?.found ?? []);
+    return whenLoaded(part, stats => [
         h('p', 'footnote', `Data since ${timeOfDay(stats.since)}. `,
             'Hot names come first, and then those with the longest total wait.'),
-        table(route, hottestFirst(stats).filter(one => isSought(bytesOf(one.name))), {
+        table(route, hottestFirst({ ...stats, found: stats.found.filter(isSought) }), {
             columns: COLUMNS,
             empty: 'No known locks were used in this period.',
             unseen: 'A name appears only if you may read all of its keys, and the server knows them to be locks.',
@@ -55,30 +56,37 @@ export function statisticsView(route) {
 }
 
 /**
- * Finds the names of which the text is a part, for which it is a pattern, or of which it is a key.
+ * Finds the names of which the text is a part, those for which it is a pattern, and the one of which it is a key.
  * @param {string} text
- * @returns {{ isSought: (name: Bytes) => boolean, isCurrent: boolean }}
+ * @param {NameStats[]} names
+ * @returns {{ isSought: (one: NameStats) => boolean, isCurrent: boolean }}
  */
-function searchOfNames(text) {
-    const spellings = [text, withoutCapital(text)].flatMap(spellingsOf);
-
-    // Only the server can tell which key a hash stands for, if nothing of that key comes before it.
-    const match = spellings.find(spelling => spelling.startsWith(HASH_MARK));
-    if (match) {
-        const parts = [
-            poll('hashed lock', api.locks({ match, nx: 1, count: 1 })),
-            poll('hashed hold', api.history({ match, count: 1 })),
-        ];
-        const keys = parts.flatMap(part => part.isCurrent && part.value?.found[0] || []).map(one => bytesOf(one.key));
-        const isCurrent = parts.every(part => part.isCurrent || part.error);
-        return { isSought: own => keys.some(key => hasName(key, own)), isCurrent };
-    }
+function searchOfNames(text, names) {
+    if (!text) return { isSought: () => true, isCurrent: true };
+    const [spellings, nameOf] = [[text, withoutCapital(text)].flatMap(spellingsOf), nameFinder(names)];
 
     // After the start of a key, a hash stands for any id.
-    const patterns = spellings.map(spelling => spelling.replace(new RegExp(`${HASH_MARK}.*`), '*'));
-    const isSought = (/** @type {Bytes} */ own) =>
-        patterns.some(typed => own.includes(typed) || hasName(own, typed) || hasName(typed, own));
-    return { isSought, isCurrent: true };
+    const hash = spellings.find(spelling => spelling.startsWith(HASH_MARK));
+    const patterns = hash ? [] : spellings.map(spelling => spelling.replace(new RegExp(`${HASH_MARK}.*`), '*'));
+    const guesses = patterns.flatMap(typed => nameOf(typed) ?? []);
+    const named = guesses.filter(one => hasOwnWord(bytesOf(one.name)));
+
+    // Only the server can tell which key a hash stands for, and whether a text that fits only * or *:* is a key at all.
+    const match = hash ?? (guesses.length > named.length ? literal(spellings[0]) : undefined);
+    const parts = match === undefined ? [] : [
+        poll('sought lock', api.locks({ match, count: 1 })),
+        poll('sought hold', api.history({ match, count: 1 })),
+    ];
+    const keys = parts.flatMap(part => part.isCurrent && part.value?.found[0] || []).map(one => bytesOf(one.key));
+
+    /** @param {NameStats} one */
+    function isSought(one) {
+        const own = bytesOf(one.name);
+        return named.includes(one) || keys.some(key => nameOf(key) === one)
+            || patterns.some(typed => own.includes(typed) || hasName(own, typed));
+    }
+
+    return { isSought, isCurrent: parts.every(part => part.isCurrent || part.error) };
 }
 
 /**
@@ -89,11 +97,13 @@ function searchOfNames(text) {
 function row(one, id, stats) {
     const orDash = (/** @type {number} */ count, text = number(count)) => count ? text : '–';
     const { granted, refused, expired, overlaps, forced, waiters, 'gave-up': gaveUp, 'busiest-key': busiest } = one;
+    const overdue = one['max-hold'] ?? 0;
     const waitMs = one['wait-ms'] + one['waiting-ms'];
     const longestMs = Math.max(one['longest-hold-ms'], one['holding-ms']);
 
     const hasBusiest = busiest !== '' && JSON.stringify(busiest) !== id;
-    const about = [commas(doubt(one), hasBusiest && 'busiest: '), hasBusiest && name(busiest)];
+    const remarks = commas(!hasOwnWord(bytesOf(one.name)) && 'keys that fit no other name', doubt(one));
+    const about = [commas(remarks, hasBusiest && 'busiest: '), hasBusiest && name(busiest)];
     return h('tr', { key: id },
         openingCell(one.name, about, opened.has(id), () => toggle(opened, id)),
         cell('Wait per minute', 'wide', chart(one, stats, 'wait-ms')),
@@ -106,6 +116,7 @@ function row(one, id, stats) {
             longestMs > 0 && note(`longest ${duration(longestMs)}`)),
         cell('Expired', expired ? 'warning' : '', orDash(expired),
             overlaps > 0 && h('small', 'bad', plural(overlaps, 'overlap')),
+            overdue > 0 && h('small', 'warning', `${number(overdue)} ended by lock-max-hold`),
             forced > 0 && note(`${number(forced)} forced or revoked`)));
 }
 
@@ -138,9 +149,9 @@ function chart({ minutes }, { since, now }, field) {
  * @param {Stats} stats
  */
 function details(one, id, stats) {
-    const parameters = { count: EARLIER_HOLDS, match: bytesOf(one.name) };
-    const locks = poll(`keys of ${id}`, api.locks({ by: 'waiters', nx: 1, ...parameters }));
-    const history = poll(`history of ${id}`, api.history(parameters));
+    const [bytes, count] = [bytesOf(one.name), EARLIER_HOLDS];
+    const locks = poll(`keys of ${id}`, api.ofName(api.locks, bytes, { by: 'waiters', count }));
+    const history = poll(`history of ${id}`, api.ofName(api.history, bytes, { count }));
     const ages = [CHART_MINUTES - 1, CHART_MINUTES / 2, 0];
     const times = axis(...ages.map(age => clockMinute(stats.now - age * MINUTE_MS)));
 
@@ -148,14 +159,29 @@ function details(one, id, stats) {
         panel('Wait per minute', '', chart(one, stats, 'wait-ms'), times),
         panel('Mean hold per minute', '', chart(one, stats, 'mean-hold-ms'), times),
         panel('Current keys and holders', 'full',
-            whenLoaded(locks, ({ found }) =>
-                found.length ? h('ul', 'keys', found.map(keyItem)) : h('p', 'quiet', 'No known lock is held.')),
-            searchLink('waiters', one.name, 'All keys')),
+            whenLoaded(locks, ({ found }) => keyList(found.filter(lock => !lock.unconfirmed))),
+            hasOwnWord(bytes) && searchLink('waiters', one.name, 'All keys')),
         panel('Earlier holds', 'full',
-            h('p', '', longestHold(one, one)),
+            h('p', '', longestHold(one)),
             whenLoaded(history, past => earlierHolds(past, true)),
-            searchLink('history', one.name, 'Full history')));
+            hasOwnWord(bytes) && searchLink('history', one.name, 'Full history')));
 }
+
+/** Of the holds that have ended. @param {NameStats} one @returns {Content} */
+function longestHold(one) {
+    const holder = {
+        owner: one['longest-hold-owner'],
+        'client-name': one['longest-hold-client-name'],
+        'client-addr': one['longest-hold-client-addr'],
+    };
+    return one['longest-hold-key'] !== '' && [
+        `The longest hold took ${duration(one['longest-hold-ms'])}: `,
+        name(one['longest-hold-key']), ' by ', ownerAndClient(holder), '.',
+    ];
+}
+
+/** @param {Lock[]} locks */
+const keyList = locks => locks.length ? h('ul', 'keys', locks.map(keyItem)) : h('p', 'quiet', 'No known lock is held.');
 
 /** @param {Lock} lock */
 function keyItem(lock) {

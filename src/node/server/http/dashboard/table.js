@@ -54,7 +54,8 @@ export function table(route, entries, layout) {
         redraw();
     };
     return [
-        h('table', '', h('thead', '', h('tr', '', titles)), h('tbody', '', shown.map(rows))),
+        !isCurrent && h('p', { class: 'searching', role: 'status' }, h('span', '', 'Searching…')),
+        h('table', { 'aria-busy': !isCurrent }, h('thead', '', h('tr', '', titles)), h('tbody', '', shown.map(rows))),
         shown.length === count && (count < COUNT_MAX
             ? h('button', { class: 'more', onclick: showMore }, 'Show more')
             : rest ?? h('p', 'footnote', `These are the first ${count}. A search finds the others.`)),
