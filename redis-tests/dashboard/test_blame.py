@@ -3,6 +3,9 @@
 import json
 import re
 import subprocess
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from dashboard.test_accuracy import hold_briefly, redisson_program
@@ -10,7 +13,7 @@ from dashboard.test_claims import keys, metrics
 from dashboard.window import LEASE_MS, LIMIT_MS, open_page
 from lib import BINARY
 from lib.resp import encode
-from lib.waiting import wait_for
+from lib.waiting import wait_for, wait_until
 
 RECORD = '{"status":"paid"}'
 
@@ -29,7 +32,7 @@ def test_a_hold_of_redisson_that_lock_max_hold_has_ended_is_blamed_on_that_rule(
         assert b"locked\n" in jvm.stdout
         window.wait_for_lock("reports:daily", "second")
         row = window.row("reports:daily").filter(has_text="past lock-max-hold").inner_text()
-        assert "the server ends this hold within" in row and "renewed" not in row, row
+        assert "so the server ends it" in row and "renewed" not in row, row
         assert "past lock-max-hold, so the server ends the hold: reports:daily" in locks(window)
         window.assert_readable("overdue hold")
 
@@ -142,20 +145,24 @@ def test_names_without_a_word_stand_only_for_their_own_keys(browser):
 
 
 def test_callers_that_retry_under_new_owners_count_once(browser):
-    with open_page(browser) as window:
-        window.lock("stock:7", "holder")
-        callers = [window.client("shop") for _ in range(6)]
-        for nth, caller in enumerate(callers):
-            caller.socket.sendall(encode("LOCK", "stock:7", f"first-{nth}", "PX", 1000, "BLOCK", 100))
-        assert not any(caller.reply() for caller in callers)
-        for nth, caller in enumerate(callers):
-            caller.socket.sendall(encode("LOCK", "stock:7", f"second-{nth}", "PX", 1000, "BLOCK", 0))
+    has_ended, refusals = threading.Event(), []
 
-        # The server keeps the first places for a second, so the first reply matters.
-        with window.page.expect_response(lambda reply: "/slow?count=1" in reply.url) as totals:
-            window.refresh()
-        assert totals.value.json()["waiters"] <= 6
-        window.sees("6 owners waiting")
+    def retry(caller):
+        while not has_ended.is_set():
+            refusals.append(caller.ask("LOCK", "stock:7", uuid.uuid4().hex, "PX", 1000, "BLOCK", 400))
+
+    with open_page(browser) as window, ThreadPoolExecutor(6) as pool:
+        window.lock("stock:7", "holder")
+        callers = [pool.submit(retry, window.client("shop")) for _ in range(6)]
+        try:
+            wait_until("callers have given up", lambda: len(refusals) >= 12)
+            window.page.reload()
+            window.sees(", 6 owners waiting")
+            window.row("stock:7").get_by_role("button", name="6", exact=True).wait_for()
+        finally:
+            has_ended.set()
+        for caller in callers:
+            caller.result()
 
 
 def test_the_rows_of_the_previous_search_are_marked_while_the_next_one_loads(browser):

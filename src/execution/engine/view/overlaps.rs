@@ -13,8 +13,8 @@ impl LateReport {
         let held = seconds(hold.lost_at.since(hold.grant.at));
         match hold.grant.client.outcome {
             Outcome::MaxHold => Some(format!(
-                "lock-max-hold ended this hold after {held}, and its holder was not told. Find out why the work took \
-                 so long. If it was healthy, raise the time in the rule"
+                "The rule lock-max-hold ended this hold after {held}, and its holder was not told. Find out why the \
+                 work took so long. If it was healthy, raise the time in that rule"
             )),
             Outcome::Forgotten => Some(format!(
                 "The server ended it as a forgotten hold after {held}, because its thread had only reentered it since \

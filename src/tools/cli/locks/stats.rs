@@ -43,5 +43,5 @@ fn blocked_by(lock: Entry<'_>) -> Option<String> {
     let db = lock.number("db").filter(|db| *db != 0).map_or(String::new(), |db| format!(" in database {db}"));
     let owner = lock.owner().unwrap_or("an unnamed owner".into());
     let client = lock.client().map_or(String::new(), |client| format!(" at {client}"));
-    Some(format!("{key}{db} is blocked by {owner}{client}, held for {held}, {waiters} waiting"))
+    Some(format!("{key}{db} is blocked by {owner}{client}, held for {held}, {waiters} waiting now"))
 }

@@ -53,7 +53,7 @@ function blockedBy({ blocker: lock, waiters }) {
     if (!lock) return waiters === 0 && 'Nobody is waiting now.';
 
     const state = commas(`held for ${duration(lock['held-ms'])}`, lock['max-hold'] && PAST_MAX_HOLD,
-        `${number(lock.waiters)} waiting`);
+        `${number(lock.waiters)} waiting now`);
     return [
         searchLink('age', lock.key), lock.db > 0 && ` in ${database(lock)}`,
         ' is blocked by ', ownerAndClient(lock), otherOwners(lock), `, ${state}.`,

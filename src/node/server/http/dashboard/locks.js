@@ -106,7 +106,7 @@ function row(lock, slowMs) {
 function lease(lock) {
     if (lock['max-hold']) {
         const left = duration(lock['watchdog-left-ms'] ?? lock['left-ms']);
-        return [h('span', 'warning', PAST_MAX_HOLD), note(`the server ends this hold within ${left}`)];
+        return [left, h('small', 'warning', `${PAST_MAX_HOLD}, so the server ends it`)];
     }
 
     if (lock['past-lease-ms']) {
