@@ -70,12 +70,7 @@ impl LockView<'_> {
         let next = held.as_ref().and_then(|held| held.lock.next_page(skipped));
         pairs.extend(next.map(|next| ("next-from", Reply::Int(next as i64))));
 
-        // What one reader is says nothing about the lease of the whole lock, unless all are alike.
-        let common = holds.iter().map(|hold| self.mark(hold)).reduce(|one, other| one.filter(|_| one == other));
-        pairs.extend(common.flatten().map(|mark| (mark, Reply::Int(1))));
-        let is_overdue = !holds.is_empty() && holds.iter().all(|hold| self.state.ends_by_max_hold(db, hold.item.key));
-        pairs.extend(is_overdue.then_some(("max-hold", Reply::Int(1))));
-
+        pairs.extend(self.marks(holds));
         match self.confidence(db, key) {
             Confidence::Unconfirmed => pairs.push(("unconfirmed", Reply::Int(1))),
             Confidence::Likely if is_lock => pairs.extend([("likely", Reply::Int(1)), ("hint", text(HOW_TO_CONFIRM))]),
@@ -142,8 +137,7 @@ impl LockView<'_> {
         let identity = state.identity(hold).map(|number| issuer.identity(number));
         pairs.push(("held-ms", if hold.is_exact { Reply::Int(hold.item.lease.age_ms(now)) } else { Reply::Nil }));
         pairs.push(("hold", identity.as_deref().map_or(Reply::Nil, text)));
-        pairs.extend(self.mark(hold).map(|mark| (mark, Reply::Int(1))));
-        pairs.extend(state.ends_by_max_hold(db, hold.item.key).then_some(("max-hold", Reply::Int(1))));
+        pairs.extend(self.marks(std::slice::from_ref(hold)));
         pairs.extend(self.absence(hold.item).filter(|_| hold.is_exact));
         map(pairs)
     }
@@ -153,12 +147,20 @@ impl LockView<'_> {
         Some(("disconnected-ms", Reply::Int(self.absence_ms(&self.client(hold)?)?)))
     }
 
-    /// The field for a hold that has no ordinary lease.
-    fn mark(self, hold: &Hold<'_>) -> Option<&'static str> {
-        if is_revoked(&hold.owner) {
-            return Some("revoked");
-        }
-        self.state.has_session(hold.item.db, hold.item.key, self.now).then_some("session")
+    /// The fields for holds that have no ordinary lease. What one reader is says nothing about the whole lock, so a
+    /// field must apply to all of them.
+    fn marks(self, holds: &[Hold<'_>]) -> impl Iterator<Item = (&'static str, Reply)> {
+        let state = self.state;
+        let all = |applies: &dyn Fn(&Hold<'_>) -> bool| !holds.is_empty() && holds.iter().all(applies);
+        let marks = [
+            ("revoked", all(&|hold| is_revoked(&hold.owner))),
+            (
+                "session",
+                all(&|hold| !is_revoked(&hold.owner) && state.has_session(hold.item.db, hold.item.key, self.now)),
+            ),
+            ("max-hold", all(&|hold| state.ends_by_max_hold(hold.item.db, hold.item.key))),
+        ];
+        marks.into_iter().filter(|(_, applies)| *applies).map(|(mark, _)| (mark, Reply::Int(1)))
     }
 }
 
