@@ -166,4 +166,6 @@ def check_first_screen(window, seen, is_redisson):
     assert window.page.locator("tbody tr:first-child .chart").first.locator(".failing").count() == MINUTES.count("bad")
 
     owner = r".*127\.0\.0\.1:\d" if is_redisson else "web-3:.*… restock"
-    window.open_details("busiest: stock:7").get_by_text(re.compile(f"hold took .*: stock:7 by {owner}")).wait_for()
+    details = window.open_details("busiest: stock:7")
+    details.get_by_text(re.compile(f"The longest hold took .*: stock:7 by {owner}")).wait_for()
+    return details

@@ -33,8 +33,8 @@ export function clusterView({ value: cluster, isStale, loadedAt }, stale) {
 
     const warnings = [cluster.source && following(cluster.source), ...cluster.warnings];
     // Another node may lead by now, so an old state is worse than none. And while requests fail, nothing is healthy.
-    const [className, state] = isStale ? ['unknown', `state of the cluster unknown since ${timeOfDay(loadedAt)}`]
-        : stale && cluster.state !== 'no-leader' ? ['unknown', `the nodes as they were at ${timeOfDay(loadedAt)}`]
+    const [className, state] = isStale ? ['unknown', `cluster unknown since ${timeOfDay(loadedAt)}`]
+        : stale && cluster.state !== 'no-leader' ? ['unknown', `the nodes as of ${timeOfDay(loadedAt)}`]
         : [cluster.state, health(cluster)];
     const ownId = cluster['seen-by'];
 
