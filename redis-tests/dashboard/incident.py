@@ -164,8 +164,3 @@ def check_first_screen(window, seen, is_redisson):
     orders = next(nth for nth, row in enumerate(rows) if row.startswith("orders:*"))
     assert re.search(r"Holds took .* instead of ", rows[orders + 1]), rows
     assert window.page.locator("tbody tr:first-child .chart").first.locator(".failing").count() == MINUTES.count("bad")
-
-    owner = r".*127\.0\.0\.1:\d" if is_redisson else "web-3:.*… restock"
-    details = window.open_details("busiest: stock:7")
-    details.get_by_text(re.compile(f"The longest hold took .*: stock:7 by {owner}")).wait_for()
-    return details

@@ -1,5 +1,6 @@
 """What the dashboard shows for each kind of lock and of trouble, and what a person can do there."""
 
+import re
 import subprocess
 import threading
 import time
@@ -339,6 +340,8 @@ def replay_incident(browser, name, shop):
         incident.check_first_screen(window, seen, is_redisson=name == "Redisson")
         window.assert_readable(f"incident with {name}")
         details = window.open_details("busiest: stock:7")
+        owner = r".*127\.0\.0\.1:\d" if name == "Redisson" else "web-3:.*… restock"
+        details.get_by_text(re.compile(f"The longest hold took .*: stock:7 by {owner}")).wait_for()
         details.locator(".holds li").filter(has_text="stock:").first.wait_for()
         window.assert_readable(f"incident with {name}, details")
         window.page.set_viewport_size(PHONE["viewport"])
