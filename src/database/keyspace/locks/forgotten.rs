@@ -2,8 +2,8 @@
 //!
 //! Read that module first: it defines *break*, *doubt* and *own lease*. The methods of [`DbHandle`] are its events. The
 //! `note_` methods are called by the commands that change a hash or its TTL, [`DbHandle::refuse_recount`] is the one
-//! place that refuses a script, and the others apply a [hint](Hint) of the journal. So followers and a restart learn the
-//! same from the entries as the leader has from the commands.
+//! place that refuses a script, and the others apply a [hint](Hint) of the journal. So followers and a restart learn
+//! the same from the entries as the leader has from the commands.
 
 use super::Renewer;
 use crate::base::mistake::{Mistake, is_made};

@@ -11,7 +11,7 @@ pub(super) fn fields(key: &[u8], answer: AfterOutage) -> Vec<(&'static str, Repl
         AfterOutage::Extended => return vec![("outage", text("extended"))],
         AfterOutage::UnknownName if pattern.is_some() => "Add a pattern for it to the option lock-names",
         AfterOutage::UnknownName => {
-            "Its key is only an id, so a pattern would match data too. Give it a prefix, such as lock:"
+            "Its key is only an id, so a pattern would match data too. Give it a prefix with the word lock"
         }
         AfterOutage::NotTaken => {
             "No pattern helps, because it is no string that SET NX or a script has created on this server. A string \

@@ -118,7 +118,7 @@ fn locks_get_says_whether_a_lock_gets_time_and_its_pattern_gives_it_that() {
         ("own", "outage, extended", "extended]"),
         ("orders:1", "outage, expires", "lock-names, outage-pattern, orders:*]"),
         ("my job;7", "outage, expires", "outage-pattern, my?*]"),
-        ("4711", "outage, expires", "such as lock:]"),
+        ("4711", "outage, expires", "a prefix with the word lock]"),
         ("lock:hidden", "outage, expires", "lock-names-exclude]"),
         ("lock:plain", "outage, expires", "renewed it with its value]"),
         ("lock:dated", "outage, expires", "Unix time]"),
