@@ -10,10 +10,12 @@ from pathlib import Path
 from lib.processes import free_port
 from lib.resp import Connection, encode
 from lib.server import Server
+from lib.waiting import wait_until
 
 # Long, because the machine may be busy. Playwright goes on as soon as a condition is met.
 LIMIT_MS = 15_000
 LEASE_MS = 3_600_000
+NETWORK_CHANGED = "net::ERR_NETWORK_CHANGED"
 PICTURES = os.environ.get("PAGE_SCREENSHOTS")
 PHONE = {"viewport": {"width": 360, "height": 740}, "device_scale_factor": 2, "has_touch": True, "is_mobile": True}
 
@@ -123,6 +125,29 @@ class Window:
         self.dialog.get_by_role("button", name="Cancel").click()
 
 
+def load(page, url):
+    """Chromium aborts all its requests when the machine gets a network interface, as it does in other suites. The page
+    then lacks a script, so this begins again."""
+    failures = []
+    page.on("requestfailed", lambda request: failures.append(request.failure))
+
+    def is_whole():
+        failures.clear()
+        try:
+            page.goto(url)
+        except Exception as error:
+            if NETWORK_CHANGED not in str(error):
+                raise
+            failures.append(NETWORK_CHANGED)
+
+        is_aborted = NETWORK_CHANGED in failures
+        if is_aborted:
+            page.goto("about:blank")
+        return not is_aborted
+
+    wait_until("the page has loaded", is_whole)
+
+
 @contextmanager
 def open_page(browser, *options, tab="", environment=None, **context):
     """Starts a server, and opens its page in a new window."""
@@ -136,6 +161,6 @@ def open_page(browser, *options, tab="", environment=None, **context):
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("dialog", lambda dialog: errors.append(f"a script opened the dialog {dialog.message}"))
         page.on("request", lambda request: f"127.0.0.1:{http_port}/" in request.url or errors.append(request.url))
-        page.goto(f"http://127.0.0.1:{http_port}/{tab}")
+        load(page, f"http://127.0.0.1:{http_port}/{tab}")
         yield Window(page, server)
         assert not errors, errors
