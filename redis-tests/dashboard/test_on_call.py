@@ -86,7 +86,7 @@ def test_a_node_that_hangs_is_not_called_healthy(browser, viewport):
         window.page.clock.run_for(4000)
         assert is_in_view(window.page.get_by_text("Not up to date"))
         text = window.page.locator("main").inner_text()
-        assert "healthy" not in text.lower() and "cluster unknown" in text and "orders:42" in text, text
+        assert "healthy" not in text.lower() and "Cluster unknown" in text and "orders:42" in text, text
         assert window.row("orders:42").bounding_box() == place, "no row has moved"
         window.assert_readable(f"hung {viewport['width']}")
 
