@@ -1,7 +1,7 @@
 """Shops that each meet one incident, on servers of their own. A few run side by side in one JVM.
 
 A shop has a busy pod with 100 threads and 150 job locks, and a neighbor that shares one of its read locks. The incident
-begins just before the renewals of the jobs, when their leases are shortest.
+begins just before the renewals of the jobs, when their leases are shortest. Only the hang of the agent begins earlier.
 """
 
 import contextlib
@@ -31,6 +31,9 @@ JOBS, LEASE_S, RENEWAL_S = 150, 30, 10
 # A lock that nobody renews after the incident has expired after this time.
 WATCHED_S = LEASE_S + 10
 HOT_LOCKS_S_MAX = 120
+# The server gives no time back for a hanging agent. With all connections taken, a renewal of Redisson needs about ten
+# seconds to fail, and the next follows ten seconds later. So the hang must end well before that failure.
+AGENT_LEAD_S = 5
 # The shops begin one after the other, so that a small machine delays none of them.
 GAP_S = 4
 # Many more would overload two cores, and Redisson would time out for that reason.
@@ -252,7 +255,8 @@ class Shop(contextlib.ExitStack):
 
         # The search for the leader must not delay the incident. Each thread has ordered two seconds into the rush.
         self.first_leader = self.leader()
-        time.sleep((opened - 2.2 - time.monotonic()) % RENEWAL_S)
+        lead_s = AGENT_LEAD_S if self.incident == "agent_crash" else 0.2
+        time.sleep((opened - lead_s - 2 - time.monotonic()) % RENEWAL_S)
         self.busy_jvm.tell(self.name, "rush")
         time.sleep(2)
         getattr(self, self.incident)()
