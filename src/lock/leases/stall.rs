@@ -24,9 +24,8 @@ const ORDINARY_MS: i64 = 1000;
 const CHECK_MS: i64 = 100;
 /// If a check is later than this, the server has not read the requests of its clients either.
 const LATE_CHECK_MS: i64 = 200;
-/// The server has read the requests that were waiting within this time. It cannot tell how long each of them has
-/// waited.
-pub(crate) const BACKLOG_MS: i64 = 250;
+/// After a late check, the server counts as [behind](StallWatch::is_behind) for this time.
+const BACKLOG_MS: i64 = 250;
 
 /// Why the server has confirmed no write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

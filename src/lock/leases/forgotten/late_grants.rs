@@ -5,7 +5,6 @@ use crate::base::mistake::Mistake;
 use crate::base::shrink::Shrink;
 use crate::base::time::Millis;
 use crate::lock::HoldId;
-use crate::lock::leases::stall::BACKLOG_MS;
 use std::collections::VecDeque;
 
 /// One hold. The time tells it from a later one that has the same id.
@@ -33,9 +32,10 @@ pub(crate) struct LateGrants<P> {
 }
 
 impl<P: Ord + Copy + Default> LateGrants<P> {
-    /// Event: a stall has ended.
+    /// Event: a stall has ended. The server cannot tell how long a request has waited in its socket, and a busy one
+    /// needs seconds to read them all. So each grant within [`LATE_MS`] counts as late.
     pub(crate) fn expect_backlog(&mut self, now: Millis) {
-        self.backlog_until = Millis(now.0 + BACKLOG_MS);
+        self.backlog_until = Millis(now.0 + LATE_MS);
     }
 
     /// Event: a grant, or the reentry of a hold in doubt. Its entry follows the position `after`. Returns when to call

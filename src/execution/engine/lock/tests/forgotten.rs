@@ -269,11 +269,17 @@ fn request_that_has_waited_for_a_frozen_server_is_late() {
     }
 
     // The periodic work may run before or after the requests.
-    reveals(&[Mistake::IgnoreBacklog], || thawed(2001).call(Lock).call(Lock).assert_refused_after(LEASE_MS + STEP_MS));
-    thawed(2001).pass(1).call(Lock).pass(STEP_MS).assert_refused_after(LEASE_MS - STEP_MS);
+    reveals(&[Mistake::IgnoreBacklog], || {
+        thawed(2001).call(Lock).call(Lock).pass(2000).assert_refused_after(LEASE_MS - 2000);
+    });
+    thawed(2001).pass(1).call(Lock).pass(2000).assert_refused_after(LEASE_MS - 2000);
+
+    // A busy server reads some of the requests that have waited only much later.
+    thawed(2001).pass(0).pass(1900).call(Lock).pass(100).assert_refused_after(LEASE_MS - 100);
+    thawed(2001).call(Lock).pass(1900).call(Lock).pass(100).assert_refused_after(LEASE_MS - 100);
 
     thawed(2000).call(Lock).assert_stays();
-    thawed(2001).pass(0).pass(STEP_MS).call(Lock).assert_stays();
+    thawed(2001).pass(0).pass(2000).call(Lock).assert_stays();
 }
 
 #[test]
