@@ -229,7 +229,7 @@ fn only_a_late_grant_is_in_doubt_after_a_stall() {
     Server::new().stall(true).call(Lock).pass(2100).call(Renew).stall(false).assert_stays();
 
     // The extension moves the own deadline, but is no renewal.
-    Server::new().stall(true).call(Lock).pass(45_000).stall(false).pass(STEP_MS).assert_refused_after(3900 - STEP_MS);
+    Server::new().stall(true).call(Lock).pass(45_000).stall(false).pass(2000).assert_refused_after(3900 - 2000);
 }
 
 #[test]
