@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 from cluster.clocks import build
-from dashboard.window import LEASE_MS, LIMIT_MS, PHONE, Window, open_page
+from dashboard.window import LEASE_MS, LIMIT_MS, PHONE, Window, load, open_page
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
@@ -285,7 +285,7 @@ def test_a_phone_shows_the_leader_and_no_health_beside_a_failure(browser):
         context.set_default_timeout(LIMIT_MS)
         window = Window(context.new_page(), cluster.nodes[0])
         cluster.wait_for_followers()
-        window.page.goto(f"http://127.0.0.1:{port}/")
+        load(window.page, f"http://127.0.0.1:{port}/")
         window.sees("healthy: 3 of 3")
         cards = window.page.locator(".cluster li:visible")
         wait_until("only the leader is shown", lambda: [cluster.leader().address in text and "leader" in text

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import redis
 from dashboard import incident
-from dashboard.window import LEASE_MS, LIMIT_MS, PALE_TEXTS, PHONE, Window, open_page
+from dashboard.window import LEASE_MS, LIMIT_MS, PALE_TEXTS, PHONE, Window, load, open_page
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
@@ -198,7 +198,7 @@ def test_each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browse
         window.lock("orders:42", "worker-1")
         window.wait_for_lock("orders:42", "worker-2")
         for http in ports:
-            page.goto(f"http://127.0.0.1:{http}/#age")
+            load(page, f"http://127.0.0.1:{http}/#age")
             window.sees("2 known locks held, 1 owner waiting")
         window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
         cluster.nodes[0].manage("FAILOVER")
@@ -606,7 +606,7 @@ def test_the_page_shows_the_nodes_also_without_a_majority(browser):
         context.set_default_timeout(LIMIT_MS)
         window = Window(context.new_page(), last)
         window.lock("orders:42", "worker-1")
-        window.page.goto(f"http://127.0.0.1:{port}/#age")
+        load(window.page, f"http://127.0.0.1:{port}/#age")
         for text in ("healthy: 3 of 3 nodes reachable", "leader, version", "follower, lag", "orders:42"):
             window.sees(text)
         window.assert_readable("healthy cluster")

@@ -5,7 +5,7 @@ import time
 from contextlib import closing, contextmanager
 
 import pytest
-from dashboard.window import LEASE_MS, LIMIT_MS, Window, open_page
+from dashboard.window import LEASE_MS, LIMIT_MS, Window, load, open_page
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.resp import encode
@@ -75,7 +75,7 @@ def test_a_node_that_hangs_is_not_called_healthy(browser, viewport):
         cluster.lead(node)
         window.lock("orders:42", "worker-1")
         window.page.clock.install()
-        window.page.goto(f"http://127.0.0.1:{port}/")
+        load(window.page, f"http://127.0.0.1:{port}/")
         for text in ("healthy: 3 of 3", "orders:42"):
             window.sees(text)
 
