@@ -1,5 +1,6 @@
 """The clients of an agent share one connection, but the server treats each like a socket of its own."""
 
+import hashlib
 import re
 import socket
 import ssl
@@ -118,11 +119,16 @@ def test_request_for_channels_may_arrive_with_the_end_of_the_handshake():
                 assert finish(tls.read) == b"+OK\r\n"
 
 
-def test_agent_offers_x25519_first_and_servers_keep_the_other_groups():
+def test_server_accepts_the_first_key_of_an_agent_and_each_group():
+    # A server hello with this random number asks for another key, which costs a round trip.
+    retry = hashlib.sha256(b"HelloRetryRequest").digest()
     with SecureCluster() as cluster, socket.create_server(("127.0.0.1", 0)) as listener:
-        with Agent([f"rediss://127.0.0.1:{listener.getsockname()[1]}"], "--cacert", cluster.certificates.ca):
-            key_share_of_x25519 = bytes.fromhex("0033 0026 0024 001d 0020")
-            assert key_share_of_x25519 in listener.accept()[0].recv(4096)
+        leader = cluster.leader()
+        with (Agent([f"rediss://127.0.0.1:{listener.getsockname()[1]}"], "--cacert", cluster.certificates.ca),
+              socket.create_connection((leader.host, leader.port), LIMIT_S) as server):
+            server.sendall(listener.accept()[0].recv(4096))
+            hello = server.makefile("rb").read(43)
+            assert hello.startswith(b"\x16") and not hello.endswith(retry)
         for group in "X25519", "P-256", "P-384":
-            subprocess.run(["openssl", "s_client", "-groups", group, "-connect", cluster.leader().address],
+            subprocess.run(["openssl", "s_client", "-groups", group, "-connect", leader.address],
                            input=b"", capture_output=True, check=True)

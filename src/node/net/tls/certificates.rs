@@ -14,7 +14,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup, RootCertStore, SignatureScheme,
+    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
     SupportedProtocolVersion,
 };
 use std::fmt::Display;
@@ -131,10 +131,7 @@ impl ClientCertVerifier for ShortChains {
     reason = "it has no post-quantum key exchange; a provider that has one needs more than a C compiler to build"
 )]
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
-    // A client sends a key for the first group only, and P-384 takes many times as long as the rest of a handshake.
-    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
-    Arc::new(provider)
+    Arc::new(ring::default_provider())
 }
 
 pub(super) fn versions(protocols: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -19,8 +19,40 @@ const SLOW_STEP_US: i64 = 2_000;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 thread_local! {
-    /// Locked by the handshake that takes a step. The clock measures its step.
-    static STEP_LOCK: Arc<Mutex<Clock>> = Arc::new(Mutex::new(Clock::system()));
+    static TURNS: Arc<Turns> = Arc::new(Turns::new());
+}
+
+/// Lets the handshakes of a thread take one step at a time, the newest first.
+///
+/// A client gives up a slow handshake and starts another one. If the oldest went first, a long queue would spend all
+/// its time on clients that have left, and their new attempts would keep it long.
+struct Turns {
+    /// Has a permit while no handshake takes a step.
+    is_free: Notify,
+    clock: Clock,
+}
+
+/// Dropping it lets the next handshake take a step.
+struct Turn<'a>(&'a Turns);
+
+impl Turns {
+    fn new() -> Self {
+        let is_free = Notify::new();
+        is_free.notify_last();
+        Self { is_free, clock: Clock::system() }
+    }
+
+    async fn take(&self) -> Turn<'_> {
+        // If this future is dropped after it was chosen, `Notify` chooses another one, so no turn is lost.
+        self.is_free.notified().await;
+        Turn(self)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.is_free.notify_last();
+    }
 }
 
 /// Tells a handshake that its socket is ready.
@@ -35,17 +67,17 @@ impl Wake for Readiness {
 
 /// Runs `handshake`. The handshakes of a thread take one step at a time, and the other tasks run after each.
 pub(crate) async fn pace<T>(handshake: impl Future<Output = T>) -> T {
-    let (step_lock, readiness) = (STEP_LOCK.with(Arc::clone), Arc::<Readiness>::default());
+    let (turns, readiness) = (TURNS.with(Arc::clone), Arc::<Readiness>::default());
     let (mut handshake, waker) = (pin!(handshake), Waker::from(Arc::clone(&readiness)));
     loop {
-        let clock = step_lock.lock().await;
-        let start_us = clock.now_us();
+        let turn = turns.take().await;
+        let start_us = turns.clock.now_us();
         let step = handshake.as_mut().poll(&mut Context::from_waker(&waker));
-        match clock.now_us() - start_us {
+        match turns.clock.now_us() - start_us {
             ..SLOW_STEP_US => yield_now().await,
             step_us => sleep(Duration::from_micros(step_us.unsigned_abs()).min(PAUSE_MAX)).await,
         }
-        drop(clock);
+        drop(turn);
         match step {
             Poll::Ready(result) => return result,
             Poll::Pending => readiness.0.notified().await,
@@ -110,5 +142,24 @@ mod tests {
             assert!(done - before <= 2, "{} steps at once", done - before);
             start.send_if_modified(|_| done == HANDSHAKES);
         }
+    }
+
+    #[tokio::test]
+    async fn newest_handshake_goes_first_and_an_ended_one_passes_its_turn_on() {
+        let (turns, order) = (TURNS.with(Arc::clone), Arc::new(parking_lot::Mutex::new(Vec::new())));
+        let turn = turns.take().await;
+        let mut tasks = Vec::new();
+        for number in 0..4 {
+            let order = Arc::clone(&order);
+            tasks.push(tokio::spawn(pace(async move { order.lock().push(number) })));
+            yield_now().await;
+        }
+
+        drop(turn);
+        tasks.pop().expect("the newest").abort();
+        for task in tasks {
+            task.await.expect("it has had its turn");
+        }
+        assert_eq!(*order.lock(), [2, 1, 0]);
     }
 }
