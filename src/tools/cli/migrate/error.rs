@@ -235,7 +235,10 @@ pub(super) enum Error {
     // The copy and the pause.
     #[error("{target} cannot store the key '{key}': {why}. Delete it, or use --skip")]
     CannotStore { target: Server, key: String, why: String },
-    #[error("Redis cannot restore the keys of holdfast: {0}. It needs version 7.0, and permission for RESTORE")]
+    #[error(
+        "Redis cannot restore the keys of holdfast: {0}. It needs version 7.0, and the proxy's user needs permission for \
+         RESTORE and for all keys (ACL SETUSER NAME allkeys)"
+    )]
     CannotRestore(String),
     #[error("since the checks, another client has created a key on Redis that is to move. Try again")]
     KeyAppeared,
