@@ -1,5 +1,6 @@
 """`lock-max-hold` ends the locks that Redisson renews for a hung job, and no other lock of that JVM."""
 
+import itertools
 import subprocess
 from pathlib import Path
 
@@ -19,5 +20,7 @@ def test_hung_job_loses_its_locks_and_the_others_are_still_renewed(version):
 
         assert lines == [*(f"{kind} refused true" for kind in KINDS), "slow false",
                          *(f"{kind} true" for kind in KINDS), "leader true"]
-        assert str(server.ask("LOCKS", "HISTORY")).count("max-hold") == len(KINDS)
+        holds = [dict(itertools.batched(hold, 2, strict=True)) for hold in server.ask("LOCKS", "HISTORY")]
+        ended = [hold[b"key"].decode() for hold in holds if hold[b"end"] == b"max-hold"]
+        assert sorted(ended) == sorted(f"job:{kind}" for kind in KINDS)
         assert server.log_file.read_text().count("was ended by lock-max-hold") == len(KINDS)
