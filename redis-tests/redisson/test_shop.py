@@ -1,18 +1,21 @@
 """A shop with unmodified Redisson meets faults during a burst of orders, with and without the recipe of the guide."""
 
+import itertools
+import re
 import statistics
 import time
 
 import pytest
 from lib import IS_SHORT
 from lib.jvm import OLD_REDISSON, REDISSON
-from redisson.shop import Shop
+from redisson.shop import PAUSE_S, Shop
 
 SERVER_FAULTS = {1: [Shop.crash, Shop.restart, Shop.stall_disk], 3: [Shop.crash_leader, Shop.lose_quorum]}
 SETUPS = pytest.mark.parametrize(("nodes", "has_agents"), [(1, False), (1, True), (3, False), (3, True)],
                                  ids=["server", "server_and_agents", "one_address", "nodes_and_agents"])
-# `lock-watchdog` does not extend read locks.
-LOST_READ_LOCK = "reader: java.lang.IllegalMonitorStateException"
+# `lock-watchdog` does not extend read locks. And on any server, a call whose reply arrives during the pause can time
+# out. The old Redisson then repeats it, so an unlock finds no lock.
+ERRORS_OF_A_PAUSE = r"(reader: )?\S+\.(IllegalMonitorStateException|Redis\w*TimeoutException):"
 VERSIONS = pytest.mark.parametrize("version", [REDISSON, OLD_REDISSON])
 
 
@@ -44,8 +47,9 @@ def survive(shop, fault):
         assert [instance.tell("has-job") for instance in shop.instances] == ["true", "true"]
 
 
-def assert_no_errors(instances, expected=()):
-    assert not [error for instance in instances for error in instance.take_errors() if not error.startswith(expected)]
+def ended_holds(shop, product):
+    history = shop.ask("LOCKS", "HISTORY", "MATCH", f"orders:{product}", "COUNT", 500)
+    return [dict(itertools.batched(hold, 2, strict=True)) for hold in history]
 
 
 @SETUPS
@@ -61,7 +65,7 @@ def test_recipe_hides_restarts_of_a_server(tmp_path):
     with Shop(tmp_path, nodes=1, has_agents=True, has_recipe=True) as shop:
         survive(shop, Shop.crash)
         survive(shop, Shop.restart)
-        assert_no_errors(shop.instances)
+        assert [instance.take_errors() for instance in shop.instances] == [[], []]
     assert not shop.releases
 
 
@@ -70,7 +74,13 @@ def test_lock_watchdog_hides_a_pause_of_the_jvm(tmp_path, version):
     with Shop(tmp_path, nodes=1, has_agents=True, has_recipe=True, version=version) as shop:
         shop.ask("CONFIG", "SET", "lock-watchdog", "orders:* 1m")
         survive(shop, Shop.pause_jvm)
-        assert_no_errors(shop.instances, LOST_READ_LOCK)
+
+        paused, other = shop.instances
+        assert [error for error in paused.take_errors() if not re.match(ERRORS_OF_A_PAUSE, error)] == []
+        assert other.take_errors() == []
+        for product in "plain0", "fair0", "readwrite0":
+            ends = [hold[b"end"] for hold in ended_holds(shop, product) if hold[b"held-ms"] > 1000 * PAUSE_S]
+            assert ends[-1:] == [b"released"], f"the slow order of {product} has lost its lock"
 
 
 def test_pause_loses_an_update_without_lock_watchdog(tmp_path):
