@@ -66,7 +66,9 @@ def test_cluster_mode_on_one_server(client):
         run_classes(client, server, LOCKS, properties={"server.cluster": "true"})
 
 
+@pytest.mark.idle
 def test_cluster_mode_on_three_nodes(client):
+    """In this mode, the watchdog renews one slot after the other, so 150 commits must fit into a lease of 1.2 s."""
     with Cluster(options=[*EVENTS, "--cluster-enabled", "yes"]) as cluster:
         run_classes(client, cluster.nodes[0], LOCKS, "RESP3", properties={"server.cluster": "true"})
         assert all(node.runs() for node in cluster.nodes)
