@@ -13,9 +13,10 @@ from redisson.shop import PAUSE_S, Shop
 SERVER_FAULTS = {1: [Shop.crash, Shop.restart, Shop.stall_disk], 3: [Shop.crash_leader, Shop.lose_quorum]}
 SETUPS = pytest.mark.parametrize(("nodes", "has_agents"), [(1, False), (1, True), (3, False), (3, True)],
                                  ids=["server", "server_and_agents", "one_address", "nodes_and_agents"])
-# `lock-watchdog` does not extend read locks. And on any server, a call whose reply arrives during the pause can time
-# out. The old Redisson then repeats it, so an unlock finds no lock.
-ERRORS_OF_A_PAUSE = r"(reader: )?\S+\.(IllegalMonitorStateException|Redis\w*TimeoutException):"
+# `lock-watchdog` does not extend read locks. And on any server, a call that is under way can time out.
+ERRORS_OF_A_PAUSE = r"reader: java\.lang\.IllegalMonitorStateException|(reader: )?\S+\.Redis\w*TimeoutException:"
+# The old Redisson then repeats that call, so an unlock finds no lock.
+REPEATED_UNLOCK = r"java\.lang\.IllegalMonitorStateException"
 VERSIONS = pytest.mark.parametrize("version", [REDISSON, OLD_REDISSON])
 
 
@@ -76,7 +77,8 @@ def test_lock_watchdog_hides_a_pause_of_the_jvm(tmp_path, version):
         survive(shop, Shop.pause_jvm)
 
         paused, other = shop.instances
-        assert [error for error in paused.take_errors() if not re.match(ERRORS_OF_A_PAUSE, error)] == []
+        expected = f"{ERRORS_OF_A_PAUSE}|{REPEATED_UNLOCK}" if version == OLD_REDISSON else ERRORS_OF_A_PAUSE
+        assert [error for error in paused.take_errors() if not re.match(expected, error)] == []
         assert other.take_errors() == []
         for product in "plain0", "fair0", "readwrite0":
             ends = [hold[b"end"] for hold in ended_holds(shop, product) if hold[b"held-ms"] > 1000 * PAUSE_S]
