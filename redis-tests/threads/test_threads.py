@@ -16,9 +16,15 @@ from lib.server import Server
 SECONDS = 20
 RELEASE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_release.lua").read_text()
 ACQUIRE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_acquire.lua").read_text()
-# The standard library is built without the sanitizer, so it sees neither the fence before an Arc is freed, nor the
-# wait for the Mutex that guards the list of a channel's sleeping threads.
-SUPPRESSED = "race:alloc::sync::Arc\nrace:std::sync::mpmc::waker::SyncWaker\n"
+SUPPRESSED = (
+    # The standard library is built without the sanitizer, so it sees neither the fence before an Arc is freed, nor the
+    # wait for the Mutex that guards the list of a channel's sleeping threads.
+    "alloc::sync::Arc",
+    "std::sync::mpmc::waker::SyncWaker",
+    # tokio creates the state of a socket or a timer before it adds that to epoll, so no event can come earlier. The
+    # sanitizer misses this order, because tokio adds it through a copy of the descriptor on which it waits.
+    "tokio::runtime::io::registration_set::RegistrationSet>::allocate",
+)
 
 rounds = {}
 
@@ -124,7 +130,7 @@ def test_no_data_race():
     server = Server("--io-threads", "3", "--appendonly", "yes", binary=build())
     with tempfile.TemporaryDirectory() as folder:
         suppressions = Path(folder, "suppressions")
-        suppressions.write_text(SUPPRESSED)
+        suppressions.write_text("".join(f"race:{name}\n" for name in SUPPRESSED))
         options = f"suppressions={suppressions} log_path={folder}/report exitcode=0 history_size=4"
         server.environment = {"TSAN_OPTIONS": options}
         with server:
@@ -139,7 +145,7 @@ def test_no_data_race():
         reports = [path.read_text(errors="replace") for path in Path(folder).glob("report*")]
     races = [report for text in reports for report in text.split("==================") if "WARNING" in report]
     for race in races[:5]:
-        print(race[:6000])
+        print(race)
     print("rounds:", ", ".join(f"{name} {count}" for name, count in sorted(rounds.items())))
     assert not races
     assert alive, "the server has ended"
