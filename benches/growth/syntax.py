@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from lib.resp import Connection
+from lib.resp import Connection, fields
 from shapes import Shape
 
 Word = str | bytes | int | float
@@ -26,10 +26,6 @@ VALUES: dict[str, Word] = {
     "group": "group", "consumer": "consumer", "consumername": "consumer",
     "last-id": "9999999-0",
 }
-
-
-def fields(reply: list[Any]) -> Declaration:
-    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
 
 @dataclass(frozen=True)

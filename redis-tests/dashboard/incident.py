@@ -20,7 +20,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
-from lib.resp import encode
+from lib.resp import encode, fields
 from lib.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
@@ -92,10 +92,6 @@ def redisson_shop(server, jars):
             return Counter(json.loads(jvm.stdout.readline()))
 
         yield run_minute
-
-
-def fields(reply):
-    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
 
 def replay(server, clock, run_minute, minutes=MINUTES):

@@ -13,7 +13,7 @@ from dashboard.window import LEASE_MS, LIMIT_MS, PHONE, Window, load, open_page
 from lib.jvm import redisson_class_path
 from lib.nodes import Cluster
 from lib.processes import free_port, running
-from lib.resp import encode
+from lib.resp import encode, fields
 from lib.waiting import wait_for, wait_until
 
 HERE = Path(__file__).resolve().parent
@@ -94,7 +94,7 @@ def test_the_history_pages_back_through_all_holds(browser):
 def test_the_history_says_since_when_it_is_complete(browser):
     def since():
         reply = window.ask("LOCKS", "HISTORY", "CURSOR", 0, "COUNT", 1)
-        unix_ms = dict(zip(reply[::2], reply[1::2], strict=True))[b"since"]
+        unix_ms = fields(reply)["since"]
         assert abs(unix_ms / 1000 - time.time()) < 600, unix_ms
         return window.page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB')", unix_ms)
 

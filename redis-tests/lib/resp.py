@@ -18,6 +18,11 @@ def encode(*words):
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in map(word, words))
 
 
+def fields(reply):
+    """A reply of alternating names and values, as a dictionary whose keys are text."""
+    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
+
+
 class Connection:
     """Replies are None, integers, bytes and lists; a map is a list of keys and values. Raises `ErrorReply` for an error
     that is no element of a list, and `ConnectionError` once the server has closed the connection."""

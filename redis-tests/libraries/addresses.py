@@ -9,8 +9,9 @@ from typing import NamedTuple
 
 from lib import ROOT
 from lib.processes import free_port
+from lib.resp import fields
 from lib.server import Server
-from libraries.stage import Stage, fields
+from libraries.stage import Stage
 
 PASSWORD = "hunter2"
 

@@ -5,8 +5,8 @@ import random
 import signal
 import time
 
+from lib.resp import fields
 from lib.waiting import LIMIT_S, wait_until
-from libraries.stage import fields
 
 # For scenarios that wait for a renewal, or for the end of a lease.
 TTL_S = 6

@@ -4,9 +4,9 @@ import re
 import signal
 import time
 
+from lib.resp import fields
 from lib.waiting import LIMIT_S, wait_until
 from libraries.contract import TTL_S
-from libraries.stage import fields
 
 
 def shortest_hold_outlasts_the_release(stage):

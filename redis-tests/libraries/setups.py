@@ -6,10 +6,11 @@ import time
 
 from lib import ROOT
 from lib.processes import free_port
+from lib.resp import fields
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 from libraries import contract
-from libraries.stage import LOGIN, Stage, add_user, fields, urls
+from libraries.stage import LOGIN, Stage, add_user, urls
 
 
 def logs_in_with_tls_and_selects_the_database(library):

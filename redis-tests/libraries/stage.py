@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 
+from lib.resp import fields
 from lib.waiting import wait_until
 from libraries.driver import Driver
 
@@ -30,10 +31,6 @@ class Library:
         if scenario.__name__ in self.omitted:
             return False
         return bool(self.guesses) or not scenario.__name__.startswith("guessed_")
-
-
-def fields(reply):
-    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
 
 def add_user(server, keys="*"):

@@ -17,7 +17,7 @@ from lib import ROOT
 from lib.nodes import Cluster
 from lib.payloads import sealed
 from lib.processes import free_port
-from lib.resp import ErrorReply, encode
+from lib.resp import ErrorReply, encode, fields
 from lib.server import Server, StartFailed
 from lib.waiting import wait_until
 
@@ -72,13 +72,9 @@ def capped(allowed_mb, *options, seconds=CPU_SECONDS):
         assert memory_mb(server, "VmHWM") < allowed_mb
 
 
-def fields(reply):
-    return dict(zip(reply[::2], reply[1::2], strict=True))
-
-
 def listed(server, *words):
     """The keys in a reply of LOCKS."""
-    return [fields(entry)[b"key"] for entry in server.ask("LOCKS", *words, "COUNT", limit("LOCKS_COUNT_MAX"))]
+    return [fields(entry)["key"] for entry in server.ask("LOCKS", *words, "COUNT", limit("LOCKS_COUNT_MAX"))]
 
 
 def cycles(keys):
@@ -246,12 +242,12 @@ def test_statistics_count_further_names_together():
     keys = [f"{word}job:{kind}:1" for word in words for kind in ("open", "close")]
     with capped(SMALL_MB, "--http-port", port) as server, server.connect() as client:
         client.ask_all(cycles(key for key in keys for _ in range(20)))
-        rows = [fields(row) for row in fields(server.ask("LOCKS", "STATS", "COUNT", 500))[b"found"]]
+        rows = [fields(row) for row in fields(server.ask("LOCKS", "STATS", "COUNT", 500))["found"]]
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as metrics:
             labels = set(re.findall(rb'[{,]name="(.*?)"', metrics.read()))
 
-    assert len([row for row in rows if row[b"name"] != b"*"]) <= limit("STATS_NAMES_MAX") < len(keys)
-    assert sum(row[b"granted"] for row in rows) == 20 * len(keys) + 1
+    assert len([row for row in rows if row["name"] != b"*"]) <= limit("STATS_NAMES_MAX") < len(keys)
+    assert sum(row["granted"] for row in rows) == 20 * len(keys) + 1
     assert b"other" in labels
     assert 0 < len(labels - {b"other"}) <= limit("STATS_LABELS_MAX")
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from lib import ROOT, evidence
 from lib.packages import packages
 from lib.processes import dialogue, end_group, free_port, listens, running
+from lib.resp import fields
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
@@ -115,7 +116,7 @@ class Deployment(contextlib.ExitStack):
     def lock(self, key=KEY):
         """The reply of LOCKS GET; empty if the key has neither a holder nor a waiter."""
         reply = wait_until("the leader replies", lambda: [self.cluster.leader().ask("LOCKS", "GET", key)])[0] or []
-        return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
+        return fields(reply)
 
     def wait_for_waiters(self, count, key=KEY):
         wait_until(f"{count} owners wait", lambda: self.lock(key).get("waiters") == count, pause_s=0.1)

@@ -1,6 +1,5 @@
 """A shop with unmodified Redisson meets faults during a burst of orders, with and without the recipe of the guide."""
 
-import itertools
 import re
 import statistics
 import time
@@ -8,6 +7,7 @@ import time
 import pytest
 from lib import IS_SHORT
 from lib.jvm import OLD_REDISSON, REDISSON
+from lib.resp import fields
 from redisson.shop import PAUSE_S, Shop
 
 SERVER_FAULTS = {1: [Shop.crash, Shop.restart, Shop.stall_disk], 3: [Shop.crash_leader, Shop.lose_quorum]}
@@ -50,7 +50,7 @@ def survive(shop, fault):
 
 def ended_holds(shop, product):
     history = shop.ask("LOCKS", "HISTORY", "MATCH", f"orders:{product}", "COUNT", 500)
-    return [dict(itertools.batched(hold, 2, strict=True)) for hold in history]
+    return [fields(hold) for hold in history]
 
 
 @SETUPS
@@ -81,7 +81,7 @@ def test_lock_watchdog_hides_a_pause_of_the_jvm(tmp_path, version):
         assert [error for error in paused.take_errors() if not re.match(expected, error)] == []
         assert other.take_errors() == []
         for product in "plain0", "fair0", "readwrite0":
-            ends = [hold[b"end"] for hold in ended_holds(shop, product) if hold[b"held-ms"] > 1000 * PAUSE_S]
+            ends = [hold["end"] for hold in ended_holds(shop, product) if hold["held-ms"] > 1000 * PAUSE_S]
             assert ends[-1:] == [b"released"], f"the slow order of {product} has lost its lock"
 
 
