@@ -56,6 +56,8 @@ fn cluster_without_a_secret_logs_how_to_admit_a_node_with_a_new_address() {
         ["--logfile", "log"],
     ];
     let _server = Server::start_at(ports[0], &options.concat());
+    // The node opens this port last. A probe of the cluster port would be logged, too.
+    wait_for_listener(ports[2]);
     let node = tcp_socket();
     node.bind(&SocketAddr::from(([127, 0, 0, 2], 0)).into()).expect("a local address");
     node.connect(&SocketAddr::from(([127, 0, 0, 1], ports[1])).into()).expect("it listens");
